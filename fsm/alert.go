@@ -12,12 +12,12 @@ import (
 // minAlertEvents is how many recent alert events are always kept, so that users can list past notifications.
 const minAlertEvents = 100
 
-// notifyOutcome raises or ends the job's alert when r finishes, or when a late result changes its outcome. Only the
-// last attempt of a retried run counts. alreadyFailed is true if r was a failure before this change. Since Rules3,
-// updateJobHealth does this work instead.
-func (a *applier) notifyOutcome(r *run, alreadyFailed bool) {
-	j := a.s.mutJob(r.Job)
-	if !a.s.follows(CodeRules2) || j == nil || !j.Active || j.StatusRun != r.Num || r.TriedAgain() {
+// updateAlertBeforeRules3 raises or ends the job's alert when r finishes, or when a late result changes r's outcome.
+// Only the last attempt of a retried run counts. alreadyFailed is true if r was a failure before this change. Since the
+// Rules3 upgrade, updateJobHealth does this work instead.
+func (a *applier) updateAlertBeforeRules3(r *run, alreadyFailed bool) {
+	j := a.s.mutableJob(r.Job)
+	if !a.s.rulesActive(CodeRules2) || j == nil || !j.Active || j.StatusRun != r.Num || r.TriedAgain() {
 		return
 	}
 	event := saltpeter.Event{Run: r.ID, Ref: saltpeter.TargetRef{Run: r.Num}, Text: r.Text}
@@ -30,8 +30,8 @@ func (a *applier) notifyOutcome(r *run, alreadyFailed bool) {
 	}
 }
 
-// notifyFailure counts a failed run that will not be retried, and raises an alert for it. If alreadyFailed is true, the
-// run was counted earlier.
+// notifyFailure adds the failed run r, which will not be retried, to the job's failure streak and raises an alert. If
+// alreadyFailed is true, r is already in the streak and is not added again.
 func (a *applier) notifyFailure(j *job, r *run, alreadyFailed bool, event saltpeter.Event) {
 	if !alreadyFailed {
 		j.FailureStreak++
@@ -79,14 +79,14 @@ func (s *state) failedOnlyUnderMaintenance(r *run, millis int64) bool {
 	return anyFailed
 }
 
-// notifyMissed counts a skip as a failure and raises an alert, if the skip means that the job was due but could not be
-// started.
-func (a *applier) notifyMissed(j *job, skip *saltpeter.Skip) {
-	if !a.s.follows(CodeRules2) || !isMissedStart(skip.Reason) {
+// notifyMissedStart extends the job's failure streak and raises an alert if the skipped ticks were missed starts: the
+// job was due but could not be started. Other skips are ignored.
+func (a *applier) notifyMissedStart(j *job, skip *saltpeter.Skip) {
+	if !a.s.rulesActive(CodeRules2) || !isMissedStart(skip.Reason) {
 		return
 	}
 	j.FailureStreak += int(min(skip.Count, 1<<20))
-	if a.s.follows(CodeRules3) {
+	if a.s.rulesActive(CodeRules3) {
 		a.s.recordMissedStart(j.Name)
 		if skip.Reason == saltpeter.SkipMissed && j.Active && !a.changingEpoch {
 			a.startOnFailureJobs(j.Name, "")
@@ -97,7 +97,8 @@ func (a *applier) notifyMissed(j *job, skip *saltpeter.Skip) {
 	})
 }
 
-// raiseAlert raises an alert for j, unless shouldNotify suppresses it or a new epoch is ending the run.
+// raiseAlert raises an alert for j, unless shouldNotify suppresses it. It also does nothing while runs are being ended
+// because of a restore or recovery.
 func (a *applier) raiseAlert(j *job, kind saltpeter.AlertKind, e saltpeter.Event) {
 	def := a.s.definition(j.Digest).job
 	if a.changingEpoch || !a.s.shouldNotify(j, def, kind, a.env.Millis) {
@@ -116,8 +117,8 @@ func (a *applier) raiseAlert(j *job, kind saltpeter.AlertKind, e saltpeter.Event
 }
 
 // shouldNotify reports whether an alert of the given kind should be raised for j at millis. It is false if the job has
-// no channels, already has that alert, is marked as a known failure, has not reached notify_after, or is under
-// maintenance.
+// no notification channels, already has that alert, is marked as a known failure, or is under maintenance. Except for
+// lateness alerts, the job's failure streak must also have reached notify_after.
 func (s *state) shouldNotify(j *job, def *saltpeter.Job, kind saltpeter.AlertKind, millis int64) bool {
 	switch {
 	case len(def.Notify) == 0, j.Alert != nil && j.Alert.Kind == kind, j.KnownFailure != nil:
@@ -157,22 +158,22 @@ func (a *applier) emitAlertEvent(e saltpeter.Event) {
 // syncChannelReaders adds and removes change feed readers, so that there is one for each notification channel, and one
 // for heartbeats if any job has a heartbeat_url.
 func (a *applier) syncChannelReaders(settings *saltpeter.Settings) {
-	if !a.s.follows(CodeRules2) {
+	if !a.s.rulesActive(CodeRules2) {
 		return
 	}
 	want := make(map[string]bool, len(settings.Channels))
 	for i := range settings.Channels {
 		name := saltpeter.ReaderOfChannel(settings.Channels[i].Name)
 		want[name] = true
-		a.s.addReader(name, a.env.Millis)
+		a.s.addFeedReader(name, a.env.Millis)
 	}
 	hasHeartbeat := slices.ContainsFunc(a.s.revision.Jobs, func(jd saltpeter.JobDigest) bool {
 		return a.s.definition(jd.Digest).job.HeartbeatURL != ""
 	})
 	if hasHeartbeat {
-		a.s.addReader(saltpeter.ReaderHeartbeat, a.env.Millis)
+		a.s.addFeedReader(saltpeter.ReaderHeartbeat, a.env.Millis)
 	} else {
-		a.s.removeReader(saltpeter.ReaderHeartbeat)
+		a.s.removeFeedReader(saltpeter.ReaderHeartbeat)
 	}
 	a.s.Readers = slices.DeleteFunc(slices.Clone(a.s.Readers), func(r saltpeter.FeedReader) bool {
 		return saltpeter.IsChannelReader(r.Name) && !want[r.Name]

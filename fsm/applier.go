@@ -8,14 +8,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// effects is everything that applying a command writes outside the state: the output store and the change feed. Both
+// sideEffects is how commands write to storage outside the replicated state: the output store and the change feed. Both
 // ignore data that they already have (see outlog.Store and outlog.Feed). An error from either one halts the Store.
-type effects interface {
+type sideEffects interface {
 	appendOutput(key outlog.Key, f outlog.Frame)
 	dropOutput(run uint64)
 	dropKey(key outlog.Key)
 	compact(from, to uint64)
-	// markSegmentsLost declares segments of the output store, or of the change feed if feed is true, as lost.
+	// markSegmentsLost declares storage segments as lost. They belong to the change feed if the feed argument is true,
+	// and otherwise to the output store.
 	markSegmentsLost(feed bool, lost []outlog.SegmentInfo)
 	appendEvent(seq uint64, encoded []byte, limit int64)
 	trimFeed(limit int64)
@@ -30,15 +31,16 @@ type applier struct {
 	s       *state
 	env     *Envelope
 	term    uint64 // raft term of the entry
-	effects effects
-	// seqGaps holds the targets for which the current Report skipped a sequence number. Their later numbered updates
-	// are ignored. Otherwise, applying the same command again would accept updates that it rejected the first time.
+	effects sideEffects
+	// seqGaps holds the targets whose updates in the current Report command skipped a sequence number. All later
+	// numbered updates for those targets are ignored, so that repeating the command can't accept updates that were
+	// rejected the first time.
 	seqGaps map[saltpeter.TargetRef]bool
-	// catchingUp holds the jobs for which the current ClaimRuns catches up on missed ticks. It is tracked per job,
-	// because the last ticks of such a gap may be recent enough to be claimed as on time.
+	// catchingUp holds the jobs whose missed ticks the current ClaimRuns command is catching up on. This is tracked per
+	// job rather than per claim, because the last ticks of a backlog may be recent enough to be claimed as on time.
 	catchingUp map[string]bool
-	// changingEpoch is true while runs are ended because a new epoch begins. Those runs trigger no alerts, retries or
-	// dependent jobs.
+	// changingEpoch is true while unfinished runs are being ended after a restore or recovery. Those runs trigger no
+	// alerts, retries or dependent jobs.
 	changingEpoch bool
 	// usageChanged is true if a resource slot was acquired, released or queued for. See wakeFleetQueues.
 	usageChanged bool
@@ -58,9 +60,9 @@ type Change struct {
 	Whole bool                  // a snapshot replaced the whole state, so any run may have changed
 }
 
-// checkTerm rejects a command that a leader planned in one term but that was committed in another. This keeps a former
+// checkLeaderTerm rejects a command that was proposed in one raft term but committed in another. This keeps a former
 // leader from starting anything (G7 in docs/promises.md).
-func (a *applier) checkTerm() *Refusal {
+func (a *applier) checkLeaderTerm() *Refusal {
 	if a.env.Term != 0 && a.env.Term != a.term {
 		return &Refusal{
 			Code:    saltpeter.CodeNoLeader,
@@ -70,8 +72,9 @@ func (a *applier) checkTerm() *Refusal {
 	return nil
 }
 
-// markChanged adds a run to the entry's Change, so that subscribers such as the leader check it again.
-func (a *applier) markChanged(run uint64) {
+// markRunChanged records that the current log entry changed a run, so that subscribers such as the leader check the run
+// again.
+func (a *applier) markRunChanged(run uint64) {
 	if n := len(a.changed.Runs); n == 0 || a.changed.Runs[n-1] != run {
 		a.changed.Runs = append(a.changed.Runs, run)
 	}
@@ -96,7 +99,7 @@ func (a *applier) emitEvent(e saltpeter.Event) saltpeter.Event {
 	}
 	e.Seq = a.s.FeedNext
 	e.Millis = a.env.Millis
-	b, err := encMode.Marshal(e)
+	b, err := cborEncoder.Marshal(e)
 	if err != nil { // cannot happen: CBOR can encode every field of an Event
 		return e
 	}
@@ -119,7 +122,7 @@ func (a *applier) emitTargetEvent(r *run, i uint32, e saltpeter.Event) {
 	a.emitRunEvent(r, e)
 }
 
-func reject(code saltpeter.ErrorCode, format string, args ...any) *Refusal {
+func newRefusal(code saltpeter.ErrorCode, format string, args ...any) *Refusal {
 	return &Refusal{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 

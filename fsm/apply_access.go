@@ -7,8 +7,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// maxRevokedTokens is how many of the most recently revoked tokens are remembered. While a token is remembered, a
-// repeated PutToken can't revive it, and its holder can be informed why it is rejected.
+// maxRevokedTokens is how many of the most recently revoked tokens are remembered. A repeated PutToken can't revive a
+// remembered token, and a client that presents one can be told that it was revoked.
 const maxRevokedTokens = 250
 
 // maxKeyIDBytes is the maximum length of a launch key's ID.
@@ -18,33 +18,33 @@ func (c *PutToken) apply(a *applier) any {
 	token := c.Token
 	if old, ok := a.s.tokens.Get(string(token.Hash[:])); ok {
 		if old.Name != token.Name || old.RevokedMillis != 0 {
-			return reject(saltpeter.CodeConflict, "this secret was already used for token %q; create a new one",
+			return newRefusal(saltpeter.CodeConflict, "this secret was already used for token %q; create a new one",
 				old.Name)
 		}
 		return TokenResult{Token: old}
 	}
 	if err := saltpeter.CheckTokenName(token.Name); err != nil {
-		return reject(saltpeter.CodeInvalid, "%v", err)
+		return newRefusal(saltpeter.CodeInvalid, "%v", err)
 	}
 	switch {
 	case !token.Role.Valid():
-		return reject(saltpeter.CodeInvalid, "unknown role %d", token.Role)
+		return newRefusal(saltpeter.CodeInvalid, "unknown role %d", token.Role)
 	case len(token.Groups) > 0 && token.Role != saltpeter.RoleOperator:
-		return reject(saltpeter.CodeInvalid, "only the operator role can be limited to groups")
+		return newRefusal(saltpeter.CodeInvalid, "only the operator role can be limited to groups")
 	case saltpeter.CheckGroups(token.Groups) != nil:
-		return reject(saltpeter.CodeInvalid, "%v", saltpeter.CheckGroups(token.Groups))
+		return newRefusal(saltpeter.CodeInvalid, "%v", saltpeter.CheckGroups(token.Groups))
 	case token.Hash == saltpeter.Digest{}:
-		return reject(saltpeter.CodeInvalid, "a token needs a hash")
+		return newRefusal(saltpeter.CodeInvalid, "a token needs a hash")
 	case token.ExpiresMillis != 0 && token.ExpiresMillis <= a.env.Millis, token.ExpiresMillis > maxMillis:
-		return reject(saltpeter.CodeInvalid, "the token would expire before it begins, or after the year 9999")
+		return newRefusal(saltpeter.CodeInvalid, "the token would expire before it begins, or after the year 9999")
 	}
 	if old, ok := a.s.findTokenByName(token.Name); ok {
-		refusal := reject(saltpeter.CodeConflict, "token %q already exists (%s)", token.Name, old.Role)
+		refusal := newRefusal(saltpeter.CodeConflict, "token %q already exists (%s)", token.Name, old.Role)
 		refusal.Hint = "revoke it first, or use another name"
 		return refusal
 	}
 	if a.s.tokens.Len()-a.s.countRevokedTokens() >= saltpeter.MaxTokens {
-		refusal := reject(saltpeter.CodeTooMany, "the limit of %d tokens is reached", saltpeter.MaxTokens)
+		refusal := newRefusal(saltpeter.CodeTooMany, "the limit of %d tokens is reached", saltpeter.MaxTokens)
 		refusal.Hint = "revoke those that are not used: spctl token list"
 		return refusal
 	}
@@ -63,7 +63,7 @@ func (c *PutToken) apply(a *applier) any {
 func (c *RevokeToken) apply(a *applier) any {
 	t, ok := a.s.tokens.Get(string(c.Hash[:]))
 	if !ok {
-		return reject(saltpeter.CodeNotFound, "there is no such token")
+		return newRefusal(saltpeter.CodeNotFound, "there is no such token")
 	}
 	if t.RevokedMillis != 0 {
 		return TokenResult{Token: t}
@@ -117,11 +117,11 @@ func (s *state) pruneRevokedTokens(justRevoked saltpeter.Digest) {
 }
 
 func (c *SetLaunchKey) apply(a *applier) any {
-	if refusal := a.checkTerm(); refusal != nil {
+	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
 	}
 	if c.Key == "" || len(c.Key) > maxKeyIDBytes {
-		return reject(saltpeter.CodeInvalid, "%q is not the id of a key", c.Key)
+		return newRefusal(saltpeter.CodeInvalid, "%q is not the id of a key", c.Key)
 	}
 	s := a.s
 	if currentLaunchKey(s.LaunchKeys) == c.Key {
@@ -142,7 +142,8 @@ func currentLaunchKey(keys []saltpeter.LaunchKey) string {
 	return keys[len(keys)-1].Key
 }
 
-// launchKeysInUse returns a copy of LaunchKeys with only the keys of launches whose wrappers may still report.
+// launchKeysInUse returns the entries of LaunchKeys that are still needed, because wrappers launched with those keys
+// may still report. The result is a new slice.
 func (s *state) launchKeysInUse(millis int64) []saltpeter.LaunchKey {
 	used := make(map[int]bool)
 	s.eachRunExpectingReports(millis, func(r *run) {
@@ -160,11 +161,14 @@ func (s *state) launchKeysInUse(millis int64) []saltpeter.LaunchKey {
 }
 
 // lostResultTimeoutMillis is how long after a run's end its lost machines are still expected to report. A disconnected
-// site should be back by then. The wait delays the removal of a launch key, but killing the run ends it early.
+// site should be back by then. Until then, the key used to launch the run can't be removed, unless the run is killed.
 const lostResultTimeoutMillis = 7 * 24 * 3600 * 1000
 
-// eachRunExpectingReports calls visit once for each run whose wrappers may still report: unfinished runs, runs with a
-// reconnected target, and runs with a lost target that ended within lostResultTimeoutMillis.
+// eachRunExpectingReports calls visit once for each run whose wrappers may still report. These are:
+//
+//   - unfinished runs
+//   - runs with a lost machine that has reconnected
+//   - runs that ended within lostResultTimeoutMillis and still have a lost machine
 func (s *state) eachRunExpectingReports(millis int64, visit func(*run)) {
 	s.unfinished.Scan(func(num uint64, _ struct{}) bool {
 		if r, ok := s.runs.Get(num); ok {
@@ -186,8 +190,8 @@ func (s *state) eachRunExpectingReports(millis int64, visit func(*run)) {
 	})
 }
 
-// expectsLostResult reports whether r has a machine that was lost while its wrapper ran the command, and that has not
-// been killed since.
+// expectsLostResult reports whether a lost machine of r may still send its result. That is the case if the machine was
+// lost while its wrapper ran the command, and no kill has been requested since.
 func (r *run) expectsLostResult() bool {
 	if r.assumedCount == 0 {
 		return false
@@ -200,7 +204,8 @@ func (r *run) expectsLostResult() bool {
 	return false
 }
 
-// launchKeyIndex returns the index in LaunchKeys of the key for a launch, or -1 if no key was set at that time.
+// launchKeyIndex returns the index in LaunchKeys of the key that the given launch uses, or -1 if the launch predates
+// all keys.
 func (s *state) launchKeyIndex(id saltpeter.LaunchID) int {
 	i, found := slices.BinarySearchFunc(s.LaunchKeys, id, func(k saltpeter.LaunchKey, id saltpeter.LaunchID) int {
 		return cmp.Compare(k.From, id)

@@ -9,7 +9,7 @@ import (
 
 func (c *InitCluster) apply(a *applier) any {
 	if c.ClusterID == "" {
-		return reject(saltpeter.CodeInvalid, "a cluster needs an id")
+		return newRefusal(saltpeter.CodeInvalid, "a cluster needs an id")
 	}
 	switch a.s.ClusterID {
 	case "", c.ClusterID:
@@ -17,7 +17,7 @@ func (c *InitCluster) apply(a *applier) any {
 		a.s.Epoch = max(a.s.Epoch, 1)
 		return Done{}
 	default:
-		return reject(saltpeter.CodeConflict, "this cluster is %s, not %s", a.s.ClusterID, c.ClusterID)
+		return newRefusal(saltpeter.CodeConflict, "this cluster is %s, not %s", a.s.ClusterID, c.ClusterID)
 	}
 }
 
@@ -34,12 +34,12 @@ func (c *SetNode) apply(a *applier) any {
 }
 
 func (c *ForgetNode) apply(a *applier) any {
-	if refusal := a.checkTerm(); refusal != nil { // only the current leader knows the members
+	if refusal := a.checkLeaderTerm(); refusal != nil { // only the current leader knows the members
 		return refusal
 	}
 	if old, ok := a.s.nodes.Delete(c.ID); ok {
 		a.emitEvent(saltpeter.Event{
-			Type: saltpeter.EventNodeChanged, Actor: old.Name, Text: a.s.wording(nodeRemovedText),
+			Type: saltpeter.EventNodeChanged, Actor: old.Name, Text: a.s.activeWording(nodeRemovedText),
 		})
 	}
 	return Done{}
@@ -57,7 +57,7 @@ func (c *PutDefinitions) apply(a *applier) any {
 			err = saltpeter.CheckJobName(j.Name)
 		}
 		if err != nil {
-			return reject(saltpeter.CodeInvalid, "definition %s: %v", digest, err)
+			return newRefusal(saltpeter.CodeInvalid, "definition %s: %v", digest, err)
 		}
 		added = append(added, newDefinition(digest, j, encoded))
 	}
@@ -76,7 +76,7 @@ func newDefinition(digest saltpeter.Digest, j *saltpeter.Job, encoded []byte) *d
 }
 
 func (c *ApplyConfig) apply(a *applier) any {
-	if refusal := a.checkTerm(); refusal != nil {
+	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
 	}
 	s := a.s
@@ -88,7 +88,7 @@ func (c *ApplyConfig) apply(a *applier) any {
 		draft = *s.configDraft
 	}
 	if draft.ID != c.ID || c.Part < 0 || draft.NextPart < c.Part {
-		return reject(saltpeter.CodeConflict, "part %d of configuration %s arrived before the earlier parts",
+		return newRefusal(saltpeter.CodeConflict, "part %d of configuration %s arrived before the earlier parts",
 			c.Part, c.ID)
 	}
 	if draft.NextPart == c.Part { // otherwise this part is a repeat
@@ -112,14 +112,14 @@ func (a *applier) activateRevision(
 ) any {
 	s := a.s
 	if (c.From != 0 || c.Pushed) && c.From != s.revision.Number {
-		return reject(saltpeter.CodeConflict, "revision %d is active, but these files are based on revision %d",
+		return newRefusal(saltpeter.CodeConflict, "revision %d is active, but these files are based on revision %d",
 			s.revision.Number, c.From)
 	}
 	settings := saltpeter.DefaultSettings()
 	if err := json.Unmarshal(c.Settings, &settings); err != nil {
-		return reject(saltpeter.CodeInvalid, "settings: %v", err)
+		return newRefusal(saltpeter.CodeInvalid, "settings: %v", err)
 	}
-	if refusal := s.checkJobs(jobs); refusal != nil {
+	if refusal := s.validateJobList(jobs); refusal != nil {
 		return refusal
 	}
 	old := s.revision
@@ -129,8 +129,8 @@ func (a *applier) activateRevision(
 		Number: old.Number + 1, Millis: a.env.Millis, Actor: a.env.Actor, Proposal: c.ID, FilesDigest: c.FilesDigest,
 		Settings: settings, Maintenance: maintenance, Jobs: jobs, Pushed: c.Pushed,
 	}
-	a.applyLimitChange(old.Settings)
-	s.dependents = s.buildDependents()
+	a.applyHistoryLimitChange(old.Settings)
+	s.dependents = s.buildDependentJobIndex()
 	s.recordFilesDigest(c.FilesDigest)
 	for _, jd := range jobs {
 		s.addDefinitionRef(jd.Digest, +1)
@@ -148,7 +148,7 @@ func (a *applier) activateRevision(
 		s.addDefinitionRef(jd.Digest, -1)
 	}
 	s.dropUnusedDefinitions()
-	s.trackOverfullJobs()
+	s.trackJobsOverRunLimit()
 	a.applyResourceChange(&old.Settings)
 	s.setFileMaintenance(maintenance, a.env.Millis, a.env.Actor)
 	a.changed.Plan = true
@@ -161,33 +161,33 @@ func (a *applier) activateRevision(
 	return Done{}
 }
 
-// checkJobs rejects a job list that is not sorted by name, or that refers to a missing or mismatched definition.
-func (s *state) checkJobs(jobs []saltpeter.JobDigest) *Refusal {
+// validateJobList rejects a job list that is not sorted by name, or that refers to a missing or mismatched definition.
+func (s *state) validateJobList(jobs []saltpeter.JobDigest) *Refusal {
 	for i, jd := range jobs {
 		def := s.definition(jd.Digest)
 		switch {
 		case def == nil:
-			return reject(saltpeter.CodeConflict, "the definition of job %q (%s) was not stored before its revision",
+			return newRefusal(saltpeter.CodeConflict, "the definition of job %q (%s) was not stored before its revision",
 				jd.Name, jd.Digest)
 		case def.job.Name != jd.Name:
-			return reject(saltpeter.CodeInvalid, "the definition %s of job %q belongs to job %q",
+			return newRefusal(saltpeter.CodeInvalid, "the definition %s of job %q belongs to job %q",
 				jd.Digest, jd.Name, def.job.Name)
 		case i > 0 && jobs[i-1].Name >= jd.Name:
-			return reject(saltpeter.CodeInvalid, "jobs %q and %q are not in order", jobs[i-1].Name, jd.Name)
+			return newRefusal(saltpeter.CodeInvalid, "jobs %q and %q are not in order", jobs[i-1].Name, jd.Name)
 		}
 	}
 	return nil
 }
 
-// replaceJobs activates jobs in place of old, and returns the numbers of added, changed and removed jobs. The schedules
-// of new, re-added and rescheduled jobs start at the time of this command.
-func (a *applier) replaceJobs(old, jobs []saltpeter.JobDigest) (summary saltpeter.PastRevision) {
+// replaceJobs makes newJobs the active jobs in place of oldJobs, and returns how many were added, changed and removed.
+// The schedules of new, re-added and rescheduled jobs start at the time of this command.
+func (a *applier) replaceJobs(oldJobs, newJobs []saltpeter.JobDigest) (summary saltpeter.PastRevision) {
 	s, now := a.s, a.env.Tick()
-	active := make(map[string]bool, len(jobs))
-	for _, jd := range jobs {
+	active := make(map[string]bool, len(newJobs))
+	for _, jd := range newJobs {
 		active[jd.Name] = true
 		def := s.definition(jd.Digest)
-		j := s.mutJob(jd.Name)
+		j := s.mutableJob(jd.Name)
 		switch {
 		case j == nil:
 			j = &job{gen: s.gen, Name: jd.Name, HighWaterMark: now}
@@ -210,11 +210,11 @@ func (a *applier) replaceJobs(old, jobs []saltpeter.JobDigest) (summary saltpete
 		j.Group = def.job.Group
 		j.Revision = s.revision.Number
 	}
-	for _, jd := range old {
+	for _, jd := range oldJobs {
 		if active[jd.Name] {
 			continue
 		}
-		j := s.mutJob(jd.Name)
+		j := s.mutableJob(jd.Name)
 		j.Active, j.FailureStreak = false, 0
 		a.endAlert(j, saltpeter.Event{Text: "the job was removed"})
 		s.trackRemovedJob(j)
@@ -223,8 +223,8 @@ func (a *applier) replaceJobs(old, jobs []saltpeter.JobDigest) (summary saltpete
 	return summary
 }
 
-// startScheduleAt raises the job's high-water mark to now, so that only later ticks are claimed. It also closes the
-// current series of skips, which must not span the ticks that were passed over.
+// startScheduleAt restarts the job's schedule, so that only ticks after now are claimed. It also closes the current
+// series of consecutive skips, which must not span the ticks that were passed over.
 func (j *job) startScheduleAt(now int64) {
 	j.HighWaterMark = max(j.HighWaterMark, now)
 	j.SkipSeriesOpen = false
@@ -252,9 +252,9 @@ func (s *state) dropUnusedDefinitions() {
 	}
 }
 
-// trackOverfullJobs adds every job with more than history_runs runs to overfullJobs. It is called when that limit may
-// have changed.
-func (s *state) trackOverfullJobs() {
+// trackJobsOverRunLimit adds every job with more than history_runs runs to overfullJobs, for retention to trim. It is
+// called when history_runs may have changed.
+func (s *state) trackJobsOverRunLimit() {
 	s.jobs.Scan(func(name string, j *job) bool {
 		if len(j.Runs) > s.limits.Runs {
 			s.overfullJobs.Set(name, struct{}{})

@@ -13,11 +13,11 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// epochRunNumberGap is added to the run counter when a new epoch begins. It prevents the reuse of run numbers that the
-// lost state had assigned, and that wrappers may still refer to.
+// epochRunNumberGap is added to the run counter after a restore or recovery, which begins a new epoch. The gap prevents
+// the reuse of run numbers from the lost state, which wrappers may still refer to.
 const epochRunNumberGap = 1 << 32
 
-// restoredText is the text of a target that was still unfinished when a new epoch began.
+// restoredText is the result text of a target that was ended by a restore or recovery.
 const restoredText = "restored"
 
 func (c *BeginEpoch) apply(a *applier) any {
@@ -30,9 +30,9 @@ func (c *BeginEpoch) apply(a *applier) any {
 	return Done{}
 }
 
-// beginEpoch starts a new epoch. Because it is unknown what happened between this state and now, it ends all unfinished
-// runs, cancels retries, skips past ticks and puts all jobs under maintenance. It returns the number of targets that it
-// ended.
+// beginEpoch resets the work in progress after a restore or recovery, because it is unknown what happened between this
+// state and now. It ends all unfinished runs, cancels retries, skips past ticks and puts all jobs under maintenance. It
+// returns the number of targets that it ended.
 func (a *applier) beginEpoch(reason string) (ended int) {
 	s := a.s
 	s.LastRun += epochRunNumberGap
@@ -43,7 +43,7 @@ func (a *applier) beginEpoch(reason string) (ended int) {
 	})
 	a.changingEpoch = true
 	for _, num := range nums {
-		ended += a.endRunOfOldEpoch(s.mutRun(num))
+		ended += a.endRunOfOldEpoch(s.mutableRun(num))
 	}
 	a.cancelAllRetries(restoredText)
 	a.changingEpoch = false
@@ -56,8 +56,8 @@ func (a *applier) beginEpoch(reason string) (ended int) {
 	return ended
 }
 
-// endRunOfOldEpoch finishes a run that was unfinished when a new epoch began. Its unfinished targets are assumed lost,
-// and their number is returned.
+// endRunOfOldEpoch finishes a run that a restore or recovery interrupted. It marks the run's unfinished targets as
+// lost, and returns how many there were.
 func (a *applier) endRunOfOldEpoch(r *run) (ended int) {
 	for i := range r.numTargets() {
 		if !r.targetAt(i).State.Final() {
@@ -69,7 +69,7 @@ func (a *applier) endRunOfOldEpoch(r *run) (ended int) {
 		r.Text = restoredText
 		a.finishRun(r, saltpeter.RunLaunchFailed)
 	}
-	a.finishIfDone(r)
+	a.finishRunIfDone(r)
 	return ended
 }
 
@@ -83,30 +83,30 @@ func (a *applier) raiseHighWaterMarks() {
 		return true
 	})
 	for _, name := range names {
-		a.s.mutJob(name).startScheduleAt(a.env.Tick())
+		a.s.mutableJob(name).startScheduleAt(a.env.Tick())
 	}
 }
 
-// restoredKeyBit is set in the keys of output that was restored from a backup, so that they never collide with a run
-// number.
+// restoredKeyBit is set in the storage key of all output that was restored from a backup. Other output is keyed by run
+// number, so the bit prevents collisions.
 const restoredKeyBit = 1 << 63
 
 func (c *RestorePart) apply(a *applier) any {
 	s, draft := a.s, a.s.restoreDraft
 	if c.ID == "" || c.Part < 0 {
-		return reject(saltpeter.CodeInvalid, "invalid restore id or part number")
+		return newRefusal(saltpeter.CodeInvalid, "invalid restore id or part number")
 	}
 	switch {
 	case draft != nil && draft.id == c.ID && c.Part < draft.nextPart, c.ID == s.lastRestore.ID:
 		return RestorePartResult{Next: c.Part + 1} // this part was already received, or the restore is complete
 	case c.Part == 0 && c.Epoch != 0 && c.Epoch != s.Epoch:
-		return reject(saltpeter.CodeConflict, "the cluster was restored or recovered during this restore").
+		return newRefusal(saltpeter.CodeConflict, "the cluster was restored or recovered during this restore").
 			withHint("check what was restored, then start again")
 	case c.Part == 0:
 		a.dropRestoreDraft()
 		draft = &restoreDraft{id: c.ID, outputKeys: new(btree.Map[uint64, uint64])}
 	case draft == nil || draft.id != c.ID || c.Part != draft.nextPart:
-		return reject(saltpeter.CodeConflict, "another restore began, or a part is missing").withHint("begin again")
+		return newRefusal(saltpeter.CodeConflict, "another restore began, or a part is missing").withHint("begin again")
 	}
 	updated := *draft
 	updated.nextPart++
@@ -117,14 +117,14 @@ func (c *RestorePart) apply(a *applier) any {
 	case backup.KindOutput:
 		frames, err := backup.DecodeFrames(c.Data)
 		if err != nil {
-			return reject(saltpeter.CodeInvalid, "part %d can't be read: %v", c.Part, err)
+			return newRefusal(saltpeter.CodeInvalid, "part %d can't be read: %v", c.Part, err)
 		}
 		if !canStoreFrames(frames) {
-			return reject(saltpeter.CodeInvalid, "part %d has frames that can't be stored", c.Part)
+			return newRefusal(saltpeter.CodeInvalid, "part %d has frames that can't be stored", c.Part)
 		}
-		a.stageOutput(&updated, frames)
+		a.stageBackupOutput(&updated, frames)
 	default:
-		return reject(saltpeter.CodeInvalid, "unknown part kind %d", c.Kind)
+		return newRefusal(saltpeter.CodeInvalid, "unknown part kind %d", c.Kind)
 	}
 	s.restoreDraft = &updated
 	return RestorePartResult{Next: updated.nextPart}
@@ -138,9 +138,9 @@ func canStoreFrames(frames []backup.Frame) bool {
 	})
 }
 
-// stageOutput writes output from a backup to the output store. It uses new keys, which no run refers to until the
+// stageBackupOutput writes output from a backup to the output store. It uses new keys, which no run refers to until the
 // restore completes.
-func (a *applier) stageOutput(draft *restoreDraft, frames []backup.Frame) {
+func (a *applier) stageBackupOutput(draft *restoreDraft, frames []backup.Frame) {
 	for i := range frames {
 		f := &frames[i]
 		key, ok := draft.outputKeys.Get(f.Run)
@@ -175,7 +175,7 @@ func (c *Restore) apply(a *applier) any {
 		return s.lastRestore.Restored
 	}
 	if draft == nil || draft.id != c.ID || draft.nextPart != c.Parts {
-		return reject(saltpeter.CodeConflict, "another restore began, or parts are missing").withHint("begin again")
+		return newRefusal(saltpeter.CodeConflict, "another restore began, or parts are missing").withHint("begin again")
 	}
 	restored, err := readBackupState(draft.stateChunks, s.runs.packingConfig, a.effects.reportProgress)
 	// Halt, because rejecting a backup that newer nodes accept would make the nodes' states diverge.
@@ -186,11 +186,11 @@ func (c *Restore) apply(a *applier) any {
 	}
 	if err != nil {
 		a.dropRestoreDraft()
-		return reject(saltpeter.CodeInvalid, "the backup can't be read: %v", err)
+		return newRefusal(saltpeter.CodeInvalid, "the backup can't be read: %v", err)
 	}
 	if restored.ClusterID != s.ClusterID && !c.Foreign {
 		a.dropRestoreDraft()
-		return reject(saltpeter.CodeConflict, "the backup is of cluster %s, this is %s",
+		return newRefusal(saltpeter.CodeConflict, "the backup is of cluster %s, this is %s",
 			restored.ClusterID, s.ClusterID)
 	}
 	result := Restored{Index: a.changed.Index, Epoch: max(s.Epoch, restored.Epoch) + 1}
@@ -202,9 +202,9 @@ func (c *Restore) apply(a *applier) any {
 	return result
 }
 
-// swapInRestoredState replaces the current state with one from a backup. Data that belongs to the cluster rather than
-// to its jobs is kept: its ID, its nodes, its tokens, and the counters for events and other numbers that must not be
-// reused. It returns how many bytes of output are in neither the backup nor the output store.
+// swapInRestoredState replaces the current state with one from a backup. It keeps the cluster's own ID, nodes and
+// tokens, as well as the counters whose numbers must not be reused. It returns how many bytes of the restored runs'
+// output are missing from both the backup and the output store.
 func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 	s := a.s
 	a.dropPackDraft()
@@ -218,18 +218,18 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 			key, hasOutput = current.OutputKey, true
 			// The output store has this output in its current form, packed or not.
 			if current.PackedBytes != r.PackedBytes {
-				restored.setOutputPacked(restored.mutRun(r.Num), current.PackedBytes, current.OutputOverhead)
+				restored.setOutputPacked(restored.mutableRun(r.Num), current.PackedBytes, current.OutputOverhead)
 			}
 		}
 		if key != r.OutputKey {
-			restored.mutRun(r.Num).OutputKey = key
+			restored.mutableRun(r.Num).OutputKey = key
 		}
 		if hasOutput {
 			usedKeys[cmp.Or(key, r.Num)] = true
 		} else if r.outputSize() > 0 {
-			incomplete := restored.mutRun(r.Num)
+			incomplete := restored.mutableRun(r.Num)
 			missingBytes += restored.markOutputMissing(incomplete)
-			if old.follows(CodeRules5) || restored.follows(CodeRules5) {
+			if old.rulesActive(CodeRules5) || restored.rulesActive(CodeRules5) {
 				incomplete.OutputDropped = true
 				incomplete.OutputNotRestored = true
 			}
@@ -253,7 +253,7 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 		}
 		return true
 	})
-	restored.keepHighWaterMarks(&old)
+	restored.carryOverJobProgress(&old)
 	// Use a generation that no existing object has. No view shares the restored state.
 	restored.gen = max(old.gen, restored.gen) + 1
 	restored.Index = old.Index
@@ -268,7 +268,7 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 	restored.DroppedEarly = old.DroppedEarly
 	restored.Readers = old.Readers
 	restored.PackDraft = old.PackDraft
-	restored.recordCode(old.HighestCode)
+	restored.recordCommandCode(old.HighestCode)
 	restored.AlertEvents = old.AlertEvents
 	restored.ClusterAlerts = old.ClusterAlerts
 	restored.DiskLimit = old.DiskLimit
@@ -283,9 +283,10 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 	return missingBytes
 }
 
-// keepHighWaterMarks copies each job's high-water mark and alert from old. Ticks that were decided after the backup
-// then stay decided, even if the clock goes back or a removed job is added again. s must not be shared with a view.
-func (s *state) keepHighWaterMarks(old *state) {
+// carryOverJobProgress copies each job's high-water mark (its newest decided tick) and alert from the old state into
+// the restored state s. This keeps ticks that were decided after the backup from running again, even if the clock goes
+// back or a removed job is added again. s must not be shared with a view.
+func (s *state) carryOverJobProgress(old *state) {
 	old.jobs.Scan(func(name string, oldJob *job) bool {
 		j, ok := s.jobs.Get(name)
 		if !ok {
@@ -305,19 +306,19 @@ func (s *state) keepHighWaterMarks(old *state) {
 	})
 }
 
-// hasSameOutput reports whether the finished run r from a backup has the same output as current, its counterpart in the
+// hasSameOutput reports whether backupRun is finished and has the same output as currentRun, its counterpart in the
 // current state. If so, the output store already has that output.
-func hasSameOutput(r, current *run) bool {
-	if current == nil || current.ID != r.ID || !r.State.Final() || r.Backs > 0 ||
-		current.numTargets() != r.numTargets() {
+func hasSameOutput(backupRun, currentRun *run) bool {
+	if currentRun == nil || currentRun.ID != backupRun.ID || !backupRun.State.Final() || backupRun.Backs > 0 ||
+		currentRun.numTargets() != backupRun.numTargets() {
 		return false
 	}
-	if r.packed != nil && current.packed != nil && bytes.Equal(r.packed.columns().tail, current.packed.columns().tail) {
+	if backupRun.packed != nil && currentRun.packed != nil && bytes.Equal(backupRun.packed.columns().tail, currentRun.packed.columns().tail) {
 		return true
 	}
-	for i := range r.numTargets() {
-		restoredTarget := r.targetAt(i)
-		currentTarget := current.targetAt(i)
+	for i := range backupRun.numTargets() {
+		restoredTarget := backupRun.targetAt(i)
+		currentTarget := currentRun.targetAt(i)
 		if restoredTarget.NextSeq != currentTarget.NextSeq || restoredTarget.StoredBytes != currentTarget.StoredBytes ||
 			restoredTarget.TruncatedBytes != currentTarget.TruncatedBytes {
 			return false

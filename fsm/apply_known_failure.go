@@ -2,8 +2,8 @@ package fsm
 
 import "github.com/syscollective/saltpeter"
 
-// MarkKnown marks a job's failure as known, with an optional remark, which suppresses its alerts. Off removes the mark.
-// The job's next success also removes it.
+// MarkKnown is the command that marks a job as a known failure, which suppresses the job's alerts. Remark is optional.
+// With the Off field set, the command removes the mark instead. The job's next success also removes the mark.
 type MarkKnown struct {
 	Job    string `cbor:"1,keyasint"`
 	Remark string `cbor:"2,keyasint,omitempty"`
@@ -11,9 +11,9 @@ type MarkKnown struct {
 }
 
 func (c *MarkKnown) apply(a *applier) any {
-	j := a.s.mutJob(c.Job)
+	j := a.s.mutableJob(c.Job)
 	if j == nil || !j.Active {
-		return reject(saltpeter.CodeNotFound, "job %q not found", c.Job)
+		return newRefusal(saltpeter.CodeNotFound, "job %q not found", c.Job)
 	}
 	if refusal := a.checkGroupAccess("job "+j.Name, j.Group); refusal != nil {
 		return refusal
@@ -23,7 +23,7 @@ func (c *MarkKnown) apply(a *applier) any {
 		return Done{}
 	}
 	if r, ok := a.s.runs.Get(j.StatusRun); !ok || r.State == saltpeter.RunOK {
-		return reject(saltpeter.CodeConflict, "job %q does not fail: its last run was ok, or it has none", c.Job)
+		return newRefusal(saltpeter.CodeConflict, "job %q does not fail: its last run was ok, or it has none", c.Job)
 	}
 	remark := sanitizeEventText(c.Remark)
 	actor := sanitizeEventText(a.env.Actor)
@@ -37,8 +37,8 @@ func (c *MarkKnown) apply(a *applier) any {
 	return Done{}
 }
 
-// clearKnownFailure removes j's known-failure mark, if it has one. It needs no rules check: only MarkKnown sets the
-// mark, so versions without that command never see one.
+// clearKnownFailure removes j's known-failure mark, if it has one. This is safe in a cluster with older versions,
+// because no mark can exist until every node supports MarkKnown.
 func (a *applier) clearKnownFailure(j *job, actor string) {
 	if j.KnownFailure == nil {
 		return
@@ -55,7 +55,7 @@ func (a *applier) clearKnownFailure(j *job, actor string) {
 
 // clearKnownFailureIfOK removes the job's known-failure mark if r is the job's last finished run and succeeded.
 func (a *applier) clearKnownFailureIfOK(r *run) {
-	if j := a.s.mutJob(r.Job); j != nil && r.State == saltpeter.RunOK && j.StatusRun == r.Num {
+	if j := a.s.mutableJob(r.Job); j != nil && r.State == saltpeter.RunOK && j.StatusRun == r.Num {
 		a.clearKnownFailure(j, "")
 	}
 }

@@ -11,42 +11,42 @@ func (c *StartRun) apply(a *applier) any {
 		return result
 	}
 	s, req := a.s, &c.Request
-	j := s.mutJob(req.Job)
+	j := s.mutableJob(req.Job)
 	if j == nil || !j.Active {
-		return reject(saltpeter.CodeNotFound, "job %q not found", req.Job)
+		return newRefusal(saltpeter.CodeNotFound, "job %q not found", req.Job)
 	}
 	def := s.definition(j.Digest).job
 	if refusal := a.checkGroupAccess("job "+j.Name, def.Group); refusal != nil {
 		return refusal
 	}
-	if s.isShadowed(j.Group) {
-		return reject(saltpeter.CodeConflict,
+	if s.isInShadowMode(j.Group) {
+		return newRefusal(saltpeter.CodeConflict,
 			"not started: group %q is in shadow mode, so another scheduler runs its jobs",
 			j.Group).
 			withHint("start it there, or take the group over: taken_over in saltpeter_config")
 	}
 	if w := s.windows.activeForJob(j.Name, j.Group, a.env.Millis, false); w != nil {
-		return reject(saltpeter.CodeConflict, "not started: %s%s", describeWindow(w), w.UntilText(a.env.Millis)).
-			withHint("%s", endWindowHint(w))
+		return newRefusal(saltpeter.CodeConflict, "not started: %s%s", describeWindow(w), w.UntilText(a.env.Millis)).
+			withHint("%s", howToEndMaintenance(w))
 	}
 	if req.Digest != "" && req.Digest != j.Digest.String() {
-		return reject(saltpeter.CodeConflict, "not started: job %q has changed just now", req.Job).withHint("try again")
+		return newRefusal(saltpeter.CodeConflict, "not started: job %q has changed just now", req.Job).withHint("try again")
 	}
-	if blocker := s.overlapBlocker(j, def, req.Machines, nil, a.env.Millis); blocker != "" && !s.canQueue(j, def) {
+	if blocker := s.describeOverlapBlocker(j, def, req.Machines, nil, a.env.Millis); blocker != "" && !s.canQueue(j, def) {
 		if def.Queue != "" {
-			return reject(saltpeter.CodeConflict,
+			return newRefusal(saltpeter.CodeConflict,
 				"not started: another start is already queued, and only one can wait").
 				withHint("see: spctl runs %s", j.Name)
 		}
-		return reject(saltpeter.CodeConflict, "not started: previous run %s is still running (allow_overlap is off)",
+		return newRefusal(saltpeter.CodeConflict, "not started: previous run %s is still running (allow_overlap is off)",
 			blocker).
 			withHint("wait for it, or: spctl kill %s", (&saltpeter.Skip{Detail: blocker}).Blocker())
 	}
 	return a.startManualRun(j, def, req, saltpeter.CauseManual, saltpeter.Digest{})
 }
 
-// RunCommand is the command behind spctl exec: it starts a manual run of a one-off job, and carries that job's
-// definition. Request.Key must be set.
+// RunCommand is the command behind spctl exec. It carries the definition of a one-off job, and starts a manual run of
+// it. Request.Key must be set.
 type RunCommand struct {
 	Definition []byte                 `cbor:"1,keyasint" since:"38,spctl exec"`
 	Request    saltpeter.StartRequest `cbor:"2,keyasint" since:"38,spctl exec"`
@@ -62,23 +62,23 @@ func (c *RunCommand) apply(a *applier) any {
 		return result
 	}
 	if len(a.env.Groups) > 0 {
-		return reject(saltpeter.CodeForbidden, "a role limited to groups can't use spctl exec")
+		return newRefusal(saltpeter.CodeForbidden, "a role limited to groups can't use spctl exec")
 	}
 	def, err := saltpeter.DecodeJob(c.Definition)
 	if err != nil || !def.OneOff || def.Name != saltpeter.ExecJob {
-		return reject(saltpeter.CodeInvalid, "invalid definition for spctl exec")
+		return newRefusal(saltpeter.CodeInvalid, "invalid definition for spctl exec")
 	}
 	if w := s.windows.activeForJob(def.Name, def.Group, a.env.Millis, false); w != nil {
-		return reject(saltpeter.CodeConflict, "not started: %s%s", describeWindow(w), w.UntilText(a.env.Millis)).
-			withHint("%s", endWindowHint(w))
+		return newRefusal(saltpeter.CodeConflict, "not started: %s%s", describeWindow(w), w.UntilText(a.env.Millis)).
+			withHint("%s", howToEndMaintenance(w))
 	}
-	j := s.mutJob(def.Name)
+	j := s.mutableJob(def.Name)
 	switch {
 	case j == nil:
 		j = &job{gen: s.gen, Name: def.Name}
 		s.jobs.Set(j.Name, j)
 	case j.Active:
-		return reject(saltpeter.CodeConflict,
+		return newRefusal(saltpeter.CodeConflict,
 			"not started: spctl exec needs the name %s, but a job has it", def.Name).
 			withHint("rename that job")
 	}
@@ -93,18 +93,18 @@ func (c *RunCommand) apply(a *applier) any {
 // maxShownCommandBytes is how much of a one-off shell command is stored in its run, for display in lists.
 const maxShownCommandBytes = 500
 
-// checkIdempotencyKey returns nil if req is a new request. For a repeated request it returns the original result. It
-// returns a *Refusal if the key is missing or was used for a different request.
+// checkIdempotencyKey detects repeated start requests. It returns nil if req is new, and the original result if req is
+// a repeat. It returns a *Refusal if the key is missing or was used for a different request.
 func (a *applier) checkIdempotencyKey(req *saltpeter.StartRequest, defDigest saltpeter.Digest) any {
 	if req.Key == "" {
-		return reject(saltpeter.CodeInvalid, "a manual start needs an idempotency key")
+		return newRefusal(saltpeter.CodeInvalid, "a manual start needs an idempotency key")
 	}
 	previous, ok := a.s.startKeys.Get(req.Key)
 	switch {
 	case !ok:
 		return nil
 	case previous.RequestDigest != requestDigest(req, defDigest):
-		return reject(saltpeter.CodeMismatch, "idempotency key %q was used for another request, which made run %s",
+		return newRefusal(saltpeter.CodeMismatch, "idempotency key %q was used for another request, which made run %s",
 			req.Key, previous.RunID).
 			withHint("use a new key for a new request")
 	default:
@@ -131,24 +131,24 @@ func (a *applier) startManualRun(
 	r.Origin = a.env.Origin
 	if r.Parent != "" {
 		r.Cause = saltpeter.CauseRerun
-		a.s.inheritAfter(r, a.s.runs.findByID(r.Parent))
+		a.s.inheritTriggeringRun(r, a.s.runs.findByID(r.Parent))
 	}
 	if def.OneOff {
 		r.Command = strings.ToValidUTF8(def.Command[:min(len(def.Command), maxShownCommandBytes)], "")
 	}
 	a.beginRun(j, r)
-	a.s.addStartKey(startKey{
+	a.s.addIdempotencyRecord(idempotencyRecord{
 		Key: req.Key, Run: r.Num, RunID: r.ID, RequestDigest: requestDigest(req, defDigest), Millis: a.env.Millis,
 	})
 	return RunStarted{Run: r.Num, RunID: r.ID}
 }
 
-// requestDigest hashes the content of req without its idempotency key. A non-zero defDigest, the digest of a one-off
-// job's definition, is included.
+// requestDigest hashes the content of req, excluding its idempotency key. For a one-off job, the hash also covers
+// defDigest, the digest of the job's definition. For other jobs, defDigest is zero.
 func requestDigest(req *saltpeter.StartRequest, defDigest saltpeter.Digest) saltpeter.Digest {
 	withoutKey := *req
 	withoutKey.Key = ""
-	b, err := encMode.Marshal(withoutKey)
+	b, err := cborEncoder.Marshal(withoutKey)
 	if err != nil { // cannot happen: a request contains only strings
 		return saltpeter.Digest{}
 	}

@@ -30,7 +30,7 @@ func (a *applier) applyReport(report *saltpeter.Report) {
 	if a.reportRejectReason(report) != "" {
 		return
 	}
-	r := a.s.mutRun(report.Ref.Run)
+	r := a.s.mutableRun(report.Ref.Run)
 	i := report.Ref.Target
 	for k := range report.Updates {
 		if r.targetAt(i).hasFlag(flagDone) {
@@ -38,12 +38,12 @@ func (a *applier) applyReport(report *saltpeter.Report) {
 		}
 		a.applyUpdate(r, i, &report.Updates[k])
 	}
-	a.finishIfDone(r)
+	a.finishRunIfDone(r)
 }
 
-// reportRejectReason returns why a report is rejected, or "" if it is accepted. The grant holder's nonce is deleted
-// with its final result. After that, any report for the target is accepted, and the response shows that the target is
-// done.
+// reportRejectReason returns why a wrapper's report is rejected, or "" if it is accepted. Normally only the wrapper
+// that was granted the start may report. Once the final result is recorded, that wrapper's nonce is deleted, so any
+// report is accepted and answered with "done".
 func (a *applier) reportRejectReason(report *saltpeter.Report) string {
 	r, ok := a.s.runs.Get(report.Ref.Run)
 	if !ok || report.Ref.Target >= r.numTargets() {
@@ -78,34 +78,34 @@ func (a *applier) applyUpdate(r *run, i uint32, update *saltpeter.Update) {
 	case saltpeter.UpdateStarted:
 		a.recordStarted(r, i)
 	case saltpeter.UpdateOutput, saltpeter.UpdateSkip:
-		if a.checkSequence(r, i, update) && canStoreChunk(update) {
+		if a.checkUpdateInSequence(r, i, update) && canStoreChunk(update) {
 			a.recordStarted(r, i)
 			a.recordOutput(r, i, update)
 		}
 	case saltpeter.UpdateResult:
-		if a.checkSequence(r, i, update) {
+		if a.checkUpdateInSequence(r, i, update) {
 			a.recordStarted(r, i)
-			r.mutTarget(i).NextSeq++
+			r.mutableTarget(i).NextSeq++
 			a.recordConfirmedResult(r, i, resultFromUpdate(update))
 		}
 	case saltpeter.UpdateDeclined:
-		a.recordDeclined(r, i, update)
+		a.recordDeclinedStart(r, i, update)
 	case saltpeter.UpdateRemark:
-		r.mutTarget(i).Text = update.Text
-		a.markChanged(r.Num)
+		r.mutableTarget(i).Text = update.Text
+		a.markRunChanged(r.Num)
 	case saltpeter.UpdateSoftTimeout:
 		// Wrappers repeat this update after they reconnect.
 		if r.targetAt(i).hasFlag(flagSoftTimeout) {
 			return
 		}
-		r.mutTarget(i).Flags |= flagSoftTimeout
+		r.mutableTarget(i).Flags |= flagSoftTimeout
 		a.emitTargetEvent(r, i, saltpeter.Event{Type: saltpeter.EventSoftTimeout, Text: update.Text})
 	}
 }
 
-// checkSequence reports whether a numbered update is the next one expected for target i. If the update skips a number,
-// all further updates of that target in this command fail the check too.
-func (a *applier) checkSequence(r *run, i uint32, update *saltpeter.Update) bool {
+// checkUpdateInSequence reports whether the update has the next sequence number expected for target i. After a gap in
+// the numbers, it returns false for all further updates of that target in the current command.
+func (a *applier) checkUpdateInSequence(r *run, i uint32, update *saltpeter.Update) bool {
 	ref := saltpeter.TargetRef{Run: r.Num, Target: i}
 	next := r.targetAt(i).NextSeq
 	if update.Seq > next {
@@ -117,7 +117,7 @@ func (a *applier) checkSequence(r *run, i uint32, update *saltpeter.Update) bool
 	return update.Seq == next && !a.seqGaps[ref]
 }
 
-// recordStarted records that the command of target i is running. If the target already has an assumed result, it is
+// recordStarted records that the command of target i is running. If the machine had been assumed lost, the target is
 // marked as reconnected.
 func (a *applier) recordStarted(r *run, i uint32) {
 	t := r.targetAt(i)
@@ -126,7 +126,7 @@ func (a *applier) recordStarted(r *run, i uint32) {
 		t = a.setTargetState(r, i, saltpeter.Started)
 		t.StartedMillis = a.env.Millis
 	case t.State.Final() && t.hasFlag(flagAssumed) && !t.hasFlag(flagReconnected):
-		t = r.mutTarget(i)
+		t = r.mutableTarget(i)
 		if t.StartedMillis == 0 {
 			t.StartedMillis = a.env.Millis
 		}
@@ -140,13 +140,13 @@ func canStoreChunk(update *saltpeter.Update) bool {
 		update.Skipped <= saltpeter.MaxSkipped && len(update.Data) <= outlog.MaxData
 }
 
-// recordOutput stores a chunk of output for target i. Beyond limits that a correct wrapper never reaches, the bytes are
-// counted as truncated instead of stored.
+// recordOutput stores a chunk of output for target i. If the target has exceeded its output limits, which a correct
+// wrapper never does, the bytes are only counted as truncated.
 func (a *applier) recordOutput(r *run, i uint32, update *saltpeter.Update) {
-	t := r.mutTarget(i)
+	t := r.mutableTarget(i)
 	job := a.s.definition(r.Digest).job
 	frame := outlog.Frame{Seq: update.Seq, Kind: outlog.Data, AtMillis: update.AtMillis, Data: update.Data}
-	withinChunkLimit := !a.s.follows(CodeRules2) || update.Seq <= maxStoredChunks(job)
+	withinChunkLimit := !a.s.rulesActive(CodeRules2) || update.Seq <= maxStoredChunks(job)
 	switch {
 	case update.Kind == saltpeter.UpdateSkip:
 		// A skip covers update.Covers sequence numbers, and is stored under the last one.
@@ -162,20 +162,20 @@ func (a *applier) recordOutput(r *run, i uint32, update *saltpeter.Update) {
 		}
 	}
 	if withinChunkLimit {
-		a.storeFrame(r, t, i, &frame)
+		a.storeOutputFrame(r, t, i, &frame)
 	}
 	t.TruncatedBytes += frame.Skipped
 	t.NextSeq = frame.Seq + 1
 	a.changed.Words = append(a.changed.Words, saltpeter.TargetRef{Run: r.Num, Target: i})
 }
 
-func (a *applier) storeFrame(r *run, t *target, i uint32, frame *outlog.Frame) {
+func (a *applier) storeOutputFrame(r *run, t *target, i uint32, frame *outlog.Frame) {
 	key := outlog.Key{Run: r.outputStoreKey(), Target: i}
 	a.effects.appendOutput(key, *frame)
 	oldSize := r.outputSize()
 	t.StoredBytes += uint64(len(frame.Data))
 	r.storedBytes += uint64(len(frame.Data))
-	if a.s.follows(CodeRules2) {
+	if a.s.rulesActive(CodeRules2) {
 		r.OutputOverhead += uint64(outlog.Overhead(key, frame))
 	}
 	a.s.updateOutputTotals(r, oldSize)
@@ -197,9 +197,9 @@ func resultFromUpdate(update *saltpeter.Update) targetResult {
 	return result
 }
 
-// recordDeclined records the grant holder's report that it did not and will not run the command. This applies to a
-// granted target, and also replaces the assumed result (253, lost) of a target that never started.
-func (a *applier) recordDeclined(r *run, i uint32, update *saltpeter.Update) {
+// recordDeclinedStart records that a wrapper was granted the start, but did not and will not run the command. This also
+// replaces an assumed result (253, lost). It does nothing if the command is known to have started.
+func (a *applier) recordDeclinedStart(r *run, i uint32, update *saltpeter.Update) {
 	t := r.targetAt(i)
 	if t.StartedMillis != 0 {
 		return
@@ -208,14 +208,14 @@ func (a *applier) recordDeclined(r *run, i uint32, update *saltpeter.Update) {
 	switch {
 	case update.Cause == saltpeter.EndKill:
 		result.state = saltpeter.Killed
-	case update.Cause == saltpeter.EndUnmatched && a.s.follows(CodeRules2):
+	case update.Cause == saltpeter.EndUnmatched && a.s.rulesActive(CodeRules2):
 		result.state = saltpeter.Unmatched
 	}
 	a.recordConfirmedResult(r, i, result)
 }
 
-// recordConfirmedResult records a result that the grant holder reported. It either ends target i or replaces an assumed
-// result.
+// recordConfirmedResult records a result that the target's own wrapper reported. It ends target i or, if the target has
+// only an assumed result, replaces that result.
 func (a *applier) recordConfirmedResult(r *run, i uint32, result targetResult) {
 	t := r.targetAt(i)
 	switch {

@@ -9,13 +9,13 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// Minimum ages for retention. The limits on age and number of runs never delete a run that is younger than
-// minRunAgeMillis, or than minAssumedRunAgeMillis if it has an assumed result. Only the hard limits on the totals do.
+// Minimum ages for retention. A run is safe from history_age and history_runs until it is minRunAgeMillis old, or
+// minAssumedRunAgeMillis if it has an assumed result. Only the hard limits on the totals can delete it earlier.
 const (
-	minRunAgeMillis        = 3600 * 1000
-	minAssumedRunAgeMillis = 24 * 3600 * 1000
-	startKeyTTLMillis      = 24 * 3600 * 1000
-	restoreDraftTTLMillis  = 3600 * 1000 // counted from the last part received
+	minRunAgeMillis         = 3600 * 1000
+	minAssumedRunAgeMillis  = 24 * 3600 * 1000
+	idempotencyKeyTTLMillis = 24 * 3600 * 1000
+	restoreDraftTTLMillis   = 3600 * 1000 // counted from the last part received
 	// removedJobTTLSeconds is how long a removed job keeps its high-water mark. If the job is added again, no tick is
 	// repeated unless the clock went back by more than this.
 	removedJobTTLSeconds = 25 * 3600
@@ -40,73 +40,74 @@ func (c *Retain) apply(a *applier) any {
 	if c.Round != 0 {
 		now = s.advanceRetentionClock(now, c.Doubt)
 	}
-	if s.follows(CodeRules5) {
+	if s.rulesActive(CodeRules5) {
 		s.DiskLimit = c.Disk
 	}
-	s.endDelayIfDue(now)
+	s.endDeletionDelayIfDue(now)
 	s.pruneWindows(now)
-	s.pruneStartKeys(now)
+	s.pruneIdempotencyKeys(now)
 	s.pruneRemovedJobs(now / 1000)
 	if s.restoreDraft != nil && s.restoreDraft.lastPartMillis < now-restoreDraftTTLMillis {
 		// The client has abandoned the restore, and its parts may be as large as the rest of the state.
 		a.dropRestoreDraft()
 	}
-	if c.Feed > 0 && s.follows(CodeRules3) {
+	if c.Feed > 0 && s.rulesActive(CodeRules3) {
 		a.effects.trimFeed(c.Feed)
 	}
 	round := retentionRound{a: a, s: s, now: now, outputLimit: s.outputLimitFor(c)}
-	round.result.More = round.enforceTotals() || round.enforceRunsPerJob() || round.enforceAge()
+	round.result.More = round.enforceHardLimits() || round.enforceRunsPerJob() || round.enforceMaxRunAge()
 	if c.Round != 0 {
 		s.LastRetain = lastRetain{Round: c.Round, Retained: round.result}
 	}
 	return round.result
 }
 
-// maxClockStepMillis is the most that the retention clock moves in one retention check by the leader. Checks happen
-// every few seconds, so the clock catches up quickly after a long shutdown. But if the wall clock jumps ahead by a
-// month, history is lost in steps of minutes, which leaves time to notice.
-const maxClockStepMillis = 10 * 60 * 1000
+// maxRetentionClockStepMillis limits how far the clock that retention uses can move in one check by the leader. If the
+// wall clock jumps ahead by a month, history is then lost in steps of minutes, which leaves time to notice. Checks
+// happen every few seconds, so the clock still catches up quickly after a long shutdown.
+const maxRetentionClockStepMillis = 10 * 60 * 1000
 
-// overfullIntervalMillis is how long a job may exceed history_runs before a retention round is due.
+// overfullIntervalMillis is how long a job may have more than history_runs runs before another Retain command is due.
 const overfullIntervalMillis = 60 * 1000
 
-// outputLimitFor returns how many bytes of output may remain after the retention round c.
+// outputLimitFor returns how many bytes of output may remain stored after the Retain command c.
 func (s *state) outputLimitFor(c *Retain) int64 {
 	limit := s.activeLimits.Output
 	overrides := c.Output < limit || s.activeLimits.ByDisk
-	if c.Output > 0 && s.follows(CodeRules3) && overrides {
+	if c.Output > 0 && s.rulesActive(CodeRules3) && overrides {
 		limit = c.Output
 	}
 	return limit
 }
 
-// OutputByDisk reports whether large disks may raise output_total, which is the case if no configuration file sets it.
+// OutputByDisk reports whether the output_total limit may grow to fit large disks. It may if no configuration file sets
+// the limit.
 func (v *View) OutputByDisk() bool { return v.s.activeLimits.ByDisk }
 
 // OutputBytes returns how many bytes count against output_total.
 func (v *View) OutputBytes() int64 { return int64(v.s.outputBytes) }
 
-// RetainDue reports whether the retention round next is worth proposing at millis. Each round costs a log entry, so
-// while no total is exceeded and no job has too many runs, a round is due only every ten minutes (maxClockStepMillis).
-func (v *View) RetainDue(millis int64, next *Retain) bool {
+// RetainDue reports whether the given Retain command is worth proposing at millis. Each one costs a log entry. So while
+// no total is exceeded and no job has too many runs, one is due only every ten minutes (maxRetentionClockStepMillis).
+func (v *View) RetainDue(millis int64, proposal *Retain) bool {
 	s := v.s
 	elapsed := millis - s.RetentionClock
 	switch {
-	case s.LastRetain.Retained.More, s.exceedsRunTotals(), int64(s.outputBytes) > s.outputLimitFor(next):
+	case s.LastRetain.Retained.More, s.exceedsRunTotals(), int64(s.outputBytes) > s.outputLimitFor(proposal):
 		return true
-	case next.Disk.differsFrom(s.DiskLimit), !next.Doubt && s.delayEndMillis() != 0 && millis >= s.delayEndMillis():
+	case proposal.Disk.differsFrom(s.DiskLimit), !proposal.Doubt && s.deletionDelayEndMillis() != 0 && millis >= s.deletionDelayEndMillis():
 		return true
-	case next.Doubt: // the retention clock does not advance
+	case proposal.Doubt: // the retention clock does not advance
 		return s.overfullJobs.Len() > 0
 	default:
 		overfullDue := elapsed >= overfullIntervalMillis && s.overfullJobs.Len() > 0
-		return elapsed < 0 || elapsed >= maxClockStepMillis || overfullDue
+		return elapsed < 0 || elapsed >= maxRetentionClockStepMillis || overfullDue
 	}
 }
 
-// advanceRetentionClock moves the retention clock toward millis, and returns the time that this round uses to compute
-// ages. The clock does not move if the proposer's clock is suspect. Nor does it move if the previous round left work to
-// do, because consecutive rounds count as one check.
+// advanceRetentionClock moves the retention clock toward millis, and returns the time from which the current Retain
+// command computes ages. The clock stands still if the proposer's clock is suspect. It also stands still if this
+// command only continues work that the previous one left unfinished.
 func (s *state) advanceRetentionClock(millis int64, clockSuspect bool) int64 {
 	if clockSuspect || s.LastRetain.Retained.More {
 		return min(millis, s.RetentionClock)
@@ -115,7 +116,7 @@ func (s *state) advanceRetentionClock(millis int64, clockSuspect bool) int64 {
 		s.RetentionClock = millis
 	} else {
 		// The clock can also move backward, because the previous proposer's clock may have been ahead.
-		s.RetentionClock = min(max(millis, s.RetentionClock-maxClockStepMillis), s.RetentionClock+maxClockStepMillis)
+		s.RetentionClock = min(max(millis, s.RetentionClock-maxRetentionClockStepMillis), s.RetentionClock+maxRetentionClockStepMillis)
 	}
 	return min(millis, s.RetentionClock)
 }
@@ -131,7 +132,8 @@ type retentionRound struct {
 	trimmedTargets int   // number of targets whose output was deleted
 }
 
-// dropRun deletes a run, and reports whether this round may delete more.
+// dropRun deletes a run, and reports whether the current Retain command may delete more before it reaches its work
+// limit.
 func (rt *retentionRound) dropRun(num uint64) bool {
 	r, _ := rt.s.runs.Get(num)
 	rt.result.Runs++
@@ -144,16 +146,16 @@ func (rt *retentionRound) dropRun(num uint64) bool {
 	return rt.result.Targets < maxDropsPerRound && rt.result.Runs < maxDropsPerRound
 }
 
-// canExpire reports whether the limits on age and number of runs may delete r.
+// canExpire reports whether r may be deleted under history_age or history_runs.
 func (rt *retentionRound) canExpire(r *run) bool {
 	age := rt.now - r.EndedMillis
 	mayGetLateResult := r.assumedCount != 0 && age < minAssumedRunAgeMillis
-	return age >= minRunAgeMillis && !mayGetLateResult && !rt.s.isDeletedLast(r) && !rt.mustKeep(r)
+	return age >= minRunAgeMillis && !mayGetLateResult && !rt.s.hasRetentionPriority(r) && !rt.mustKeep(r)
 }
 
-// mustKeep reports whether r must be kept regardless of any limit. That is the case if it is unfinished, has a
-// reconnected target or awaits a retry. It is also the case if its tick is above the job's high-water mark after
-// PullMarks, because the tick would then be claimed again.
+// mustKeep reports whether r must be kept regardless of any limit. That is the case if r is unfinished, awaits a retry,
+// or has a lost machine that reconnected. It is also the case if PullMarks has lowered the job's high-water mark below
+// r's tick, because deleting r would let that tick run again.
 func (rt *retentionRound) mustKeep(r *run) bool {
 	j, ok := rt.s.jobs.Get(r.Job)
 	tickIsAhead := ok && r.Tick > j.HighWaterMark
@@ -167,35 +169,36 @@ func (s *state) exceedsRunTotals() bool {
 
 func (rt *retentionRound) exceedsOutputTotal() bool { return int64(rt.s.outputBytes) > rt.outputLimit }
 
-// enforceTotals enforces the hard limits, and reports whether another round is needed. Before Rules4, excess output is
-// freed by deleting the oldest runs that have output. Since Rules4 only the output is deleted.
-func (rt *retentionRound) enforceTotals() (more bool) {
-	if rt.s.follows(CodeRules5) {
-		return rt.enforceTotal(false, rt.s.exceedsRunTotals) || rt.dropOutputNewestLast()
+// enforceHardLimits enforces the cluster-wide limits on runs, targets and output, and reports whether work remains for
+// another Retain command. Since the Rules4 upgrade, excess output is deleted without its runs. Before that, the oldest
+// runs with output are deleted entirely.
+func (rt *retentionRound) enforceHardLimits() (more bool) {
+	if rt.s.rulesActive(CodeRules5) {
+		return rt.dropRunsUntilWithinLimit(false, rt.s.exceedsRunTotals) || rt.enforceOutputTotal()
 	}
-	if rt.s.follows(CodeRules4) {
-		return rt.enforceTotal(false, rt.s.exceedsRunTotals) ||
-			rt.trimToFairShares(nothingReserved, rt.s.isDeletedLast, func(*run) bool { return false })
+	if rt.s.rulesActive(CodeRules4) {
+		return rt.dropRunsUntilWithinLimit(false, rt.s.exceedsRunTotals) ||
+			rt.trimOutputToFairShares(noExemptBytes, rt.s.hasRetentionPriority, func(*run) bool { return false })
 	}
-	return rt.enforceTotal(false, rt.s.exceedsRunTotals) || rt.enforceTotal(true, rt.exceedsOutputTotal)
+	return rt.dropRunsUntilWithinLimit(false, rt.s.exceedsRunTotals) || rt.dropRunsUntilWithinLimit(true, rt.exceedsOutputTotal)
 }
 
-// enforceTotal deletes runs, oldest first, until exceeded returns false. It starts with the runs that canExpire allows,
-// continues with younger runs, and deletes each job's newest success and failure last. It never deletes a run that
-// mustKeep protects. It reports whether another round is needed.
-func (rt *retentionRound) enforceTotal(withOutput bool, exceeded func() bool) (more bool) {
+// dropRunsUntilWithinLimit deletes runs, oldest first, until isOverLimit returns false. It starts with the runs that
+// canExpire allows, continues with younger runs, and deletes each job's newest success and failure last. It never
+// deletes a run that mustKeep protects. It reports whether work remains for another Retain command.
+func (rt *retentionRound) dropRunsUntilWithinLimit(onlyWithOutput bool, isOverLimit func() bool) (more bool) {
 	passes := [...]func(*run) bool{
 		rt.canExpire,
-		func(r *run) bool { return !rt.s.isDeletedLast(r) && !rt.mustKeep(r) },
+		func(r *run) bool { return !rt.s.hasRetentionPriority(r) && !rt.mustKeep(r) },
 		func(r *run) bool { return !rt.mustKeep(r) },
 	}
 	until := rt.now - minRunAgeMillis
 	for _, canDrop := range passes {
-		if !exceeded() {
+		if !isOverLimit() {
 			return false
 		}
-		for _, num := range rt.oldestRuns(withOutput, canDrop, until) {
-			if !exceeded() {
+		for _, num := range rt.oldestDroppableRuns(onlyWithOutput, canDrop, until) {
+			if !isOverLimit() {
 				return false
 			}
 			if !rt.dropRun(num) {
@@ -207,13 +210,13 @@ func (rt *retentionRound) enforceTotal(withOutput bool, exceeded func() bool) (m
 	return false
 }
 
-// oldestRuns returns the finished runs for which canDrop is true, in order of end time. It stops at the first run that
-// ended after until. If withOutput is true, it only considers runs with output.
-func (rt *retentionRound) oldestRuns(withOutput bool, canDrop func(*run) bool, until int64) []uint64 {
+// oldestDroppableRuns returns the finished runs that pass canDrop and ended no later than maxEndMillis, in order of end
+// time. If onlyWithOutput is true, it ignores runs without output.
+func (rt *retentionRound) oldestDroppableRuns(onlyWithOutput bool, canDrop func(*run) bool, maxEndMillis int64) []uint64 {
 	var nums []uint64
 	scanned := 0
-	rt.s.runs.scanByEnd(withOutput, func(r *run) bool {
-		if r.EndedMillis > until {
+	rt.s.runs.scanByEndTime(onlyWithOutput, func(r *run) bool {
+		if r.EndedMillis > maxEndMillis {
 			return false
 		}
 		if canDrop(r) {
@@ -225,8 +228,8 @@ func (rt *retentionRound) oldestRuns(withOutput bool, canDrop func(*run) bool, u
 	return nums
 }
 
-// enforceRunsPerJob enforces history_runs, and reports whether another round is needed. It resumes at the job where the
-// previous round stopped, so that every job gets its turn.
+// enforceRunsPerJob deletes runs beyond each job's history_runs, and reports whether work remains for another Retain
+// command. It resumes at the job where the previous command stopped, so that every job gets its turn.
 func (rt *retentionRound) enforceRunsPerJob() (more bool) {
 	s := rt.s
 	var names []string
@@ -254,9 +257,9 @@ func (rt *retentionRound) enforceRunsPerJob() (more bool) {
 	return false
 }
 
-// excessRuns returns the job's runs beyond history_runs that can be deleted, oldest first, and how many runs it
-// scanned. It stops at the first run that was claimed within the last hour, because that run and all later ones are too
-// young. It does not stop at a run that a wrong clock claimed in the future.
+// excessRuns returns the job's deletable runs beyond history_runs, oldest first, and how many runs it scanned. The scan
+// stops at the first run claimed within the last hour, because all runs from there on are too young. A claim time in
+// the future, which comes from a wrong clock, does not stop the scan.
 func (rt *retentionRound) excessRuns(name string) (nums []uint64, scanned int) {
 	j, ok := rt.s.jobs.Get(name)
 	if !ok || len(j.Runs) <= rt.s.limits.Runs {
@@ -280,9 +283,10 @@ func (rt *retentionRound) excessRuns(name string) (nums []uint64, scanned int) {
 	return nums, scanned
 }
 
-// enforceAge deletes runs that are older than history_age, and reports whether another round is needed.
-func (rt *retentionRound) enforceAge() (more bool) {
-	for _, num := range rt.oldestRuns(false, rt.canExpire, rt.now-rt.s.limits.AgeMillis-1) {
+// enforceMaxRunAge deletes runs that are older than history_age, and reports whether work remains for another Retain
+// command.
+func (rt *retentionRound) enforceMaxRunAge() (more bool) {
+	for _, num := range rt.oldestDroppableRuns(false, rt.canExpire, rt.now-rt.s.limits.AgeMillis-1) {
 		if !rt.dropRun(num) {
 			return true
 		}
@@ -303,7 +307,7 @@ func (a *applier) dropRun(r *run) {
 	s.outputBytes -= r.outputSize()
 	s.addDefinitionRef(r.Digest, -1)
 	a.effects.dropOutput(r.outputStoreKey())
-	if j := s.mutJob(r.Job); j != nil {
+	if j := s.mutableJob(r.Job); j != nil {
 		j.removeRun(r.Num, s.gen)
 		j.outputBytes -= r.outputSize()
 		s.trackRemovedJob(j)
@@ -332,11 +336,11 @@ func (j *job) removeRun(num, gen uint64) {
 	}
 }
 
-// pruneStartKeys deletes idempotency keys that are older than a day.
-func (s *state) pruneStartKeys(millis int64) {
+// pruneIdempotencyKeys deletes the idempotency keys of manual runs once they are older than a day.
+func (s *state) pruneIdempotencyKeys(millis int64) {
 	for range maxDropsPerRound {
 		oldest, ok := s.startKeysByTime.Min()
-		if !ok || oldest.millis >= millis-startKeyTTLMillis {
+		if !ok || oldest.millis >= millis-idempotencyKeyTTLMillis {
 			return
 		}
 		s.startKeysByTime.Delete(oldest)
@@ -344,7 +348,8 @@ func (s *state) pruneStartKeys(millis int64) {
 	}
 }
 
-// pruneRemovedJobs deletes inactive jobs without runs, removedJobTTLSeconds after their last tick.
+// pruneRemovedJobs deletes jobs that were removed from the configuration and have no runs left, once
+// removedJobTTLSeconds have passed since their last tick.
 func (s *state) pruneRemovedJobs(tick int64) {
 	var names []string
 	s.removedJobs.Scan(func(name string, _ struct{}) bool {
@@ -361,7 +366,7 @@ func (s *state) pruneRemovedJobs(tick int64) {
 }
 
 func (c *LoseSegments) apply(a *applier) any {
-	if refusal := a.checkTerm(); refusal != nil { // only the current leader asks the members for their segments
+	if refusal := a.checkLeaderTerm(); refusal != nil { // only the current leader asks the members for their segments
 		return refusal
 	}
 	if len(c.Segments) == 0 || c.Round != a.s.LastLossRound+1 {

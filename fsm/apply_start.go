@@ -38,7 +38,7 @@ func (c *StartTarget) apply(a *applier) any {
 	if r == nil {
 		return GrantResult{Refusal: reason}
 	}
-	r = a.s.mutRun(r.Num)
+	r = a.s.mutableRun(r.Num)
 	a.detectSecondHost(r, req.Ref.Target, &req.Sight)
 	if t := r.targetAt(req.Ref.Target); t.State != saltpeter.Launched {
 		return t.grantResponse(req.Nonce)
@@ -46,8 +46,8 @@ func (c *StartTarget) apply(a *applier) any {
 	return a.grantStart(r, req)
 }
 
-// grantResponse returns the response to a grant request for a target that is no longer in state Launched. It changes
-// nothing.
+// grantResponse answers a wrapper's request to start the command, for a target whose start was already granted or that
+// has ended. It changes nothing.
 func (t *target) grantResponse(nonce saltpeter.Nonce) GrantResult {
 	switch {
 	case t.State == saltpeter.Granted && t.nonce != nil && *t.nonce == nonce && !nonce.IsExecutionNonce():
@@ -63,12 +63,12 @@ func (t *target) grantResponse(nonce saltpeter.Nonce) GrantResult {
 	}
 }
 
-// detectSecondHost sets flagTwoHosts on target i if a wrapper reports a different boot ID than the grant holder. That
-// means that two hosts use the same machine ID.
+// detectSecondHost sets flagTwoHosts on target i if two hosts appear to use the same machine ID. The sign of that is a
+// wrapper whose boot ID differs from that of the wrapper that was granted the start.
 func (a *applier) detectSecondHost(r *run, i uint32, wrapper *saltpeter.WrapperInfo) {
 	if r.targetAt(i).isSecondHost(wrapper) {
-		r.mutTarget(i).Flags |= flagTwoHosts
-		a.markChanged(r.Num)
+		r.mutableTarget(i).Flags |= flagTwoHosts
+		a.markRunChanged(r.Num)
 	}
 }
 
@@ -77,9 +77,9 @@ func (t *target) isSecondHost(wrapper *saltpeter.WrapperInfo) bool {
 		wrapper.BootID != t.host.Value().bootID
 }
 
-// DecidedGrant reports whether a StartTarget or RefuseLock command for this target would change nothing, because the
-// target is already decided. If so, result is what StartTarget would return. The result is only reliable after a
-// barrier.
+// DecidedGrant lets a caller answer a wrapper's start request without writing a log entry. decided is true if a
+// StartTarget or RefuseLock command for this target would change nothing; result is then what StartTarget would return.
+// The answer is only reliable after a raft barrier.
 func (v *View) DecidedGrant(
 	ref saltpeter.TargetRef, wrapper *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
 ) (result GrantResult, decided bool) {
@@ -101,12 +101,12 @@ func (a *applier) grantStart(r *run, req *saltpeter.GrantRequest) GrantResult {
 	if w := a.s.windows.activeForMachine(req.Sight.Machine, a.env.Millis); w != nil {
 		state := a.s.stateForSkippedTarget(r, req.Sight.Machine, saltpeter.InMaintenance)
 		a.endTarget(r, i, targetResult{state: state, text: describeWindow(w)})
-		a.finishIfDone(r)
+		a.finishRunIfDone(r)
 		return GrantResult{Refusal: rejectMaintenance}
 	}
 	if reason := a.s.lateGrantReason(r, a.env.Millis); reason != "" {
 		a.endTarget(r, i, targetResult{state: saltpeter.NotStarted, text: reason})
-		a.finishIfDone(r)
+		a.finishRunIfDone(r)
 		return r.targetAt(i).grantResponse(req.Nonce)
 	}
 	t := a.setTargetState(r, i, saltpeter.Granted)
@@ -123,12 +123,12 @@ func (c *RefuseLock) apply(a *applier) any {
 	if r == nil {
 		return GrantResult{Refusal: reason}
 	}
-	r = a.s.mutRun(r.Num)
+	r = a.s.mutableRun(r.Num)
 	i := c.Refusal.Ref.Target
 	a.detectSecondHost(r, i, &c.Refusal.Sight)
 	if r.targetAt(i).State == saltpeter.Launched {
 		a.endTarget(r, i, targetResult{state: saltpeter.NotStarted, text: c.Refusal.Text})
-		a.finishIfDone(r)
+		a.finishRunIfDone(r)
 	}
 	return Done{}
 }

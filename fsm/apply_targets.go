@@ -12,10 +12,10 @@ import (
 var noHostInfo = unique.Make(hostInfo{})
 
 func (c *SetTargets) apply(a *applier) any {
-	if refusal := a.checkTerm(); refusal != nil {
+	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
 	}
-	r := a.s.mutRun(c.Run)
+	r := a.s.mutableRun(c.Run)
 	if r == nil {
 		return rejectMissingRun(c.Run)
 	}
@@ -24,14 +24,14 @@ func (c *SetTargets) apply(a *applier) any {
 		return Done{} // a complete list was already applied, or the run has ended
 	}
 	if blocker := a.s.blockingRun(r); blocker != nil {
-		return reject(saltpeter.CodeConflict, "%s waits for the end of %s", r.ID, blocker.ID)
+		return newRefusal(saltpeter.CodeConflict, "%s waits for the end of %s", r.ID, blocker.ID)
 	}
 	draft := targetDraft{Attempt: c.Attempt}
 	if c.Part != 0 && r.draft != nil {
 		draft = *r.draft
 	}
 	if draft.Attempt != c.Attempt || c.Part < 0 || draft.NextPart < c.Part {
-		return reject(saltpeter.CodeConflict, "part %d of the targets of %s arrived before the earlier parts",
+		return newRefusal(saltpeter.CodeConflict, "part %d of the targets of %s arrived before the earlier parts",
 			c.Part, r.ID)
 	}
 	if draft.NextPart == c.Part {
@@ -51,7 +51,7 @@ func (c *SetTargets) apply(a *applier) any {
 	}
 	ready := true
 	if a.s.replacesByMachine(r) {
-		ready = a.replaceOnMachines(r)
+		ready = a.killEarlierCommandsOnMachines(r)
 	}
 	if ready {
 		a.selectTargets(r)
@@ -61,9 +61,9 @@ func (c *SetTargets) apply(a *applier) any {
 
 // selectTargets turns the complete machine list in r.draft into the run's targets.
 //
-// It selects the first number_of_targets available machines, or all of them if the run names its machines. The
-// following machines get a result immediately: those that are under maintenance, busy or down, and those that were
-// named but did not match. Busy and down machines are omitted if number_of_targets others were found.
+// It selects the first number_of_targets available machines, or all of them if the run names its machines. A machine
+// gets a result immediately if it is under maintenance, busy or down, or if it was named but did not match. Busy and
+// down machines are left out entirely if enough others were found.
 func (a *applier) selectTargets(r *run) {
 	draft := r.draft
 	def := a.s.definition(r.Digest).job
@@ -81,7 +81,7 @@ func (a *applier) selectTargets(r *run) {
 	seen := make(map[string]bool, len(draft.Machines))
 	targets := make([]target, 0, len(draft.Machines))
 	var busy map[unique.Handle[string]]string
-	if !def.AllowOverlap && (def.Overlap == saltpeter.OverlapMachine || a.s.follows(CodeRules3)) {
+	if !def.AllowOverlap && (def.Overlap == saltpeter.OverlapMachine || a.s.rulesActive(CodeRules3)) {
 		a.endSupersededRetries(r, draft.Machines)
 		busy = a.s.machinesBusyWithOtherRuns(r)
 	}
@@ -96,7 +96,7 @@ func (a *applier) selectTargets(r *run) {
 			t.State = saltpeter.Overlapping
 			t.Code = 0
 			t.EndedMillis = a.env.Millis
-			t.Text = fmt.Sprintf(a.s.wording(machineBusyFormat), busyRunID)
+			t.Text = fmt.Sprintf(a.s.activeWording(machineBusyFormat), busyRunID)
 		}
 		if t.State.IsSkipped() {
 			t.State = a.s.stateForSkippedTarget(r, name, t.State)
@@ -137,12 +137,12 @@ func (a *applier) selectTargets(r *run) {
 		}
 	}
 	r.BatchSize = def.Batch.SizeFor(r.Selected)
-	if a.s.delaysLaunches(r) {
+	if a.s.waitsForSplayBeforeLaunch(r) {
 		r.Splay = new(saltpeter.SplayProgress)
 		sortBySplay(targets, def, r.BatchSize)
 	}
 	r.setTargets(targets)
-	if a.s.follows(CodeRules2) {
+	if a.s.rulesActive(CodeRules2) {
 		r.DownAtStart = int(r.Counts[saltpeter.Unreachable])
 	}
 	if len(targets) > 0 {
@@ -153,17 +153,17 @@ func (a *applier) selectTargets(r *run) {
 		a.s.recordTargetResult(r, r.targetAt(i))
 		a.emitOutcomeEvent(r, i)
 	}
-	a.enqueueTargets(r, 0)
-	a.markChanged(r.Num)
-	a.finishIfDone(r)
+	a.queueForResources(r, 0)
+	a.markRunChanged(r.Num)
+	a.finishRunIfDone(r)
 }
 
 func newWaitingTarget(name string) target {
 	return target{machine: unique.Make(name), host: noHostInfo, targetStatus: targetStatus{Batch: -1, NextSeq: 1}}
 }
 
-// newTarget returns the target for a matched machine. It is waiting, or already has a result if the machine is under
-// maintenance or down.
+// newTarget returns the target for a matched machine. Normally the target is waiting for its launch. If the machine is
+// under maintenance or down, the target already has its result.
 func (a *applier) newTarget(name string, down bool) target {
 	t := newWaitingTarget(name)
 	if w := a.s.windows.activeForMachine(name, a.env.Millis); w != nil {
@@ -211,33 +211,33 @@ func (c *ExecuteBatch) apply(a *applier) any { return a.launchBatch(c.Run, c.Bat
 // launchBatch launches a run's next batch. If grantNow is true, the launch also counts as the grant for its targets
 // (see ExecuteBatch).
 func (a *applier) launchBatch(run uint64, batch int, grantNow bool) any {
-	if refusal := a.checkTerm(); refusal != nil {
+	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
 	}
 	s := a.s
-	r := s.mutRun(run)
+	r := s.mutableRun(run)
 	switch {
 	case r == nil:
 		return rejectMissingRun(run)
 	case batch >= 0 && batch < len(r.Batches): // a repeated command
 		r.unpackTargets()
-		return BatchLaunched{Launch: launchOf(r, batch)}
+		return BatchLaunched{Launch: describeBatchLaunch(r, batch)}
 	case r.State != saltpeter.RunRunning:
 		return BatchLaunched{}
 	case batch != len(r.Batches) || !s.canLaunchNextBatch(r):
-		return reject(saltpeter.CodeConflict, "batch %d of %s is not next", batch, r.ID)
+		return newRefusal(saltpeter.CodeConflict, "batch %d of %s is not next", batch, r.ID)
 	}
 	a.advanceSplay(r)
 	if batch > 0 {
-		a.stopAfterFailures(r)
+		a.enforceStopAfterFailures(r)
 	}
 	picked := a.pickBatch(r)
 	if len(picked) == 0 {
 		allSkipped := r.Counts.Skipped() == r.Counts.Total()
-		if r.Text == "" && batch == 0 && allSkipped && s.follows(CodeRules5) {
+		if r.Text == "" && batch == 0 && allSkipped && s.rulesActive(CodeRules5) {
 			r.Text = "its machines came under maintenance while they waited"
 		}
-		a.finishIfDone(r)
+		a.finishRunIfDone(r)
 		return BatchLaunched{}
 	}
 	s.LastLaunch = max(s.LastLaunch+1, saltpeter.LaunchID(a.env.Millis*1000))
@@ -247,18 +247,19 @@ func (a *applier) launchBatch(run uint64, batch int, grantNow bool) any {
 	for _, i := range picked {
 		a.setTargetState(r, i, saltpeter.Launched).Batch = int32(batch)
 		if grantNow {
-			a.grantExecution(r, i)
+			a.grantWithoutWrapper(r, i)
 		}
 		a.emitTargetEvent(r, i, saltpeter.Event{Type: saltpeter.EventMachineStarted})
 	}
 	if r.StartedMillis == 0 {
 		r.StartedMillis = a.env.Millis
 	}
-	return BatchLaunched{Launch: launchOf(r, batch)}
+	return BatchLaunched{Launch: describeBatchLaunch(r, batch)}
 }
 
-// grantExecution grants the start of target i without a request, because its command runs without a wrapper.
-func (a *applier) grantExecution(r *run, i uint32) {
+// grantWithoutWrapper grants the start of target i right away, because its command runs without a wrapper that would
+// request the grant.
+func (a *applier) grantWithoutWrapper(r *run, i uint32) {
 	t := a.setTargetState(r, i, saltpeter.Granted)
 	nonce := saltpeter.ExecutionNonce(r.Batches[t.Batch].Launch)
 	t.nonce = &nonce
@@ -266,14 +267,14 @@ func (a *applier) grantExecution(r *run, i uint32) {
 }
 
 // pickBatch returns the waiting targets to launch next. Targets that are now under maintenance are ended instead, and
-// targets without a free resource slot keep waiting. If explainDroppedRun returns a reason, all waiting targets are
-// ended.
+// targets without a free resource slot keep waiting. If the whole run may no longer start (see
+// recordWaitingRunCancelReason), all waiting targets are ended.
 func (a *applier) pickBatch(r *run) []uint32 {
 	picked := make([]uint32, 0, max(0, min(r.BatchSize, int(r.numTargets()-r.launchCursor))))
 	slots := a.s.slotBudgetFor(r)
-	dropReason := a.explainDroppedRun(r)
+	dropReason := a.recordWaitingRunCancelReason(r)
 	blocked := false // set once a target has to keep waiting; the cursor then stops advancing
-	end := r.dueEnd()
+	end := r.numDueTargets()
 	if dropReason != "" {
 		end = r.numTargets()
 	}
@@ -296,24 +297,24 @@ func (a *applier) pickBatch(r *run) []uint32 {
 	return picked
 }
 
-// explainDroppedRun returns why a run that is still waiting for its first resource slot may no longer start, or "" if
-// it may. Since Rules5 it also stores that reason in r.Text.
-func (a *applier) explainDroppedRun(r *run) string {
+// recordWaitingRunCancelReason returns why r, which is still waiting for its first resource slot, may no longer start.
+// It returns "" if r may start. Since the Rules5 upgrade, it also stores the reason in r.Text.
+func (a *applier) recordWaitingRunCancelReason(r *run) string {
 	if len(a.s.resourcesOf(r)) == 0 || len(r.Batches) > 0 {
 		return ""
 	}
-	reason := a.cancelReason(a.s.mutJob(r.Job), r)
-	if reason != "" && a.s.follows(CodeRules5) {
+	reason := a.waitingRunCancelReason(a.s.mutableJob(r.Job), r)
+	if reason != "" && a.s.rulesActive(CodeRules5) {
 		r.Text = reason // otherwise the run's text would blame machine maintenance
 	}
 	return reason
 }
 
-// targetSkipReason returns why the waiting target t must be skipped, or "" if it may start. It is skipped if dropReason
-// (from explainDroppedRun) is set, or if its machine is under maintenance.
-func (a *applier) targetSkipReason(t *target, dropReason string) string {
-	if dropReason != "" {
-		return dropReason
+// targetSkipReason returns why the waiting target t must be skipped, or "" if it may start. The reason is
+// runCancelReason if that is not empty, and otherwise a maintenance window that covers the machine.
+func (a *applier) targetSkipReason(t *target, runCancelReason string) string {
+	if runCancelReason != "" {
+		return runCancelReason
 	}
 	if w := a.s.windows.activeForMachine(t.machine.Value(), a.env.Millis); w != nil {
 		return describeWindow(w)
@@ -328,7 +329,7 @@ func (a *applier) skipTarget(r *run, i uint32, reason string) {
 	a.endTarget(r, i, targetResult{state: state, text: reason})
 }
 
-func launchOf(r *run, batch int) *saltpeter.Launch {
+func describeBatchLaunch(r *run, batch int) *saltpeter.Launch {
 	b := r.Batches[batch]
 	launch := &saltpeter.Launch{ID: b.Launch, Run: r.Num, RunID: r.ID, Job: r.Job, Targets: b.Targets,
 		Variables:  r.Variables(),
@@ -340,19 +341,19 @@ func launchOf(r *run, batch int) *saltpeter.Launch {
 }
 
 func (c *EndTargets) apply(a *applier) any {
-	if refusal := a.checkTerm(); refusal != nil {
+	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
 	}
-	r := a.s.mutRun(c.Run)
+	r := a.s.mutableRun(c.Run)
 	if r == nil {
 		return rejectMissingRun(c.Run)
 	}
 	// Since Rules5, a waiting machine that is under maintenance is skipped, rather than failed for missing
 	// start_within.
-	maySkip := a.s.follows(CodeRules5) && r.State == saltpeter.RunRunning
+	maySkip := a.s.rulesActive(CodeRules5) && r.State == saltpeter.RunRunning
 	dropReason := ""
 	if maySkip {
-		dropReason = a.explainDroppedRun(r)
+		dropReason = a.recordWaitingRunCancelReason(r)
 	}
 	for _, end := range c.Ends {
 		if end.Target >= r.numTargets() {
@@ -366,7 +367,7 @@ func (c *EndTargets) apply(a *applier) any {
 		if maySkip && end.From == saltpeter.Waiting {
 			skipReason = a.targetSkipReason(t, dropReason)
 		}
-		isUnmatched := end.From == saltpeter.Launched && end.State == saltpeter.Unmatched && a.s.follows(CodeRules2)
+		isUnmatched := end.From == saltpeter.Launched && end.State == saltpeter.Unmatched && a.s.rulesActive(CodeRules2)
 		switch {
 		case skipReason != "":
 			a.skipTarget(r, end.Target, skipReason)
@@ -377,30 +378,31 @@ func (c *EndTargets) apply(a *applier) any {
 			a.endRebootedTarget(r, end.Target, end.Text)
 		case end.From == end.State && t.hasFlag(flagReconnected):
 			// The grant holder had reconnected, and is now silent again.
-			a.setReconnected(r, r.mutTarget(end.Target), false)
+			a.setReconnected(r, r.mutableTarget(end.Target), false)
 		}
 	}
-	a.finishIfDone(r)
+	a.finishRunIfDone(r)
 	return Done{}
 }
 
-// canEndBySilence reports whether the leader may end a silent target with the state to. Before the grant, that is
-// NotStarted (254) or Unreachable (255). After the grant, it is always Lost (253).
-func canEndBySilence(from, to saltpeter.TargetState) bool {
-	switch from {
+// canEndBySilence reports whether the leader may move a target from oldState to newState because its machine is silent.
+// Before the start is granted, the new state must be NotStarted (254) or Unreachable (255). Afterward it must be Lost
+// (253).
+func canEndBySilence(oldState, newState saltpeter.TargetState) bool {
+	switch oldState {
 	case saltpeter.Waiting, saltpeter.Launched:
-		return to == saltpeter.NotStarted || to == saltpeter.Unreachable
+		return newState == saltpeter.NotStarted || newState == saltpeter.Unreachable
 	case saltpeter.Granted, saltpeter.Started:
-		return to == saltpeter.Lost
+		return newState == saltpeter.Lost
 	default:
 		return false
 	}
 }
 
-// commandMayHaveRun reports whether the command may have run on a machine that fell silent in the state from. If so,
-// its result is only assumed. Otherwise the result is confirmed, because no start was granted and none will be.
-func commandMayHaveRun(from saltpeter.TargetState) bool {
-	return from == saltpeter.Granted || from == saltpeter.Started
+// commandMayHaveRun reports whether the command may have run on a machine that fell silent in lastState. If so, the
+// target's result is only assumed. Otherwise the result is certain, because no start was granted and none will be.
+func commandMayHaveRun(lastState saltpeter.TargetState) bool {
+	return lastState == saltpeter.Granted || lastState == saltpeter.Started
 }
 
 // canEndWithoutWrapper reports whether the leader may assume that t timed out or was killed. That is only allowed for a
@@ -420,10 +422,10 @@ func canEndWithoutWrapper(t *target, to saltpeter.TargetState) bool {
 }
 
 func (c *EndRun) apply(a *applier) any {
-	if refusal := a.checkTerm(); refusal != nil {
+	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
 	}
-	r := a.s.mutRun(c.Run)
+	r := a.s.mutableRun(c.Run)
 	if r == nil {
 		return rejectMissingRun(c.Run)
 	}
@@ -431,8 +433,8 @@ func (c *EndRun) apply(a *applier) any {
 	if r.State != saltpeter.RunClaimed || !isValidState {
 		return Done{}
 	}
-	if a.s.follows(CodeRules5) && a.s.blockingRun(r) != nil { // a queued start has missed start_within
-		if reason := a.cancelReason(a.s.mutJob(r.Job), r); reason != "" {
+	if a.s.rulesActive(CodeRules5) && a.s.blockingRun(r) != nil { // a queued start has missed start_within
+		if reason := a.waitingRunCancelReason(a.s.mutableJob(r.Job), r); reason != "" {
 			a.cancelWaitingTargets(r, reason)
 			return Done{}
 		}
@@ -446,7 +448,7 @@ func (c *EndRun) apply(a *applier) any {
 }
 
 func (c *Kill) apply(a *applier) any {
-	r := a.s.mutRun(c.Run)
+	r := a.s.mutableRun(c.Run)
 	if r == nil {
 		return rejectMissingRun(c.Run)
 	}
@@ -460,8 +462,8 @@ func (c *Kill) apply(a *applier) any {
 	actor := cmp.Or(a.env.Actor, "somebody")
 	cancelsRetry := r.awaitsRetry() && len(c.Machines) == 0 // killing the whole run also cancels its retry
 	isRepeat := r.KilledBy == actor && r.KilledMillis == a.env.Millis
-	if r.State.Final() && !cancelsRetry && !a.canKillFinished(r, indexes) && !isRepeat {
-		return reject(saltpeter.CodeConflict, "run %s is finished (%s)", r.ID, r.State)
+	if r.State.Final() && !cancelsRetry && !a.canKillFinishedRun(r, indexes) && !isRepeat {
+		return newRefusal(saltpeter.CodeConflict, "run %s is finished (%s)", r.ID, r.State)
 	}
 	if len(c.Machines) == 0 && r.KilledBy == "" {
 		r.KilledBy = actor
@@ -472,11 +474,11 @@ func (c *Kill) apply(a *applier) any {
 		a.cancelRetry(r, "killed by "+actor)
 	}
 	result := a.killTargets(r, indexes, actor)
-	a.markChanged(r.Num)
+	a.markRunChanged(r.Num)
 	if r.State == saltpeter.RunClaimed {
 		a.finishRun(r, saltpeter.RunKilled)
 	}
-	a.finishIfDone(r)
+	a.finishRunIfDone(r)
 	// A late kill has the same effect on the run's outcome as a timely one.
 	if r.State.Final() && r.State != saltpeter.RunLaunchFailed {
 		a.recomputeOutcome(r)
@@ -484,20 +486,23 @@ func (c *Kill) apply(a *applier) any {
 	return result
 }
 
-// canKillFinished reports whether killing these targets of a finished run has any effect, because a lost grant holder
-// may still be running the command. It is also true for a repeated Kill, which must return the same result.
-func (a *applier) canKillFinished(r *run, indexes []uint32) bool {
+// canKillFinishedRun reports whether a kill of these targets should be accepted although the run has finished. It
+// should if a lost machine may still be running the command. It also should for a repeated Kill command, which must
+// return the same result.
+func (a *applier) canKillFinishedRun(r *run, indexes []uint32) bool {
 	return slices.ContainsFunc(indexes, func(i uint32) bool {
 		return r.targetAt(i).nonce != nil || a.killedByThisCommand(r.targetAt(i))
 	})
 }
 
-// killedByThisCommand reports whether the current Kill, or an earlier copy of it, ended t before its grant.
+// killedByThisCommand reports whether t was ended before it could start, by the current Kill command or an earlier copy
+// of that command.
 func (a *applier) killedByThisCommand(t *target) bool {
 	return t.State == saltpeter.Killed && t.GrantedMillis == 0 && t.EndedMillis == a.env.Millis
 }
 
-// killTargets ends the given targets that have no grant yet, and flags the granted ones to be killed.
+// killTargets kills the given targets. Those whose start has not been granted end immediately. The others are flagged,
+// so that their commands get killed.
 func (a *applier) killTargets(r *run, indexes []uint32, actor string) KillResult {
 	var result KillResult
 	for _, i := range indexes {
@@ -510,7 +515,7 @@ func (a *applier) killTargets(r *run, indexes []uint32, actor string) KillResult
 			result.Ended++
 		case t.nonce != nil:
 			// Granted, started, or lost and possibly still running.
-			r.mutTarget(i).Flags |= flagKilling
+			r.mutableTarget(i).Flags |= flagKilling
 			a.changed.Kills = append(a.changed.Kills, saltpeter.TargetRef{Run: r.Num, Target: i})
 			result.Pending++
 		}
@@ -530,7 +535,7 @@ func (r *run) targetIndexes(machines []string) ([]uint32, *Refusal) {
 	for _, machine := range machines {
 		i, ok := r.findMachine(machine)
 		if !ok {
-			return nil, reject(saltpeter.CodeNotFound, "machine %q is not a target of %s", machine, r.ID)
+			return nil, newRefusal(saltpeter.CodeNotFound, "machine %q is not a target of %s", machine, r.ID)
 		}
 		indexes = append(indexes, i)
 	}
@@ -538,5 +543,5 @@ func (r *run) targetIndexes(machines []string) ([]uint32, *Refusal) {
 }
 
 func rejectMissingRun(num uint64) *Refusal {
-	return reject(saltpeter.CodeNotFound, "run number %d not found", num)
+	return newRefusal(saltpeter.CodeNotFound, "run number %d not found", num)
 }

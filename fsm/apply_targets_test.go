@@ -289,7 +289,7 @@ func TestRunsWithoutTargets(t *testing.T) {
 			}
 			if test.state.Final() {
 				h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunLaunchFailed, Text: "later"})
-				if r := h.run(num); r.State != test.state || h.store.state.mutRun(num).draft != nil {
+				if r := h.run(num); r.State != test.state || h.store.state.mutableRun(num).draft != nil {
 					t.Fatalf("%+v", r)
 				}
 			}
@@ -349,7 +349,7 @@ func TestLateResultUpdatesLastSuccessAndFailure(t *testing.T) {
 	h.requestGrant(launch, 0, 1)
 	h.markLost(targetRef(launch, 0))
 	newest := func() [3]uint64 {
-		j := h.store.state.mutJob("j")
+		j := h.store.state.mutableJob("j")
 		return [3]uint64{j.LastOK, j.LastFail, j.StatusRun}
 	}
 	if got := newest(); got != [3]uint64{good, lost.Num, lost.Num} {

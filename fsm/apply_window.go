@@ -6,7 +6,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// hasValidScope reports whether w has a known scope, and a name unless it covers everything.
+// hasValidScope reports whether the maintenance window w has a known scope and a fitting name. The name must be empty
+// for ScopeAll, and set for every other scope.
 func hasValidScope(w *saltpeter.Window) bool {
 	_, ok := saltpeter.ParseScope(w.Scope.String())
 	return ok && (w.Scope == saltpeter.ScopeAll) == (w.Name == "")
@@ -15,17 +16,17 @@ func hasValidScope(w *saltpeter.Window) bool {
 func (c *SetWindow) apply(a *applier) any {
 	w := c.Window
 	if !hasValidScope(&w) || (w.Pause && w.Scope != saltpeter.ScopeJob) {
-		return reject(saltpeter.CodeInvalid, "invalid scope for a maintenance or pause: %s %q", w.Scope, w.Name)
+		return newRefusal(saltpeter.CodeInvalid, "invalid scope for a maintenance or pause: %s %q", w.Scope, w.Name)
 	}
 	if refusal := a.checkScopeAccess(w.Scope, w.Name); refusal != nil {
 		return refusal
 	}
 	if w.UntilMillis != 0 && w.UntilMillis <= a.env.Millis {
-		return reject(saltpeter.CodeInvalid, "the window would end before it begins")
+		return newRefusal(saltpeter.CodeInvalid, "the window would end before it begins")
 	}
 	if w.Pause {
 		if j, ok := a.s.jobs.Get(w.Name); !ok || !j.Active {
-			return reject(saltpeter.CodeNotFound, "job %q not found", w.Name)
+			return newRefusal(saltpeter.CodeNotFound, "job %q not found", w.Name)
 		}
 	}
 	if refusal := a.checkWindowLimit(w); refusal != nil {
@@ -71,23 +72,24 @@ func (c *SetWindows) apply(a *applier) any {
 	return result
 }
 
-// validateWindows checks the windows of one SetWindows command, and returns nil if all of them can be set.
+// validateWindows returns nil if all maintenance windows of one SetWindows command can be set, and otherwise the reason
+// for rejecting the command.
 func (a *applier) validateWindows(list []saltpeter.Window) *Refusal {
 	if len(list) > maxWindowsPerCommand {
-		return reject(saltpeter.CodeTooLarge, "%d maintenances at once are too many", len(list)).
+		return newRefusal(saltpeter.CodeTooLarge, "%d maintenances at once are too many", len(list)).
 			withHint("at most %d; a pattern like web-* covers many machines", maxWindowsPerCommand)
 	}
 	newPatterns := 0
 	for i := range list {
 		w := &list[i]
 		if !hasValidScope(w) || w.Pause || (w.Pattern && !saltpeter.IsPattern(w.Name)) {
-			return reject(saltpeter.CodeInvalid, "invalid maintenance scope: %s %q", w.Scope, w.Name)
+			return newRefusal(saltpeter.CodeInvalid, "invalid maintenance scope: %s %q", w.Scope, w.Name)
 		}
 		if refusal := a.checkWindowAccess(w); refusal != nil {
 			return refusal
 		}
 		if w.UntilMillis != 0 && w.UntilMillis <= max(a.env.Millis, w.FromMillis) {
-			return reject(saltpeter.CodeInvalid, "the maintenance would end before it begins")
+			return newRefusal(saltpeter.CodeInvalid, "the maintenance would end before it begins")
 		}
 		isOpen := func(old *saltpeter.Window) bool { return isActiveOrPlanned(old, a.env.Millis) }
 		if w.Pattern && !slices.ContainsFunc(a.s.windows.forScope(w.Scope, w.Name), isOpen) {
@@ -104,7 +106,7 @@ func (a *applier) validateWindows(list []saltpeter.Window) *Refusal {
 		return refusal
 	}
 	if newPatterns > 0 && existingPatterns+newPatterns > maxPatternWindows {
-		return reject(saltpeter.CodeConflict,
+		return newRefusal(saltpeter.CodeConflict,
 			"%d maintenances with wildcards are on or planned (limit %d)",
 			existingPatterns, maxPatternWindows).
 			withHint("end some: spctl maintenance off; or name machines without wildcards")
@@ -113,7 +115,7 @@ func (a *applier) validateWindows(list []saltpeter.Window) *Refusal {
 }
 
 func (c *MaintainFiles) apply(a *applier) any {
-	if refusal := a.checkTerm(); refusal != nil {
+	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
 	}
 	list := slices.Clone(a.s.windows.list)
@@ -123,12 +125,12 @@ func (c *MaintainFiles) apply(a *applier) any {
 			activeIndex[fileWindowKeyOf(w)] = i
 		}
 	}
-	requested := a.s.fileWindows(c.On)
+	requested := a.s.windowsFromConfigFiles(c.On)
 	keep := map[fileWindowKey]bool{}
 	for i := range requested {
 		keep[fileWindowKeyOf(&requested[i])] = true
 	}
-	for _, w := range a.s.fileWindows(c.Off) {
+	for _, w := range a.s.windowsFromConfigFiles(c.Off) {
 		if i, isActive := activeIndex[fileWindowKeyOf(&w)]; isActive && !keep[fileWindowKeyOf(&w)] {
 			list[i] = canceledWindow(list[i], a.env.Millis)
 			delete(activeIndex, fileWindowKeyOf(&w))
@@ -161,7 +163,7 @@ func (c *LiftWindow) apply(a *applier) any {
 	result := LiftWindowResult{Count: count}
 	match.File = true
 	for _, w := range a.s.windows.forScope(c.Scope, c.Name) {
-		if sameScopeAndKind(w, &match) && isWindowActive(w, a.env.Millis) {
+		if areEquivalentWindows(w, &match) && isWindowActive(w, a.env.Millis) {
 			result.File = true
 		}
 	}
@@ -175,7 +177,7 @@ func (c *LiftWindow) apply(a *applier) any {
 }
 
 func (c *PullMarks) apply(a *applier) any {
-	if refusal := a.checkTerm(); refusal != nil {
+	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
 	}
 	var ahead []string
@@ -186,10 +188,10 @@ func (c *PullMarks) apply(a *applier) any {
 		return true
 	})
 	for _, name := range ahead {
-		j := a.s.mutJob(name)
+		j := a.s.mutableJob(name)
 		j.HighWaterMark = c.To
 		j.SkipSeriesOpen = false // ticks that are claimed again start a new series of skips
-		a.s.rebuildTicksAhead(j)
+		a.s.reindexFutureTicks(j)
 	}
 	a.changed.Plan = a.changed.Plan || len(ahead) > 0
 	return Done{}

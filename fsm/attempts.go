@@ -10,8 +10,8 @@ import (
 // This file derives what a retry needs to know about earlier attempts. If a job runs on only some of its matching
 // machines (number_of_targets), any of them can do the work, so its retry picks machines again.
 
-// requestedMachines returns the machines that r names before it has targets. For a retry that picks new machines, these
-// are the machines that it replaces.
+// requestedMachines returns the machines that r was explicitly started for, if any. For a retry that picks new
+// machines, it returns the failed machines that the retry replaces.
 func (r *run) requestedMachines() []string {
 	if r.Attempt != nil && len(r.Attempt.Instead) > 0 {
 		return r.Attempt.Instead
@@ -22,11 +22,11 @@ func (r *run) requestedMachines() []string {
 // retryPicksNewMachines reports whether the retry of r selects its machines again. It never does if a user named the
 // machines.
 func (a *applier) retryPicksNewMachines(def *saltpeter.Job, r *run) bool {
-	return a.s.follows(CodeRules3) && def.NumberOfTargets > 0 && r.Attempt.Whole
+	return a.s.rulesActive(CodeRules3) && def.NumberOfTargets > 0 && r.Attempt.Whole
 }
 
-// eachAttempt calls yield for each attempt in r's chain of retries, from the first run through r. It omits attempts
-// that retention has deleted.
+// eachAttempt calls yield for the original run and each of its retries, up to and including r. It omits attempts that
+// retention has deleted.
 func (s *state) eachAttempt(r *run, yield func(*run) bool) {
 	id := r.ID
 	if r.Attempt != nil {
@@ -45,16 +45,16 @@ func (s *state) eachAttempt(r *run, yield func(*run) bool) {
 	}
 }
 
-// Penalties that order the machines for a retry that picks again. The machine with the lowest sum is picked first.
+// Penalties that rank the machines when a retry picks new ones. The machine with the lowest total penalty is picked
+// first.
 const (
 	penaltyFailed      = 1    // for each attempt in which the machine failed
 	penaltyUnreachable = 1000 // for each attempt in which it was lost or unreachable
 )
 
-// orderMachinesForRetry sorts the machines in draft for a retry that picks again. Machines that have not failed in an
-// earlier attempt come first, and lost or unreachable ones last. It removes machines that already succeeded, and
-// machines where the command may still be running. If retryLost is true, it keeps lost machines that have not
-// reconnected.
+// orderMachinesForRetry sorts the candidates in draft for a retry that picks new machines. Machines that have not
+// failed in an earlier attempt come first, and lost or unreachable ones last. Machines that already succeeded or may
+// still be running the command are removed. With retryLost, a lost machine that has not reconnected stays in the list.
 func (a *applier) orderMachinesForRetry(r *run, draft *targetDraft, retryLost bool) {
 	penalty := make(map[string]int)
 	a.s.eachAttempt(r, func(attempt *run) bool {
@@ -97,7 +97,7 @@ func (a *applier) recordNoRetryReason(j *job, r *run) {
 	unsuccessful := r.State == saltpeter.RunFailed || r.State == saltpeter.RunLaunchFailed ||
 		r.State == saltpeter.RunKilled
 	hasReason := r.Attempt != nil && r.Attempt.Dropped != ""
-	if !a.s.follows(CodeRules3) || !unsuccessful || retry.Times == 0 || r.TriedAgain() || hasReason {
+	if !a.s.rulesActive(CodeRules3) || !unsuccessful || retry.Times == 0 || r.TriedAgain() || hasReason {
 		return
 	}
 	attempt := saltpeter.Attempt{First: r.ID, Whole: len(r.Machines) == 0}
@@ -121,12 +121,12 @@ func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 		return lostText + ", and the command may still run there (`retry: {lost: true}` retries those too)"
 	}
 	if r.retryNumber() >= retry.Times {
-		return fmt.Sprintf(a.s.wording(retryLimitFormat), formatTimes(retry.Times))
+		return fmt.Sprintf(a.s.activeWording(retryLimitFormat), formatTimes(retry.Times))
 	}
-	if r.CumulativeCounts()[saltpeter.Killed] > 0 && a.s.follows(CodeRules5) {
+	if r.CumulativeCounts()[saltpeter.Killed] > 0 && a.s.rulesActive(CodeRules5) {
 		return "killed machines are not retried"
 	}
-	return a.s.wording(noMachineToRetryText)
+	return a.s.activeWording(noMachineToRetryText)
 }
 
 func formatTimes(n int) string {
@@ -136,8 +136,9 @@ func formatTimes(n int) string {
 	return fmt.Sprintf("%d times", n)
 }
 
-// describeLostMachines returns a text that names the machines that were lost in r or an earlier attempt, where the
-// command may still be running. It returns "" if there are none, or if r has other failures that could be retried.
+// describeLostMachines returns a text such as "web-1 was lost", about the machines that were lost in r or an earlier
+// attempt and may still be running the command. It returns "" if there are none, or if r has other failures that could
+// be retried.
 func (s *state) describeLostMachines(r *run) string {
 	var names []string
 	hasOtherFailures := false

@@ -11,12 +11,13 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// WriteBackup writes the current replicated state to w, including output if about.Output is set. It fills in the fields
-// of about that describe the state. Output that retention deletes during the call is omitted.
+// WriteBackup writes a backup of the current replicated state to w. Command output is included if meta.Output is set,
+// except for output that retention deletes during the call. The fields of meta that describe the state are filled in
+// automatically.
 //
 // It returns outlog.ErrSegmentsMissing if this node lacks output segments, ErrHalted if the Store has halted, or an
 // error from w.
-func (st *Store) WriteBackup(w io.Writer, about backup.Metadata) (backup.Totals, error) {
+func (st *Store) WriteBackup(w io.Writer, meta backup.Metadata) (backup.Totals, error) {
 	st.mu.Lock()
 	s := st.state.freeze()
 	output := st.output
@@ -26,15 +27,15 @@ func (st *Store) WriteBackup(w io.Writer, about backup.Metadata) (backup.Totals,
 		return backup.Totals{}, haltErr
 	}
 	s.restoreDraft = nil // an unfinished restore does not belong in a backup
-	about.Cluster = s.ClusterID
-	about.Epoch = s.Epoch
-	about.Index = s.Index
-	about.Jobs = len(s.revision.Jobs)
-	about.Runs = s.runs.Len()
-	about.Targets = s.targetCount
-	out := backup.NewWriter(w, about)
-	if about.Output && output != nil {
-		if err := writeOutput(out, s, output); err != nil {
+	meta.Cluster = s.ClusterID
+	meta.Epoch = s.Epoch
+	meta.Index = s.Index
+	meta.Jobs = len(s.revision.Jobs)
+	meta.Runs = s.runs.Len()
+	meta.Targets = s.targetCount
+	out := backup.NewWriter(w, meta)
+	if meta.Output && output != nil {
+		if err := backUpAllOutput(out, s, output); err != nil {
 			return backup.Totals{}, err
 		}
 	}
@@ -44,17 +45,17 @@ func (st *Store) WriteBackup(w io.Writer, about backup.Metadata) (backup.Totals,
 	return out.Close()
 }
 
-// writeOutput writes the output of all targets in s to the backup.
-func writeOutput(w *backup.Writer, s *state, store *outlog.Store) (err error) {
+// backUpAllOutput writes the output of all targets in s to the backup.
+func backUpAllOutput(w *backup.Writer, s *state, store *outlog.Store) (err error) {
 	if len(store.Missing()) > 0 {
 		return outlog.ErrSegmentsMissing
 	}
 	s.runs.Scan(func(r *run) bool {
 		if r.PackedBytes > 0 {
-			err = writePackedOutput(w, r, store)
+			err = backUpPackedOutput(w, r, store)
 		} else if r.hasOutput() {
 			for i := uint32(0); i < r.numTargets() && err == nil; i++ {
-				err = writeTargetOutput(w, r, i, func(k outlog.Key, yield func(outlog.Frame) bool) error {
+				err = backUpTargetOutput(w, r, i, func(k outlog.Key, yield func(outlog.Frame) bool) error {
 					return store.Frames(k, 0, yield)
 				})
 			}
@@ -64,15 +65,15 @@ func writeOutput(w *backup.Writer, s *state, store *outlog.Store) (err error) {
 	return err
 }
 
-// writePackedOutput writes a run's output pack unchanged, so that it is still a pack after a restore. It then writes
-// any output that arrived after the run was packed.
-func writePackedOutput(w *backup.Writer, r *run, store *outlog.Store) error {
-	if err := writeFrames(w, r, outlog.PackKey(r.outputStoreKey()), outlog.LastPart+1, store.PackedFrames); err != nil {
+// backUpPackedOutput writes a run's packed output to the backup unchanged, so that it is still packed after a restore.
+// It then writes any output that arrived after packing.
+func backUpPackedOutput(w *backup.Writer, r *run, store *outlog.Store) error {
+	if err := backUpFrames(w, r, outlog.PackKey(r.outputStoreKey()), outlog.LastPart+1, store.PackedFrames); err != nil {
 		return err
 	}
 	unpacked, err := store.UnpackedTargets(r.outputStoreKey())
 	for ; len(unpacked) > 0 && unpacked[0] < r.numTargets() && err == nil; unpacked = unpacked[1:] {
-		err = writeTargetOutput(w, r, unpacked[0], store.PackedFrames)
+		err = backUpTargetOutput(w, r, unpacked[0], store.PackedFrames)
 	}
 	return err
 }
@@ -80,17 +81,17 @@ func writePackedOutput(w *backup.Writer, r *run, store *outlog.Store) error {
 // frameReader calls a function for each frame that is stored under a key, in order.
 type frameReader func(outlog.Key, func(outlog.Frame) bool) error
 
-func writeTargetOutput(w *backup.Writer, r *run, i uint32, read frameReader) error {
+func backUpTargetOutput(w *backup.Writer, r *run, i uint32, read frameReader) error {
 	t := r.targetAt(i)
 	if t.StoredBytes == 0 && t.TruncatedBytes == 0 {
 		return nil
 	}
-	return writeFrames(w, r, outlog.Key{Run: r.outputStoreKey(), Target: i}, t.NextSeq, read)
+	return backUpFrames(w, r, outlog.Key{Run: r.outputStoreKey(), Target: i}, t.NextSeq, read)
 }
 
-// writeFrames writes the frames of key with sequence numbers below endSeq. Later frames are newer than the state that
-// is being backed up.
-func writeFrames(w *backup.Writer, r *run, key outlog.Key, endSeq uint64, read frameReader) error {
+// backUpFrames copies the output frames stored under key to the backup. It stops at sequence number endSeq, because
+// frames from there on are newer than the state that is being backed up.
+func backUpFrames(w *backup.Writer, r *run, key outlog.Key, endSeq uint64, read frameReader) error {
 	var writeErr error
 	err := read(key, func(f outlog.Frame) bool {
 		if f.Seq >= endSeq {
@@ -116,9 +117,9 @@ func writeFrames(w *backup.Writer, r *run, key outlog.Key, endSeq uint64, read f
 	return nil
 }
 
-// CheckBackup reads the state in a backup the same way as Restore, and returns an error if it is invalid. used is the
-// highest command code that the backup's cluster had applied. A version that doesn't know that code would halt on the
-// Restore.
+// CheckBackup reads the state in a backup the same way as Restore, and returns an error if it is invalid. It also
+// returns the highest command code that the backup's cluster had applied. A node too old to know that code would halt
+// during the restore.
 func CheckBackup(chunks [][]byte) (used Code, err error) {
 	preview, err := PreviewBackup(chunks, saltpeter.DefaultSettings(), 0)
 	return preview.Used, err
@@ -132,20 +133,20 @@ type BackupPreview struct {
 	Deletes Deletion // history that the limits would delete after the restore
 }
 
-// PreviewBackup checks a backup like CheckBackup, and returns what restoring it at millis would do. files holds the
-// settings from the nodes' configuration files.
-func PreviewBackup(chunks [][]byte, files saltpeter.Settings, millis int64) (BackupPreview, error) {
-	s, err := readBackupState(chunks, defaultPacking(nil), func() {})
+// PreviewBackup checks a backup like CheckBackup, and returns what restoring it at millis would do. fileSettings holds
+// the settings from the nodes' configuration files.
+func PreviewBackup(chunks [][]byte, fileSettings saltpeter.Settings, millis int64) (BackupPreview, error) {
+	s, err := readBackupState(chunks, defaultPackingConfig(nil), func() {})
 	if err != nil {
 		return BackupPreview{}, err
 	}
 	preview := BackupPreview{Used: s.HighestCode, Pushed: s.revision.Pushed, Output: int64(s.outputBytes)}
-	active := files
+	active := fileSettings
 	if preview.Pushed {
 		active = s.revision.Settings
 	}
-	s.recordCode(CodeRules4) // the default limits of Rules4 apply once the backup is restored
-	preview.Deletes = s.estimateExcess(s.limitsOf(active), millis)
+	s.recordCommandCode(CodeRules4) // the default limits of Rules4 apply once the backup is restored
+	preview.Deletes = s.estimateExcessHistory(s.retentionLimitsOf(active), millis)
 	return preview, nil
 }
 

@@ -206,7 +206,7 @@ func BenchmarkViewThenWrite(b *testing.B) {
 func addFinishedRuns(h *harness, runs, machineCount int) {
 	names := machineNames(machineCount)
 	s := h.store.state
-	j := s.mutJob("job-00000")
+	j := s.mutableJob("job-00000")
 	def := s.definition(j.Digest).job
 	a := &applier{
 		s: s, env: &Envelope{Millis: h.now, Actor: "schedule", Origin: "node sp-1"}, term: 1, effects: noEffects{},
@@ -214,7 +214,7 @@ func addFinishedRuns(h *harness, runs, machineCount int) {
 	for range runs {
 		a.env.Millis += 1000
 		tick := a.env.Millis / 1000
-		j = s.mutJob(fmt.Sprintf("job-%05d", int(tick)%s.jobs.Len()))
+		j = s.mutableJob(fmt.Sprintf("job-%05d", int(tick)%s.jobs.Len()))
 		j.HighWaterMark = tick
 		r := a.newRun(j, def, tick)
 		r.Tick = tick
@@ -422,7 +422,7 @@ func BenchmarkRetainNothing(b *testing.B) {
 	addFinishedRuns(h, 100_000, 1)
 	h.now -= 99_000_000 // now all runs end in the future
 	for i := range 500_000 {
-		h.store.state.addStartKey(startKey{Key: fmt.Sprint("key-", i), Millis: h.now})
+		h.store.state.addIdempotencyRecord(idempotencyRecord{Key: fmt.Sprint("key-", i), Millis: h.now})
 	}
 	encoded := h.encodeEntry(&Retain{})
 	for b.Loop() {

@@ -11,17 +11,18 @@ import (
 	"github.com/syscollective/saltpeter/internal/spill"
 )
 
-// block stores inactive runs with consecutive numbers as packed rows. It is immutable. The rows are in the spill file.
-// The heap holds only eight bytes per row, and a summary that lets searches skip the block without reading it.
-type block struct {
+// runBlock is an immutable group of finished runs from one range of run numbers. Each run is encoded as a compact row
+// in the spill file on disk. The heap holds only eight bytes per run, and a summary that lets searches skip the block
+// without reading it.
+type runBlock struct {
 	first    uint64 // lowest run number in the block's range
 	rows     []rowRef
 	removed  [2]uint64 // bitmap by row index: runs that were deleted or unpacked
 	liveRows int
 	spilled  *spill.Item
 	symbols  []hashedSymbol
-	// largeTargets holds, by row index, the targets of runs that have too many to store in the row. It ends at the last
-	// such row.
+	// largeTargets holds the targets of runs that have too many to store in their row. It is indexed by row, and ends
+	// at the last row that needs it.
 	largeTargets []*packedTargets
 
 	// The remaining fields are the summary. It still includes removed rows.
@@ -30,11 +31,11 @@ type block struct {
 	machines                 bloomFilter
 }
 
-// rowRef locates a row within its block, and holds the fields that searches filter by most often.
+// rowRef locates one encoded run (a row) within its block, and holds the fields that searches filter by most often.
 type rowRef struct {
 	endOffset uint32
 	checksum  uint16
-	numOffset uint8 // the run's number minus block.first
+	numOffset uint8 // the run's number minus runBlock.first
 	flags     uint8 // the run's state in the low four bits, plus the row flags
 }
 
@@ -86,17 +87,17 @@ func (f bloomFilter) mayContain(hash uint64) bool {
 	return *cell&mask == mask
 }
 
-// blockBuilder collects the rows of a new block, in order of run number.
+// blockBuilder builds a runBlock from encoded runs, which must be added in order of run number.
 type blockBuilder struct {
-	block
+	runBlock
 	data        []byte
 	targetCount int
 }
 
 // newBlockBuilder starts a block. If old is not nil, the new block replaces it and inherits its summary.
-func newBlockBuilder(first uint64, old *block) *blockBuilder {
+func newBlockBuilder(first uint64, old *runBlock) *blockBuilder {
 	bb := &blockBuilder{
-		block: block{
+		runBlock: runBlock{
 			first: first, minEndedMillis: math.MaxInt64, claimed: emptyRange, ticks: emptyRange, launches: emptyRange,
 		},
 		data: make([]byte, 0, 8<<10),
@@ -110,7 +111,7 @@ func newBlockBuilder(first uint64, old *block) *blockBuilder {
 	return bb
 }
 
-// addRow registers the row that the caller has just appended to data.
+// addRow registers the encoded run that the caller has just appended to bb.data.
 func (bb *blockBuilder) addRow(numOffset, flags uint8, targetCount int, large *packedTargets) {
 	if large != nil {
 		bb.largeTargets = append(bb.largeTargets, make([]*packedTargets, len(bb.rows)-len(bb.largeTargets))...)
@@ -125,8 +126,8 @@ func (bb *blockBuilder) addRow(numOffset, flags uint8, targetCount int, large *p
 	bb.targetCount += targetCount
 }
 
-// addRunRow is like addRow, but also adds the run to the block's summary.
-func (bb *blockBuilder) addRunRow(r *run, large *packedTargets) {
+// addSummarizedRow is like addRow, but also adds the run to the summary that searches use to skip the block.
+func (bb *blockBuilder) addSummarizedRow(r *run, large *packedTargets) {
 	bb.addRow(uint8(r.Num-bb.first), rowFlagsOf(r), r.Counts.Total(), large)
 	bb.minEndedMillis = min(bb.minEndedMillis, r.EndedMillis)
 	bb.claimed.add(r.ClaimedMillis)
@@ -140,8 +141,8 @@ func (bb *blockBuilder) addRunRow(r *run, large *packedTargets) {
 
 // finish writes the rows to the spill file and returns the completed block. symbols is the list that the rows refer to.
 // If old is not nil, its Bloom filter is reused where possible.
-func (bb *blockBuilder) finish(file *spill.File, symbols []hashedSymbol, old *block) *block {
-	b := bb.block
+func (bb *blockBuilder) finish(file *spill.File, symbols []hashedSymbol, old *runBlock) *runBlock {
+	b := bb.runBlock
 	b.rows = slices.Clone(b.rows)
 	b.liveRows = len(b.rows)
 	b.spilled = file.Put(bb.data)
@@ -170,39 +171,39 @@ func (bb *blockBuilder) finish(file *spill.File, symbols []hashedSymbol, old *bl
 	return &b
 }
 
-// newBlock builds a block from the remaining rows of old, which may be nil, and the runs in added, which must be sorted
-// by number.
-func (h *history) newBlock(first uint64, old *block, added []*run) *block {
-	bb := newBlockBuilder(first, old)
+// newBlock builds a block that contains the runs still in oldBlock, plus newRuns. oldBlock may be nil. newRuns must be
+// sorted by number.
+func (h *runHistory) newBlock(first uint64, oldBlock *runBlock, newRuns []*run) *runBlock {
+	bb := newBlockBuilder(first, oldBlock)
 	addBefore := func(num uint64) {
-		for ; len(added) > 0 && added[0].Num < num; added = added[1:] {
-			r := added[0]
-			bb.data = appendRow(bb.data, r, h.symbols)
+		for ; len(newRuns) > 0 && newRuns[0].Num < num; newRuns = newRuns[1:] {
+			r := newRuns[0]
+			bb.data = appendRunRow(bb.data, r, h.symbols)
 			if r.packed != nil && r.packed.spilled != nil {
-				bb.addRunRow(r, r.packed)
+				bb.addSummarizedRow(r, r.packed)
 				continue
 			}
 			if r.numTargets() > 0 {
-				bb.data = appendTargets(bb.data, r, h.symbols)
+				bb.data = appendPackedTargets(bb.data, r, h.symbols)
 			}
-			bb.addRunRow(r, nil)
+			bb.addSummarizedRow(r, nil)
 		}
 	}
-	if old != nil {
-		old.eachRow(func(i int, row *packedRow) bool {
-			addBefore(old.runNumber(i))
-			bb.data = row.appendRenumbered(bb.data, old.symbols, h.symbols)
-			bb.addRow(old.rows[i].numOffset, old.rows[i].flags, row.targetCount, old.largeTargetsAt(i))
+	if oldBlock != nil {
+		oldBlock.eachRow(func(i int, row *packedRow) bool {
+			addBefore(oldBlock.runNumber(i))
+			bb.data = row.appendRenumbered(bb.data, oldBlock.symbols, h.symbols)
+			bb.addRow(oldBlock.rows[i].numOffset, oldBlock.rows[i].flags, row.targetCount, oldBlock.largeTargetsAt(i))
 			return true
 		})
 	}
 	addBefore(math.MaxUint64)
-	return bb.finish(h.spillFile, h.symbols.list, old)
+	return bb.finish(h.spillFile, h.symbols.list, oldBlock)
 }
 
-func (b *block) runNumber(i int) uint64 { return b.first + uint64(b.rows[i].numOffset) }
+func (b *runBlock) runNumber(i int) uint64 { return b.first + uint64(b.rows[i].numOffset) }
 
-func (b *block) largeTargetsAt(i int) *packedTargets {
+func (b *runBlock) largeTargetsAt(i int) *packedTargets {
 	if i >= len(b.largeTargets) {
 		return nil
 	}
@@ -210,38 +211,38 @@ func (b *block) largeTargetsAt(i int) *packedTargets {
 }
 
 // findRow returns the row index of a run, and whether the block still contains that run.
-func (b *block) findRow(num uint64) (int, bool) {
+func (b *runBlock) findRow(num uint64) (int, bool) {
 	i, ok := slices.BinarySearchFunc(b.rows, num-b.first, func(ref rowRef, numOffset uint64) int {
 		return cmp.Compare(uint64(ref.numOffset), numOffset)
 	})
 	return i, ok && b.isLive(i)
 }
 
-func (b *block) isLive(i int) bool { return b.removed[i/64]>>(i%64)&1 == 0 }
+func (b *runBlock) isLive(i int) bool { return b.removed[i/64]>>(i%64)&1 == 0 }
 
-// withoutRow returns a copy of the block in which row i is removed.
-func (b *block) withoutRow(i int) *block {
+// withoutRow returns a copy of the block in which the run at row index i is marked as removed.
+func (b *runBlock) withoutRow(i int) *runBlock {
 	c := *b
 	c.removed[i/64] |= 1 << (i % 64)
 	c.liveRows--
 	return &c
 }
 
-func (b *block) rowStart(i int) int {
+func (b *runBlock) rowStart(i int) int {
 	if i == 0 {
 		return 0
 	}
 	return int(b.rows[i-1].endOffset)
 }
 
-// readRun reads and decodes row i.
-func (b *block) readRun(i int) *run {
+// readRun reads and decodes the run at row index i.
+func (b *runBlock) readRun(i int) *run {
 	var row packedRow
 	row.parse(b.spilled.ReadRange(b.rowStart(i), int(b.rows[i].endOffset), b.rows[i].checksum))
 	return b.decodeRun(i, &row)
 }
 
-func (b *block) decodeRun(i int, row *packedRow) *run {
+func (b *runBlock) decodeRun(i int, row *packedRow) *run {
 	r := new(run)
 	// This process wrote or validated the row, and its checksum matched, so an error here is a bug.
 	if err := row.decodeInto(r, b.symbols); err != nil {
@@ -255,8 +256,9 @@ func (b *block) decodeRun(i int, row *packedRow) *run {
 	return r
 }
 
-// eachRow calls yield for each live row, oldest first. It returns false if yield stopped the iteration.
-func (b *block) eachRow(yield func(int, *packedRow) bool) bool {
+// eachRow calls yield with the encoded row of each run that is still in the block, oldest first. It returns false if
+// yield stopped the iteration.
+func (b *runBlock) eachRow(yield func(int, *packedRow) bool) bool {
 	var row packedRow
 	data := b.spilled.Bytes()
 	for i, ref := range b.rows {
@@ -267,14 +269,14 @@ func (b *block) eachRow(yield func(int, *packedRow) bool) bool {
 	return true
 }
 
-// eachRunReverse calls yield for each run whose row passes wanted, newest first. A nil wanted accepts all rows. It
-// returns false if yield stopped the iteration.
-func (b *block) eachRunReverse(wanted func(rowRef) bool, yield func(*run) bool) bool {
-	return b.eachRowReverse(wanted, func(i int, row *packedRow) bool { return yield(b.decodeRun(i, row)) })
+// eachRunReverse calls yield for each run in the block that wantsRow accepts, newest first. A nil wantsRow accepts all
+// runs. It returns false if yield stopped the iteration.
+func (b *runBlock) eachRunReverse(wantsRow func(rowRef) bool, yield func(*run) bool) bool {
+	return b.eachRowReverse(wantsRow, func(i int, row *packedRow) bool { return yield(b.decodeRun(i, row)) })
 }
 
-// eachRowReverse is like eachRunReverse, but does not decode the rows.
-func (b *block) eachRowReverse(wanted func(rowRef) bool, yield func(int, *packedRow) bool) bool {
+// eachRowReverse is like eachRunReverse, but passes each run to yield as an encoded row.
+func (b *runBlock) eachRowReverse(wanted func(rowRef) bool, yield func(int, *packedRow) bool) bool {
 	var data []byte
 	var row packedRow
 	for i, ref := range slices.Backward(b.rows) {

@@ -151,7 +151,7 @@ func TestSkipSeriesOfLastHourAreKept(t *testing.T) {
 		t.Errorf("%d series of an hour are kept", len(got))
 	}
 	h.now += 2 * hourMillis
-	if got := skip(2, 2); len(got) != minSkipSeries || got[minSkipSeries-1].Last != h.now/1000 {
+	if got := skip(2, 2); len(got) != minSkipSeriesPerJob || got[minSkipSeriesPerJob-1].Last != h.now/1000 {
 		t.Errorf("%d series are kept two hours later, the last is %+v", len(got), got[len(got)-1])
 	}
 	correctTime := h.now
@@ -220,7 +220,7 @@ func TestStartKeyExpiresAfterOneDay(t *testing.T) {
 	start := func() any {
 		return h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Parent: "p"}})
 	}
-	h.now += startKeyTTLMillis
+	h.now += idempotencyKeyTTLMillis
 	h.apply(&Retain{})
 	if got := start(); got != first {
 		t.Fatalf("within a day: %+v", got)
@@ -263,7 +263,7 @@ func TestEndWindowHintAndDescribeWindow(t *testing.T) {
 		"saltpeter_maintenance":           {Scope: saltpeter.ScopeAll, File: true},
 	}
 	for want, win := range tests {
-		if got := endWindowHint(&win); !strings.Contains(got, want) {
+		if got := howToEndMaintenance(&win); !strings.Contains(got, want) {
 			t.Errorf("%+v: %q", win, got)
 		}
 	}

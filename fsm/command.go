@@ -159,12 +159,12 @@ type ApplyConfig struct {
 	// Settings is a saltpeter.Settings as JSON. It is set in the last part.
 	Settings    []byte                    `cbor:"6,keyasint,omitempty"`
 	Maintenance saltpeter.FileMaintenance `cbor:"7,keyasint,omitzero"`
-	// Pushed is true if a user pushed this revision. The nodes' own files are then ignored until a revision that was
-	// made from them is applied.
+	// Pushed is true if a user pushed this revision. The nodes then ignore their own configuration files, until a
+	// revision made from those files is applied.
 	Pushed bool `cbor:"8,keyasint,omitempty" since:"34,spctl config push"`
-	// From is the revision that this one is based on, and is set in the last part. The command is rejected if another
-	// revision is active. 0 disables the check, except in a pushed revision, where it means that no revision may exist
-	// yet.
+	// From is the number of the revision that this one is based on. It is set in the last part. The command is rejected
+	// if a different revision is active. In a pushed revision, 0 means that the cluster must not have a revision yet.
+	// In other revisions, 0 disables the check.
 	From uint64 `cbor:"9,keyasint,omitempty" since:"34,the revision that a configuration was made from"`
 	// By is the user who asked to activate a node's files. It is set in the last part.
 	By string `cbor:"10,keyasint,omitempty" since:"34,who had a configuration become active"`
@@ -180,8 +180,8 @@ type StartRun struct {
 	Request saltpeter.StartRequest `cbor:"1,keyasint"`
 }
 
-// SetTargets carries one part of the list of machines that a run matched, in the order in which they are to be picked.
-// The first list to be completed is used.
+// SetTargets carries one part of the list of machines that a run matched, in order of preference. If several lists are
+// sent for a run, the first complete one is used.
 type SetTargets struct {
 	Run      uint64   `cbor:"1,keyasint"`
 	Attempt  string   `cbor:"2,keyasint"` // identifies the list; part 0 restarts it
@@ -214,8 +214,8 @@ type Report struct {
 
 // EndTargets records the results that the leader infers for silent machines.
 //
-// An entry whose From equals its State means that a reconnected grant holder is silent again. That target then no
-// longer counts for overlap until its next update.
+// An entry with equal From and State fields means that a lost machine had reconnected, and is now silent again. Until
+// its next update, that machine does not count as running in overlap checks.
 type EndTargets struct {
 	Run  uint64                `cbor:"1,keyasint"`
 	Ends []saltpeter.TargetEnd `cbor:"2,keyasint"`
@@ -239,8 +239,8 @@ type SetWindow struct {
 	Window saltpeter.Window `cbor:"1,keyasint"`
 }
 
-// LiftWindow ends the active and planned windows with the given scope and name, except those that the configuration
-// files define.
+// LiftWindow ends the active and planned maintenance windows or pauses with the given scope and name. Windows defined
+// in the configuration files are not affected.
 type LiftWindow struct {
 	Scope saltpeter.Scope `cbor:"1,keyasint"`
 	Name  string          `cbor:"2,keyasint,omitempty"`
@@ -250,22 +250,22 @@ type LiftWindow struct {
 // Retain deletes history that exceeds the limits. Each command deletes only a bounded amount, so that it applies
 // quickly.
 //
-// Rounds are numbered (see View.NextRetain), so a round that is proposed twice deletes nothing the second time. Round 0
-// is always applied, and computes ages from the command's own time instead of the retention clock.
+// The Round field numbers the commands (see View.NextRetain), so that a repeated command deletes nothing more. A
+// command with Round 0 is always applied, and computes ages from its own time instead of the retention clock.
 type Retain struct {
 	Round uint64 `cbor:"1,keyasint,omitempty"`
 	Doubt bool   `cbor:"2,keyasint,omitempty"` // the proposer's clock may be wrong, so ages must not advance
-	// Output and Feed are the bytes of output and of change feed that fit on the smallest disk of any node. They lower
-	// the totals from the settings; 0 leaves a total unchanged. Output can also raise output_total if View.OutputByDisk
-	// is true.
+	// Output and Feed are how many bytes of command output and of change feed fit on the smallest disk of any node.
+	// They lower output_total and feed_total; 0 leaves the limit unchanged. Output can also raise output_total if
+	// View.OutputByDisk is true.
 	Output int64 `cbor:"3,keyasint,omitempty" since:"38,output_total by the size of the disk"`
 	Feed   int64 `cbor:"4,keyasint,omitempty" since:"38,feed_total by the size of the disk"`
 	// Disk records how Output was determined, for warnings and for the next leader.
 	Disk DiskLimit `cbor:"5,keyasint,omitzero" since:"42,delayed deletion"`
 }
 
-// CompactOutput merges the sealed output segments From through To into one segment that contains only their live
-// frames.
+// CompactOutput merges a range of sealed output segments into one segment, and omits deleted output. The From and To
+// fields give the range, inclusive.
 type CompactOutput struct {
 	From uint64 `cbor:"1,keyasint"`
 	To   uint64 `cbor:"2,keyasint"`
@@ -276,7 +276,8 @@ type SetNode struct {
 	Node NodeRecord `cbor:"1,keyasint"`
 }
 
-// PullMarks lowers every job's high-water mark to at most To. It undoes the effect of a clock that was ahead.
+// PullMarks undoes the effect of a clock that was ahead. It lowers each job's high-water mark (its newest decided tick)
+// to the given tick, if the mark is later.
 type PullMarks struct {
 	To int64 `cbor:"1,keyasint"` // a tick, in Unix seconds
 }
@@ -311,8 +312,8 @@ type RestorePart struct {
 	Part int         `cbor:"2,keyasint,omitempty"`
 	Kind backup.Kind `cbor:"3,keyasint"`
 	Data []byte      `cbor:"4,keyasint"`
-	// Epoch is the epoch in which this restore was requested, or 0 if unspecified. Part 0 is rejected in any later
-	// epoch, so that an abandoned or slow restore can't overwrite one that completed in the meantime.
+	// Epoch is the cluster's epoch when this restore was requested, or 0 if unspecified. Every completed restore begins
+	// a new epoch, in which part 0 is rejected. This keeps an abandoned or slow restore from overwriting a newer one.
 	Epoch uint64 `cbor:"5,keyasint,omitempty"`
 }
 
@@ -328,8 +329,8 @@ type ForgetNode struct {
 	ID string `cbor:"1,keyasint"`
 }
 
-// LoseSegments declares that segments of output or of the change feed are lost, because no node has them. Rounds are
-// numbered (see View.NextLossRound), so a repeated proposal has no effect.
+// LoseSegments declares that segments of output or of the change feed are lost, because no node has them. The Round
+// field numbers the commands (see View.NextLossRound), so that a repeated command has no effect.
 type LoseSegments struct {
 	Round    uint64        `cbor:"1,keyasint"`
 	Feed     bool          `cbor:"2,keyasint,omitempty"`
@@ -355,7 +356,7 @@ type MaintainFiles struct {
 	Off saltpeter.FileMaintenance `cbor:"2,keyasint,omitzero" since:"29,wildcards and groups in saltpeter_maintenance"`
 }
 
-// LostSegment identifies one generation of a segment.
+// LostSegment identifies a storage segment that no node has, by its numbers and its generation.
 type LostSegment struct {
 	No   uint64 `cbor:"1,keyasint"`
 	Last uint64 `cbor:"2,keyasint"`
@@ -376,8 +377,8 @@ type NodeRecord struct {
 	// Log is the index of an entry that has been in the node's log for at least an hour. If the node's log later ends
 	// before that index, the node was started from an old copy of its disk.
 	Log uint64 `cbor:"10,keyasint,omitempty"`
-	// FilesOver is the digest of the configuration files that were active in the cluster when the node's own files last
-	// changed.
+	// FilesOver is the digest of the configuration that the cluster was using at the moment when this node's own
+	// configuration files last changed.
 	FilesOver string `cbor:"11,keyasint,omitempty" since:"-"`
 }
 
@@ -423,10 +424,10 @@ type encodedCommand struct {
 }
 
 var (
-	encMode = must(cbor.CoreDetEncOptions().EncMode())
-	// decMode accepts invalid UTF-8, because encMode writes it (for example in a launcher's error or a machine's name).
-	// A command that can't be decoded would halt the cluster.
-	decMode = must(cbor.DecOptions{
+	cborEncoder = must(cbor.CoreDetEncOptions().EncMode())
+	// commandDecoder accepts invalid UTF-8, because cborEncoder writes it (for example in a launcher's error or a
+	// machine's name). A command that can't be decoded would halt the cluster.
+	commandDecoder = must(cbor.DecOptions{
 		DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxArrayElements: 1 << 20, MaxMapPairs: 1 << 20, MaxNestedLevels: 16,
 		UTF8: cbor.UTF8DecodeInvalid,
 	}.DecMode())
@@ -444,11 +445,11 @@ func must[T any](v T, err error) T {
 // Encode returns a command as it is stored in a log entry: its code, the envelope version, and then the CBOR array
 // [envelope, body].
 func Encode(env Envelope, c Command) ([]byte, error) {
-	body, err := encMode.Marshal(c)
+	body, err := cborEncoder.Marshal(c)
 	if err != nil {
 		return nil, fmt.Errorf("encode command %d: %w", c.Code(), err)
 	}
-	b, err := encMode.Marshal(encodedCommand{Env: env, Body: body})
+	b, err := cborEncoder.Marshal(encodedCommand{Env: env, Body: body})
 	if err != nil {
 		return nil, fmt.Errorf("encode command %d: %w", c.Code(), err)
 	}
@@ -468,11 +469,11 @@ func Decode(b []byte) (Envelope, Command, error) {
 			ErrUnknownCommand, b[0], b[1], maxSupportedCode, commandVersion)
 	}
 	var e encodedCommand
-	if err := decMode.Unmarshal(b[2:], &e); err != nil {
+	if err := commandDecoder.Unmarshal(b[2:], &e); err != nil {
 		return Envelope{}, nil, fmt.Errorf("decode command %d: %w", b[0], err)
 	}
 	c := newCommand()
-	if err := decMode.Unmarshal(e.Body, c); err != nil {
+	if err := commandDecoder.Unmarshal(e.Body, c); err != nil {
 		return Envelope{}, nil, fmt.Errorf("decode command %d: %w", b[0], err)
 	}
 	return e.Env, c, nil
@@ -486,7 +487,7 @@ func DecodeBody(code Code, body []byte) (Command, error) {
 		return nil, fmt.Errorf("%w: code %d", ErrUnknownCommand, code)
 	}
 	c := newCommand()
-	if err := decMode.Unmarshal(body, c); err != nil {
+	if err := commandDecoder.Unmarshal(body, c); err != nil {
 		return nil, fmt.Errorf("decode command %d: %w", code, err)
 	}
 	return c, nil

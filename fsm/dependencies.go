@@ -11,12 +11,12 @@ import (
 // dependent job starts in the same apply that ends the other job's run, so a change of leader between the two can't
 // lose the start.
 
-// dependents maps the name of a job to the active jobs that start after it succeeds or fails.
-type dependents struct{ onSuccess, onFailure map[string][]string }
+// dependentJobIndex maps the name of a job to the active jobs that start after it succeeds or fails.
+type dependentJobIndex struct{ onSuccess, onFailure map[string][]string }
 
-// buildDependents indexes the dependencies of the jobs in the active revision.
-func (s *state) buildDependents() dependents {
-	index := dependents{make(map[string][]string), make(map[string][]string)}
+// buildDependentJobIndex indexes the dependencies of the jobs in the active revision.
+func (s *state) buildDependentJobIndex() dependentJobIndex {
+	index := dependentJobIndex{make(map[string][]string), make(map[string][]string)}
 	for _, jd := range s.revision.Jobs {
 		def := s.definition(jd.Digest)
 		if def == nil {
@@ -34,13 +34,13 @@ func (s *state) buildDependents() dependents {
 
 // startOnSuccessJobs starts the jobs that depend on the success of r's job, at most once per run.
 //
-// Before Rules3, only a successful run of the whole job counts, not a manual run on some machines. Since Rules3 the
-// caller decides, and a run on some machines counts if it cleared the job's open failures.
+// Since the Rules3 upgrade, the caller decides whether r counts as a success, and a run on only some machines counts if
+// it fixed the job's remaining failures. Before that upgrade, r must be a successful run of the whole job.
 func (a *applier) startOnSuccessJobs(r *run) {
 	names := a.s.dependents.onSuccess[r.Job]
 	wholeJob := len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.Whole)
 	succeeded := len(names) > 0 && r.State == saltpeter.RunOK && wholeJob && !r.TriedAgain()
-	if !succeeded && !a.s.follows(CodeRules3) {
+	if !succeeded && !a.s.rulesActive(CodeRules3) {
 		return
 	}
 	if r.Followed || a.changingEpoch {
@@ -48,7 +48,7 @@ func (a *applier) startOnSuccessJobs(r *run) {
 	}
 	r.Followed = true
 	for _, name := range names {
-		if j := a.s.mutJob(name); a.s.recordDependencySuccess(j, r.Job) {
+		if j := a.s.mutableJob(name); a.s.recordDependencySuccess(j, r.Job) {
 			a.startDependentJob(j, r.ID)
 		}
 	}
@@ -72,20 +72,20 @@ func (s *state) recordDependencySuccess(j *job, dependency string) bool {
 		return false
 	}
 	// Since Rules5, beginRun clears the list instead, so that a skipped start keeps it.
-	if !s.follows(CodeRules5) {
+	if !s.rulesActive(CodeRules5) {
 		j.SucceededDeps = nil
 	}
 	return true
 }
 
-// forgetDependencySuccess is called when a job fails. Since Rules5, its earlier success then no longer counts for jobs
-// that wait for several dependencies.
+// forgetDependencySuccess withdraws the earlier success of a job that has now failed, so that jobs with several
+// dependencies wait for it again. It does nothing before the Rules5 upgrade.
 func (s *state) forgetDependencySuccess(job string) {
-	if !s.follows(CodeRules5) {
+	if !s.rulesActive(CodeRules5) {
 		return
 	}
 	for _, name := range s.dependents.onSuccess[job] {
-		j := s.mutJob(name)
+		j := s.mutableJob(name)
 		if i := slices.Index(j.SucceededDeps, job); i >= 0 {
 			j.SucceededDeps = slices.Concat(j.SucceededDeps[:i], j.SucceededDeps[i+1:])
 		}
@@ -105,15 +105,15 @@ func (a *applier) startOnFailureJobsOnce(r *run) {
 func (a *applier) startOnFailureJobs(job, runID string) {
 	a.s.forgetDependencySuccess(job)
 	for _, name := range a.s.dependents.onFailure[job] {
-		a.startDependentJob(a.s.mutJob(name), runID)
+		a.startDependentJob(a.s.mutableJob(name), runID)
 	}
 }
 
-// startDependentJob starts j because the run parentID of another job has ended. If j can't start now, it records a
-// skip.
+// startDependentJob starts j because a job that it depends on has succeeded or failed. parentID is the ID of the
+// triggering run. If j can't start now, a skip is recorded.
 func (a *applier) startDependentJob(j *job, parentID string) {
 	def := a.s.definition(j.Digest).job
-	if reason, detail := a.skipReasonNow(j, def, nil, nil); reason != 0 {
+	if reason, detail := a.reasonJobCannotStart(j, def, nil, nil); reason != 0 {
 		now := a.env.Tick()
 		a.s.pruneSkips(j, now)
 		// Keep this skip out of the series of skipped scheduled ticks.
@@ -136,20 +136,20 @@ func (a *applier) startDependentJob(j *job, parentID string) {
 	a.beginRun(j, next)
 }
 
-// inheritAfter copies SP_AFTER to the retry or rerun r from the run that it repeats, which may be nil. It does nothing
-// before Rules5.
-func (s *state) inheritAfter(r, repeated *run) {
-	if s.follows(CodeRules5) && repeated != nil && repeated.Job == r.Job {
-		r.After = repeated.StartedAfter()
+// inheritTriggeringRun gives the retry or rerun r the same SP_AFTER variable (the run that triggered the job) as the
+// original run. It does nothing if original is nil, or before the Rules5 upgrade.
+func (s *state) inheritTriggeringRun(r, original *run) {
+	if s.rulesActive(CodeRules5) && original != nil && original.Job == r.Job {
+		r.After = original.StartedAfter()
 	}
 }
 
-// skipReasonNow returns why j can't start right now, with a detail text, or 0 if it can. An empty machines means all
-// machines that the job matches. The run ignore, which may be nil, does not count as overlapping.
-func (a *applier) skipReasonNow(
-	j *job, def *saltpeter.Job, machines []string, ignore *run,
+// reasonJobCannotStart returns why j can't start right now, with a detail text, or 0 if it can. An empty machine list
+// means all machines that the job matches. ignoredRun, which may be nil, is left out of the overlap check.
+func (a *applier) reasonJobCannotStart(
+	j *job, def *saltpeter.Job, machines []string, ignoredRun *run,
 ) (saltpeter.SkipReason, string) {
-	w := a.s.windows.findBlocking(j.Name, j.Group, func(w *saltpeter.Window) bool {
+	w := a.s.windows.findBlockingWindow(j.Name, j.Group, func(w *saltpeter.Window) bool {
 		return isWindowActive(w, a.env.Millis)
 	})
 	switch {
@@ -157,16 +157,16 @@ func (a *applier) skipReasonNow(
 		return saltpeter.SkipPaused, describeWindow(w)
 	case w != nil:
 		return saltpeter.SkipMaintenance, describeWindow(w)
-	case a.s.isShadowed(j.Group):
+	case a.s.isInShadowMode(j.Group):
 		return saltpeter.SkipShadow, "another scheduler starts the jobs of this group"
 	}
-	blocker := a.s.overlapBlocker(j, def, machines, ignore, a.env.Millis)
+	blocker := a.s.describeOverlapBlocker(j, def, machines, ignoredRun, a.env.Millis)
 	active := j.ActiveRuns
-	if blocker != "" && ignore == nil && a.s.canQueue(j, def) {
+	if blocker != "" && ignoredRun == nil && a.s.canQueue(j, def) {
 		return 0, ""
 	}
-	if ignore != nil {
-		active -= boolToInt(ignore.isActive())
+	if ignoredRun != nil {
+		active -= boolToInt(ignoredRun.isActive())
 	}
 	if blocker == "" && active >= a.s.activeRunLimit(j) {
 		blocker = a.s.newestActiveRunID(j)

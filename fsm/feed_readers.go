@@ -9,13 +9,13 @@ import (
 
 // Limits on the change feed readers that the state tracks.
 const (
-	maxReaders         = 256
+	maxFeedReaders     = 256
 	maxReaderNameBytes = 128
 	maxReaderTextBytes = 1 << 10
 )
 
-// MoveReader records the cursor of a change feed reader. A cursor behind the stored one is ignored, so the command is
-// safe to repeat. If Reader.Next is 0, the reader is removed.
+// MoveReader records how far a reader has read the change feed. A position before the stored one is ignored, so the
+// command is safe to repeat. If Reader.Next is 0, the reader is removed.
 type MoveReader struct {
 	Reader saltpeter.FeedReader `cbor:"1,keyasint"`
 }
@@ -24,24 +24,24 @@ type MoveReader struct {
 func (*MoveReader) Code() Code { return CodeMoveReader }
 
 func (c *MoveReader) apply(a *applier) any {
-	if refusal := a.checkTerm(); refusal != nil {
+	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
 	}
 	reader := c.Reader
 	if reader.Name == "" || len(reader.Name) > maxReaderNameBytes {
-		return reject(saltpeter.CodeInvalid, "a reader needs a name of up to %d bytes", maxReaderNameBytes)
+		return newRefusal(saltpeter.CodeInvalid, "a reader needs a name of up to %d bytes", maxReaderNameBytes)
 	}
 	for _, text := range []*string{&reader.Problem, &reader.Refusal} {
 		if len(*text) > maxReaderTextBytes {
 			*text = strings.ToValidUTF8((*text)[:maxReaderTextBytes], "")
 		}
 	}
-	i, exists := a.s.findReader(reader.Name)
+	i, exists := a.s.findFeedReader(reader.Name)
 	switch {
 	case reader.Next == 0:
-		a.s.removeReader(reader.Name)
-	case !exists && len(a.s.Readers) >= maxReaders:
-		return reject(saltpeter.CodeConflict, "the limit of %d event readers is reached", maxReaders)
+		a.s.removeFeedReader(reader.Name)
+	case !exists && len(a.s.Readers) >= maxFeedReaders:
+		return newRefusal(saltpeter.CodeConflict, "the limit of %d event readers is reached", maxFeedReaders)
 	case !exists:
 		a.s.Readers = slices.Insert(slices.Clone(a.s.Readers), i, reader)
 	case a.s.Readers[i].Next <= reader.Next:
@@ -51,15 +51,16 @@ func (c *MoveReader) apply(a *applier) any {
 	return Done{}
 }
 
-// findReader returns the index of the named reader in the sorted list, or the index at which it would be inserted.
-func (s *state) findReader(name string) (int, bool) {
+// findFeedReader returns the index of the named change feed reader in the sorted list, or the index at which it would
+// be inserted.
+func (s *state) findFeedReader(name string) (int, bool) {
 	return slices.BinarySearchFunc(s.Readers, name, func(r saltpeter.FeedReader, name string) int {
 		return strings.Compare(r.Name, name)
 	})
 }
 
-func (s *state) removeReader(name string) {
-	if i, exists := s.findReader(name); exists {
+func (s *state) removeFeedReader(name string) {
+	if i, exists := s.findFeedReader(name); exists {
 		s.Readers = slices.Delete(slices.Clone(s.Readers), i, i+1)
 	}
 }
@@ -67,7 +68,7 @@ func (s *state) removeReader(name string) {
 // syncSearchReaders adds and removes the change feed readers for search servers when the settings change. Indexing
 // starts with the first event after a server is configured.
 func (a *applier) syncSearchReaders(old, current *saltpeter.Settings) {
-	if !a.s.follows(CodeRules1) {
+	if !a.s.rulesActive(CodeRules1) {
 		return
 	}
 	for _, server := range [...]struct{ name, old, current string }{
@@ -76,16 +77,16 @@ func (a *applier) syncSearchReaders(old, current *saltpeter.Settings) {
 	} {
 		switch {
 		case server.current == "":
-			a.s.removeReader(server.name)
+			a.s.removeFeedReader(server.name)
 		case server.old == "":
-			a.s.addReader(server.name, a.env.Millis)
+			a.s.addFeedReader(server.name, a.env.Millis)
 		}
 	}
 }
 
-// addReader adds a reader that starts at the next event, unless the reader already exists.
-func (s *state) addReader(name string, millis int64) {
-	if i, exists := s.findReader(name); !exists {
+// addFeedReader adds a change feed reader that starts at the next event, unless the reader already exists.
+func (s *state) addFeedReader(name string, millis int64) {
+	if i, exists := s.findFeedReader(name); !exists {
 		s.Readers = slices.Insert(slices.Clone(s.Readers), i,
 			saltpeter.FeedReader{Name: name, Next: s.FeedNext, Millis: millis})
 	}

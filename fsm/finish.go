@@ -19,18 +19,18 @@ type targetResult struct {
 // setTargetState changes the state of target i, and updates the run's counts and resource usage. The caller must have
 // checked that the transition is allowed.
 func (a *applier) setTargetState(r *run, i uint32, to saltpeter.TargetState) *target {
-	t := r.mutTarget(i)
-	from, heldSlots := t.State, t.holdsSlots()
+	t := r.mutableTarget(i)
+	from, heldSlots := t.State, t.holdsResourceSlots()
 	r.Counts[from]--
 	r.Counts[to]++
 	t.State = to
-	a.updateUsage(r, t, from, heldSlots)
-	a.markChanged(r.Num)
+	a.updateResourceUsage(r, t, from, heldSlots)
+	a.markRunChanged(r.Num)
 	return t
 }
 
 // endTarget records the result of target i, if the transition is allowed. It does not finish the run: the caller must
-// call finishIfDone after ending all of its targets.
+// call finishRunIfDone after its last call to endTarget.
 func (a *applier) endTarget(r *run, i uint32, result targetResult) {
 	from := r.targetAt(i).State
 	if !from.CanBecome(result.state) {
@@ -41,12 +41,12 @@ func (a *applier) endTarget(r *run, i uint32, result targetResult) {
 	if result.text != "" { // otherwise keep the wrapper's earlier note
 		t.Text = result.text
 	}
-	a.setCodeAndFlags(r, t, result)
+	a.applyResultDetails(r, t, result)
 	a.s.recordTargetResult(r, t)
 	a.emitOutcomeEvent(r, i)
 }
 
-func (a *applier) setCodeAndFlags(r *run, t *target, result targetResult) {
+func (a *applier) applyResultDetails(r *run, t *target, result targetResult) {
 	t.Code = int32(result.state.Code())
 	if result.state == saltpeter.Failed {
 		t.Code = int32(result.code)
@@ -75,7 +75,7 @@ func (a *applier) replaceAssumedResult(r *run, i uint32, result targetResult) {
 	r.assumedCount--
 	a.s.trackAssumedResults(r)
 	t.Text = result.text
-	a.setCodeAndFlags(r, t, result)
+	a.applyResultDetails(r, t, result)
 	t.Flags |= flagReplaced
 	a.setReconnected(r, t, false)
 	if t.State == saltpeter.OK {
@@ -88,16 +88,16 @@ func (a *applier) replaceAssumedResult(r *run, i uint32, result targetResult) {
 	a.correctLaterAttempts(r, i, from)
 }
 
-// setReconnected sets whether t is reconnected, meaning that its lost grant holder is back and still running the
-// command. The flag is cleared when the result arrives or the machine falls silent again. While it is set, the run
-// stays active.
+// setReconnected sets whether t is reconnected, meaning that its machine was lost but is back and still running the
+// command. The flag is cleared when the result arrives or the machine falls silent again. While the flag is set, the
+// run counts as active.
 func (a *applier) setReconnected(r *run, t *target, reconnected bool) {
 	if t.hasFlag(flagReconnected) == reconnected {
 		return
 	}
-	heldSlots := t.holdsSlots()
+	heldSlots := t.holdsResourceSlots()
 	t.Flags ^= flagReconnected
-	j := a.s.mutJob(r.Job)
+	j := a.s.mutableJob(r.Job)
 	wasActive := r.isActive()
 	if reconnected {
 		r.Backs++
@@ -112,8 +112,8 @@ func (a *applier) setReconnected(r *run, t *target, reconnected bool) {
 	if j != nil {
 		j.ActiveRuns += boolToInt(r.isActive()) - boolToInt(wasActive)
 	}
-	a.updateUsage(r, t, t.State, heldSlots)
-	a.markChanged(r.Num)
+	a.updateResourceUsage(r, t, t.State, heldSlots)
+	a.markRunChanged(r.Num)
 	if wasActive && !r.isActive() {
 		a.releaseQueuedRuns(r)
 	} else if !reconnected {
@@ -121,7 +121,8 @@ func (a *applier) setReconnected(r *run, t *target, reconnected bool) {
 	}
 }
 
-// isActive reports whether the run is unfinished or has a reconnected target. Only active runs count for overlap.
+// isActive reports whether the run is unfinished, or has a lost machine that came back and still runs the command. Only
+// active runs count in overlap checks.
 func (r *run) isActive() bool { return !r.State.Final() || r.Backs > 0 }
 
 func boolToInt(b bool) int {
@@ -131,9 +132,9 @@ func boolToInt(b bool) int {
 	return 0
 }
 
-// finishIfDone must be called after ending targets of r. It finishes the run if all targets have ended. Otherwise it
-// wakes the batches and queued runs that were waiting for them.
-func (a *applier) finishIfDone(r *run) {
+// finishRunIfDone finishes r if all of its targets have ended. Otherwise it wakes any batches and queued runs that can
+// now proceed. It must be called after ending targets of r.
+func (a *applier) finishRunIfDone(r *run) {
 	if r.State != saltpeter.RunRunning {
 		return
 	}
@@ -160,24 +161,24 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 	s.trackActiveRun(r)
 	s.runs.trackFinished(r)
 	s.trackAssumedResults(r)
-	s.updateFleetQueues(r)
+	s.updateFleetResourceQueues(r)
 	if r.numTargets() > 0 {
 		a.wakeMachineQueues(r, "")
 	} else {
 		s.emptyRuns++
 	}
 	defer a.releaseQueuedRuns(r)
-	j := s.mutJob(r.Job)
+	j := s.mutableJob(r.Job)
 	recovered := false
 	if j != nil {
 		if !r.isActive() {
 			j.ActiveRuns--
 		}
-		if !s.follows(CodeRules3) {
+		if !s.rulesActive(CodeRules3) {
 			j.StatusRun = r.Num
 		}
 		s.recordRunResult(r)
-		j.updateLastResults(r)
+		j.recordLatestOutcome(r)
 		a.scheduleRetry(j, r)
 		a.recordNoRetryReason(j, r)
 		if r.awaitsRetry() && s.coversWholeJob(r) {
@@ -185,21 +186,21 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 		}
 		if a.hasRecovered(j, r) {
 			// A run on only some machines counts as a recovery only if there was a failure to recover from.
-			recovered = s.coversWholeJob(r) || s.isFailingOrAwaitingRetry(j) || s.isWholeRunUnresolved(j)
+			recovered = s.coversWholeJob(r) || s.isFailingOrAwaitingRetry(j) || s.hasUnresolvedFullRunFailure(j)
 		}
 	}
 	if state == saltpeter.RunNoTargets {
 		r.Text = cmp.Or(r.Text, s.noTargetsText(r))
 		a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventNoTargets, Text: r.Text})
 	}
-	a.markChanged(r.Num)
+	a.markRunChanged(r.Num)
 	tally := r.CumulativeCounts()
 	event := saltpeter.Event{Type: saltpeter.EventRunFinished, State: state.String(), Text: r.Text,
 		Code: boolToInt(state != saltpeter.RunOK), OK: int(tally[saltpeter.OK]), Counted: tally.Counted() - r.Ignored}
 	if r.awaitsRetry() {
 		event.RetryMillis = r.Attempt.RetryMillis
 	}
-	if s.follows(CodeRules3) && j != nil {
+	if s.rulesActive(CodeRules3) && j != nil {
 		event.Success = "no"
 		if recovered {
 			event.Success = "yes"
@@ -210,7 +211,7 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 	}
 	a.emitRunEvent(r, event)
 	a.clearKnownFailureIfOK(r)
-	a.notifyOutcome(r, false)
+	a.updateAlertBeforeRules3(r, false)
 	a.startOnSuccessJobs(r)
 }
 
@@ -219,7 +220,7 @@ func (s *state) noTargetsText(r *run) string {
 	case r.numTargets() == 0:
 		return "no machine matched"
 	case int(r.Counts[saltpeter.Unmatched]) == int(r.numTargets()):
-		return s.wording(noneMatchedOwnDataText)
+		return s.activeWording(noneMatchedOwnDataText)
 	case r.Counts[saltpeter.Unmatched] > 0:
 		return "no machine that matched could take part"
 	case r.Counts[saltpeter.InMaintenance] == 0:
@@ -234,32 +235,33 @@ func (s *state) noTargetsText(r *run) string {
 // recomputeOutcome updates the outcome of a finished run after a late result or a late kill.
 func (a *applier) recomputeOutcome(r *run) {
 	alreadyFailed := runFailed(r)
-	if a.s.follows(CodeRules3) {
+	if a.s.rulesActive(CodeRules3) {
 		alreadyFailed = a.s.hasConfirmedFailure(r.Job, r.Num)
 	}
 	r.State = a.evaluateRun(r)
-	j := a.s.mutJob(r.Job)
+	j := a.s.mutableJob(r.Job)
 	if j != nil {
-		j.updateLastResults(r)
+		j.recordLatestOutcome(r)
 	}
 	a.s.recordRunResult(r)
 	wasFailing := j != nil && a.s.isFailingOrAwaitingRetry(j)
 	if r.State == saltpeter.RunOK && r.awaitsRetry() {
-		a.cancelRetry(r, a.s.wording(lateSuccessText))
+		a.cancelRetry(r, a.s.activeWording(lateSuccessText))
 	}
-	if a.s.follows(CodeRules3) && j != nil {
+	if a.s.rulesActive(CodeRules3) && j != nil {
 		a.updateJobHealth(j, r, false, alreadyFailed, wasFailing && a.hasRecovered(j, r))
 		return
 	}
 	a.clearKnownFailureIfOK(r)
-	a.notifyOutcome(r, alreadyFailed)
+	a.updateAlertBeforeRules3(r, alreadyFailed)
 	if j != nil && j.Runs[len(j.Runs)-1] == r.Num { // otherwise a newer run decides
 		a.startOnSuccessJobs(r)
 	}
 }
 
-// updateLastResults updates the job's newest success and newest failure with r. Retention deletes those runs last.
-func (j *job) updateLastResults(r *run) {
+// recordLatestOutcome records r as the job's newest success or newest failure, unless a newer run already is. Retention
+// deletes those two runs last.
+func (j *job) recordLatestOutcome(r *run) {
 	switch {
 	case r.State == saltpeter.RunOK:
 		j.LastOK = max(j.LastOK, r.Num)

@@ -22,7 +22,7 @@ func (a *applier) checkGroupAccess(subject, group string) *Refusal {
 }
 
 func (a *applier) rejectForbidden(format string, args ...any) *Refusal {
-	refusal := reject(saltpeter.CodeForbidden, format, args...)
+	refusal := newRefusal(saltpeter.CodeForbidden, format, args...)
 	refusal.Message = cmp.Or(a.env.Actor, "the caller") + " may act on jobs of " + formatGroups(a.env.Groups) +
 		" only, and " + refusal.Message
 	return refusal.withHint("ask somebody with the role operator for all groups, or an admin for another token")
@@ -44,8 +44,8 @@ func (a *applier) checkWindowAccess(w *saltpeter.Window) *Refusal {
 	return a.checkScopeAccess(w.Scope, w.Name)
 }
 
-// checkScopeAccess rejects a maintenance window or pause that covers jobs outside the actor's groups, including jobs
-// that may be added later.
+// checkScopeAccess rejects a maintenance window or pause that could affect jobs outside the groups that the user or
+// token is limited to. That includes jobs that may be added later.
 func (a *applier) checkScopeAccess(scope saltpeter.Scope, name string) *Refusal {
 	if len(a.env.Groups) == 0 {
 		return nil
@@ -56,7 +56,7 @@ func (a *applier) checkScopeAccess(scope saltpeter.Scope, name string) *Refusal 
 	case saltpeter.ScopeJob:
 		j, ok := a.s.jobs.Get(name)
 		if !ok {
-			return reject(saltpeter.CodeNotFound, "job %q not found", name)
+			return newRefusal(saltpeter.CodeNotFound, "job %q not found", name)
 		}
 		return a.checkGroupAccess("job "+name, j.Group)
 	case saltpeter.ScopeMachine:

@@ -8,21 +8,21 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// history holds all runs. A run is kept unpacked, as a struct on the heap, while it is likely to change. Later it is
-// packed into a row of a block. A late result or a kill unpacks it again.
+// runHistory holds all runs. While a run is likely to change, it is unpacked: an ordinary struct on the heap. Later it
+// is packed: encoded as a compact row in a runBlock. A late result or a kill unpacks it again.
 //
 // Each node packs at its own pace, so no command result, event or snapshot may depend on whether a run is packed.
 // TestRandomSimulations checks this with replicas that pack immediately, late and never.
 //
-// Reading a packed run returns a copy, so all changes must go through state.mutRun.
-type history struct {
+// Reading a packed run returns a copy, so all changes must go through state.mutableRun.
+type runHistory struct {
 	packingConfig
 	count      int
 	unpacked   *btree.Map[uint64, *run]
-	blocks     *btree.Map[uint64, *block] // keyed by block.first
+	blocks     *btree.Map[uint64, *runBlock] // keyed by runBlock.first
 	byID       runIDIndex
-	byEnd      *btree.BTreeG[endKey]     // unpacked finished runs and blocks, by end time
-	byLaunch   *btree.Map[int64, uint64] // launch ID to run number, for unpacked runs only
+	byEnd      *btree.BTreeG[endOrderKey] // unpacked finished runs and blocks, by end time
+	byLaunch   *btree.Map[int64, uint64]  // launch ID to run number, for unpacked runs only
 	highestNum uint64
 
 	// Only the writer uses the remaining fields.
@@ -32,32 +32,34 @@ type history struct {
 	sweepCursor    uint64 // run number at which the sweep continues; 0 if no sweep is in progress
 }
 
-// packingConfig controls when and how a history packs its runs. Only tests deviate from defaultPacking.
+// packingConfig controls when and how a runHistory packs finished runs into compact blocks. Only tests deviate from
+// defaultPackingConfig.
 type packingConfig struct {
 	spillFile       *spill.File
 	runsPerBlock    uint64 // range of run numbers that one block covers; at most 128
 	minLargeTargets uint32 // a run with this many targets stores them outside its row
-	sweepThreshold  int    // weight that triggers a sweep; a run counts runWeight, a target 1
+	sweepThreshold  int    // weight that triggers a sweep; see unpackedRunWeight
 	eager           bool   // also pack the runs that are read most often
 }
 
-// runWeight is the estimated cost of an unpacked run, in units of one target.
-const runWeight = 128
+// unpackedRunWeight is the estimated cost of an unpacked run, relative to one target, which has weight 1.
+const unpackedRunWeight = 128
 
-// defaultPacking returns the configuration for production. It starts a sweep after about 500 small runs, or 16 runs
-// with 4,000 machines each.
-func defaultPacking(file *spill.File) packingConfig {
+// defaultPackingConfig returns the configuration for production. Packing begins once about 500 small runs have
+// finished, or 16 runs with 4,000 machines each.
+func defaultPackingConfig(file *spill.File) packingConfig {
 	return packingConfig{spillFile: file, runsPerBlock: 128, minLargeTargets: 16, sweepThreshold: 64 << 10}
 }
 
-// endKey orders unpacked finished runs and blocks by end time. A block sorts before all of its runs.
-type endKey struct {
+// endOrderKey is an index key that sorts finished runs, and blocks of packed runs, by end time. A block sorts before
+// every run that it contains.
+type endOrderKey struct {
 	millis   int64
 	num      uint64
 	unpacked bool
 }
 
-func (a endKey) less(b endKey) bool {
+func (a endOrderKey) less(b endOrderKey) bool {
 	if a.millis != b.millis {
 		return a.millis < b.millis
 	}
@@ -67,23 +69,23 @@ func (a endKey) less(b endKey) bool {
 	return !a.unpacked && b.unpacked
 }
 
-func (r *run) endKey() endKey   { return endKey{r.EndedMillis, r.Num, true} }
-func (b *block) endKey() endKey { return endKey{b.minEndedMillis, b.first, false} }
+func (r *run) endOrderKey() endOrderKey      { return endOrderKey{r.EndedMillis, r.Num, true} }
+func (b *runBlock) endOrderKey() endOrderKey { return endOrderKey{b.minEndedMillis, b.first, false} }
 
-func newHistory(p packingConfig) history {
-	return history{
+func newRunHistory(p packingConfig) runHistory {
+	return runHistory{
 		packingConfig: p,
 		unpacked:      new(btree.Map[uint64, *run]),
-		blocks:        new(btree.Map[uint64, *block]),
+		blocks:        new(btree.Map[uint64, *runBlock]),
 		byID:          runIDIndex{new(btree.Map[uint16, []uint64])},
-		byEnd:         btree.NewBTreeGOptions(endKey.less, btree.Options{NoLocks: true}),
+		byEnd:         btree.NewBTreeGOptions(endOrderKey.less, btree.Options{NoLocks: true}),
 		byLaunch:      new(btree.Map[int64, uint64]),
 		symbols:       newStringTable(),
 	}
 }
 
 // clone returns a read-only copy of the history in O(1).
-func (h *history) clone() history {
+func (h *runHistory) clone() runHistory {
 	c := *h
 	c.unpacked = h.unpacked.Copy()
 	c.blocks = h.blocks.Copy()
@@ -95,12 +97,12 @@ func (h *history) clone() history {
 }
 
 // Len returns the number of runs.
-func (h *history) Len() int { return h.count }
+func (h *runHistory) Len() int { return h.count }
 
-func (h *history) blockStart(num uint64) uint64 { return num - num%h.runsPerBlock }
+func (h *runHistory) blockStart(num uint64) uint64 { return num - num%h.runsPerBlock }
 
 // findRow returns the block and row index of a packed run.
-func (h *history) findRow(num uint64) (b *block, i int, ok bool) {
+func (h *runHistory) findRow(num uint64) (b *runBlock, i int, ok bool) {
 	b, ok = h.blocks.Get(h.blockStart(num))
 	if ok {
 		i, ok = b.findRow(num)
@@ -109,7 +111,7 @@ func (h *history) findRow(num uint64) (b *block, i int, ok bool) {
 }
 
 // Get returns the run with the given number, for reading only.
-func (h *history) Get(num uint64) (*run, bool) {
+func (h *runHistory) Get(num uint64) (*run, bool) {
 	if r, ok := h.unpacked.Get(num); ok {
 		return r, true
 	}
@@ -121,13 +123,13 @@ func (h *history) Get(num uint64) (*run, bool) {
 }
 
 // findByLaunch returns the run that contains the given launch, for reading only, or nil.
-func (h *history) findByLaunch(id saltpeter.LaunchID) (found *run) {
+func (h *runHistory) findByLaunch(id saltpeter.LaunchID) (found *run) {
 	if num, ok := h.byLaunch.Get(int64(id)); ok {
 		found, _ = h.unpacked.Get(num)
 		return found
 	}
 	// Scanning the blocks is rare: it happens for wrappers of runs that ended long ago.
-	h.blocks.Reverse(func(_ uint64, b *block) bool {
+	h.blocks.Reverse(func(_ uint64, b *runBlock) bool {
 		return !b.launches.overlaps(int64(id), int64(id)) || b.eachRunReverse(nil, func(r *run) bool {
 			if slices.ContainsFunc(r.Batches, func(batch saltpeter.RunBatch) bool { return batch.Launch == id }) {
 				found = r
@@ -139,14 +141,14 @@ func (h *history) findByLaunch(id saltpeter.LaunchID) (found *run) {
 }
 
 // add inserts a run that is not in the history yet.
-func (h *history) add(r *run) {
+func (h *runHistory) add(r *run) {
 	h.count++
 	h.highestNum = max(h.highestNum, r.Num)
 	h.byID.add(r)
 	h.addUnpacked(r)
 }
 
-func (h *history) addUnpacked(r *run) {
+func (h *runHistory) addUnpacked(r *run) {
 	h.unpacked.Set(r.Num, r)
 	for _, b := range r.Batches {
 		h.byLaunch.Set(int64(b.Launch), r.Num)
@@ -156,21 +158,22 @@ func (h *history) addUnpacked(r *run) {
 	}
 }
 
-// trackFinished indexes an unpacked run that has finished, and counts it toward the next sweep.
-func (h *history) trackFinished(r *run) {
-	h.byEnd.Set(r.endKey())
+// trackFinished indexes a finished, unpacked run by end time, and counts it toward the threshold at which runs are
+// packed.
+func (h *runHistory) trackFinished(r *run) {
+	h.byEnd.Set(r.endOrderKey())
 	h.addPendingWeight(r)
 }
 
-// addPendingWeight counts the heap usage of a finished run toward the next sweep.
-func (h *history) addPendingWeight(r *run) {
-	h.pendingWeight += runWeight + int(r.numTargets())
+// addPendingWeight counts the heap usage of a finished run toward the threshold at which runs are packed.
+func (h *runHistory) addPendingWeight(r *run) {
+	h.pendingWeight += unpackedRunWeight + int(r.numTargets())
 	h.pendingInEntry++
 }
 
 // getMutable returns a run that may be modified in generation gen, or nil if it doesn't exist. It copies or unpacks the
 // run if necessary.
-func (h *history) getMutable(num, gen uint64) *run {
+func (h *runHistory) getMutable(num, gen uint64) *run {
 	r, isUnpacked := h.unpacked.Get(num)
 	if isUnpacked && r.gen == gen {
 		return r
@@ -196,7 +199,7 @@ func (h *history) getMutable(num, gen uint64) *run {
 }
 
 // remove deletes a run from the history.
-func (h *history) remove(r *run) {
+func (h *runHistory) remove(r *run) {
 	h.count--
 	h.byID.remove(r)
 	b, i, packed := h.findRow(r.Num)
@@ -211,25 +214,26 @@ func (h *history) remove(r *run) {
 	}
 }
 
-func (h *history) removeUnpacked(r *run) {
+func (h *runHistory) removeUnpacked(r *run) {
 	h.unpacked.Delete(r.Num)
-	h.byEnd.Delete(r.endKey())
+	h.byEnd.Delete(r.endOrderKey())
 	for _, b := range r.Batches {
 		h.byLaunch.Delete(int64(b.Launch))
 	}
 }
 
-// replaceBlock stores b in place of old, which may be nil. If b has no live rows, the block is deleted instead.
-func (h *history) replaceBlock(old, b *block) {
-	if old != nil && (b.liveRows == 0 || old.endKey() != b.endKey()) {
-		h.byEnd.Delete(old.endKey())
+// replaceBlock stores newBlock in place of oldBlock, which may be nil. If newBlock has no runs left, the block is
+// deleted instead.
+func (h *runHistory) replaceBlock(oldBlock, newBlock *runBlock) {
+	if oldBlock != nil && (newBlock.liveRows == 0 || oldBlock.endOrderKey() != newBlock.endOrderKey()) {
+		h.byEnd.Delete(oldBlock.endOrderKey())
 	}
-	if b.liveRows == 0 {
-		h.blocks.Delete(b.first)
+	if newBlock.liveRows == 0 {
+		h.blocks.Delete(newBlock.first)
 		return
 	}
-	h.blocks.Set(b.first, b)
-	if old == nil || old.endKey() != b.endKey() {
-		h.byEnd.Set(b.endKey())
+	h.blocks.Set(newBlock.first, newBlock)
+	if oldBlock == nil || oldBlock.endOrderKey() != newBlock.endOrderKey() {
+		h.byEnd.Set(newBlock.endOrderKey())
 	}
 }

@@ -42,7 +42,7 @@ func (x runIDIndex) remove(r *run) {
 }
 
 // findByID returns the run with the given ID, for reading only, or nil.
-func (h *history) findByID(id string) *run {
+func (h *runHistory) findByID(id string) *run {
 	bucket, hash := runIDEntry(id, 0)
 	entries, _ := h.byID.Get(bucket)
 	for _, entry := range entries {
@@ -57,7 +57,7 @@ func (h *history) findByID(id string) *run {
 }
 
 // numberOf returns the number of the run with the given ID, or 0 if there is none.
-func (h *history) numberOf(id string) uint64 {
+func (h *runHistory) numberOf(id string) uint64 {
 	if r := h.findByID(id); r != nil {
 		return r.Num
 	}

@@ -40,7 +40,7 @@ func TestSkipSeriesAreKeptForHistoryAgeUpToLimit(t *testing.T) {
 	for range 6 {
 		all = skip(2000, 60)
 	}
-	if from := h.store.View().HistoryFrom("small"); len(all) != maxSkipSeriesShare || !h.jobStatus("small").Trimmed ||
+	if from := h.store.View().HistoryFrom("small"); len(all) != maxSkipSeriesPerJob || !h.jobStatus("small").Trimmed ||
 		from != all[0].First*1000 {
 		t.Errorf("%d series are kept from %d on, and the history begins at %d", len(all), all[0].First, from)
 	}

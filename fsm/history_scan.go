@@ -13,12 +13,12 @@ import (
 
 // Scan calls yield for every run, oldest first. The runs are for reading only, and the history must not change during
 // the scan.
-func (h *history) Scan(yield func(*run) bool) {
-	h.scanRows(yield, func(b *block, i int, row *packedRow) bool { return yield(b.decodeRun(i, row)) })
+func (h *runHistory) Scan(yield func(*run) bool) {
+	h.scanRows(yield, func(b *runBlock, i int, row *packedRow) bool { return yield(b.decodeRun(i, row)) })
 }
 
 // scanRows is like Scan, but passes packed runs to yieldRow without decoding them.
-func (h *history) scanRows(yieldUnpacked func(*run) bool, yieldRow func(*block, int, *packedRow) bool) {
+func (h *runHistory) scanRows(yieldUnpacked func(*run) bool, yieldRow func(*runBlock, int, *packedRow) bool) {
 	unpacked := h.unpacked.Iter()
 	hasNext, proceed := unpacked.First(), true
 	yieldUnpackedBefore := func(num uint64) bool {
@@ -27,7 +27,7 @@ func (h *history) scanRows(yieldUnpacked func(*run) bool, yieldRow func(*block, 
 		}
 		return proceed
 	}
-	h.blocks.Scan(func(_ uint64, b *block) bool {
+	h.blocks.Scan(func(_ uint64, b *runBlock) bool {
 		return b.eachRow(func(i int, row *packedRow) bool {
 			proceed = yieldUnpackedBefore(b.runNumber(i)) && yieldRow(b, i, row)
 			return proceed
@@ -36,18 +36,18 @@ func (h *history) scanRows(yieldUnpacked func(*run) bool, yieldRow func(*block, 
 	yieldUnpackedBefore(math.MaxUint64)
 }
 
-// descend calls yield for the runs with numbers up to from, newest first. It skips the blocks and rows that wantsBlock
-// and wantsRow reject, but does not filter unpacked runs. The runs are for reading only.
-func (h *history) descend(
-	from uint64, wantsBlock func(*block) bool, wantsRow func(rowRef) bool, yield func(*run) bool,
+// scanBackward calls yield for the runs with numbers up to maxNum, newest first. Packed runs are skipped if wantsBlock
+// or wantsRow rejects them. Unpacked runs are never skipped. The runs are for reading only.
+func (h *runHistory) scanBackward(
+	maxNum uint64, wantsBlock func(*runBlock) bool, wantsRow func(rowRef) bool, yield func(*run) bool,
 ) {
-	h.descendFiltered(from, wantsBlock, wantsRow, func(*block, int, *packedRow) bool { return true }, yield)
+	h.scanBackwardFiltered(maxNum, wantsBlock, wantsRow, func(*runBlock, int, *packedRow) bool { return true }, yield)
 }
 
-// descendFiltered is like descend, with an additional filter, mayPass, for rows that have been read but not yet
-// decoded.
-func (h *history) descendFiltered(
-	from uint64, wantsBlock func(*block) bool, wantsRow func(rowRef) bool, mayPass func(*block, int, *packedRow) bool,
+// scanBackwardFiltered is like scanBackward, but also skips the packed runs that mayPass rejects. mayPass sees each
+// run's encoded row before it is decoded.
+func (h *runHistory) scanBackwardFiltered(
+	from uint64, wantsBlock func(*runBlock) bool, wantsRow func(rowRef) bool, mayPass func(*runBlock, int, *packedRow) bool,
 	yield func(*run) bool,
 ) {
 	unpacked := h.unpacked.Iter()
@@ -67,7 +67,7 @@ func (h *history) descendFiltered(
 		}
 		return proceed
 	}
-	h.blocks.Descend(from, func(_ uint64, b *block) bool {
+	h.blocks.Descend(from, func(_ uint64, b *runBlock) bool {
 		if !yieldUnpackedDownTo(b.first+h.runsPerBlock) || !wantsBlock(b) {
 			return proceed
 		}
@@ -82,29 +82,29 @@ func (h *history) descendFiltered(
 	yieldUnpackedDownTo(0)
 }
 
-// scanByEnd calls yield for each finished run in order of end time. If withOutput is true, it skips runs without
-// output. The runs are for reading only.
-func (h *history) scanByEnd(withOutput bool, yield func(*run) bool) {
-	less := func(a, b *run) bool { return a.endKey().less(b.endKey()) }
+// scanByEndTime calls yield for each finished run in order of end time. If onlyWithOutput is true, it skips runs
+// without output. The runs are for reading only.
+func (h *runHistory) scanByEndTime(onlyWithOutput bool, yield func(*run) bool) {
+	less := func(a, b *run) bool { return a.endOrderKey().less(b.endOrderKey()) }
 	queue := btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 	enqueue := func(r *run) bool {
-		if !withOutput || r.outputSize() > 0 {
+		if !onlyWithOutput || r.outputSize() > 0 {
 			queue.Set(r)
 		}
 		return true
 	}
 	proceed := true
-	flush := func(until *endKey) {
+	flush := func(until *endOrderKey) {
 		for proceed {
 			r, ok := queue.Min()
-			if !ok || (until != nil && !r.endKey().less(*until)) {
+			if !ok || (until != nil && !r.endOrderKey().less(*until)) {
 				return
 			}
 			queue.PopMin()
 			proceed = yield(r)
 		}
 	}
-	h.byEnd.Scan(func(key endKey) bool {
+	h.byEnd.Scan(func(key endOrderKey) bool {
 		flush(&key)
 		if !proceed {
 			return false
@@ -114,16 +114,16 @@ func (h *history) scanByEnd(withOutput bool, yield func(*run) bool) {
 			return enqueue(r)
 		}
 		b, _ := h.blocks.Get(key.num)
-		return b.eachRunReverse(func(ref rowRef) bool { return !withOutput || ref.flags&rowHasOutput != 0 }, enqueue)
+		return b.eachRunReverse(func(ref rowRef) bool { return !onlyWithOutput || ref.flags&rowHasOutput != 0 }, enqueue)
 	})
 	flush(nil)
 }
 
-// descendAmong is like descend, but only visits the runs in nums, which must be sorted.
-func (h *history) descendAmong(
-	nums []uint64, wantsBlock func(*block) bool, wantsRow func(rowRef) bool, yield func(*run) bool,
+// scanBackwardAmong is like scanBackward, but only visits the runs whose numbers are in nums, which must be sorted.
+func (h *runHistory) scanBackwardAmong(
+	nums []uint64, wantsBlock func(*runBlock) bool, wantsRow func(rowRef) bool, yield func(*run) bool,
 ) {
-	var b *block
+	var b *runBlock
 	wanted := false
 	for pos := len(nums) - 1; pos >= 0; pos-- {
 		num := nums[pos]
@@ -154,16 +154,17 @@ func (h *history) descendAmong(
 	}
 }
 
-// eachInTickRange calls yield for each run in nums whose tick is between from and to, inclusive, newest first.
-func (h *history) eachInTickRange(nums []uint64, from, to int64, yield func(*run) bool) {
-	wantsBlock := func(b *block) bool { return b.ticks.overlaps(from, to) || from <= 0 }
-	h.descendAmong(nums, wantsBlock, func(rowRef) bool { return true }, func(r *run) bool {
-		return r.Tick < from || r.Tick > to || yield(r)
+// eachRunInTickRange calls yield, newest first, for each run listed in nums whose tick is between minTick and maxTick,
+// inclusive.
+func (h *runHistory) eachRunInTickRange(nums []uint64, minTick, maxTick int64, yield func(*run) bool) {
+	wantsBlock := func(b *runBlock) bool { return b.ticks.overlaps(minTick, maxTick) || minTick <= 0 }
+	h.scanBackwardAmong(nums, wantsBlock, func(rowRef) bool { return true }, func(r *run) bool {
+		return r.Tick < minTick || r.Tick > maxTick || yield(r)
 	})
 }
 
-// hasOutput reports whether a run has output in the output store. It does not read the run's row.
-func (h *history) hasOutput(num uint64) bool {
+// hasOutput reports whether a run has output in the output store. It does not need to read a packed run from disk.
+func (h *runHistory) hasOutput(num uint64) bool {
 	if b, i, packed := h.findRow(num); packed {
 		return b.rows[i].flags&rowHasOutput != 0
 	}
@@ -179,7 +180,7 @@ func (v *View) FindRuns(filter saltpeter.RunFilter, yield func(*saltpeter.Run, *
 	machine := unique.Make(filter.Machine)
 	hash := hashString(filter.Machine)
 	lastMillis := cmp.Or(filter.UntilMillis, maxMillis+1) - 1
-	wantsBlock := func(b *block) bool {
+	wantsBlock := func(b *runBlock) bool {
 		if b.first+v.s.runs.runsPerBlock <= filter.Lowest || !b.claimed.overlaps(filter.SinceMillis, lastMillis) {
 			return false
 		}
@@ -191,7 +192,7 @@ func (v *View) FindRuns(filter saltpeter.RunFilter, yield func(*saltpeter.Run, *
 	wantsRow := func(ref rowRef) bool {
 		return ref.flags&flags == flags && (filter.State == nil || filter.State(ref.state()))
 	}
-	mayPass := func(b *block, i int, row *packedRow) bool {
+	mayPass := func(b *runBlock, i int, row *packedRow) bool {
 		text := func(field int) string { return b.symbols[row.symbols[field]].text.Value() }
 		if filter.Machine != "" && !row.mayContainMachine(machine, b.symbols) {
 			return false
@@ -212,19 +213,19 @@ func (v *View) FindRuns(filter saltpeter.RunFilter, yield func(*saltpeter.Run, *
 		return !ok || yield(&r.Run, new(r.exportTarget(i)))
 	}
 	if filter.Job == "" {
-		v.s.runs.descendFiltered(from, wantsBlock, wantsRow, mayPass, visit)
+		v.s.runs.scanBackwardFiltered(from, wantsBlock, wantsRow, mayPass, visit)
 		return
 	}
 	if j, ok := v.s.jobs.Get(filter.Job); ok {
 		end, found := slices.BinarySearch(j.Runs, from)
 		nums := j.Runs[:end+boolToInt(found)]
 		begin, _ := slices.BinarySearch(nums, filter.Lowest)
-		v.s.runs.descendAmong(nums[begin:], wantsBlock, wantsRow, visit)
+		v.s.runs.scanBackwardAmong(nums[begin:], wantsBlock, wantsRow, visit)
 	}
 }
 
-// mayContainMachine reports whether machine may be one of the row's targets. For a large run it returns true without
-// checking, because the targets are stored outside the row.
+// mayContainMachine reports whether the encoded run may have a target for the given machine. For a large run it always
+// returns true, because the targets are stored elsewhere.
 func (row *packedRow) mayContainMachine(machine unique.Handle[string], symbols []hashedSymbol) bool {
 	if len(row.targets) == 0 {
 		return row.targetCount > 0
@@ -239,16 +240,16 @@ func (row *packedRow) mayContainMachine(machine unique.Handle[string], symbols [
 	return false
 }
 
-// FindOutcomes calls yield for each machine of a run whose state passes wanted. If only a few machines match, the
+// FindOutcomes calls yield for each machine of a run whose state wantsState accepts. If only a few machines match, the
 // others are not read.
-func (v *View) FindOutcomes(num uint64, wanted func(saltpeter.TargetState) bool, yield func(machine string)) {
+func (v *View) FindOutcomes(num uint64, wantsState func(saltpeter.TargetState) bool, yield func(machine string)) {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
 		return
 	}
 	var stateMask uint64
 	for state := range r.Counts {
-		stateMask |= uint64(boolToInt(wanted(saltpeter.TargetState(state)))) << state
+		stateMask |= uint64(boolToInt(wantsState(saltpeter.TargetState(state)))) << state
 	}
 	if r.packed != nil {
 		c := r.packed.columns()

@@ -1,22 +1,25 @@
 package fsm
 
-// maxSymbols is how large the string table may grow, plus two symbols per job, before a new table is started. An old
-// table is freed with the last run that uses it, so the names of short-lived machines don't accumulate.
+// maxSymbols limits the size of the string table that packed runs share. Once the table exceeds this number plus two
+// symbols per job, a new one is started. An old table is freed with the last run that uses it, so the names of
+// short-lived machines don't accumulate.
 const maxSymbols = 128 << 10
 
-// isInactive reports whether the run is finished and has no reconnected target. Such a run rarely changes again.
+// isInactive reports whether the run is finished, and none of its lost machines is back and still running the command.
+// Such a run rarely changes again.
 func (r *run) isInactive() bool { return r.State.Final() && r.Backs == 0 }
 
-// packRuns continues the sweep that packs inactive runs, or starts one if enough runs have accumulated. It is called
-// after each entry, and its work is roughly proportional to the work that the entry created.
+// packRuns does one step of packing finished runs into compact blocks. It continues the current sweep over the unpacked
+// runs, or starts a sweep if enough have accumulated. It is called after each log entry, and does work roughly in
+// proportion to what that entry added.
 func (s *state) packRuns() {
 	h := &s.runs
-	budget := 2*int(h.runsPerBlock)*runWeight + 4*h.pendingInEntry*runWeight
+	budget := 2*int(h.runsPerBlock)*unpackedRunWeight + 4*h.pendingInEntry*unpackedRunWeight
 	h.pendingInEntry = 0
 	if h.sweepCursor == 0 {
 		// The threshold grows with the number of unpacked runs, because a sweep visits all of them, including those
 		// that stay unpacked.
-		if h.pendingWeight < h.sweepThreshold+h.unpacked.Len()*runWeight/8*boolToInt(!h.eager) {
+		if h.pendingWeight < h.sweepThreshold+h.unpacked.Len()*unpackedRunWeight/8*boolToInt(!h.eager) {
 			return
 		}
 		h.pendingWeight = 0
@@ -31,7 +34,8 @@ func (s *state) packRuns() {
 	}
 }
 
-// packNextBlock packs the runs of the next block that has unpacked runs. It returns the weight of the work done.
+// packNextBlock advances the packing sweep by one block's range of run numbers. It returns the cost of the work, in the
+// units of unpackedRunWeight.
 func (s *state) packNextBlock() (work int) {
 	h := &s.runs
 	var runs []*run
@@ -50,7 +54,7 @@ func (s *state) packNextBlock() (work int) {
 	h.sweepCursor = first + h.runsPerBlock
 	var toPack []*run
 	for _, r := range runs {
-		work += runWeight / 8
+		work += unpackedRunWeight / 8
 		if !r.isInactive() {
 			continue
 		}
@@ -69,18 +73,19 @@ func (s *state) packNextBlock() (work int) {
 	for _, r := range toPack {
 		h.removeUnpacked(r)
 	}
-	return work + h.packIntoBlock(first, toPack)*runWeight
+	return work + h.packIntoBlock(first, toPack)*unpackedRunWeight
 }
 
-// needsTargetSpill reports whether r's targets must be written to the spill file before r can be packed into a row.
-func (h *history) needsTargetSpill(r *run) bool {
+// needsTargetSpill reports whether r has too many targets to pack with the run, and they have not been written to the
+// spill file yet.
+func (h *runHistory) needsTargetSpill(r *run) bool {
 	return r.numTargets() >= h.minLargeTargets && (r.packed == nil || r.packed.spilled == nil)
 }
 
 // withSpilledTargets writes r's targets to the spill file, and returns a copy of r that refers to them.
-func (h *history) withSpilledTargets(r *run) *run {
+func (h *runHistory) withSpilledTargets(r *run) *run {
 	c := *r
-	data := appendTargets(nil, r, h.symbols)
+	data := appendPackedTargets(nil, r, h.symbols)
 	c.setPackedTargets(&packedTargets{
 		count: int(r.numTargets()), symbols: h.symbols.list, spilled: h.spillFile.Put(data),
 	})
@@ -88,16 +93,17 @@ func (h *history) withSpilledTargets(r *run) *run {
 	return &c
 }
 
-// packIntoBlock adds runs to the block that starts at first, and returns the block's number of live rows.
-func (h *history) packIntoBlock(first uint64, runs []*run) int {
-	old, _ := h.blocks.Get(first)
-	b := h.newBlock(first, old, runs)
+// packIntoBlock adds runs to the block that starts at run number firstNum, and returns how many runs the block then
+// contains.
+func (h *runHistory) packIntoBlock(firstNum uint64, runs []*run) int {
+	old, _ := h.blocks.Get(firstNum)
+	b := h.newBlock(firstNum, old, runs)
 	h.replaceBlock(old, b)
 	return b.liveRows
 }
 
-// staysUnpacked reports whether r should not be packed yet, because job lists show it or because its block is still
-// filling up.
+// staysUnpacked reports whether r should not be packed yet. That is the case if job listings display r, or if new runs
+// are still being numbered in the range of r's block.
 func (s *state) staysUnpacked(j *job, r *run) bool {
 	shown := false
 	if j != nil && j.Active {

@@ -100,7 +100,7 @@ func checkSameQueryResults(t testingT, got, unpacked *View) {
 func canonicalRun(r *saltpeter.Run) string {
 	c := run{Run: *r}
 	c.setPackedTargets(nil)
-	return fmt.Sprintf("%v %x", c.Counts, must(encMode.Marshal(c.Run)))
+	return fmt.Sprintf("%v %x", c.Counts, must(cborEncoder.Marshal(c.Run)))
 }
 
 // fillFields recursively sets every exported field of v to a nonzero value. It uses the counter next to make numbers
@@ -146,7 +146,7 @@ func TestPackedRowKeepsEveryField(t *testing.T) {
 		r.setPackedTargets(nil)
 		symbols := newStringTable()
 		var row packedRow
-		row.parse(appendRow(nil, r, symbols))
+		row.parse(appendRunRow(nil, r, symbols))
 		got := new(run)
 		err := row.decodeInto(got, symbols.list)
 		got.Num = r.Num
@@ -175,7 +175,7 @@ func TestPackedTargetsKeepEveryField(t *testing.T) {
 			list[i].StartedMillis = list[i].GrantedMillis - int64(i%3)
 		}
 		r.setTargets(list)
-		runs := newHistory(eagerPacking)
+		runs := newRunHistory(eagerPacking)
 		packed := runs.withSpilledTargets(r)
 		for i := range list {
 			if got := packed.targetAt(uint32(i)); !reflect.DeepEqual(*got, list[i]) {
@@ -189,7 +189,7 @@ func TestPackedTargetsKeepEveryField(t *testing.T) {
 // for every 100 of them. It packs runs as in production, into a real spill file.
 func newHarnessWithHistory(t testing.TB, smallRuns int) *harness {
 	h := newHarness(t)
-	h.store.state.runs.packingConfig = defaultPacking(must(spill.Open(filepath.Join(t.TempDir(), "shelf"))))
+	h.store.state.runs.packingConfig = defaultPackingConfig(must(spill.Open(filepath.Join(t.TempDir(), "shelf"))))
 	h.skipChecks = true
 	h.apply(&Rules4{})
 	h.configure(settingsWithLimits(func(*saltpeter.Settings) {}), testJob("large"), testJob("small"))
@@ -262,7 +262,7 @@ func TestPackedSnapshotFormatIsStable(t *testing.T) {
 		os.WriteFile(file, got.Bytes(), 0o644)
 	}
 	want := must(os.ReadFile(file))
-	s, _, err := readSnapshot(bytes.NewReader(want), defaultPacking(nil))
+	s, _, err := readSnapshot(bytes.NewReader(want), defaultPackingConfig(nil))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -277,12 +277,12 @@ func TestPackedSnapshotFormatIsStable(t *testing.T) {
 // read and written again.
 func FuzzRows(f *testing.F) {
 	base := newHarnessWithHistory(f, 3).store.state
-	var rows rowsRecord
+	var rows packedRunsRecord
 	var others [][]byte
 	reader := newRecordReader(stateBytes(f, base))
 	for kind, body := reader.readRecord(); reader.err == nil; kind, body = reader.readRecord() {
 		if kind == kindRows {
-			snapshotDecMode.Unmarshal(body, &rows)
+			snapshotDecoder.Unmarshal(body, &rows)
 		} else {
 			others = append(others, append([]byte{byte(kind)}, body...))
 		}
@@ -292,15 +292,15 @@ func FuzzRows(f *testing.F) {
 		f.Add(i, rows.Rows[i]+1)
 	}
 	f.Fuzz(func(t *testing.T, at int, to byte) {
-		changed := rowsRecord{Symbols: rows.Symbols, Rows: slices.Clone(rows.Rows)}
+		changed := packedRunsRecord{Symbols: rows.Symbols, Rows: slices.Clone(rows.Rows)}
 		changed.Rows[uint(at)%uint(len(changed.Rows))] = to
 		loader := newSnapshotLoader(eagerPacking)
 		for _, record := range others {
-			if err := loader.addRecord(recordKind(record[0]), record[1:]); err != nil {
+			if err := loader.loadRecord(recordKind(record[0]), record[1:]); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if loader.addRecord(kindRows, must(encMode.Marshal(&changed))) == nil && loader.finish() == nil {
+		if loader.loadRecord(kindRows, must(cborEncoder.Marshal(&changed))) == nil && loader.finish() == nil {
 			loader.s.runs.all()
 			stateBytes(t, loader.s)
 		}
@@ -362,7 +362,7 @@ func TestSnapshotKeepsOldestRunTooLargeForRow(t *testing.T) {
 	for range 300 {
 		h.runToEnd("small", 0)
 	}
-	oldest := h.store.state.mutRun(1)
+	oldest := h.store.state.mutableRun(1)
 	oldest.unpackTargets()
 	targets := make([]target, maxRowTargets+1)
 	for i := range targets {
@@ -370,10 +370,10 @@ func TestSnapshotKeepsOldestRunTooLargeForRow(t *testing.T) {
 	}
 	oldest.pages, oldest.Counts = nil, saltpeter.Counts{}
 	for page := range slices.Chunk(targets, pageSize) {
-		oldest.addPage(page)
+		oldest.addTargetPage(page)
 	}
 
-	loaded, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), defaultPacking(nil))
+	loaded, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), defaultPackingConfig(nil))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,12 +16,12 @@ func checkCombinedKeys(t testingT, before, after *state, c Command, env Envelope
 		oldRun, ok := before.runs.Get(r.Num)
 		for i := uint32(0); ok && i < oldRun.numTargets(); i++ {
 			old, current := oldRun.targetAt(i), r.targetAt(i)
-			if old.State == saltpeter.Waiting && current.holdsSlots() {
+			if old.State == saltpeter.Waiting && current.holdsResourceSlots() {
 				checkLaunchedTarget(t, after, r, current.machine.Value(), env)
 			}
 			killed := (current.hasFlag(flagKilling) && !old.hasFlag(flagKilling)) ||
 				(current.State == saltpeter.Killed && old.State == saltpeter.Waiting)
-			if killed && c.Code() != CodeKill && before.follows(CodeRules5) {
+			if killed && c.Code() != CodeKill && before.rulesActive(CodeRules5) {
 				checkReplacedTarget(t, before, r, current.machine.Value(), c, env)
 			}
 		}
@@ -38,7 +38,7 @@ func checkLaunchedTarget(t testingT, s *state, r *run, machine string, env Envel
 			for i := range other.numTargets() {
 				o := other.targetAt(i)
 				shares := slices.Contains(s.resourcesOf(other), name) && (!limit.Each || o.machine.Value() == machine)
-				holders += boolToInt(shares && o.holdsSlots())
+				holders += boolToInt(shares && o.holdsResourceSlots())
 			}
 		}
 		if limited && holders > limit.Most {
@@ -67,7 +67,7 @@ func checkReplacedTarget(t testingT, before *state, r *run, machine string, c Co
 		(next.draft != nil && slices.Contains(next.draft.Machines, machine))
 	startsHere := listed && before.windows.activeForMachine(machine, env.Millis) == nil
 	picksAnyMachine := before.definition(next.Digest).job.NumberOfTargets > 0 && len(next.Machines) == 0
-	if next.Job != r.Job || !before.isReplacing(next) || (!startsHere && !picksAnyMachine) {
+	if next.Job != r.Job || !before.replacesEarlierRuns(next) || (!startsHere && !picksAnyMachine) {
 		t.Fatalf("%s killed %s on %s, where it doesn't start", next.ID, r.ID, machine)
 	}
 }

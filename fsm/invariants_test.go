@@ -60,13 +60,13 @@ func checkConsistent(t testingT, s *state) {
 		if _, indexed := s.activeRuns.Get(jobRunKey{r.Job, r.Num}); indexed != r.isActive() {
 			t.Fatalf("run %d counts for overlap: %t, and is found among those: %t", r.Num, r.isActive(), indexed)
 		}
-		inFinished := byEnd[r.endKey()]
+		inFinished := byEnd[r.endOrderKey()]
 		outputByJob[r.Job] += r.outputSize()
 		if j, _ := s.jobs.Get(r.Job); r.outputSize() > 0 && r.Num < j.trimCursor &&
 			!slices.Contains(j.untrimmed, r.Num) {
 			t.Fatalf("retention would overlook the output of run %d", r.Num)
 		}
-		if found := withOutput[r.endKey()]; found != (r.State.Final() && r.outputSize() > 0) ||
+		if found := withOutput[r.endOrderKey()]; found != (r.State.Final() && r.outputSize() > 0) ||
 			s.runs.hasOutput(r.Num) != (r.outputSize() > 0) {
 			t.Fatalf("run %d in state %s with %d bytes is found among those with output: %t",
 				r.Num, r.State, r.outputSize(), found)
@@ -151,12 +151,12 @@ func checkConsistent(t testingT, s *state) {
 // lazyPacking packs some runs from time to time. noPacking never packs.
 var (
 	eagerPacking = packingConfig{runsPerBlock: 4, minLargeTargets: 3, sweepThreshold: 1, eager: true}
-	lazyPacking  = packingConfig{runsPerBlock: 2, minLargeTargets: 2, sweepThreshold: 3 * runWeight}
+	lazyPacking  = packingConfig{runsPerBlock: 2, minLargeTargets: 2, sweepThreshold: 3 * unpackedRunWeight}
 	noPacking    = packingConfig{runsPerBlock: 128, minLargeTargets: math.MaxUint32, sweepThreshold: math.MaxInt / 2}
 )
 
 // all returns all runs, with their targets unpacked.
-func (h *history) all() (runs []*run) {
+func (h *runHistory) all() (runs []*run) {
 	h.Scan(func(r *run) bool {
 		if r.packed != nil {
 			r = new(*r)
@@ -168,7 +168,7 @@ func (h *history) all() (runs []*run) {
 	return runs
 }
 
-func (h *history) runNumbers() (nums []uint64) {
+func (h *runHistory) runNumbers() (nums []uint64) {
 	h.Scan(func(r *run) bool {
 		nums = append(nums, r.Num)
 		return true
@@ -178,13 +178,13 @@ func (h *history) runNumbers() (nums []uint64) {
 
 // finishedRunKeys returns the keys of the finished runs that retention would scan, and checks that the scan is ordered
 // by end time.
-func finishedRunKeys(t testingT, s *state, withOutput bool) map[endKey]bool {
-	ends, last := make(map[endKey]bool), endKey{}
-	s.runs.scanByEnd(withOutput, func(r *run) bool {
-		if len(ends) > 0 && !last.less(r.endKey()) {
+func finishedRunKeys(t testingT, s *state, withOutput bool) map[endOrderKey]bool {
+	ends, last := make(map[endOrderKey]bool), endOrderKey{}
+	s.runs.scanByEndTime(withOutput, func(r *run) bool {
+		if len(ends) > 0 && !last.less(r.endOrderKey()) {
 			t.Fatalf("run %d comes after %v", r.Num, last)
 		}
-		ends[r.endKey()], last = true, r.endKey()
+		ends[r.endOrderKey()], last = true, r.endOrderKey()
 		return true
 	})
 	return ends
@@ -195,7 +195,7 @@ func checkResourceUsage(t testingT, s *state) {
 	t.Helper()
 	rebuilt := s.freeze()
 	rebuilt.gen = s.gen + 1
-	rebuilt.rebuildUsage()
+	rebuilt.rebuildResourceUsage()
 	if got, want := s.usage.inUse.Keys(), rebuilt.usage.inUse.Keys(); !slices.Equal(got, want) ||
 		!slices.Equal(s.usage.inUse.Values(), rebuilt.usage.inUse.Values()) {
 		t.Fatalf("places are held of %q: %v, want %q: %v",
@@ -307,7 +307,7 @@ func checkJobs(t testingT, s *state, active map[string]int, runs map[string][]ui
 		}
 		delete(active, j.Name)
 		checkTicksAhead(t, s, j)
-		for _, skip := range j.skipSeries() {
+		for _, skip := range j.allSkipSeries() {
 			if skip.First > skip.Last || skip.Count == 0 || skip.Count > uint64(skip.Last-skip.First)+1 {
 				t.Fatalf("job %s: series %+v", j.Name, skip)
 			}
@@ -400,7 +400,7 @@ func (c *transitionChecker) check(t testingT, s *state, now int64, marksMayDrop 
 		}
 		c.highWaterMarks[j.Name] = j.HighWaterMark
 	}
-	if c.failureModel == nil && s.follows(CodeRules3) {
+	if c.failureModel == nil && s.rulesActive(CodeRules3) {
 		c.failureModel = newOpenFailureModel(s)
 	}
 	if c.failureModel != nil {

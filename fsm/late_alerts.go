@@ -21,12 +21,12 @@ type MarkLate struct {
 }
 
 func (c *MarkLate) apply(a *applier) any {
-	if refusal := a.checkTerm(); refusal != nil {
+	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
 	}
 	for _, num := range c.Runs {
 		if r, ok := a.s.runs.Get(num); ok && a.s.needsLateAlert(r, a.env.Millis) {
-			a.raiseLateAlert(a.s.mutJob(r.Job), r, "")
+			a.raiseLateAlert(a.s.mutableJob(r.Job), r, "")
 		}
 	}
 	return Done{}
@@ -43,8 +43,8 @@ func (s *state) scheduledMillis(r *run) int64 {
 	return r.ClaimedMillis
 }
 
-// needsLateAlert reports whether r is past its finish_within at millis, is still running or awaiting a retry, and users
-// should be notified.
+// needsLateAlert reports whether r needs a lateness alert at millis. It does if r has missed its finish_within
+// deadline, is still running or awaiting a retry, and nothing suppresses the alert.
 func (s *state) needsLateAlert(r *run, millis int64) bool {
 	j, ok := s.jobs.Get(r.Job)
 	pending := !r.State.Final() || r.awaitsRetry()
@@ -74,11 +74,12 @@ func (s *state) latenessMillis(j *job, r *run, millis int64) int64 {
 // lateAlertIntervalMillis is the minimum time between alerts for a job whose runs are all late.
 const lateAlertIntervalMillis = 3600 * 1000
 
-// withoutStaleLateAlert returns a copy of j without its alert, if that alert is about an earlier late run and is at
-// least lateAlertIntervalMillis old. This allows a new alert for r. Otherwise, and before Rules3, it returns j.
+// withoutStaleLateAlert returns a copy of j without its lateness alert if that alert is stale, so that a new one can be
+// raised for r. An alert is stale if it is about an earlier run and at least lateAlertIntervalMillis old. In all other
+// cases, and before the Rules3 upgrade, it returns j itself.
 func (s *state) withoutStaleLateAlert(j *job, r *run, millis int64) *job {
 	alert := j.Alert
-	if !s.follows(CodeRules3) || alert == nil || alert.Kind != saltpeter.AlertLate {
+	if !s.rulesActive(CodeRules3) || alert == nil || alert.Kind != saltpeter.AlertLate {
 		return j
 	}
 	if s.inSameRetryChain(r, alert.Run) || millis < alert.Millis+lateAlertIntervalMillis {
@@ -89,23 +90,23 @@ func (s *state) withoutStaleLateAlert(j *job, r *run, millis int64) *job {
 	return &c
 }
 
-// inSameRetryChain reports whether id identifies r itself, or another attempt with the same first run as r.
-func (s *state) inSameRetryChain(r *run, id string) bool {
-	if r.ID == id {
+// inSameRetryChain reports whether r and the run otherID are the same run, or attempts of the same original run.
+func (s *state) inSameRetryChain(r *run, otherID string) bool {
+	if r.ID == otherID {
 		return true
 	}
 	if r.Attempt == nil {
 		return false
 	}
-	other := s.runs.findByID(id)
+	other := s.runs.findByID(otherID)
 	return other != nil && other.Attempt != nil && other.Attempt.First == r.Attempt.First
 }
 
 // notifyRecovered ends j's alert because r succeeded.
 //
-// Since Rules3, a run that finished late only ends a lateness alert that was raised while that same run was in
-// progress. Otherwise the job stays late until a run finishes on time. The alert may also be raised here, because the
-// leader only checks periodically and can miss a run that ends just after its deadline.
+// Since the Rules3 upgrade, a late success is treated differently. It ends a lateness alert only if that alert was
+// raised while r was in progress; otherwise the job stays late until a run finishes on time. A late success may also
+// raise the alert, because the leader's periodic check can miss a run that ends just after its deadline.
 func (a *applier) notifyRecovered(j *job, r *run, event saltpeter.Event) {
 	lateness := a.s.latenessMillis(j, r, r.EndedMillis)
 	alert := j.Alert
@@ -114,7 +115,7 @@ func (a *applier) notifyRecovered(j *job, r *run, event saltpeter.Event) {
 		alert = nil
 	}
 	switch {
-	case lateness < 0, !a.s.follows(CodeRules3):
+	case lateness < 0, !a.s.rulesActive(CodeRules3):
 		a.endAlert(j, event)
 	case alert != nil && a.s.inSameRetryChain(r, alert.Run) && alert.Text == "":
 		event.Text = "finished " + formatLateness(lateness) + " late"
@@ -164,11 +165,11 @@ type SetAlerts struct {
 }
 
 func (c *SetAlerts) apply(a *applier) any {
-	if refusal := a.checkTerm(); refusal != nil {
+	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
 	}
 	if len(c.Alerts) > maxClusterAlerts {
-		return reject(saltpeter.CodeTooLarge, "%d alerts are too many", len(c.Alerts))
+		return newRefusal(saltpeter.CodeTooLarge, "%d alerts are too many", len(c.Alerts))
 	}
 	indexOf := func(list []saltpeter.Alert, alert *saltpeter.Alert) int {
 		return slices.IndexFunc(list, func(b saltpeter.Alert) bool {

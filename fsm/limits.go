@@ -11,7 +11,7 @@ import (
 // docs/limits.md). The history has its own limits; see Retain.
 const (
 	maxOpenWindows     = 20_000  // active or planned windows and pauses, excluding those from files
-	maxStartKeys       = 500_000 // idempotency keys, which are kept for a day
+	maxIdempotencyKeys = 500_000 // idempotency keys, which are kept for a day
 	maxActiveRunsLimit = 10_000  // most active runs that one job may have
 	minActiveRunsLimit = 100     // active runs that a job may always have, however large they are
 )
@@ -27,11 +27,12 @@ type HistoryLimits struct {
 // HistoryLimits returns the limits that currently apply.
 func (v *View) HistoryLimits() HistoryLimits { return v.s.limits }
 
-// updateLimits recomputes the active limits from the settings and any delayed limits.
-func (s *state) updateLimits() {
-	s.activeLimits = s.limitsOf(s.revision.Settings).atLeast(s.DelayedLimits.Limits)
+// updateHistoryLimits recomputes the active history limits from the settings. Previous, higher limits still apply while
+// their reduction is delayed.
+func (s *state) updateHistoryLimits() {
+	s.activeLimits = s.retentionLimitsOf(s.revision.Settings).atLeast(s.DelayedLimits.Limits)
 	s.limits = HistoryLimits{s.activeLimits.AgeMillis, s.activeLimits.Runs, s.activeLimits.Targets, math.MaxInt}
-	if !s.follows(CodeRules4) {
+	if !s.rulesActive(CodeRules4) {
 		return
 	}
 	// Also limit the number of runs. A run takes far more space than a target, so a history_targets value that was
@@ -39,10 +40,10 @@ func (s *state) updateLimits() {
 	s.limits.AllRuns = max(2_000_000, s.limits.Targets/25)
 }
 
-// maxUnpackedMachines returns how many machines may be in runs that can't be packed. Since Rules4 it is capped, so that
-// it does not grow with the history limits.
+// maxUnpackedMachines returns how many machines may be in runs that can't be packed into the compact history form.
+// Since the Rules4 upgrade, the number is capped, so that it does not grow with the history limits.
 func (s *state) maxUnpackedMachines() int {
-	if s.follows(CodeRules4) {
+	if s.rulesActive(CodeRules4) {
 		return min(s.limits.Targets, 1_000_000)
 	}
 	return s.limits.Targets
@@ -59,7 +60,7 @@ func maxStoredChunks(job *saltpeter.Job) uint64 { return 2*uint64(job.OutputLimi
 // checkWindowLimit rejects new maintenance windows and pauses that would exceed maxOpenWindows. A window that replaces
 // an existing one does not count.
 func (a *applier) checkWindowLimit(list ...saltpeter.Window) *Refusal {
-	if !a.s.follows(CodeRules1) {
+	if !a.s.rulesActive(CodeRules1) {
 		return nil
 	}
 	added, existing := 0, 0
@@ -82,29 +83,29 @@ func (a *applier) checkWindowLimit(list ...saltpeter.Window) *Refusal {
 	if existing+added <= maxOpenWindows {
 		return nil
 	}
-	return reject(saltpeter.CodeTooMany, "%d maintenances and pauses are on or planned (limit %d)",
+	return newRefusal(saltpeter.CodeTooMany, "%d maintenances and pauses are on or planned (limit %d)",
 		existing, maxOpenWindows).
 		withHint("end some: spctl maintenance off; one for a group, or a pattern such as web-*, covers many")
 }
 
-// checkManualRunLimits rejects a manual run if there are too many active runs of the job, idempotency keys, or machines
-// named by runs without targets.
+// checkManualRunLimits rejects a manual run if any of these has reached its limit: the job's active runs, the stored
+// idempotency keys, or the machines named by runs that have no targets yet.
 func (a *applier) checkManualRunLimits(j *job, req *saltpeter.StartRequest) *Refusal {
 	s := a.s
 	limit := s.activeRunLimit(j)
 	switch {
-	case !s.follows(CodeRules1):
+	case !s.rulesActive(CodeRules1):
 		return nil
 	case j.ActiveRuns >= limit:
-		return reject(saltpeter.CodeTooMany,
+		return newRefusal(saltpeter.CodeTooMany,
 			"not started: %d runs of the job are unfinished (limit %d)", j.ActiveRuns, limit).
 			withHint("see: spctl runs %s; a timeout ends commands that hang", j.Name)
-	case s.startKeys.Len() >= maxStartKeys:
-		return reject(saltpeter.CodeTooMany, "the limit of %d manual runs per day is reached",
+	case s.startKeys.Len() >= maxIdempotencyKeys:
+		return newRefusal(saltpeter.CodeTooMany, "the limit of %d manual runs per day is reached",
 			s.startKeys.Len()).
 			withHint("give the job a schedule, or start one run for many machines")
 	case s.namedMachines+len(req.Machines) > s.maxUnpackedMachines():
-		return reject(saltpeter.CodeTooMany,
+		return newRefusal(saltpeter.CodeTooMany,
 			"runs without resolved targets already list %d machines (limit %d)",
 			s.namedMachines, s.maxUnpackedMachines()).withHint("find out why they have none: spctl runs; spctl doctor")
 	default:

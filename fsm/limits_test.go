@@ -80,7 +80,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 			t.Errorf("there is no line with: %s", line)
 		}
 	}
-	if maxOpenWindows != 20_000 || maxPatternWindows != 200 || maxStartKeys != 500_000 ||
+	if maxOpenWindows != 20_000 || maxPatternWindows != 200 || maxIdempotencyKeys != 500_000 ||
 		maxActiveRunsLimit != 10_000 || minActiveRunsLimit != 100 {
 		t.Error("a limit changed: write it into docs/limits.md, and here")
 	}

@@ -9,8 +9,9 @@ import "github.com/syscollective/saltpeter"
 // rebootExitCode is the exit code that is recorded for a command that a reboot interrupted.
 const rebootExitCode = 137
 
-// EndsRestarted reports whether EndTargets accepts results for machines that have rebooted, which it does since Rules3.
-func (v *View) EndsRestarted() bool { return v.s.follows(CodeRules3) }
+// EndsRestarted reports whether the leader may end targets whose machines have rebooted, using EndTargets. That is
+// allowed since the Rules3 upgrade.
+func (v *View) EndsRestarted() bool { return v.s.rulesActive(CodeRules3) }
 
 // Doubtful calls yield for each run that has an assumed result and ended after the given time in Unix milliseconds,
 // oldest first.
@@ -30,13 +31,13 @@ func (s *state) trackAssumedResults(r *run) {
 	}
 }
 
-// canEndByReboot reports whether t may be ended because its machine rebooted. That requires a grant to a wrapper with a
-// known boot ID, and no sign of a second host. It excludes targets that a restore marked as lost, because those belong
-// to an earlier epoch.
+// canEndByReboot reports whether t may be ended because its machine rebooted. The start must have been granted to a
+// wrapper with a known boot ID, and no second host may have used the machine's ID. Targets that a restore marked as
+// lost don't qualify, because they date from before the restore.
 func (s *state) canEndByReboot(t *target) bool {
 	assumedLost := t.State == saltpeter.Lost && t.hasFlag(flagAssumed) && t.Text != restoredText
 	mayBeRunning := t.State == saltpeter.Granted || t.State == saltpeter.Started || assumedLost
-	if !s.follows(CodeRules3) || !mayBeRunning || t.hasFlag(flagReconnected) || t.hasFlag(flagTwoHosts) {
+	if !s.rulesActive(CodeRules3) || !mayBeRunning || t.hasFlag(flagReconnected) || t.hasFlag(flagTwoHosts) {
 		return false
 	}
 	return t.nonce != nil && !t.nonce.IsExecutionNonce() && t.host.Value().bootID != ""
@@ -46,7 +47,7 @@ func (s *state) canEndByReboot(t *target) bool {
 // replaced.
 func (a *applier) endRebootedTarget(r *run, i uint32, text string) {
 	result := targetResult{state: saltpeter.Failed, code: rebootExitCode, text: text, final: true}
-	t := r.mutTarget(i)
+	t := r.mutableTarget(i)
 	if t.hasFlag(flagKilling) { // a kill was already pending
 		result.state = saltpeter.Killed
 	}
@@ -66,7 +67,7 @@ func (a *applier) endRebootedTarget(r *run, i uint32, text string) {
 			attempt.Dropped = ""
 			r.Attempt = &attempt
 		}
-		if j := a.s.mutJob(r.Job); j != nil {
+		if j := a.s.mutableJob(r.Job); j != nil {
 			a.scheduleRetry(j, r)
 			a.recordNoRetryReason(j, r)
 		}

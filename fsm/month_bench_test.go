@@ -77,7 +77,7 @@ func (h *harness) addMonthOfRuns(runs, machines int) {
 	for n := range runs {
 		tick := (first + int64(n)*span/int64(runs)) / 1000
 		a.env.Millis, a.changed = tick*1000+rng.Int64N(20), Change{}
-		j := s.mutJob(fmt.Sprintf("job-%05d", n%s.jobs.Len()))
+		j := s.mutableJob(fmt.Sprintf("job-%05d", n%s.jobs.Len()))
 		r := a.newRun(j, s.definition(j.Digest).job, tick)
 		j.HighWaterMark = max(j.HighWaterMark, tick)
 		r.Tick = tick
@@ -113,13 +113,13 @@ func (h *harness) addMonthOfRuns(runs, machines int) {
 		s.targetCount += machines
 		if machines == 1 {
 			a.effects = (*storeEffects)(h.store)
-			r.mutTarget(0).NextSeq++
-			a.storeFrame(r, r.mutTarget(0), 0, &outlog.Frame{
+			r.mutableTarget(0).NextSeq++
+			a.storeOutputFrame(r, r.mutableTarget(0), 0, &outlog.Frame{
 				Seq: 1, Kind: outlog.Data, Data: fmt.Appendf(nil, "copied %d files\n", rng.IntN(1000)),
 			})
 			a.effects = noEffects{}
 		}
-		a.finishIfDone(r)
+		a.finishRunIfDone(r)
 		s.packRuns()
 	}
 }

@@ -20,7 +20,7 @@ import (
 //     run is unfinished and the job may tolerate the failure.
 //   - It is confirmed when the run itself ends as a failure (recordRunResult). From then on it counts against the job.
 //   - It moves to the retry, if there is one (moveFailuresToRetry), or to a newer run that is in progress on the
-//     machine (yieldToNewerRuns). That run is then responsible for it.
+//     machine (moveFailuresToNewerRuns). That run is then responsible for it.
 //   - It is cleared when the same run or a newer one succeeds on that machine (clearFailure), or succeeds for the whole
 //     job (clearAllFailures). The success of an older run never clears a newer failure.
 //
@@ -36,8 +36,9 @@ type openFailure struct {
 	_       struct{} `cbor:",toarray"`
 	Job     string   `cbor:"-"`
 	Machine string
-	// LastRun is the newest run that failed on this machine, or that took the failure over (see moveFailuresToRetry and
-	// yieldToNewerRuns). That run may be unfinished, or the job may tolerate the failure.
+	// LastRun is the newest run that failed on this machine, or that took over responsibility for the failure (see
+	// moveFailuresToRetry and moveFailuresToNewerRuns). That run may be unfinished, or the job may tolerate the
+	// failure.
 	LastRun uint64
 	// ConfirmedRun is the newest finished run whose failure counts against the job, or the retry that took it over. If
 	// it is 0, the failure does not count.
@@ -49,7 +50,7 @@ func newOpenFailures() *btree.BTreeG[openFailure] {
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
-// openFailuresOf returns the job's open failures, sorted by machine.
+// openFailuresOf returns the job's failures that no later success has cleared, sorted by machine.
 func (s *state) openFailuresOf(job string) (failures []openFailure) {
 	s.eachOpenFailure(job, func(failure openFailure) bool {
 		failures = append(failures, failure)
@@ -64,18 +65,18 @@ func (s *state) eachOpenFailure(job string, yield func(openFailure) bool) {
 	})
 }
 
-// hasConfirmedFailure reports whether the job has a confirmed open failure. If run is not 0, only that run's failures
-// count.
-func (s *state) hasConfirmedFailure(job string, run uint64) (found bool) {
+// hasConfirmedFailure reports whether the job has a failure that counts against it and that no success has cleared. If
+// runNum is not 0, only that run's failures are considered.
+func (s *state) hasConfirmedFailure(job string, runNum uint64) (found bool) {
 	s.eachOpenFailure(job, func(failure openFailure) bool {
-		found = failure.ConfirmedRun != 0 && (run == 0 || failure.ConfirmedRun == run)
+		found = failure.ConfirmedRun != 0 && (runNum == 0 || failure.ConfirmedRun == runNum)
 		return !found
 	})
 	return found
 }
 
-// coversWholeJob reports whether r represents the whole job: it runs on all matching machines or on at least
-// number_of_targets, or it retries a run on all machines.
+// coversWholeJob reports whether r is a full run of its job, rather than one on a few named machines. A full run
+// targets all matching machines or at least number_of_targets of them. The retry of a run on all machines also counts.
 func (s *state) coversWholeJob(r *run) bool {
 	required := s.definition(r.Digest).job.NumberOfTargets
 	retriesWholeJob := r.Attempt != nil && r.Attempt.Whole
@@ -92,10 +93,10 @@ func (t *target) isFailure() bool {
 	return t.State.Final() && t.State != saltpeter.OK && !t.State.IsSkipped() && t.Text != notMatchedText
 }
 
-// recordTargetResult updates the job's open failures as soon as t has a result. It does not wait for r to finish,
-// because another run may succeed on the same machine in the meantime.
+// recordTargetResult opens or clears the job's failure on t's machine, as soon as t has a result. It does not wait for
+// r to finish, because another run may succeed on the same machine in the meantime.
 func (s *state) recordTargetResult(r *run, t *target) {
-	if !s.follows(CodeRules3) {
+	if !s.rulesActive(CodeRules3) {
 		return
 	}
 	switch {
@@ -110,7 +111,8 @@ func (s *state) recordTargetResult(r *run, t *target) {
 	}
 }
 
-// clearFailure clears the job's failures on machine up to and including okRun. Later failures stay open.
+// clearFailure records that the job succeeded on a machine in run okRun. This clears the machine's failures from that
+// run and earlier ones, but not from later runs.
 func (s *state) clearFailure(job, machine string, okRun uint64) {
 	failure, isOpen := s.openFailures.Get(openFailure{Job: job, Machine: machine})
 	if !isOpen {
@@ -125,9 +127,9 @@ func (s *state) clearFailure(job, machine string, okRun uint64) {
 	}
 }
 
-// recordRunResult updates the job's open failures from the outcome of the finished run r.
+// recordRunResult confirms or clears the job's per-machine failures, according to the outcome of the finished run r.
 func (s *state) recordRunResult(r *run) {
-	if !s.follows(CodeRules3) {
+	if !s.rulesActive(CodeRules3) {
 		return
 	}
 	wholeJob := s.coversWholeJob(r)
@@ -156,19 +158,19 @@ func (s *state) recordRunResult(r *run) {
 	}
 }
 
-// recordLaunchFailure records a confirmed failure because r could not be launched on machine. Before Rules5, this
-// overwrote the failure of a newer run.
+// recordLaunchFailure records a failure against the job because r could not be launched on the given machine. Before
+// the Rules5 upgrade, it overwrites even the failure of a newer run.
 func (s *state) recordLaunchFailure(r *run, machine string) {
 	failure := openFailure{Job: r.Job, Machine: machine, LastRun: r.Num, ConfirmedRun: r.Num}
-	if existing, ok := s.openFailures.Get(failure); ok && s.follows(CodeRules5) {
+	if existing, ok := s.openFailures.Get(failure); ok && s.rulesActive(CodeRules5) {
 		failure.LastRun = max(failure.LastRun, existing.LastRun)
 		failure.ConfirmedRun = max(failure.ConfirmedRun, existing.ConfirmedRun)
 	}
 	s.openFailures.Set(failure)
 }
 
-// clearAllFailures clears the job's open failures after r succeeded for the whole job. Failures stay open on machines
-// that r skipped because another run of the job was in progress there.
+// clearAllFailures clears the job's per-machine failures after the full run r succeeded. It keeps the failures on
+// machines that r skipped because another run of the job was in progress there.
 func (s *state) clearAllFailures(r *run) {
 	failures := s.openFailuresOf(r.Job)
 	if len(failures) == 0 {
@@ -204,27 +206,27 @@ func (s *state) confirmFailures(r *run) {
 	}
 }
 
-// moveFailuresToRetry makes retry, the next attempt after r, responsible for r's open failures.
-func (s *state) moveFailuresToRetry(r, retry *run) {
-	for _, failure := range s.openFailuresOf(r.Job) {
-		if failure.LastRun != r.Num && !s.follows(CodeRules5) {
+// moveFailuresToRetry transfers the unresolved failures of failedRun to its retry, which is then responsible for them.
+func (s *state) moveFailuresToRetry(failedRun, retry *run) {
+	for _, failure := range s.openFailuresOf(failedRun.Job) {
+		if failure.LastRun != failedRun.Num && !s.rulesActive(CodeRules5) {
 			continue
 		}
-		if failure.LastRun == r.Num {
+		if failure.LastRun == failedRun.Num {
 			failure.LastRun = retry.Num
 		}
-		if failure.ConfirmedRun == r.Num {
+		if failure.ConfirmedRun == failedRun.Num {
 			failure.ConfirmedRun = retry.Num
 		}
 		s.openFailures.Set(failure)
 	}
 }
 
-// yieldToNewerRuns is called before r is retried. If a newer run is in progress on a machine that failed in r, that run
-// takes over the failure, and r's retry skips the machine. The newer run's success then clears the failure, or its own
-// retries repeat the command.
-func (s *state) yieldToNewerRuns(r *run, def *saltpeter.Job) {
-	if !s.follows(CodeRules5) || def.AllowOverlap {
+// moveFailuresToNewerRuns transfers each of r's failures to a newer run that is in progress on the same machine, if
+// there is one. It is called before r is retried, so that the retry skips those machines. The newer run then either
+// clears the failure by succeeding, or is retried itself.
+func (s *state) moveFailuresToNewerRuns(r *run, def *saltpeter.Job) {
+	if !s.rulesActive(CodeRules5) || def.AllowOverlap {
 		return
 	}
 	busy := s.busyMachines(r.Job)
@@ -236,39 +238,39 @@ func (s *state) yieldToNewerRuns(r *run, def *saltpeter.Job) {
 	}
 }
 
-// stateForSkippedTarget returns the state for a machine that r must skip. That is normally the given skipped state,
-// which is not a failure. But since Rules5, if r retries a failure on that machine, it is NotStarted. Otherwise the
-// retry would clear the failure without running the command.
-func (s *state) stateForSkippedTarget(r *run, machine string, skipped saltpeter.TargetState) saltpeter.TargetState {
-	if !s.follows(CodeRules5) || r.retryNumber() == 0 || len(r.Machines) == 0 {
-		return skipped
+// stateForSkippedTarget returns the state for a machine that r must skip. Normally that is skipState, which is not a
+// failure. Since the Rules5 upgrade, a retry that skips a machine it was meant to fix gets NotStarted there instead.
+// Otherwise the retry would clear the failure without running the command.
+func (s *state) stateForSkippedTarget(r *run, machine string, skipState saltpeter.TargetState) saltpeter.TargetState {
+	if !s.rulesActive(CodeRules5) || r.retryNumber() == 0 || len(r.Machines) == 0 {
+		return skipState
 	}
 	failure, _ := s.openFailures.Get(openFailure{Job: r.Job, Machine: machine})
 	if failure.LastRun == r.Num && failure.ConfirmedRun != 0 {
 		return saltpeter.NotStarted
 	}
-	return skipped
+	return skipState
 }
 
-// isLatestFailure reports whether t's failure in r is still open and no newer run has taken it over. Before Rules3 it
-// is always true.
+// isLatestFailure reports whether t's failure in r is still unresolved and no newer run has taken it over. Before the
+// Rules3 upgrade, it is always true.
 func (s *state) isLatestFailure(r *run, t *target) bool {
 	failure, isOpen := s.openFailures.Get(openFailure{Job: r.Job, Machine: t.machine.Value()})
-	return !s.follows(CodeRules3) || (isOpen && failure.LastRun == r.Num)
+	return !s.rulesActive(CodeRules3) || (isOpen && failure.LastRun == r.Num)
 }
 
-// effectiveState returns the state of t in the finished run r. Since Rules3, it returns OK if t failed but another run
-// has cleared that failure.
-func (s *state) effectiveState(r *run, t *target) saltpeter.TargetState {
+// effectiveTargetState returns the state of t in the finished run r. Since the Rules3 upgrade, a failure that another
+// run has fixed is returned as OK.
+func (s *state) effectiveTargetState(r *run, t *target) saltpeter.TargetState {
 	_, isOpen := s.openFailures.Get(openFailure{Job: r.Job, Machine: t.machine.Value()})
-	if s.follows(CodeRules3) && t.isFailure() && !isOpen {
+	if s.rulesActive(CodeRules3) && t.isFailure() && !isOpen {
 		return saltpeter.OK
 	}
 	return t.State
 }
 
-// newestFailedRun returns the job's newest run with a confirmed open failure, or 0 if there is none. It ignores runs
-// that are deleted, unfinished or retried.
+// newestFailedRun returns the number of the job's newest run whose failure still counts against the job, or 0 if there
+// is none. It ignores runs that are deleted, unfinished or retried.
 func (s *state) newestFailedRun(job string) (newest uint64) {
 	lastChecked := uint64(0)
 	s.eachOpenFailure(job, func(failure openFailure) bool {
@@ -296,11 +298,11 @@ func (s *state) isFailingOrAwaitingRetry(j *job) bool {
 	return j.FailureStreak > 0 || len(s.runsAwaitingRetry(j.Name)) > 0
 }
 
-// isWholeRunUnresolved reports whether j's newest run of the whole job failed, and no later run has started the
-// dependent jobs. It finds failures that a manual run took over, which j.FailureStreak does not count. Before Rules5 it
-// is always false.
-func (s *state) isWholeRunUnresolved(j *job) bool {
-	if !s.follows(CodeRules5) {
+// hasUnresolvedFullRunFailure reports whether j's newest full run failed, and no later run has started the dependent
+// jobs. Unlike j.FailureStreak, it also detects failures that a manual run took over. Before the Rules5 upgrade, it is
+// always false.
+func (s *state) hasUnresolvedFullRunFailure(j *job) bool {
+	if !s.rulesActive(CodeRules5) {
 		return false
 	}
 	for _, num := range slices.Backward(j.Runs[max(0, len(j.Runs)-maxLookBackRuns):]) {
@@ -312,8 +314,8 @@ func (s *state) isWholeRunUnresolved(j *job) bool {
 	return false
 }
 
-// hasRecovered reports whether the finished run r leaves j with no confirmed open failures, and r's own success
-// contributed to that.
+// hasRecovered reports whether the finished run r makes j healthy: r succeeded at least in part, and no failure counts
+// against j any more.
 func (a *applier) hasRecovered(j *job, r *run) bool {
 	tally := r.CumulativeCounts()
 	// A partly failed run counts too, because other runs may have cleared its failures.
@@ -321,8 +323,8 @@ func (a *applier) hasRecovered(j *job, r *run) bool {
 	return succeeded && !a.changingEpoch && !r.TriedAgain() && !a.s.hasConfirmedFailure(j.Name, 0)
 }
 
-// updateJobHealth updates j's StatusRun, failure streak and alert for the run r, and starts dependent jobs. It is used
-// since Rules3.
+// updateJobHealth updates j's StatusRun, failure streak and alert according to the run r, and starts dependent jobs. It
+// is used since the Rules3 upgrade.
 //
 // justFinished is true if r has just finished, and false if its outcome or its retry changed later. alreadyFailed is
 // true if r was a failure before this change. recovered is true if r makes the job healthy.
@@ -364,7 +366,7 @@ func (a *applier) updateJobHealth(j *job, r *run, justFinished, alreadyFailed, r
 			a.notifyRecovered(j, r, event)
 		}
 	}
-	if newer, ok := s.runs.Get(j.LastOK); ok && s.follows(CodeRules5) && newer.Num > r.Num && newer.Followed {
+	if newer, ok := s.runs.Get(j.LastOK); ok && s.rulesActive(CodeRules5) && newer.Num > r.Num && newer.Followed {
 		recovered = false // the newer run has cleared r's failures and started the dependent jobs
 	}
 	isDecisive := justFinished || j.Runs[len(j.Runs)-1] == r.Num
@@ -375,8 +377,8 @@ func (a *applier) updateJobHealth(j *job, r *run, justFinished, alreadyFailed, r
 	}
 }
 
-// rebuildOpenFailures computes the open failures of all jobs when Rules3 takes effect. For each job, it replays the
-// runs from firstRunToReplay on.
+// rebuildOpenFailures computes each job's unresolved failures by replaying its recent runs (see firstRunToReplay). It
+// is called at the Rules3 upgrade, which introduces the tracking of these failures.
 func (s *state) rebuildOpenFailures() {
 	s.openFailures = newOpenFailures()
 	var names []string
@@ -385,8 +387,8 @@ func (s *state) rebuildOpenFailures() {
 		return true
 	})
 	for _, name := range names {
-		j := s.mutJob(name)
-		if last := (&View{s}).lastFinalAttempt(j); last != nil {
+		j := s.mutableJob(name)
+		if last := (&View{s}).lastRunWithoutRetry(j); last != nil {
 			j.StatusRun = last.Num
 		}
 		from := s.firstRunToReplay(j)
@@ -408,8 +410,9 @@ func (s *state) rebuildOpenFailures() {
 	}
 }
 
-// firstRunToReplay returns the oldest run that still affects j's health when Rules3 takes effect. That is the first
-// attempt of the newest run that succeeded or finally failed, or an older run that is still active.
+// firstRunToReplay returns the number of the oldest run that rebuildOpenFailures must replay for j. It finds the newest
+// run that succeeded or failed for good, and returns that run's first attempt. If an even older run is still active, it
+// returns that one instead.
 func (s *state) firstRunToReplay(j *job) (from uint64) {
 	for _, num := range slices.Backward(j.Runs) {
 		r, ok := s.runs.Get(num)
@@ -434,7 +437,8 @@ func (s *state) firstRunToReplay(j *job) (from uint64) {
 	return from
 }
 
-// replayRunResults updates the open failures from the results of a run that began before Rules3.
+// replayRunResults opens and clears per-machine failures from the results of an existing run. It is used for runs that
+// began before the Rules3 upgrade introduced this tracking.
 func (s *state) replayRunResults(r *run) {
 	if r.Attempt != nil && r.Attempt.Number > 0 {
 		if previous := s.runs.findByID(r.Parent); previous != nil {
@@ -459,7 +463,7 @@ func (s *state) recordMissedStart(job string) {
 // maxFailingMachines is the maximum number of machines that failingMachines returns.
 const maxFailingMachines = 200
 
-// failingMachines returns the machines on which the job has a confirmed open failure, up to maxFailingMachines.
+// failingMachines returns up to maxFailingMachines machines whose failure still counts against the job.
 func (s *state) failingMachines(job string) (machines []string) {
 	s.eachOpenFailure(job, func(failure openFailure) bool {
 		if failure.ConfirmedRun != 0 {

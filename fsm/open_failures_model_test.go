@@ -37,7 +37,7 @@ func newOpenFailureModel(s *state) *openFailureModel {
 
 // recordRun copies what the model needs from r, because retention may delete the run later.
 func (m *openFailureModel) recordRun(s *state, r *run) {
-	if j, ok := s.jobs.Get(r.Job); ok && r.State == saltpeter.RunLaunchFailed && !s.follows(CodeRules5) {
+	if j, ok := s.jobs.Get(r.Job); ok && r.State == saltpeter.RunLaunchFailed && !s.rulesActive(CodeRules5) {
 		m.overwritten[r.Job] = m.overwritten[r.Job] || j.Runs[len(j.Runs)-1] > r.Num
 	}
 	if r.retryNumber() > 0 && m.firstAttempt[r.Num] == 0 {
@@ -99,7 +99,7 @@ func (m *openFailureModel) check(t testingT, s *state) {
 		j, ok := s.jobs.Get(failure.Job)
 		// A run that began between two attempts may take a failure over, and is then older than the retry.
 		first := m.firstAttempt[failure.ConfirmedRun]
-		yielded := s.follows(CodeRules5) && first != 0 && first < failure.LastRun
+		yielded := s.rulesActive(CodeRules5) && first != 0 && first < failure.LastRun
 		if !ok || (failure.ConfirmedRun > failure.LastRun && !m.overwritten[failure.Job] && !yielded) ||
 			failure.LastRun > s.LastRun {
 			t.Fatalf("%+v is owed by %+v", failure, j)

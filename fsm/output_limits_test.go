@@ -55,7 +55,7 @@ func TestOutputChunksHaveBoundedStorage(t *testing.T) {
 			if growth := h.outputBytesOnDisk() - before; growth > maxGrowth {
 				t.Errorf("the store grew by %d bytes, more than %d", growth, maxGrowth)
 			}
-			if r := h.store.state.mutRun(ref.Run); int64(r.outputSize()) != h.outputBytesOnDisk()-before {
+			if r := h.store.state.mutableRun(ref.Run); int64(r.outputSize()) != h.outputBytesOnDisk()-before {
 				t.Errorf("%d bytes are counted of %d on disk", r.outputSize(), h.outputBytesOnDisk()-before)
 			}
 			if resp := h.report(ref, 1, resultUpdate(sent+1, 0)); !resp.Done {
@@ -90,7 +90,7 @@ func TestChunkOverheadCountsTowardOutputTotal(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h, ref := newGrantedTargetWithRules(t, rules)
 			h.report(ref, 1, outputUpdate(1, "x"), saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 2, Skipped: 7})
-			r := h.store.state.mutRun(ref.Run)
+			r := h.store.state.mutableRun(ref.Run)
 			key := outputKeyOf(ref)
 			want := 1 + uint64(outlog.Overhead(key, &outlog.Frame{Kind: outlog.Data, Seq: 1})+
 				outlog.Overhead(key, &outlog.Frame{Kind: outlog.Skip, Seq: 2, Skipped: 7}))
@@ -106,7 +106,7 @@ func TestChunkOverheadCountsTowardOutputTotal(t *testing.T) {
 			}
 			h.report(ref, 1, resultUpdate(3, 0))
 			a := &applier{s: h.store.state, env: &Envelope{}, effects: (*storeEffects)(h.store)}
-			a.dropRun(h.store.state.mutRun(ref.Run))
+			a.dropRun(h.store.state.mutableRun(ref.Run))
 			if h.store.state.outputBytes != 0 {
 				t.Errorf("%d bytes are counted once the run is gone", h.store.state.outputBytes)
 			}

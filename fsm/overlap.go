@@ -51,7 +51,7 @@ func (s *state) machinesBusyWithOtherRuns(r *run) map[unique.Handle[string]]stri
 			})
 		}
 		// An older run without targets will reach its named machines first.
-		if s.follows(CodeRules3) && other.State == saltpeter.RunClaimed && other.Num < r.Num {
+		if s.rulesActive(CodeRules3) && other.State == saltpeter.RunClaimed && other.Num < r.Num {
 			for _, name := range other.Machines {
 				busy[unique.Make(name)] = other.ID
 			}
@@ -79,13 +79,15 @@ func (r *run) eachBusyMachine(yield func(unique.Handle[string]) bool) {
 	}
 }
 
-// silentLaunchMillis is how long a launched machine that has not requested its grant keeps the job from starting on
-// other machines.
+// silentLaunchMillis is how long to wait for a launched machine to request its start. After that, the silent machine no
+// longer keeps the job's next run from starting on other machines.
 const silentLaunchMillis = 5000
 
-// blocksWholeJob reports whether the active run r keeps its job from starting on any machine. It does not if r covers
-// only some machines, as a retry does. Nor does it if some machines have finished and all the remaining ones have been
-// silent since their launch. In both cases, a new run starts and skips the busy machines.
+// blocksWholeJob reports whether the active run r keeps a new run of its job from starting at all. If it returns false,
+// a new run starts and skips only the busy machines. That happens in two cases:
+//
+//   - r covers only some machines, as a retry does
+//   - some of r's machines have finished, and all the others have been silent since their launch
 func (s *state) blocksWholeJob(r *run, millis int64) bool {
 	counts := &r.Counts
 	switch {
@@ -103,23 +105,23 @@ func (s *state) blocksWholeJob(r *run, millis int64) bool {
 	}
 }
 
-// overlapBlocker returns the ID of the run that keeps j from starting, or "" if there is none or the job may overlap.
-// Since Rules3, the ID may be followed by " on " and a busy machine. An empty machines means all machines that the job
-// matches. The run ignore, which may be nil, never blocks.
-func (s *state) overlapBlocker(j *job, def *saltpeter.Job, machines []string, ignore *run, millis int64) string {
+// describeOverlapBlocker returns the ID of the active run that keeps j from starting, or "" if j may start. Since the
+// Rules3 upgrade, the text may have the form "ID on machine". An empty machine list means all machines that the job
+// matches. ignoredRun, which may be nil, never blocks.
+func (s *state) describeOverlapBlocker(j *job, def *saltpeter.Job, machines []string, ignoredRun *run, millis int64) string {
 	active := j.ActiveRuns
-	if ignore != nil {
-		active -= boolToInt(ignore.isActive())
+	if ignoredRun != nil {
+		active -= boolToInt(ignoredRun.isActive())
 	}
 	if active == 0 || def.MayOverlap() {
 		return ""
 	}
-	if !s.follows(CodeRules3) {
+	if !s.rulesActive(CodeRules3) {
 		return s.newestActiveRunID(j)
 	}
 	var blocker *run
 	s.eachActiveRun(j.Name, func(r *run) bool {
-		if r == ignore {
+		if r == ignoredRun {
 			return true
 		}
 		machinesUnknown := r.State == saltpeter.RunClaimed && len(r.Machines) == 0
@@ -131,7 +133,7 @@ func (s *state) overlapBlocker(j *job, def *saltpeter.Job, machines []string, ig
 	if blocker != nil {
 		return blocker.ID + blocker.busyMachineSuffix()
 	}
-	supersedesRetries := len(machines) == 0 && ignore == nil && s.follows(CodeRules5) // see endSupersededRetries
+	supersedesRetries := len(machines) == 0 && ignoredRun == nil && s.rulesActive(CodeRules5) // see endSupersededRetries
 	if len(machines) == 0 {
 		machines = s.predictMachines(j, def)
 	}
@@ -180,8 +182,8 @@ func (s *state) predictMachines(j *job, def *saltpeter.Job) (names []string) {
 	return names
 }
 
-// stopAfterFailures ends all waiting targets of r if the run has reached the job's stop_after_failures limit.
-func (a *applier) stopAfterFailures(r *run) {
+// enforceStopAfterFailures ends all waiting targets of r if the run has reached the job's stop_after_failures limit.
+func (a *applier) enforceStopAfterFailures(r *run) {
 	def := a.s.definition(r.Digest).job
 	counts := &r.Counts
 	failed := counts.Counted() - int(counts[saltpeter.OK]) - r.DownAtStart

@@ -17,8 +17,8 @@ type PackOutput struct {
 // discards an unfinished pack.
 type PackPart struct {
 	Run uint64 `cbor:"1,keyasint"`
-	// Key and Takes are the run's output key and output size when the pack was made. The part is ignored if either has
-	// changed since.
+	// Key is the run's output key, and Takes its output size, at the time when the pack was made. The part is ignored
+	// if either has changed since.
 	Key   uint64 `cbor:"2,keyasint,omitempty"`
 	Takes uint64 `cbor:"3,keyasint"`
 	Part  int    `cbor:"4,keyasint,omitempty"` // zero-based
@@ -38,7 +38,7 @@ type packDraft struct {
 func (*PackOutput) Code() Code { return CodePackOutput }
 
 func (c *PackOutput) apply(a *applier) any {
-	if refusal := a.checkTerm(); refusal != nil { // parts from two leaders must not be mixed
+	if refusal := a.checkLeaderTerm(); refusal != nil { // parts from two leaders must not be mixed
 		return refusal
 	}
 	for i := range c.Parts {
@@ -75,7 +75,7 @@ func (a *applier) applyPackPart(part *PackPart) {
 	draft.NextPart++
 	draft.Bytes += uint64(outlog.Overhead(key, &frame) + len(frame.Data))
 	if part.Last {
-		s.setOutputPacked(s.mutRun(part.Run), r.storedBytes, draft.Bytes)
+		s.setOutputPacked(s.mutableRun(part.Run), r.storedBytes, draft.Bytes)
 		*draft = packDraft{}
 	}
 }
@@ -101,12 +101,13 @@ func (r *run) hasPackableOutput() bool {
 	return r.numTargets() > 1 && r.storedBytes > 0 && r.PackedBytes == 0 && !r.OutputDropped
 }
 
-// RunsToPack returns the runs whose output can be packed now or later, oldest first. It scans at most limit runs,
-// newest first, with numbers that are at least from and below before. A before of 0 means no upper bound. next is the
-// value of before that continues the scan, or 0 if the scan is complete.
-func (v *View) RunsToPack(from, before uint64, limit int) (nums []uint64, next uint64) {
-	v.s.runs.descend(before-1, func(*block) bool { return true }, func(rowRef) bool { return true }, func(r *run) bool {
-		if r.Num < from {
+// RunsToPack returns the runs whose output can be packed now or later, oldest first.
+//
+// It scans at most limit runs, going backward from beforeNum (exclusive) to minNum (inclusive). A beforeNum of 0 starts
+// at the newest run. To continue the scan, pass the returned next as beforeNum; it is 0 once the scan is complete.
+func (v *View) RunsToPack(minNum, beforeNum uint64, limit int) (nums []uint64, next uint64) {
+	v.s.runs.scanBackward(beforeNum-1, func(*runBlock) bool { return true }, func(rowRef) bool { return true }, func(r *run) bool {
+		if r.Num < minNum {
 			return false
 		}
 		if r.hasPackableOutput() || !r.isInactive() {
@@ -126,7 +127,7 @@ func (v *View) RunsToPack(from, before uint64, limit int) (nums []uint64, next u
 func (v *View) NextRun() uint64 { return v.s.LastRun + 1 }
 
 // PackParts packs the output of a run, and returns the parts for a PackOutput command. It returns no parts if packing
-// would save nothing. If the run is still active, it returns no parts and sets wait. Errors come from
+// would save nothing, or if the run is still active. In the latter case, the wait result is true. Errors come from
 // outlog.Store.Frames.
 func (st *Store) PackParts(num uint64) (parts []PackPart, wait bool, err error) {
 	// Read the run before its output, so that any output that arrives in between invalidates the parts.

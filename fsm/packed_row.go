@@ -11,14 +11,14 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// packedRow is the packed form of an inactive run, about 60 bytes long. The fields that most runs have are stored as
-// varints, followed by the CBOR of any other fields that are set. A new field of a run therefore needs no change here.
-// Snapshots contain rows, so changing their encoding requires new rules.
+// packedRow is the compact encoding of a finished run, about 60 bytes long. The fields that most runs have are stored
+// as varints. Any other fields follow as CBOR, so a new field of a run needs no change here. Snapshots contain this
+// encoding, so changing it requires a new rules version (see rules.go).
 type packedRow struct {
 	symbols     [6]uint64 // symbol numbers of the job, group, actor, origin, cause and digest
 	targetCount int
 	fields      []byte
-	targets     []byte // packed targets; empty if they are in block.largeTargets
+	targets     []byte // packed targets; empty if they are in runBlock.largeTargets
 }
 
 func (row *packedRow) appendTo(b []byte) []byte {
@@ -31,40 +31,41 @@ func (row *packedRow) appendTo(b []byte) []byte {
 
 // parse splits the encoded row b into its parts, which alias b. It reports whether b is well formed.
 func (row *packedRow) parse(b []byte) (ok bool) {
-	c := rowCodec{buf: b}
+	c := runFieldCodec{buf: b}
 	for i := range row.symbols {
-		codeNumber(&c, &row.symbols[i])
+		readOrWriteNumber(&c, &row.symbols[i])
 	}
-	codeNumber(&c, &row.targetCount)
-	row.fields = c.codeBytes(nil)
+	readOrWriteNumber(&c, &row.targetCount)
+	row.fields = c.readOrWriteBytes(nil)
 	row.targets = c.buf
 	return !c.malformed
 }
 
-// appendRenumbered appends the row to b, and converts its symbol numbers from the list from to the table to.
-func (row packedRow) appendRenumbered(b []byte, from []hashedSymbol, to *stringTable) []byte {
+// appendRenumbered appends the encoded run to b, and translates its references to shared strings from oldSymbols to
+// newTable.
+func (row packedRow) appendRenumbered(b []byte, oldSymbols []hashedSymbol, newTable *stringTable) []byte {
 	targets := row.targets
-	to.renumber(row.symbols[:], from)
+	newTable.renumber(row.symbols[:], oldSymbols)
 	row.targets = nil
 	b = row.appendTo(b)
 	if len(targets) == 0 {
 		return b
 	}
-	return appendRenumberedTargets(b, targets, row.targetCount, from, to)
+	return appendRenumberedTargets(b, targets, row.targetCount, oldSymbols, newTable)
 }
 
 // emptyRunCBOR is the CBOR encoding of a run with no fields set.
-var emptyRunCBOR = must(encMode.Marshal(&run{}))
+var emptyRunCBOR = must(cborEncoder.Marshal(&run{}))
 
-// appendRow appends the row for r to b, without its targets.
-func appendRow(b []byte, r *run, table *stringTable) []byte {
+// appendRunRow appends the compact encoding of r (see packedRow) to b, without r's targets.
+func appendRunRow(b []byte, r *run, table *stringTable) []byte {
 	row := packedRow{targetCount: int(r.numTargets())}
 	for i, text := range [...]string{r.Job, r.Group, r.Actor, r.Origin, r.Cause, string(r.Digest[:])} {
 		row.symbols[i] = table.internText(text)
 	}
-	c := rowCodec{buf: make([]byte, 0, 96), writing: true}
+	c := runFieldCodec{buf: make([]byte, 0, 96), writing: true}
 	rest := *r
-	c.codeRun(&rest)
+	c.readOrWriteRun(&rest)
 	rest.Job = ""
 	rest.Group = ""
 	rest.Actor = ""
@@ -77,7 +78,7 @@ func appendRow(b []byte, r *run, table *stringTable) []byte {
 	rest.packed = nil
 	rest.launchCursor = 0
 	if !reflect.ValueOf(&rest).Elem().IsZero() {
-		if extra := must(encMode.Marshal(&rest)); !bytes.Equal(extra, emptyRunCBOR) {
+		if extra := must(cborEncoder.Marshal(&rest)); !bytes.Equal(extra, emptyRunCBOR) {
 			c.buf = append(c.buf, extra...)
 		}
 	}
@@ -91,14 +92,14 @@ func (row *packedRow) decodeInto(r *run, symbols []hashedSymbol) error {
 		return errMalformedPacked
 	}
 	text := func(i int) string { return symbols[row.symbols[i]].text.Value() }
-	c := rowCodec{buf: row.fields}
+	c := runFieldCodec{buf: row.fields}
 	r.Job = text(0)
-	c.codeRun(r)
+	c.readOrWriteRun(r)
 	if c.malformed {
 		return errMalformedPacked
 	}
 	if id := r.ID; len(c.buf) > 0 {
-		if err := snapshotDecMode.Unmarshal(c.buf, r); err != nil {
+		if err := snapshotDecoder.Unmarshal(c.buf, r); err != nil {
 			return err
 		}
 		r.ID = id // restore the ID, which the CBOR always overwrites with an empty one
@@ -112,43 +113,43 @@ func (row *packedRow) decodeInto(r *run, symbols []hashedSymbol) error {
 	return nil
 }
 
-// rowCodec encodes or decodes the common fields of a row, so that both directions share one list of fields. Writing
-// sets each field to zero, which leaves only the uncommon fields in the run.
-type rowCodec struct {
+// runFieldCodec encodes or decodes the common fields of a run. Each of its methods works in both directions, so the
+// fields are listed only once. Encoding sets each field to zero, which leaves only the uncommon fields in the run.
+type runFieldCodec struct {
 	buf                []byte
 	writing, malformed bool
 }
 
-func (c *rowCodec) codeRun(r *run) {
-	claimed := codeNumber(c, &r.ClaimedMillis)
-	c.codeRunID(&r.ID, r.Job, claimed/1000)
-	c.codeString(&r.Key)
-	c.codeString(&r.Parent)
-	c.codeTime(&r.Tick, claimed/1000-60) // the tick is usually shortly before the claim
-	c.codeTime(&r.StartedMillis, claimed)
-	c.codeTime(&r.EndedMillis, claimed)
-	codeNumber(c, &r.State)
+func (c *runFieldCodec) readOrWriteRun(r *run) {
+	claimed := readOrWriteNumber(c, &r.ClaimedMillis)
+	c.readOrWriteRunID(&r.ID, r.Job, claimed/1000)
+	c.readOrWriteString(&r.Key)
+	c.readOrWriteString(&r.Parent)
+	c.readOrWriteTime(&r.Tick, claimed/1000-60) // the tick is usually shortly before the claim
+	c.readOrWriteTime(&r.StartedMillis, claimed)
+	c.readOrWriteTime(&r.EndedMillis, claimed)
+	readOrWriteNumber(c, &r.State)
 	for _, n := range [...]*int64{&r.HeartbeatMillis, &r.LostAfterMillis} {
-		codeNumber(c, n)
+		readOrWriteNumber(c, n)
 	}
 	for _, n := range [...]*uint64{&r.Term, &r.OutputKey, &r.OutputOverhead, &r.storedBytes} {
-		codeNumber(c, n)
+		readOrWriteNumber(c, n)
 	}
 	for _, n := range [...]*int{&r.BatchSize, &r.Selected, &r.DownAtStart, &r.assumedCount} {
-		codeNumber(c, n)
+		readOrWriteNumber(c, n)
 	}
 	hasPack := r.PackedBytes > 0
-	c.codeFlags(&r.AllSelected, &r.Followed, &r.OnFailureStarted, &r.OutputDropped, &hasPack, &r.OutputNotRestored)
+	c.readOrWriteFlags(&r.AllSelected, &r.Followed, &r.OnFailureStarted, &r.OutputDropped, &hasPack, &r.OutputNotRestored)
 	// hasPack is set when reading, and PackedBytes when writing.
 	if hasPack || r.PackedBytes > 0 {
-		codeNumber(c, &r.PackedBytes)
+		readOrWriteNumber(c, &r.PackedBytes)
 	}
-	c.codeCounts(&r.Counts)
-	c.codeBatches(&r.Batches, claimed)
+	c.readOrWriteCounts(&r.Counts)
+	c.readOrWriteBatches(&r.Batches, claimed)
 }
 
-// codeNumber writes or reads *field as a varint, and returns its value. Writing sets *field to zero.
-func codeNumber[T ~uint8 | ~uint32 | ~int | ~int64 | ~uint64](c *rowCodec, field *T) T {
+// readOrWriteNumber encodes or decodes *field as a varint, and returns its value. Encoding sets *field to zero.
+func readOrWriteNumber[T ~uint8 | ~uint32 | ~int | ~int64 | ~uint64](c *runFieldCodec, field *T) T {
 	if c.writing {
 		v := *field
 		c.buf = binary.AppendUvarint(c.buf, uint64(v))
@@ -167,10 +168,11 @@ func codeNumber[T ~uint8 | ~uint32 | ~int | ~int64 | ~uint64](c *rowCodec, field
 	return T(v)
 }
 
-// codeBytes writes b with a length prefix, or reads and returns such a value. The returned slice aliases the row.
-func (c *rowCodec) codeBytes(b []byte) []byte {
+// readOrWriteBytes encodes b with a length prefix, or decodes and returns such a value. The returned slice aliases the
+// codec's buffer.
+func (c *runFieldCodec) readOrWriteBytes(b []byte) []byte {
 	n := uint64(len(b))
-	codeNumber(c, &n)
+	readOrWriteNumber(c, &n)
 	if c.writing {
 		c.buf = append(c.buf, b...)
 		return nil
@@ -183,19 +185,21 @@ func (c *rowCodec) codeBytes(b []byte) []byte {
 	return b
 }
 
-func (c *rowCodec) codeString(field *string) { *field = string(c.codeBytes([]byte(*field))) }
+func (c *runFieldCodec) readOrWriteString(field *string) {
+	*field = string(c.readOrWriteBytes([]byte(*field)))
+}
 
-// codeTime writes or reads a time as an offset from base.
-func (c *rowCodec) codeTime(field *int64, base int64) {
+// readOrWriteTime encodes or decodes a time as an offset from base.
+func (c *runFieldCodec) readOrWriteTime(field *int64, base int64) {
 	previous := base
 	v := encodeTimeDelta(&previous, *field)
-	codeNumber(c, &v)
+	readOrWriteNumber(c, &v)
 	*field = decodeTimeDelta(&base, v)
 }
 
-// codeRunID writes or reads a run ID. The usual form, the job's name plus a second near the claim, is stored as just
-// that second. Any other ID is stored as a string.
-func (c *rowCodec) codeRunID(field *string, job string, claimedSecond int64) {
+// readOrWriteRunID encodes or decodes a run ID. An ID usually consists of the job's name and a Unix time close to
+// claimedSecond, and then only the time is stored. Any other ID is stored as a string.
+func (c *runFieldCodec) readOrWriteRunID(field *string, job string, claimedSecond int64) {
 	var second int64
 	if id := *field; c.writing {
 		second, _ = strconv.ParseInt(id[strings.LastIndexByte(id, '_')+1:], 10, 64)
@@ -204,44 +208,44 @@ func (c *rowCodec) codeRunID(field *string, job string, claimedSecond int64) {
 		}
 	}
 	wroteSecond := second != 0
-	c.codeTime(&second, claimedSecond-60)
+	c.readOrWriteTime(&second, claimedSecond-60)
 	switch {
 	case second != 0:
 		*field = formatRunID(job, second)
 	case wroteSecond:
 		*field = ""
 	default:
-		c.codeString(field)
+		c.readOrWriteString(field)
 	}
 }
 
-func (c *rowCodec) codeFlags(fields ...*bool) {
+func (c *runFieldCodec) readOrWriteFlags(fields ...*bool) {
 	var bits uint64
 	for i, field := range fields {
 		bits |= uint64(boolToInt(*field)) << i
 	}
-	codeNumber(c, &bits)
+	readOrWriteNumber(c, &bits)
 	for i, field := range fields {
 		*field = bits>>i&1 != 0
 	}
 }
 
-func (c *rowCodec) codeCounts(counts *saltpeter.Counts) {
+func (c *runFieldCodec) readOrWriteCounts(counts *saltpeter.Counts) {
 	var states uint64
 	for state, n := range counts {
 		states |= uint64(min(n, 1)) << state
 	}
-	mask := codeNumber(c, &states)
+	mask := readOrWriteNumber(c, &states)
 	for state := range counts {
 		if mask>>state&1 != 0 {
-			codeNumber(c, &counts[state])
+			readOrWriteNumber(c, &counts[state])
 		}
 	}
 }
 
-func (c *rowCodec) codeBatches(field *[]saltpeter.RunBatch, claimed int64) {
+func (c *runFieldCodec) readOrWriteBatches(field *[]saltpeter.RunBatch, claimed int64) {
 	list, n := *field, uint64(len(*field))
-	count := codeNumber(c, &n)
+	count := readOrWriteNumber(c, &n)
 	*field = nil
 	for i := uint64(0); i < count && !c.malformed; i++ {
 		var b saltpeter.RunBatch
@@ -249,10 +253,10 @@ func (c *rowCodec) codeBatches(field *[]saltpeter.RunBatch, claimed int64) {
 			b = list[i]
 		}
 		millis := b.Millis
-		c.codeTime(&b.Millis, claimed)
+		c.readOrWriteTime(&b.Millis, claimed)
 		launch := int64(b.Launch)
 		// millis is 0 when reading, and b.Millis is 0 when writing.
-		c.codeTime(&launch, (millis+b.Millis)*1000)
+		c.readOrWriteTime(&launch, (millis+b.Millis)*1000)
 		b.Launch = saltpeter.LaunchID(launch)
 		if !c.writing {
 			*field = append(*field, b)

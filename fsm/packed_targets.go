@@ -60,8 +60,8 @@ type targetColumns struct {
 	texts [][]byte
 }
 
-// appendTargets appends the packed form of r's targets to b. The run must have at least one target.
-func appendTargets(b []byte, r *run, table *stringTable) []byte {
+// appendPackedTargets appends the packed form of r's targets to b. The run must have at least one target.
+func appendPackedTargets(b []byte, r *run, table *stringTable) []byte {
 	n := int(r.numTargets())
 	if r.packed != nil {
 		return appendRenumberedTargets(b, r.packed.bytes(), n, r.packed.symbols, table)
@@ -115,15 +115,15 @@ func appendTargets(b []byte, r *run, table *stringTable) []byte {
 	return b
 }
 
-// appendRenumberedTargets appends n packed targets to b, and converts their host numbers from the list from to the
-// table to.
-func appendRenumberedTargets(b, packed []byte, n int, from []hashedSymbol, to *stringTable) []byte {
+// appendRenumberedTargets appends n packed targets to b, and translates their references to hosts from oldSymbols to
+// newTable.
+func appendRenumberedTargets(b, packed []byte, n int, oldSymbols []hashedSymbol, newTable *stringTable) []byte {
 	var col column.Column
 	var buf [16]uint64
 	tail, _ := col.Read(packed, n)
 	hosts := append(buf[:0], make([]uint64, n)...)
 	col.Fill(hosts, 0)
-	to.renumber(hosts, from)
+	newTable.renumber(hosts, oldSymbols)
 	return append(column.AppendFixedWidth(b, hosts), tail...)
 }
 
@@ -134,7 +134,8 @@ func (p *packedTargets) bytes() []byte {
 	return p.inline
 }
 
-// batchBaseTime returns the time that the packed times of a batch's targets are relative to.
+// batchBaseTime returns the base time of a batch, in Unix milliseconds. When the batch's targets are packed, their
+// times are stored as offsets from it.
 func (r *run) batchBaseTime(batch int32) int64 {
 	if batch < 0 {
 		return r.ClaimedMillis
@@ -249,7 +250,8 @@ func (r *run) unpackTarget(c *targetColumns, i int) target {
 	return t
 }
 
-// eachColumnChunk calls yield with up to pageSize values of col at a time, and the index of the first of them.
+// eachColumnChunk reads col in chunks of up to pageSize values. It calls yield with each chunk's starting index and
+// values.
 func (p *packedTargets) eachColumnChunk(col *column.Column, yield func(first int, values []uint64) bool) {
 	buf := make([]uint64, min(p.count, pageSize))
 	for first := 0; first < p.count; first += pageSize {
@@ -281,8 +283,8 @@ func (p *packedTargets) findMachine(machine unique.Handle[string]) (index uint32
 	return index, found
 }
 
-// setPackedTargets replaces the run's pages with p. It also clears each batch's list of targets, which can be derived
-// from p.
+// setPackedTargets replaces the run's unpacked targets with their packed form p. It also clears each batch's list of
+// targets, which can be derived from p.
 func (r *run) setPackedTargets(p *packedTargets) {
 	r.packed = p
 	r.pages = nil
@@ -292,7 +294,8 @@ func (r *run) setPackedTargets(p *packedTargets) {
 	}
 }
 
-// unpackTargets converts the run's packed targets back into pages. The run must not be shared with a view.
+// unpackTargets converts the run's packed targets back into their modifiable form. The run must not be shared with a
+// view.
 func (r *run) unpackTargets() {
 	if r.packed == nil {
 		return
@@ -309,7 +312,7 @@ func (r *run) unpackTargets() {
 	}
 	r.packed, r.Counts = nil, saltpeter.Counts{}
 	for part := range slices.Chunk(targets, pageSize) {
-		r.addPage(part)
+		r.addTargetPage(part)
 	}
 }
 

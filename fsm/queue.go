@@ -21,8 +21,8 @@ const (
 	endCanceled                      // canceled while it waited; does not count as a failure
 )
 
-// canQueue reports whether a new run of j may wait for the job's active runs. That requires a job that queues, and no
-// other queued run.
+// canQueue reports whether a new run of j may wait for the job's active runs instead of being skipped. The job must be
+// configured to queue, and must not have a queued run already.
 func (s *state) canQueue(j *job, def *saltpeter.Job) bool {
 	if def.Queue == "" || def.AllowOverlap {
 		return false
@@ -40,7 +40,7 @@ func (s *state) blockingRun(r *run) (blocker *run) {
 	if r.State != saltpeter.RunClaimed || s.definition(r.Digest).job.Queue == "" {
 		return nil
 	}
-	if r.retryNumber() > 0 && s.follows(CodeRules5) {
+	if r.retryNumber() > 0 && s.rulesActive(CodeRules5) {
 		// A retry skips busy machines instead of waiting. If it waited, it would undo the newer run's work there.
 		return nil
 	}
@@ -55,36 +55,36 @@ func (s *state) blockingRun(r *run) (blocker *run) {
 	return blocker
 }
 
-// mayShareMachine reports whether r may be running on a machine that next, a later run of the same job, needs.
-func (r *run) mayShareMachine(next *run) bool {
-	if len(next.Machines) == 0 || (len(r.Machines) == 0 && r.numTargets() == 0) {
+// mayShareMachine reports whether r may be running on a machine that a later run of the same job needs.
+func (r *run) mayShareMachine(laterRun *run) bool {
+	if len(laterRun.Machines) == 0 || (len(r.Machines) == 0 && r.numTargets() == 0) {
 		return true
 	}
-	return slices.ContainsFunc(next.Machines, func(name string) bool {
+	return slices.ContainsFunc(laterRun.Machines, func(name string) bool {
 		_, isTarget := r.findMachine(name)
 		return isTarget || slices.Contains(r.Machines, name)
 	})
 }
 
-// releaseQueuedRuns lets the queued runs proceed that were waiting only for the run that ended.
-func (a *applier) releaseQueuedRuns(ended *run) {
-	a.wakeQueuedRuns(ended)
+// releaseQueuedRuns unblocks the queued runs that were waiting only for endedRun.
+func (a *applier) releaseQueuedRuns(endedRun *run) {
+	a.wakeQueuedRuns(endedRun)
 	var released []uint64
-	a.s.eachActiveRun(ended.Job, func(other *run) bool {
-		neverWaits := other.retryNumber() != 0 && a.s.follows(CodeRules5) // see blockingRun
+	a.s.eachActiveRun(endedRun.Job, func(other *run) bool {
+		neverWaits := other.retryNumber() != 0 && a.s.rulesActive(CodeRules5) // see blockingRun
 		queued := other.State == saltpeter.RunClaimed && a.s.definition(other.Digest).job.Queue != "" &&
 			!a.s.replacesByMachine(other) && !neverWaits
-		if other.Num > ended.Num && queued && ended.mayShareMachine(other) && a.s.blockingRun(other) == nil {
+		if other.Num > endedRun.Num && queued && endedRun.mayShareMachine(other) && a.s.blockingRun(other) == nil {
 			released = append(released, other.Num)
 		}
 		return true
 	})
-	j := a.s.mutJob(ended.Job)
+	j := a.s.mutableJob(endedRun.Job)
 	if j == nil || a.changingEpoch {
 		return
 	}
 	for _, num := range released {
-		a.refreshQueuedRun(j, a.s.mutRun(num))
+		a.refreshQueuedRun(j, a.s.mutableRun(num))
 	}
 }
 
@@ -95,7 +95,7 @@ func (a *applier) wakeQueuedRuns(r *run) {
 	}
 	a.s.eachActiveRun(r.Job, func(other *run) bool {
 		if other.Num > r.Num && other.State == saltpeter.RunClaimed {
-			a.markChanged(other.Num)
+			a.markRunChanged(other.Num)
 		}
 		return true
 	})
@@ -107,15 +107,15 @@ func (s *state) jobUsesQueue(job string) bool {
 	return ok && j.Active && s.definition(j.Digest).job.Queue != ""
 }
 
-// refreshQueuedRun switches the queued run r to its job's current definition. If the run can no longer start, it ends
-// the run and returns false.
+// refreshQueuedRun switches the queued run r to its job's current definition. If r can no longer start, it is ended and
+// the result is false.
 func (a *applier) refreshQueuedRun(j *job, r *run) bool {
-	a.markChanged(r.Num)
-	if reason := a.cancelReason(j, r); reason != "" {
+	a.markRunChanged(r.Num)
+	if reason := a.waitingRunCancelReason(j, r); reason != "" {
 		a.cancelWaitingTargets(r, reason)
 		return false
 	}
-	if reason := a.s.parameterMismatch(j, r); reason != "" {
+	if reason := a.s.describeParameterMismatch(j, r); reason != "" {
 		r.Text = reason
 		a.finishRun(r, saltpeter.RunLaunchFailed)
 		return false
@@ -130,10 +130,10 @@ func (a *applier) refreshQueuedRun(j *job, r *run) bool {
 	return true
 }
 
-// parameterMismatch returns why r's parameters are invalid for the job's current definition, or "" if they are valid.
-// Before Rules5 it always returns "".
-func (s *state) parameterMismatch(j *job, r *run) string {
-	if !s.follows(CodeRules5) || r.Digest == j.Digest {
+// describeParameterMismatch returns why r's parameters are invalid for the job's current definition, or "" if they are
+// valid. Before the Rules5 upgrade, it always returns "".
+func (s *state) describeParameterMismatch(j *job, r *run) string {
+	if !s.rulesActive(CodeRules5) || r.Digest == j.Digest {
 		return ""
 	}
 	problem := jobparams.Check(s.definition(j.Digest).job, r.Parameters)
@@ -144,20 +144,20 @@ func (s *state) parameterMismatch(j *job, r *run) string {
 	return fmt.Sprintf("the job's parameters have changed: %.300s", problem.Message)
 }
 
-// cancelReason returns why the waiting run r should no longer start, or "" if it still should. A pause does not cancel
-// a manual run.
-func (a *applier) cancelReason(j *job, r *run) string {
+// waitingRunCancelReason returns why the waiting run r should no longer start, or "" if it still should. Pausing the
+// job does not cancel a manual run.
+func (a *applier) waitingRunCancelReason(j *job, r *run) string {
 	if !j.Active {
 		return "the job is no longer there"
 	}
 	isManual := r.Cause == saltpeter.CauseManual || r.Cause == saltpeter.CauseRerun
-	w := a.s.windows.findBlocking(j.Name, j.Group, func(w *saltpeter.Window) bool {
+	w := a.s.windows.findBlockingWindow(j.Name, j.Group, func(w *saltpeter.Window) bool {
 		return isWindowActive(w, a.env.Millis) && !(isManual && w.Pause)
 	})
 	switch {
 	case w != nil:
 		return describeWindow(w)
-	case a.s.isShadowed(j.Group):
+	case a.s.isInShadowMode(j.Group):
 		return "another scheduler starts the jobs of this group"
 	default:
 		return ""
@@ -167,24 +167,24 @@ func (a *applier) cancelReason(j *job, r *run) string {
 // startDeadline returns the latest time, in Unix milliseconds, at which r's machines may start, or 0 if the job has no
 // start_within. It counts from the scheduled time, even for a retry.
 func (s *state) startDeadline(r *run) int64 {
-	within := s.deadlineDefinition(r).StartWithin
+	within := s.definitionForStartDeadline(r).StartWithin
 	if within <= 0 {
 		return 0
 	}
 	return s.scheduledMillis(r) + within.Milliseconds()
 }
 
-// deadlineDefinition returns the job definition whose start_within applies to r. That is the run's own definition,
-// except that since Rules5 a queued run uses the job's current one.
-func (s *state) deadlineDefinition(r *run) *saltpeter.Job {
-	if j, ok := s.jobs.Get(r.Job); ok && j.Active && s.follows(CodeRules5) && s.blockingRun(r) != nil {
+// definitionForStartDeadline returns the job definition whose start_within applies to r. Normally that is the run's own
+// definition. Since the Rules5 upgrade, a queued run uses the job's current one.
+func (s *state) definitionForStartDeadline(r *run) *saltpeter.Job {
+	if j, ok := s.jobs.Get(r.Job); ok && j.Active && s.rulesActive(CodeRules5) && s.blockingRun(r) != nil {
 		return s.definition(j.Digest).job
 	}
 	return s.definition(r.Digest).job
 }
 
-// splayedBatches returns how many of the run's batches have started their splay delay.
-func (r *run) splayedBatches() int64 {
+// numBatchesBegun returns how many of the run's batches have begun, counting those that are still in their splay delay.
+func (r *run) numBatchesBegun() int64 {
 	if r.Splay == nil {
 		return int64(len(r.Batches))
 	}
@@ -193,8 +193,8 @@ func (r *run) splayedBatches() int64 {
 }
 
 func (s *state) missedDeadlineText(r *run) string {
-	within := units.FormatDuration(s.deadlineDefinition(r).StartWithin)
-	if s.follows(CodeRules5) && r.Tick != 0 && r.ClaimedMillis >= s.startDeadline(r) {
+	within := units.FormatDuration(s.definitionForStartDeadline(r).StartWithin)
+	if s.rulesActive(CodeRules5) && r.Tick != 0 && r.ClaimedMillis >= s.startDeadline(r) {
 		return fmt.Sprintf("no leader was ready to start it within %s (start_within)", within)
 	}
 	return fmt.Sprintf("its turn did not come within %s (start_within)", within)
@@ -226,27 +226,27 @@ func (v *View) StartBy(num uint64) (millis int64, reason string) {
 	return millis, v.s.missedDeadlineText(r)
 }
 
-// startDeadlineWithSplay returns startDeadline plus one splay interval for each batch that has begun, or 0 if there is
-// no deadline.
+// startDeadlineWithSplay returns r's start_within deadline, extended by the job's splay delay once for each batch that
+// has begun. It returns 0 if there is no deadline.
 func (s *state) startDeadlineWithSplay(r *run) int64 {
 	millis := s.startDeadline(r)
 	if millis == 0 {
 		return 0
 	}
-	return millis + r.splayedBatches()*s.definition(r.Digest).job.Splay.Milliseconds()
+	return millis + r.numBatchesBegun()*s.definition(r.Digest).job.Splay.Milliseconds()
 }
 
 // launchGraceMillis is the extra time for a launch that was sent just before the start_within deadline to reach its
 // machine.
 const launchGraceMillis = 5000
 
-// lateGrantReason returns why it is too late to grant a start in r, for example after an outage, or "" if there is
-// still time. Before Rules5 it always returns "".
+// lateGrantReason returns why it is too late to let a machine of r start, for example after an outage. It returns "" if
+// there is still time, and always before the Rules5 upgrade.
 func (s *state) lateGrantReason(r *run, millis int64) string {
 	limit := s.startDeadlineWithSplay(r)
-	if !s.follows(CodeRules5) || limit == 0 || millis <= limit+launchGraceMillis {
+	if !s.rulesActive(CodeRules5) || limit == 0 || millis <= limit+launchGraceMillis {
 		return ""
 	}
-	within := units.FormatDuration(s.deadlineDefinition(r).StartWithin)
+	within := units.FormatDuration(s.definitionForStartDeadline(r).StartWithin)
 	return fmt.Sprintf("the machine did not reach a leader within %s (start_within)", within)
 }

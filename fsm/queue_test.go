@@ -62,9 +62,9 @@ func TestQueuedRunEndsIfJobCannotStart(t *testing.T) {
 		blockJob(h)
 		h.endTargets(launch, 0)
 		if r := h.run(second); r.State != saltpeter.RunNoTargets || r.Text == "" ||
-			h.store.state.mutJob("j").FailureStreak != 0 {
+			h.store.state.mutableJob("j").FailureStreak != 0 {
 			t.Errorf("%s: it is %s %q after %d failures",
-				name, r.State, r.Text, h.store.state.mutJob("j").FailureStreak)
+				name, r.State, r.Text, h.store.state.mutableJob("j").FailureStreak)
 		}
 	}
 }
@@ -81,9 +81,9 @@ func TestQueueReplaceKillsPreviousRun(t *testing.T) {
 	h.report(targetRef(launch, 0), 1, saltpeter.Update{
 		Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill,
 	})
-	if got := h.run(launch.Run); got.State != saltpeter.RunKilled || h.store.state.mutJob("j").FailureStreak != 1 ||
+	if got := h.run(launch.Run); got.State != saltpeter.RunKilled || h.store.state.mutableJob("j").FailureStreak != 1 ||
 		(got.Attempt != nil && got.Attempt.RetryMillis != 0) {
-		t.Errorf("it is %s, after %d failures: %+v", got.State, h.store.state.mutJob("j").FailureStreak, got.Attempt)
+		t.Errorf("it is %s, after %d failures: %+v", got.State, h.store.state.mutableJob("j").FailureStreak, got.Attempt)
 	}
 	if h.store.View().Held(second) != nil || h.run(second).State != saltpeter.RunClaimed {
 		t.Error("the next one is still held")

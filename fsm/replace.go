@@ -10,17 +10,20 @@ import (
 // entirely as soon as it was claimed. Since Rules5, it waits for its list of machines, and kills only the commands on
 // those machines. It then stays in state RunClaimed until they have ended, and the leader resolves its machines again.
 
-// isReplacing reports whether r replaces earlier runs of its job. A retry never does.
-func (s *state) isReplacing(r *run) bool {
+// replacesEarlierRuns reports whether r kills and replaces earlier runs of its job (overlap: replace). A retry never
+// does.
+func (s *state) replacesEarlierRuns(r *run) bool {
 	return s.definition(r.Digest).job.Queue == saltpeter.QueueReplace && r.retryNumber() == 0
 }
 
-// replacesByMachine reports whether r replaces earlier commands machine by machine, once its machines are known. That
-// is how replacing works since Rules5.
-func (s *state) replacesByMachine(r *run) bool { return s.follows(CodeRules5) && s.isReplacing(r) }
+// replacesByMachine reports whether r kills the job's earlier commands only on the machines that r needs, rather than
+// killing whole runs. Jobs with overlap: replace work this way since the Rules5 upgrade.
+func (s *state) replacesByMachine(r *run) bool {
+	return s.rulesActive(CodeRules5) && s.replacesEarlierRuns(r)
+}
 
-// earlierRuns returns the numbers of the job's earlier active runs that may share a machine with r.
-func (s *state) earlierRuns(r *run) (nums []uint64) {
+// earlierOverlappingRuns returns the numbers of the job's earlier active runs that may share a machine with r.
+func (s *state) earlierOverlappingRuns(r *run) (nums []uint64) {
 	s.eachActiveRun(r.Job, func(other *run) bool {
 		if other.Num < r.Num && other.mayShareMachine(r) {
 			nums = append(nums, other.Num)
@@ -30,27 +33,28 @@ func (s *state) earlierRuns(r *run) (nums []uint64) {
 	return nums
 }
 
-// replaceAtClaim kills the earlier runs that r replaces, as soon as r is claimed. It does nothing since Rules5.
-func (a *applier) replaceAtClaim(r *run) {
-	if a.s.follows(CodeRules5) || !a.s.isReplacing(r) {
+// killReplacedRunsAtClaim kills the earlier runs that r replaces, as soon as r is claimed. Since the Rules5 upgrade, it
+// does nothing.
+func (a *applier) killReplacedRunsAtClaim(r *run) {
+	if a.s.rulesActive(CodeRules5) || !a.s.replacesEarlierRuns(r) {
 		return
 	}
-	for _, num := range a.s.earlierRuns(r) {
-		earlier := a.s.mutRun(num)
+	for _, num := range a.s.earlierOverlappingRuns(r) {
+		earlier := a.s.mutableRun(num)
 		all, _ := earlier.targetIndexes(nil)
-		a.killReplaced(earlier, all, r)
+		a.killReplacedTargets(earlier, all, r)
 	}
 }
 
-// replaceOnMachines kills the earlier commands on the machines in r.draft, which must be complete. It reports whether r
-// can use that list as its targets now.
-func (a *applier) replaceOnMachines(r *run) bool {
+// killEarlierCommandsOnMachines kills the job's earlier commands on the machines that r has matched. The machine list
+// in r.draft must be complete. It reports whether r can use that list as its targets now.
+func (a *applier) killEarlierCommandsOnMachines(r *run) bool {
 	draft, digest := r.draft, r.Digest
 	r.ReplaceAttempt = draft.Attempt
-	if !a.refreshQueuedRun(a.s.mutJob(r.Job), r) || r.Digest != digest {
+	if !a.refreshQueuedRun(a.s.mutableJob(r.Job), r) || r.Digest != digest {
 		return false
 	}
-	if deadline := a.s.startDeadline(r); deadline != 0 && a.env.Millis >= deadline && len(a.s.earlierRuns(r)) > 0 {
+	if deadline := a.s.startDeadline(r); deadline != 0 && a.env.Millis >= deadline && len(a.s.earlierOverlappingRuns(r)) > 0 {
 		r.Text = a.s.missedDeadlineText(r) // don't kill earlier commands for a run that is too late to start
 		a.finishRun(r, saltpeter.RunLaunchFailed)
 		return false
@@ -64,14 +68,14 @@ func (a *applier) replaceOnMachines(r *run) bool {
 	isReplaced := func(machine string) bool { return available[machine] }
 	if a.s.definition(r.Digest).job.NumberOfTargets > 0 && len(r.Machines) == 0 {
 		// The machines are interchangeable, so the new run replaces the earlier commands on all machines.
-		if reason := a.earlierRunUnderMaintenance(r); reason != "" {
+		if reason := a.describeEarlierRunUnderMaintenance(r); reason != "" {
 			a.cancelWaitingTargets(r, reason)
 			return false
 		}
 		isReplaced = func(string) bool { return len(available) > 0 }
 	}
-	for _, num := range a.s.earlierRuns(r) {
-		earlier := a.s.mutRun(num)
+	for _, num := range a.s.earlierOverlappingRuns(r) {
+		earlier := a.s.mutableRun(num)
 		var indexes []uint32
 		for i := range earlier.numTargets() {
 			if t := earlier.targetAt(i); isReplaced(t.machine.Value()) && (t.isInProgress() || t.nonce != nil) {
@@ -79,7 +83,7 @@ func (a *applier) replaceOnMachines(r *run) bool {
 			}
 		}
 		if len(indexes) > 0 {
-			a.killReplaced(earlier, indexes, r)
+			a.killReplacedTargets(earlier, indexes, r)
 		}
 	}
 	if a.s.blockingRun(r) != nil {
@@ -89,10 +93,10 @@ func (a *applier) replaceOnMachines(r *run) bool {
 	return true
 }
 
-// earlierRunUnderMaintenance returns a text that describes an earlier run whose command is still running on a machine
-// under maintenance, or "" if there is none.
-func (a *applier) earlierRunUnderMaintenance(r *run) string {
-	for _, num := range a.s.earlierRuns(r) {
+// describeEarlierRunUnderMaintenance returns a message if an earlier run of r's job is still running on a machine under
+// maintenance. Otherwise it returns "".
+func (a *applier) describeEarlierRunUnderMaintenance(r *run) string {
+	for _, num := range a.s.earlierOverlappingRuns(r) {
 		earlier, _ := a.s.runs.Get(num)
 		for i := range earlier.numTargets() {
 			t := earlier.targetAt(i)
@@ -105,10 +109,10 @@ func (a *applier) earlierRunUnderMaintenance(r *run) string {
 	return ""
 }
 
-// killReplaced kills the given targets of an earlier run, which next replaces. The run itself counts as killed if it
-// has no other unfinished targets.
-func (a *applier) killReplaced(earlier *run, indexes []uint32, next *run) {
-	actor := saltpeter.KilledByNextStart + next.ID
+// killReplacedTargets kills the given targets of an earlier run to make way for its replacement. The earlier run counts
+// as killed if it has no other unfinished targets.
+func (a *applier) killReplacedTargets(earlier *run, indexes []uint32, replacement *run) {
+	actor := saltpeter.KilledByNextStart + replacement.ID
 	survivors := earlier.Counts.Unfinished()
 	for _, i := range indexes {
 		survivors -= boolToInt(!earlier.targetAt(i).State.Final())
@@ -120,23 +124,24 @@ func (a *applier) killReplaced(earlier *run, indexes []uint32, next *run) {
 		a.emitRunEvent(earlier, saltpeter.Event{Type: saltpeter.EventRunKilled, Actor: actor})
 	}
 	a.killTargets(earlier, indexes, actor)
-	a.markChanged(earlier.Num)
+	a.markRunChanged(earlier.Num)
 	if earlier.State == saltpeter.RunClaimed {
 		a.finishRun(earlier, saltpeter.RunKilled)
 	}
-	a.finishIfDone(earlier)
+	a.finishRunIfDone(earlier)
 }
 
-// blocksReplacement reports whether next, which replaces r, must wait for r. It must wait while r has no targets yet,
-// or while one of r's commands is being killed. If next names its machines, only commands on those machines count.
-func (r *run) blocksReplacement(next *run) bool {
+// blocksReplacement reports whether the run that replaces r must still wait. It must wait while r has no targets yet,
+// or while one of r's commands is being killed. If the replacement names its machines, only commands on those machines
+// count.
+func (r *run) blocksReplacement(replacement *run) bool {
 	if r.State == saltpeter.RunClaimed {
 		return true
 	}
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
 		isDying := t.hasFlag(flagKilling) && t.isInProgress()
-		if isDying && (len(next.Machines) == 0 || slices.Contains(next.Machines, t.machine.Value())) {
+		if isDying && (len(replacement.Machines) == 0 || slices.Contains(replacement.Machines, t.machine.Value())) {
 			return true
 		}
 	}

@@ -14,14 +14,14 @@ import (
 // waits in a queue, and releasing a slot wakes the runs that wait for it. All of this is derived from the runs and the
 // settings, so snapshots don't store it.
 
-// resourceUsage tracks the slots that are in use, and the runs that wait for one.
+// resourceUsage tracks which resource slots are in use, and which runs wait for one.
 type resourceUsage struct {
-	inUse  *btree.Map[string, int]   // number of slots in use, keyed by inUseKey
-	queues *btree.BTreeG[queueEntry] // the waiting runs of all resources
+	inUse  *btree.Map[string, int]           // number of slots in use, keyed by slotUsageKey
+	queues *btree.BTreeG[resourceQueueEntry] // the waiting runs of all resources
 }
 
 func newResourceUsage() resourceUsage {
-	less := func(a, b queueEntry) bool {
+	less := func(a, b resourceQueueEntry) bool {
 		return cmp.Or(
 			cmp.Compare(a.resource, b.resource),
 			cmp.Compare(a.machine, b.machine),
@@ -35,20 +35,21 @@ func newResourceUsage() resourceUsage {
 
 func (u resourceUsage) clone() resourceUsage { return resourceUsage{u.inUse.Copy(), u.queues.Copy()} }
 
-// queueEntry is a run's entry in the queue for a resource. For a fleet-wide resource, machine is empty, and runs are
-// ordered by the number of slots that they hold (rank), then by turn. For a per-machine resource, the oldest run is
-// first.
-type queueEntry struct {
+// resourceQueueEntry is a run's place in the queue for a resource. The queue of a per-machine resource serves the
+// oldest run first. For a fleet-wide resource, the machine field is empty, and runs that hold fewer slots (rank) come
+// first. The turn field breaks ties.
+type resourceQueueEntry struct {
 	resource, machine string
 	rank              int
 	turn              saltpeter.LaunchID
 	num               uint64
 }
 
-func inUseKey(resource, machine string) string { return resource + "\x00" + machine }
+func slotUsageKey(resource, machine string) string { return resource + "\x00" + machine }
 
-// holdsSlots reports whether the target occupies resource slots, because its command may be running or about to start.
-func (t *target) holdsSlots() bool {
+// holdsResourceSlots reports whether the target occupies resource slots, because its command may be running or about to
+// start.
+func (t *target) holdsResourceSlots() bool {
 	return t.State == saltpeter.Launched || t.State == saltpeter.Granted || t.State == saltpeter.Started ||
 		t.hasFlag(flagReconnected)
 }
@@ -64,7 +65,7 @@ func (s *state) resourcesOf(r *run) []string {
 	if _, limitsEveryJob := limits[saltpeter.AllJobsResource]; limitsEveryJob {
 		uses = def.usesWithEveryJob
 	}
-	if !s.follows(CodeRules5) {
+	if !s.rulesActive(CodeRules5) {
 		return uses
 	}
 	// Since Rules5, a run also uses the resources that its job has gained since the claim, so that it stays limited
@@ -87,15 +88,15 @@ func (a *applier) applyResourceChange(old *saltpeter.Settings) {
 	if len(old.Resources)+len(a.s.revision.Settings.Resources) == 0 {
 		return
 	}
-	a.s.rebuildUsage()
+	a.s.rebuildResourceUsage()
 	a.wakeAllWaitingRuns()
 }
 
-// endRunsOfRemovedResources ends the waiting targets of runs whose job was removed together with one of its resources,
-// because nothing would limit them any more. It must be called after applyResourceChange, and does nothing before
-// Rules5.
+// endRunsOfRemovedResources cancels a run's waiting targets if both its job and one of its resources were removed from
+// the configuration. Otherwise those targets would start without any limit. It must be called after
+// applyResourceChange, and does nothing before the Rules5 upgrade.
 func (a *applier) endRunsOfRemovedResources() {
-	if !a.s.follows(CodeRules5) {
+	if !a.s.rulesActive(CodeRules5) {
 		return
 	}
 	var nums []uint64
@@ -111,7 +112,7 @@ func (a *applier) endRunsOfRemovedResources() {
 		}
 		for _, resource := range a.s.definition(r.Digest).job.Uses {
 			if _, exists := a.s.revision.Settings.Resources[resource]; !exists {
-				a.cancelWaitingTargets(a.s.mutRun(num), "the job and its resource "+resource+" were removed")
+				a.cancelWaitingTargets(a.s.mutableRun(num), "the job and its resource "+resource+" were removed")
 				break
 			}
 		}
@@ -131,22 +132,22 @@ func (a *applier) cancelWaitingTargets(r *run, reason string) {
 			a.endTarget(r, i, targetResult{state: saltpeter.NotStarted, text: reason})
 		}
 	}
-	a.finishIfDone(r)
+	a.finishRunIfDone(r)
 }
 
-// wakeAllWaitingRuns marks every run that has waiting targets, or no targets yet, as changed, so that the leader checks
-// it again.
+// wakeAllWaitingRuns makes the leader check every waiting run again. A run is waiting if it has targets that are not
+// launched, or no targets yet.
 func (a *applier) wakeAllWaitingRuns() {
 	a.s.unfinished.Scan(func(num uint64, _ struct{}) bool {
 		if r, _ := a.s.runs.Get(num); r.Counts[saltpeter.Waiting] > 0 || r.State == saltpeter.RunClaimed {
-			a.markChanged(num)
+			a.markRunChanged(num)
 		}
 		return true
 	})
 }
 
-// rebuildUsage recomputes the resource usage and the queues from the active runs.
-func (s *state) rebuildUsage() {
+// rebuildResourceUsage recomputes the resource usage and the queues from the active runs.
+func (s *state) rebuildResourceUsage() {
 	s.usage = newResourceUsage()
 	var nums []uint64
 	s.unfinished.Scan(func(num uint64, _ struct{}) bool {
@@ -160,21 +161,21 @@ func (s *state) rebuildUsage() {
 		return true
 	})
 	for _, num := range nums {
-		r := s.mutRun(num)
+		r := s.mutableRun(num)
 		r.queueRank, r.queueTurn = 0, 0
 		for i := uint32(0); i < r.numTargets() && len(s.resourcesOf(r)) > 0; i++ {
-			if t := r.targetAt(i); t.holdsSlots() {
+			if t := r.targetAt(i); t.holdsResourceSlots() {
 				s.addSlotsInUse(r, t, +1)
 			}
 		}
-		s.enqueueTargets(r, 0)
+		s.queueForResources(r, 0)
 	}
 }
 
 // addSlotsInUse adds delta to the number of slots in use for each of r's resources, both fleet-wide and on t's machine.
 func (s *state) addSlotsInUse(r *run, t *target, delta int) {
 	for _, resource := range s.resourcesOf(r) {
-		for _, key := range []string{inUseKey(resource, ""), inUseKey(resource, t.machine.Value())} {
+		for _, key := range []string{slotUsageKey(resource, ""), slotUsageKey(resource, t.machine.Value())} {
 			if n, _ := s.usage.inUse.Get(key); n+delta != 0 {
 				s.usage.inUse.Set(key, n+delta)
 			} else {
@@ -184,32 +185,33 @@ func (s *state) addSlotsInUse(r *run, t *target, delta int) {
 	}
 }
 
-// updateUsage updates the resource usage and the queues after t has changed. from is t's previous state, and heldSlots
-// is whether it held slots before.
-func (a *applier) updateUsage(r *run, t *target, from saltpeter.TargetState, heldSlots bool) {
+// updateResourceUsage updates the slot counts and resource queues after t has changed. oldState and heldSlots describe
+// t before the change.
+func (a *applier) updateResourceUsage(r *run, t *target, oldState saltpeter.TargetState, heldSlots bool) {
 	if len(a.s.resourcesOf(r)) == 0 {
 		return
 	}
 	a.usageChanged = true
-	if holdsSlots := t.holdsSlots(); holdsSlots != heldSlots {
+	if holdsSlots := t.holdsResourceSlots(); holdsSlots != heldSlots {
 		a.s.addSlotsInUse(r, t, boolToInt(holdsSlots)-boolToInt(heldSlots))
 	}
-	if from == saltpeter.Waiting && t.State != from {
-		a.s.dequeueTarget(r, t)
+	if oldState == saltpeter.Waiting && t.State != oldState {
+		a.s.removeFromMachineQueues(r, t)
 	}
 	oldRank := r.queueRank
-	a.s.updateFleetQueues(r)
-	gaveUpSlots := (heldSlots || from == saltpeter.Waiting) && !t.holdsSlots()
+	a.s.updateFleetResourceQueues(r)
+	gaveUpSlots := (heldSlots || oldState == saltpeter.Waiting) && !t.holdsResourceSlots()
 	leftQueues := oldRank > 0 && r.queueRank == 0
 	if gaveUpSlots || leftQueues {
 		a.wakeMachineQueues(r, t.machine.Value())
 	}
 }
 
-// canLaunchNextBatch reports whether r's next batch may be launched. Normally the previous batch must have ended. If
-// only resources or splay delays hold machines back, and not batch_size, each machine starts as soon as it has a slot;
-// then it is enough that no target is still in state Launched. That shortcut for resources requires the wrapper,
-// because without it the leader tracks one launch at a time.
+// canLaunchNextBatch reports whether r's next batch may be launched. Normally the previous batch must have ended.
+//
+// If machines are held back only by resources or splay delays, and not by batch_size, each one starts as soon as it
+// can. It is then enough that no target is still in state Launched. For resources, this requires a job that uses the
+// wrapper, because without it the leader tracks one launch at a time.
 func (s *state) canLaunchNextBatch(r *run) bool {
 	counts := &r.Counts
 	job := s.definition(r.Digest).job
@@ -220,7 +222,7 @@ func (s *state) canLaunchNextBatch(r *run) bool {
 	return counts[saltpeter.Launched]+counts[saltpeter.Granted]+counts[saltpeter.Started] == 0
 }
 
-// isWaitingForSlot reports whether r has a target that would be launched if a slot were free.
+// isWaitingForSlot reports whether r has a target that would be launched if a resource slot were free.
 func (s *state) isWaitingForSlot(r *run) bool {
 	if r.State != saltpeter.RunRunning || r.Counts[saltpeter.Waiting] == 0 || !s.canLaunchNextBatch(r) {
 		return false
@@ -233,8 +235,9 @@ func (r *run) slotsHeld() int {
 	return int(r.Counts[saltpeter.Launched]+r.Counts[saltpeter.Granted]+r.Counts[saltpeter.Started]) + r.Backs
 }
 
-// updateFleetQueues adds, moves or removes r in the fleet-wide queues of its resources, according to its current state.
-func (s *state) updateFleetQueues(r *run) {
+// updateFleetResourceQueues updates r's place in the queues of its fleet-wide resources. Depending on its current
+// state, r is added, moved or removed.
+func (s *state) updateFleetResourceQueues(r *run) {
 	uses, rank := s.resourcesOf(r), 0
 	var turn saltpeter.LaunchID
 	if len(uses) > 0 && s.isWaitingForSlot(r) {
@@ -246,20 +249,20 @@ func (s *state) updateFleetQueues(r *run) {
 	}
 	for _, resource := range uses {
 		if r.queueRank > 0 {
-			s.usage.queues.Delete(queueEntry{resource, "", r.queueRank, r.queueTurn, r.Num})
+			s.usage.queues.Delete(resourceQueueEntry{resource, "", r.queueRank, r.queueTurn, r.Num})
 		}
 		if rank > 0 {
-			s.usage.queues.Set(queueEntry{resource, "", rank, turn, r.Num})
+			s.usage.queues.Set(resourceQueueEntry{resource, "", rank, turn, r.Num})
 		}
 	}
 	r.queueRank, r.queueTurn = rank, turn
 }
 
-// queueTurnOf returns when r was last launched or, before its first launch, when it was claimed. Runs that hold the
-// same number of slots are served in this order, so they take turns. Before Rules5 it returns 0, so the oldest run
-// always wins.
+// queueTurnOf returns r's tie-breaker in resource queues: the time of its last launch, or of its claim if it has no
+// launch yet. Runs that hold the same number of slots therefore take turns. Before the Rules5 upgrade it returns 0, so
+// the oldest run always wins.
 func (s *state) queueTurnOf(r *run) saltpeter.LaunchID {
-	if !s.follows(CodeRules5) {
+	if !s.rulesActive(CodeRules5) {
 		return 0
 	}
 	if len(r.Batches) > 0 {
@@ -268,37 +271,37 @@ func (s *state) queueTurnOf(r *run) saltpeter.LaunchID {
 	return saltpeter.LaunchID(r.ClaimedMillis * 1000)
 }
 
-// enqueueTargets calls state.enqueueTargets, and records that the resource usage has changed.
-func (a *applier) enqueueTargets(r *run, from uint32) {
-	a.s.enqueueTargets(r, from)
+// queueForResources calls state.queueForResources, and records that the resource usage has changed.
+func (a *applier) queueForResources(r *run, from uint32) {
+	a.s.queueForResources(r, from)
 	a.usageChanged = a.usageChanged || len(a.s.resourcesOf(r)) > 0
 }
 
-// enqueueTargets adds r to the per-machine queues for its due targets, starting at index from, and to the fleet-wide
-// queues.
-func (s *state) enqueueTargets(r *run, from uint32) {
+// queueForResources adds r to the queues of its resources. For per-machine resources, it adds an entry for each waiting
+// target whose splay delay is over, starting at index firstTarget.
+func (s *state) queueForResources(r *run, firstTarget uint32) {
 	for _, resource := range s.resourcesOf(r) {
-		for i := from; s.revision.Settings.Resources[resource].Each && i < r.dueEnd(); i++ {
+		for i := firstTarget; s.revision.Settings.Resources[resource].Each && i < r.numDueTargets(); i++ {
 			if t := r.targetAt(i); t.State == saltpeter.Waiting {
-				s.usage.queues.Set(queueEntry{resource: resource, machine: t.machine.Value(), num: r.Num})
+				s.usage.queues.Set(resourceQueueEntry{resource: resource, machine: t.machine.Value(), num: r.Num})
 			}
 		}
 	}
-	s.updateFleetQueues(r)
+	s.updateFleetResourceQueues(r)
 }
 
-func (s *state) dequeueTarget(r *run, t *target) {
+func (s *state) removeFromMachineQueues(r *run, t *target) {
 	for _, resource := range s.resourcesOf(r) {
 		if s.revision.Settings.Resources[resource].Each {
-			s.usage.queues.Delete(queueEntry{resource: resource, machine: t.machine.Value(), num: r.Num})
+			s.usage.queues.Delete(resourceQueueEntry{resource: resource, machine: t.machine.Value(), num: r.Num})
 		}
 	}
 }
 
-// eachQueuedRun calls yield, in queue order, for each run in a resource's queue that is ready to use a slot. An empty
-// machine selects the fleet-wide queue.
-func (s *state) eachQueuedRun(resource, machine string, yield func(num uint64) bool) {
-	s.usage.queues.Ascend(queueEntry{resource: resource, machine: machine}, func(entry queueEntry) bool {
+// eachRunQueuedForResource calls yield, in queue order, for each run that waits for the resource and is ready to use a
+// slot. An empty machine name selects the fleet-wide queue.
+func (s *state) eachRunQueuedForResource(resource, machine string, yield func(num uint64) bool) {
+	s.usage.queues.Ascend(resourceQueueEntry{resource: resource, machine: machine}, func(entry resourceQueueEntry) bool {
 		if entry.resource != resource || entry.machine != machine {
 			return false
 		}
@@ -309,18 +312,19 @@ func (s *state) eachQueuedRun(resource, machine string, yield func(num uint64) b
 	})
 }
 
-// reservesSlot reports whether a free slot is reserved for the waiting run num. The slot is on machine, or belongs to a
-// fleet-wide resource if machine is empty. Without reservations, a run that needs two busy resources might never get
-// both.
+// reservesResourceSlot reports whether a free resource slot is held back for the waiting run runNum. An empty machine
+// name means a fleet-wide slot. Without reservations, a run that needs two busy resources might never get both.
 //
-// Since Rules5, a run that uses both kinds of resource reserves less. It reserves a per-machine slot only on its next
-// machine, because its other machines may wait for hours. It reserves no fleet-wide slot while that machine is blocked.
-// The two kinds of queue are ordered differently, so two runs could otherwise deadlock.
-func (s *state) reservesSlot(num uint64, machine string) bool {
-	if !s.follows(CodeRules5) {
+// Since the Rules5 upgrade, a run that uses both per-machine and fleet-wide resources reserves less:
+//
+//   - It reserves a per-machine slot only on its next machine, because its other machines may wait for hours.
+//   - It reserves no fleet-wide slot while that machine is blocked. The two kinds of queue are ordered differently, so
+//     two runs could otherwise deadlock.
+func (s *state) reservesResourceSlot(runNum uint64, machine string) bool {
+	if !s.rulesActive(CodeRules5) {
 		return true
 	}
-	r, _ := s.runs.Get(num)
+	r, _ := s.runs.Get(runNum)
 	uses := s.resourcesOf(r)
 	isOtherKind := func(name string) bool {
 		resource, limited := s.revision.Settings.Resources[name]
@@ -337,31 +341,32 @@ func (s *state) reservesSlot(num uint64, machine string) bool {
 	return unlimited.hasSlotFor(next, 0)
 }
 
-// countAhead returns how many runs ahead of r in a resource's queue reserve a slot, up to limit.
-func (s *state) countAhead(r *run, resource, machine string, limit int) (n int) {
-	s.eachQueuedRun(resource, machine, func(num uint64) bool {
+// countReservationsAhead returns how many slots of a resource are reserved for runs ahead of r in the queue. It stops
+// counting at limit.
+func (s *state) countReservationsAhead(r *run, resource, machine string, limit int) (n int) {
+	s.eachRunQueuedForResource(resource, machine, func(num uint64) bool {
 		if num == r.Num || n >= limit {
 			return false
 		}
-		n += boolToInt(s.reservesSlot(num, machine))
+		n += boolToInt(s.reservesResourceSlot(num, machine))
 		return true
 	})
 	return n
 }
 
-// freeSlots returns the number of unused slots of a resource, ignoring reservations. An empty machine means fleet-wide.
-// It returns math.MaxInt if the resource has no limit of that kind.
-func (s *state) freeSlots(resource, machine string) int {
+// freeResourceSlots returns the number of unused slots of a resource on the given machine, or fleet-wide if the machine
+// name is empty. Reserved slots count as unused. It returns math.MaxInt if the resource has no limit at that level.
+func (s *state) freeResourceSlots(resource, machine string) int {
 	config, ok := s.revision.Settings.Resources[resource]
 	if !ok || config.Each != (machine != "") {
 		return math.MaxInt
 	}
-	n, _ := s.usage.inUse.Get(inUseKey(resource, machine))
+	n, _ := s.usage.inUse.Get(slotUsageKey(resource, machine))
 	return max(config.Most-n, 0)
 }
 
-// slotBudget describes the slots that are available to a run, after reserving one for each run that is ahead of it in a
-// queue.
+// slotBudget describes the resource slots that a run may take. It excludes the slots reserved for runs that are further
+// ahead in a queue.
 type slotBudget struct {
 	s          *state
 	run        *run
@@ -372,27 +377,27 @@ type slotBudget struct {
 func (s *state) slotBudgetFor(r *run) slotBudget {
 	budget := slotBudget{s, r, s.resourcesOf(r), math.MaxInt}
 	for _, resource := range budget.resources {
-		if free := s.freeSlots(resource, ""); free != math.MaxInt {
-			budget.fleetSlots = min(budget.fleetSlots, free-s.countAhead(r, resource, "", free))
+		if free := s.freeResourceSlots(resource, ""); free != math.MaxInt {
+			budget.fleetSlots = min(budget.fleetSlots, free-s.countReservationsAhead(r, resource, "", free))
 		}
 	}
 	return budget
 }
 
-// hasSlotFor reports whether machine can get a slot of every resource, given that picked other machines of the run are
-// already in this batch.
-func (b *slotBudget) hasSlotFor(machine string, picked int) bool {
+// hasSlotFor reports whether the given machine can get a slot of every resource that the run uses. numPicked is how
+// many other machines are already in the batch being launched.
+func (b *slotBudget) hasSlotFor(machine string, numPicked int) bool {
 	for _, resource := range b.resources {
-		free := b.s.freeSlots(resource, machine)
-		if free != math.MaxInt && free <= b.s.countAhead(b.run, resource, machine, free) {
+		free := b.s.freeResourceSlots(resource, machine)
+		if free != math.MaxInt && free <= b.s.countReservationsAhead(b.run, resource, machine, free) {
 			return false
 		}
 	}
-	return picked < b.fleetSlots
+	return numPicked < b.fleetSlots
 }
 
-// wakeMachineQueues wakes the runs that wait for r's per-machine resources on machine, after r has released a slot or
-// left a queue. An empty machine means all of r's machines.
+// wakeMachineQueues wakes the runs that wait for one of r's per-machine resources on the given machine. It is called
+// after r has released a slot or left a queue. An empty machine name means all of r's machines.
 func (a *applier) wakeMachineQueues(r *run, machine string) {
 	for _, resource := range a.s.resourcesOf(r) {
 		a.usageChanged = true
@@ -400,11 +405,11 @@ func (a *applier) wakeMachineQueues(r *run, machine string) {
 			continue
 		}
 		if machine != "" {
-			a.wakeQueue(resource, machine)
+			a.wakeResourceQueue(resource, machine)
 			continue
 		}
 		for i := range r.numTargets() {
-			a.wakeQueue(resource, r.targetAt(i).machine.Value())
+			a.wakeResourceQueue(resource, r.targetAt(i).machine.Value())
 		}
 	}
 }
@@ -415,8 +420,8 @@ func (a *applier) wakeMachineQueues(r *run, machine string) {
 func (a *applier) wakeFleetQueues() {
 	for from, more := "", a.usageChanged; more; {
 		more = false
-		a.s.usage.queues.Ascend(queueEntry{resource: from}, func(entry queueEntry) bool {
-			a.wakeQueue(entry.resource, "")
+		a.s.usage.queues.Ascend(resourceQueueEntry{resource: from}, func(entry resourceQueueEntry) bool {
+			a.wakeResourceQueue(entry.resource, "")
 			from, more = entry.resource+"\x00", true // continue at the next resource
 			return false
 		})
@@ -424,16 +429,16 @@ func (a *applier) wakeFleetQueues() {
 	a.usageChanged = false
 }
 
-// wakeQueue marks the first runs in a resource's queue as changed, as many as there are free slots, so that the leader
-// launches them.
-func (a *applier) wakeQueue(resource, machine string) {
-	free := a.s.freeSlots(resource, machine)
+// wakeResourceQueue prompts the leader to launch the runs at the front of a resource's queue, by marking them as
+// changed. It wakes as many runs as there are free slots.
+func (a *applier) wakeResourceQueue(resource, machine string) {
+	free := a.s.freeResourceSlots(resource, machine)
 	if free == math.MaxInt || free == 0 {
 		return
 	}
-	a.s.eachQueuedRun(resource, machine, func(num uint64) bool {
-		a.markChanged(num)
-		free -= boolToInt(a.s.reservesSlot(num, machine))
+	a.s.eachRunQueuedForResource(resource, machine, func(num uint64) bool {
+		a.markRunChanged(num)
+		free -= boolToInt(a.s.reservesResourceSlot(num, machine))
 		return free > 0
 	})
 }
@@ -445,7 +450,7 @@ func (v *View) FindsPlace(num uint64) bool {
 		return false
 	}
 	slots := v.s.slotBudgetFor(r)
-	for i := r.launchCursor; i < r.dueEnd(); i++ {
+	for i := r.launchCursor; i < r.numDueTargets(); i++ {
 		if t := r.targetAt(i); t.State == saltpeter.Waiting && slots.hasSlotFor(t.machine.Value(), 0) {
 			return true
 		}

@@ -160,7 +160,7 @@ func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 					if !limit.Each {
 						machine = ""
 					}
-					if n, _ := ld.store.state.usage.inUse.Get(inUseKey(name, machine)); n > limit.Most {
+					if n, _ := ld.store.state.usage.inUse.Get(slotUsageKey(name, machine)); n > limit.Most {
 						t.Fatalf("seed %d: %d places of %s are held on %q, of %d", seed, n, name, machine, limit.Most)
 					}
 				}

@@ -40,11 +40,11 @@ func (l retentionLimits) atLeast(other retentionLimits) retentionLimits {
 // isLowerThan reports whether any limit in l is lower than its value in other.
 func (l retentionLimits) isLowerThan(other retentionLimits) bool { return l.atLeast(other) != l }
 
-// limitsOf returns the limits that settings specify. Since Rules4, all nodes pack their history, so limits that no file
-// sets default to keeping a month.
-func (s *state) limitsOf(settings saltpeter.Settings) retentionLimits {
+// retentionLimitsOf returns the history limits that the settings specify. Since the Rules4 upgrade, all nodes store
+// their history compactly, so unset limits default to keeping a month.
+func (s *state) retentionLimitsOf(settings saltpeter.Settings) retentionLimits {
 	byDisk := false
-	if s.follows(CodeRules4) {
+	if s.rulesActive(CodeRules4) {
 		settings = settings.WithMonthOfHistory()
 		byDisk = settings.OutputTotal == saltpeter.DefaultSettings().OutputTotal && !settings.IsSet("output_total")
 	}
@@ -54,13 +54,13 @@ func (s *state) limitsOf(settings saltpeter.Settings) retentionLimits {
 	}
 }
 
-// applyLimitChange updates the limits after the settings have changed. Since Rules5, it delays any limit that was
-// lowered.
-func (a *applier) applyLimitChange(old saltpeter.Settings) {
+// applyHistoryLimitChange updates the history limits after the settings have changed. Since the Rules5 upgrade, a
+// lowered limit only takes effect after history_delay.
+func (a *applier) applyHistoryLimitChange(old saltpeter.Settings) {
 	s := a.s
-	if s.follows(CodeRules5) {
-		oldLimits := s.limitsOf(old)
-		newLimits := s.limitsOf(s.revision.Settings)
+	if s.rulesActive(CodeRules5) {
+		oldLimits := s.retentionLimitsOf(old)
+		newLimits := s.retentionLimitsOf(s.revision.Settings)
 		switch {
 		case newLimits.isLowerThan(oldLimits) && s.runs.Len() > 0:
 			s.DelayedLimits = delayedLimits{s.activeLimits, a.env.Millis}
@@ -71,38 +71,38 @@ func (a *applier) applyLimitChange(old saltpeter.Settings) {
 			s.DroppedEarly = 0 // the warning asked for a higher history_targets, so reset it
 		}
 	}
-	s.updateLimits()
+	s.updateHistoryLimits()
 }
 
 // delayDeletionAfterRestore keeps the runs of a restored backup for history_delay, however old they are. It does
 // nothing before Rules5.
 func (a *applier) delayDeletionAfterRestore() {
-	if s := a.s; s.follows(CodeRules5) {
+	if s := a.s; s.rulesActive(CodeRules5) {
 		s.DelayedLimits = delayedLimits{s.activeLimits, a.env.Millis}
 		s.DelayedLimits.Limits.AgeMillis = math.MaxInt64 / 2
-		s.updateLimits()
+		s.updateHistoryLimits()
 	}
 }
 
-// delayEndMillis returns when the lowered limits take effect, or 0 if no limit is delayed.
-func (s *state) delayEndMillis() int64 {
+// deletionDelayEndMillis returns when the lowered history limits take effect, or 0 if no limit is delayed.
+func (s *state) deletionDelayEndMillis() int64 {
 	if s.DelayedLimits.SinceMillis == 0 {
 		return 0
 	}
 	return s.DelayedLimits.SinceMillis + s.revision.Settings.DeletionDelay().Milliseconds()
 }
 
-// endDelayIfDue activates the lowered limits once history_delay has passed.
-func (s *state) endDelayIfDue(now int64) {
-	if ends := s.delayEndMillis(); ends != 0 && now >= ends {
+// endDeletionDelayIfDue activates the lowered history limits once history_delay has passed.
+func (s *state) endDeletionDelayIfDue(now int64) {
+	if ends := s.deletionDelayEndMillis(); ends != 0 && now >= ends {
 		s.DelayedLimits = delayedLimits{}
-		s.updateLimits()
-		s.trackOverfullJobs()
+		s.updateHistoryLimits()
+		s.trackJobsOverRunLimit()
 	}
 }
 
 // DelayEnds returns when the lowered history limits take effect, in Unix milliseconds, or 0 if no limit is delayed.
-func (v *View) DelayEnds() int64 { return v.s.delayEndMillis() }
+func (v *View) DelayEnds() int64 { return v.s.deletionDelayEndMillis() }
 
 // ActiveTotals returns the active output_total and feed_total. While a lowered value is delayed, it returns the
 // previous value.
@@ -113,13 +113,14 @@ func (v *View) ActiveTotals() (output, feed int64) {
 // DiskLimit describes how the nodes' disks limit the stored output. The leader computes it, and Retain records it.
 type DiskLimit struct {
 	Bytes int64 `cbor:"1,keyasint,omitempty" since:"-"` // the active limit
-	// Node is the node whose disk keeps Bytes below output_total. It is only set if that causes output to be deleted.
+	// Node names the node whose small disk keeps the limit below output_total. It is only set if output is deleted as a
+	// result.
 	Node string `cbor:"2,keyasint,omitempty" since:"-"`
-	// Allows is how many bytes fit on Node's disk. It is only set if that is less than what is already stored. Bytes is
-	// then not lowered any further.
+	// Allows is how many bytes fit on that node's disk. It is only set if more output than that is already stored. In
+	// that case, the active limit is not lowered any further.
 	Allows int64 `cbor:"3,keyasint,omitempty" since:"-"`
-	// LowerTo is set if the stored output no longer fits on the disks of most nodes. It replaces Bytes once
-	// history_delay has passed since SinceMillis.
+	// LowerTo is a pending lower limit, set when the stored output no longer fits on the disks of most nodes. It
+	// becomes the active limit once history_delay has passed since SinceMillis.
 	LowerTo     int64 `cbor:"4,keyasint,omitempty" since:"-"`
 	SinceMillis int64 `cbor:"5,keyasint,omitempty" since:"-"`
 }

@@ -13,7 +13,7 @@ import (
 // advanceTime advances the clock and the retention clock by d, with a retention round every ten minutes.
 func (h *harness) advanceTime(d time.Duration) {
 	for end := h.now + d.Milliseconds(); h.now < end; {
-		h.now = min(h.now+maxClockStepMillis, end)
+		h.now = min(h.now+maxRetentionClockStepMillis, end)
 		h.apply(&Retain{Round: h.store.View().NextRetain()})
 	}
 }
@@ -64,7 +64,7 @@ func TestEstimateCountsOldestRunsFirst(t *testing.T) {
 	for _, runs := range []int{60, 2 * maxSamples} {
 		h := newHarness(t)
 		h.apply(&Rules5{})
-		h.skipChecks, h.store.state.runs.packingConfig = true, defaultPacking(nil)
+		h.skipChecks, h.store.state.runs.packingConfig = true, defaultPackingConfig(nil)
 		h.configure(settingsWithLimits(func(*saltpeter.Settings) {}), testJob("narrow"), testJob("wide"))
 		for range runs {
 			h.endAll(h.launchNext(h.resolveTo(h.startManually("narrow", nil), "m1")), 0)

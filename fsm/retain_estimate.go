@@ -17,20 +17,20 @@ type Deletion struct {
 	Output int64 // bytes
 }
 
-// WouldDelete estimates how much more history settings would delete at millis than the active limits do. It reads a few
-// runs of each job, plus about maxSamples others.
-func (v *View) WouldDelete(settings saltpeter.Settings, millis int64) Deletion {
-	limits := v.s.limitsOf(settings)
+// WouldDelete estimates how much additional history would be deleted at millis if newSettings replaced the active
+// limits. It reads a few runs of each job, plus about maxSamples others.
+func (v *View) WouldDelete(newSettings saltpeter.Settings, millis int64) Deletion {
+	limits := v.s.retentionLimitsOf(newSettings)
 	if !limits.isLowerThan(v.s.activeLimits) {
 		return Deletion{}
 	}
-	proposed := v.s.estimateExcess(limits, millis)
-	current := v.s.estimateExcess(v.s.activeLimits, millis)
+	proposed := v.s.estimateExcessHistory(limits, millis)
+	current := v.s.estimateExcessHistory(v.s.activeLimits, millis)
 	return Deletion{Runs: max(proposed.Runs-current.Runs, 0), Output: max(proposed.Output-current.Output, 0)}
 }
 
-// estimateExcess estimates how much history exceeds limits at millis.
-func (s *state) estimateExcess(limits retentionLimits, millis int64) (excess Deletion) {
+// estimateExcessHistory estimates how much history the given limits would delete at millis.
+func (s *state) estimateExcessHistory(limits retentionLimits, millis int64) (excess Deletion) {
 	results := s.targetCount + s.emptyRuns
 	remove := func(sample runSample) {
 		excess.Runs += sample.count
@@ -84,7 +84,7 @@ func (s *state) sampleRuns(nums []uint64) (samples []runSample) {
 		r, _ := s.runs.Get(group[(len(group)-1)/2])
 		samples = append(samples, runSample{
 			num: r.Num, count: len(group), results: max(int(r.numTargets()), 1), output: int64(r.outputSize()),
-			deletedLast: s.isDeletedLast(r),
+			deletedLast: s.hasRetentionPriority(r),
 		})
 	}
 	return samples

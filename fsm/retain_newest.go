@@ -7,14 +7,14 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// dropOutputNewestLast enforces output_total since Rules5, and reports whether another round is needed. It deletes
-// output in this order:
+// enforceOutputTotal deletes output until it fits in output_total, and reports whether work remains for another Retain
+// command. It is used since the Rules5 upgrade, and deletes output in this order:
 //
-//  1. older runs of jobs above their fair share, and runs that are larger than the whole limit
-//  2. older runs of jobs above their share of the space that the newest runs leave
-//  3. each job's newest success
-//  4. each job's newest failure
-func (rt *retentionRound) dropOutputNewestLast() (more bool) {
+//   - first, older runs of jobs above their fair share, and runs that are larger than the whole limit
+//   - then older runs of jobs above their share of the space that the newest runs leave
+//   - then each job's newest success
+//   - last, each job's newest failure
+func (rt *retentionRound) enforceOutputTotal() (more bool) {
 	if !rt.exceedsOutputTotal() {
 		return false
 	}
@@ -28,9 +28,9 @@ func (rt *retentionRound) dropOutputNewestLast() (more bool) {
 		rt.outputLimit += max(int64(failure.outputSize())-rt.outputLimit/2, 0)
 	}
 	keep := func(r *run) bool {
-		return r.Num == exempt || (s.isDeletedLast(r) && int64(r.outputSize()) <= rt.outputLimit)
+		return r.Num == exempt || (s.hasRetentionPriority(r) && int64(r.outputSize()) <= rt.outputLimit)
 	}
-	if rt.trimToFairShares(nothingReserved, keep) {
+	if rt.trimOutputToFairShares(noExemptBytes, keep) {
 		return true
 	}
 	// Don't count unfinished runs from here on: a command that floods its output must not cause other jobs' output to
@@ -40,7 +40,7 @@ func (rt *retentionRound) dropOutputNewestLast() (more bool) {
 		rt.outputLimit += int64(r.outputSize())
 		return true
 	})
-	if rt.trimToFairShares(func(j *job) uint64 { return s.reservedOutput(j, keep) }, keep) {
+	if rt.trimOutputToFairShares(func(j *job) uint64 { return s.protectedOutputBytes(j, keep) }, keep) {
 		return true
 	}
 	for _, inPass := range [...]func(*run) bool{
@@ -51,7 +51,7 @@ func (rt *retentionRound) dropOutputNewestLast() (more bool) {
 			break
 		}
 		canDrop := func(r *run) bool { return r.isInactive() && r.Num != exempt && inPass(r) }
-		nums := rt.oldestRuns(true, canDrop, math.MaxInt64)
+		nums := rt.oldestDroppableRuns(true, canDrop, math.MaxInt64)
 		for _, num := range nums {
 			if rt.exceedsOutputTotal() && rt.dropOutput(num) {
 				return true
@@ -64,15 +64,15 @@ func (rt *retentionRound) dropOutputNewestLast() (more bool) {
 	return false
 }
 
-// reservedOutput returns the bytes of output in j's active runs, plus those in its newest success, newest failure and
-// StatusRun for which keep is true.
-func (s *state) reservedOutput(j *job, keep func(*run) bool) (bytes uint64) {
+// protectedOutputBytes returns how many bytes of j's output are exempt from trimming. That covers all active runs. It
+// also covers the job's newest success, newest failure and StatusRun, if isProtected accepts them.
+func (s *state) protectedOutputBytes(j *job, isProtected func(*run) bool) (bytes uint64) {
 	s.eachActiveRun(j.Name, func(r *run) bool {
 		bytes += r.outputSize()
 		return true
 	})
 	for _, num := range slices.Compact(slices.Sorted(slices.Values([]uint64{j.LastOK, j.LastFail, j.StatusRun}))) {
-		if r, ok := s.runs.Get(num); ok && r.isInactive() && keep(r) {
+		if r, ok := s.runs.Get(num); ok && r.isInactive() && isProtected(r) {
 			bytes += r.outputSize()
 		}
 	}

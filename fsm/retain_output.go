@@ -9,7 +9,7 @@ import (
 // oldSize.
 func (s *state) updateOutputTotals(r *run, oldSize uint64) {
 	s.outputBytes += r.outputSize() - oldSize
-	j := s.mutJob(r.Job)
+	j := s.mutableJob(r.Job)
 	if j == nil {
 		return
 	}
@@ -23,7 +23,7 @@ func (s *state) updateOutputTotals(r *run, oldSize uint64) {
 // number of bytes affected.
 func (s *state) markOutputMissing(r *run) (bytes uint64) {
 	for i := uint32(0); i < r.numTargets() && r.storedBytes > 0; i++ {
-		t := r.mutTarget(i)
+		t := r.mutableTarget(i)
 		t.TruncatedBytes += t.StoredBytes
 		t.StoredBytes = 0
 	}
@@ -36,12 +36,13 @@ func (s *state) markOutputMissing(r *run) (bytes uint64) {
 	return bytes
 }
 
-// trimToFairShares deletes output, but not runs, until the total is within the limit. Only jobs above their fair share
-// lose output, starting with the largest. It reports whether another round is needed.
+// trimOutputToFairShares deletes output, but not runs, until the total is within the limit. Only jobs above their fair
+// share of the limit lose output, starting with the largest. It reports whether work remains for another Retain
+// command.
 //
-// reserved returns the bytes of a job that are exempt from sharing. Each function in keepFuncs causes one pass over a
-// job's runs, and returns true for the runs that this pass must not touch.
-func (rt *retentionRound) trimToFairShares(reserved func(*job) uint64, keepFuncs ...func(*run) bool) (more bool) {
+// exemptBytes returns how much of a job's output does not count against its share. A job's runs are scanned once per
+// function in keepFuncs, and each scan spares the runs for which its function returns true.
+func (rt *retentionRound) trimOutputToFairShares(exemptBytes func(*job) uint64, keepFuncs ...func(*run) bool) (more bool) {
 	if !rt.exceedsOutputTotal() {
 		return false
 	}
@@ -53,7 +54,7 @@ func (rt *retentionRound) trimToFairShares(reserved func(*job) uint64, keepFuncs
 	available := uint64(rt.outputLimit)
 	rt.s.jobs.Scan(func(name string, j *job) bool {
 		if j.outputBytes > 0 {
-			reservedBytes := reserved(j)
+			reservedBytes := exemptBytes(j)
 			jobs = append(jobs, jobUsage{name, j.outputBytes - reservedBytes, reservedBytes})
 			available -= min(available, reservedBytes)
 		}
@@ -75,12 +76,12 @@ func (rt *retentionRound) trimToFairShares(reserved func(*job) uint64, keepFuncs
 	return false
 }
 
-func nothingReserved(*job) uint64 { return 0 }
+func noExemptBytes(*job) uint64 { return 0 }
 
-// trimJobOutput deletes the output of a job's oldest runs, until the job is within its share or the total is within the
-// limit. It reports whether another round is needed.
+// trimJobOutput deletes the output of a job's oldest runs, until the job is within its share of bytes or all jobs
+// together are within the limit. It reports whether work remains for another Retain command.
 func (rt *retentionRound) trimJobOutput(name string, share uint64, keep func(*run) bool) (more bool) {
-	j := rt.s.mutJob(name)
+	j := rt.s.mutableJob(name)
 	from, _ := slices.BinarySearch(j.Runs, j.trimCursor)
 	recheck, kept := j.untrimmed, []uint64(nil)
 	for j.outputBytes > share && rt.exceedsOutputTotal() && !more {
@@ -107,9 +108,9 @@ func (rt *retentionRound) trimJobOutput(name string, share uint64, keep func(*ru
 	return more
 }
 
-// dropOutput deletes a run's output, and reports whether this round has reached its work limit.
+// dropOutput deletes a run's output, and reports whether the current Retain command has reached its work limit.
 func (rt *retentionRound) dropOutput(num uint64) (budgetSpent bool) {
-	r := rt.s.mutRun(num)
+	r := rt.s.mutableRun(num)
 	rt.s.markOutputMissing(r)
 	r.OutputDropped = true
 	rt.a.effects.dropOutput(r.outputStoreKey())

@@ -444,7 +444,7 @@ func TestRetentionClockAdvancesInSteps(t *testing.T) {
 		h.assertKeptRuns(old, newest)
 		h.checkRetention(false)
 	}
-	if want := 2*hourMillis/maxClockStepMillis + 1; checks < want || checks > want+1 {
+	if want := 2*hourMillis/maxRetentionClockStepMillis + 1; checks < want || checks > want+1 {
 		t.Errorf("it is gone after %d looks, want %d", checks, want)
 	}
 }
@@ -473,7 +473,7 @@ func TestRetainDue(t *testing.T) {
 		t.Error("the first round is not due")
 	}
 	h.apply(&Retain{Round: h.store.View().NextRetain()})
-	if isDue(maxClockStepMillis-1, false) || !isDue(maxClockStepMillis, false) || isDue(maxClockStepMillis, true) ||
+	if isDue(maxRetentionClockStepMillis-1, false) || !isDue(maxRetentionClockStepMillis, false) || isDue(maxRetentionClockStepMillis, true) ||
 		!isDue(-1, false) {
 		t.Error("with nothing to drop it is due at another pace")
 	}

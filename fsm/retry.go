@@ -18,13 +18,13 @@ type RetryRuns struct {
 }
 
 func (c *RetryRuns) apply(a *applier) any {
-	if refusal := a.checkTerm(); refusal != nil {
+	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
 	}
-	a.s.fixFutureCancellations(a.env.Tick() * 1000)
+	a.s.clampFutureWindowCancellations(a.env.Tick() * 1000)
 	result := Retried{Runs: make([]uint64, len(c.Runs))}
 	for i, num := range c.Runs {
-		r := a.s.mutRun(num)
+		r := a.s.mutableRun(num)
 		if r == nil || r.Attempt == nil {
 			continue
 		}
@@ -111,33 +111,33 @@ func (s *state) runsAwaitingRetry(job string) (nums []uint64) {
 	return nums
 }
 
-// supersedingRun returns a newer run that makes a retry of r unnecessary, or nil. Since Rules3, that must be a first
-// attempt that covers the whole job.
+// supersedingRun returns a newer run that makes a retry of r unnecessary, or nil. Since the Rules3 upgrade, only a full
+// run of the job qualifies, and it must not be a retry itself.
 func (s *state) supersedingRun(j *job, r *run) *run {
 	for _, num := range slices.Backward(j.Runs) {
 		newer, ok := s.runs.Get(num)
 		if !ok || num <= r.Num {
 			return nil
 		}
-		if newer.Counts[saltpeter.Overlapping] > 0 && s.follows(CodeRules5) {
+		if newer.Counts[saltpeter.Overlapping] > 0 && s.rulesActive(CodeRules5) {
 			continue // the newer run skipped busy machines, which r may still have to retry
 		}
-		if !s.follows(CodeRules3) || (s.coversWholeJob(newer) && newer.retryNumber() == 0) {
+		if !s.rulesActive(CodeRules3) || (s.coversWholeJob(newer) && newer.retryNumber() == 0) {
 			return newer
 		}
 	}
 	return nil
 }
 
-// checkRetryableTargets reports whether the finished run r has any target that could be retried, and whether any such
-// target has not been handled by a newer run.
+// checkRetryableTargets looks for targets of the finished run r that could be retried. anyRetryable is true if there is
+// one. anyOpen is true if one of them has not been taken over or fixed by a newer run.
 func (s *state) checkRetryableTargets(r *run, retryLost bool) (anyRetryable, anyOpen bool) {
 	for i := uint32(0); i < r.numTargets() && !anyOpen; i++ {
 		t := r.targetAt(i)
 		if !t.isRetryable(retryLost) {
 			continue
 		}
-		if t.isFailure() || !s.follows(CodeRules5) {
+		if t.isFailure() || !s.rulesActive(CodeRules5) {
 			anyRetryable = true
 		}
 		anyOpen = s.isLatestFailure(r, t)
@@ -167,7 +167,7 @@ func (s *state) partitionForRetry(r *run, retryLost bool) (machines []string, ot
 		if t := r.targetAt(i); t.isRetryable(retryLost) && s.isLatestFailure(r, t) {
 			machines = append(machines, t.machine.Value())
 		} else {
-			others[s.effectiveState(r, t)]++
+			others[s.effectiveTargetState(r, t)]++
 		}
 	}
 	return machines, others
@@ -175,13 +175,13 @@ func (s *state) partitionForRetry(r *run, retryLost bool) (machines []string, ot
 
 // startRetry starts the scheduled retry of r, or cancels it and records the reason.
 func (a *applier) startRetry(r *run) {
-	j := a.s.mutJob(r.Job)
+	j := a.s.mutableJob(r.Job)
 	if j == nil || !j.Active {
 		a.cancelRetry(r, "the job is no longer there")
 		return
 	}
 	def := a.s.definition(j.Digest).job
-	a.s.yieldToNewerRuns(r, def)
+	a.s.moveFailuresToNewerRuns(r, def)
 	machines, others := a.s.partitionForRetry(r, def.Retry.Lost)
 	if reason := a.retryCancelReason(j, def, r, machines); reason != "" {
 		a.cancelRetry(r, reason)
@@ -196,7 +196,7 @@ func (a *applier) startRetry(r *run) {
 	next.Actor = a.env.Actor
 	next.Origin = a.env.Origin
 	next.Parameters = r.Parameters
-	a.s.inheritAfter(next, r)
+	a.s.inheritTriggeringRun(next, r)
 	next.Attempt = &saltpeter.Attempt{
 		Number: attempt.Number + 1, First: attempt.First, Whole: attempt.Whole, Before: others,
 	}
@@ -209,34 +209,34 @@ func (a *applier) startRetry(r *run) {
 	attempt.Next = next.ID
 	r.Attempt = &attempt
 	a.s.namedMachines += len(machines)
-	a.markChanged(r.Num)
+	a.markRunChanged(r.Num)
 	a.s.moveFailuresToRetry(r, next)
 	a.beginRun(j, next)
 }
 
 // retryCancelReason returns why r can't be retried on machines now, or "" if it can.
 func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines []string) string {
-	if a.s.follows(CodeRules3) && r.State == saltpeter.RunFailed && len(machines) == 0 &&
+	if a.s.rulesActive(CodeRules3) && r.State == saltpeter.RunFailed && len(machines) == 0 &&
 		!a.s.hasConfirmedFailure(j.Name, r.Num) {
 		return nothingToRetryText
 	}
 	anyRetryable, anyOpen := a.s.checkRetryableTargets(r, def.Retry.Lost)
-	if anyRetryable && !anyOpen && a.s.follows(CodeRules5) {
+	if anyRetryable && !anyOpen && a.s.rulesActive(CodeRules5) {
 		return "a newer run is in progress on its machines"
 	}
-	if reason := a.s.parameterMismatch(j, r); reason != "" {
+	if reason := a.s.describeParameterMismatch(j, r); reason != "" {
 		return reason
 	}
-	skipReason, detail := a.skipReasonNow(j, def, machines, r)
+	skipReason, detail := a.reasonJobCannotStart(j, def, machines, r)
 	switch {
 	case r.retryNumber() >= def.Retry.Times:
-		return a.s.wording(noRetriesLeftText)
+		return a.s.activeWording(noRetriesLeftText)
 	case skipReason != 0:
 		return detail
 	case len(machines) == 0 && r.State == saltpeter.RunFailed:
-		return a.s.wording(noMachineToRetryText)
+		return a.s.activeWording(noMachineToRetryText)
 	case a.s.namedMachines+len(machines) > a.s.maxUnpackedMachines():
-		return a.s.wording(tooManyUnresolvedText)
+		return a.s.activeWording(tooManyUnresolvedText)
 	default:
 		return ""
 	}
@@ -249,13 +249,13 @@ func (a *applier) cancelRetry(r *run, reason string) {
 	attempt.RetryMillis = 0
 	attempt.Dropped = reason
 	r.Attempt = &attempt
-	a.markChanged(r.Num)
+	a.markRunChanged(r.Num)
 	a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventRetryDropped, State: r.State.String(), Text: reason})
-	if j := a.s.mutJob(r.Job); j != nil && a.s.follows(CodeRules3) {
+	if j := a.s.mutableJob(r.Job); j != nil && a.s.rulesActive(CodeRules3) {
 		a.updateJobHealth(j, r, false, false, false)
 		return
 	}
-	a.notifyOutcome(r, false)
+	a.updateAlertBeforeRules3(r, false)
 }
 
 // nothingToRetryText is the reason for canceling a retry when other runs have handled all of its machines.
@@ -264,7 +264,7 @@ const nothingToRetryText = "each of its machines has succeeded or failed in anot
 // cancelJobRetries cancels all scheduled retries of a job.
 func (a *applier) cancelJobRetries(job, reason string) {
 	for _, num := range a.s.runsAwaitingRetry(job) {
-		a.cancelRetry(a.s.mutRun(num), reason)
+		a.cancelRetry(a.s.mutableRun(num), reason)
 	}
 }
 
@@ -276,15 +276,15 @@ func (a *applier) cancelAllRetries(reason string) {
 		return true
 	})
 	for _, num := range nums {
-		a.cancelRetry(a.s.mutRun(num), reason)
+		a.cancelRetry(a.s.mutableRun(num), reason)
 	}
 }
 
-// cancelSupersededRetries cancels j's scheduled retries, because the run newer replaces them. Since Rules3, only a
-// first attempt that covers the whole job does so. Before Rules3, a job had at most one scheduled retry, that of its
-// newest run.
+// cancelSupersededRetries cancels j's scheduled retries when a newer run makes them unnecessary. Since the Rules3
+// upgrade, that takes a full run of the job that is not itself a retry. Before the upgrade, only a job's newest run
+// could have a scheduled retry.
 func (a *applier) cancelSupersededRetries(j *job, newer *run) {
-	if a.s.follows(CodeRules3) {
+	if a.s.rulesActive(CodeRules3) {
 		if a.s.coversWholeJob(newer) && newer.retryNumber() == 0 {
 			a.cancelJobRetries(j.Name, supersededText(newer))
 		}
@@ -295,15 +295,15 @@ func (a *applier) cancelSupersededRetries(j *job, newer *run) {
 	}
 	last := j.Runs[len(j.Runs)-1]
 	if r, ok := a.s.runs.Get(last); ok && r.awaitsRetry() {
-		a.cancelRetry(a.s.mutRun(last), supersededText(newer))
+		a.cancelRetry(a.s.mutableRun(last), supersededText(newer))
 	}
 }
 
-// endSupersededRetries is called when a new run on all machines gets its machine list. Since Rules5, it ends the
-// targets of older retries that have not started on those machines. Otherwise they would run instead of the new run,
-// with outdated parameters.
+// endSupersededRetries stops older retries from starting on the given machines, because a newer run of the whole job
+// has just matched those machines. Otherwise the retries would run instead of the newer run, with outdated parameters.
+// It does nothing before the Rules5 upgrade.
 func (a *applier) endSupersededRetries(newer *run, machines []string) {
-	if !a.s.follows(CodeRules5) || len(newer.Machines) > 0 || newer.retryNumber() > 0 {
+	if !a.s.rulesActive(CodeRules5) || len(newer.Machines) > 0 || newer.retryNumber() > 0 {
 		return
 	}
 	var retries []uint64
@@ -314,18 +314,19 @@ func (a *applier) endSupersededRetries(newer *run, machines []string) {
 		return r.Num < newer.Num
 	})
 	for _, num := range retries {
-		r := a.s.mutRun(num)
+		r := a.s.mutableRun(num)
 		for _, machine := range machines {
 			if r.isUnstartedRetryOn(machine) {
 				i, _ := r.findMachine(machine)
 				a.endTarget(r, i, targetResult{state: saltpeter.NotStarted, text: supersededText(newer)})
 			}
 		}
-		a.finishIfDone(r)
+		a.finishRunIfDone(r)
 	}
 }
 
-// isUnstartedRetryOn reports whether r is a retry whose target on machine has not been granted yet.
+// isUnstartedRetryOn reports whether r is a retry that targets the given machine, but has not been allowed to start
+// there yet.
 func (r *run) isUnstartedRetryOn(machine string) bool {
 	i, ok := r.findMachine(machine)
 	if !ok || r.retryNumber() <= 0 {
@@ -339,7 +340,7 @@ func (r *run) isUnstartedRetryOn(machine string) bool {
 // Before Rules5 it is always false.
 func (s *state) isRetryOfEditedJob(r *run) bool {
 	repeated := s.runs.findByID(r.Parent)
-	return s.follows(CodeRules5) && r.retryNumber() > 0 && repeated != nil && repeated.Digest != r.Digest
+	return s.rulesActive(CodeRules5) && r.retryNumber() > 0 && repeated != nil && repeated.Digest != r.Digest
 }
 
 func supersededText(r *run) string {
@@ -349,13 +350,13 @@ func supersededText(r *run) string {
 	return "another start came first: " + r.ID
 }
 
-// correctLaterAttempts is called when a late result replaces oldState, the assumed result of target i. It updates the
-// counts and outcomes of the later attempts that did not retry that machine.
+// correctLaterAttempts updates the counts and outcomes of r's retries after a late result arrived for target i. It only
+// affects retries that did not run on that machine again. oldState is the assumed result that was replaced.
 func (a *applier) correctLaterAttempts(r *run, i uint32, oldState saltpeter.TargetState) {
 	machine := r.targetAt(i).machine.Value()
 	newState := r.targetAt(i).State
 	for r.Attempt != nil && r.Attempt.Next != "" {
-		r = a.s.mutRun(a.s.runs.numberOf(r.Attempt.Next))
+		r = a.s.mutableRun(a.s.runs.numberOf(r.Attempt.Next))
 		if r == nil || r.Attempt == nil {
 			return
 		}
@@ -363,7 +364,7 @@ func (a *applier) correctLaterAttempts(r *run, i uint32, oldState saltpeter.Targ
 			return
 		}
 		failure, isOpen := a.s.openFailures.Get(openFailure{Job: r.Job, Machine: machine})
-		if a.s.follows(CodeRules3) && !isOpen && r.State != saltpeter.RunOK {
+		if a.s.rulesActive(CodeRules3) && !isOpen && r.State != saltpeter.RunOK {
 			return // another run succeeded on the machine earlier, and that is already counted
 		}
 		if isOpen && failure.LastRun == r.Num && newState == saltpeter.OK {
@@ -373,7 +374,7 @@ func (a *applier) correctLaterAttempts(r *run, i uint32, oldState saltpeter.Targ
 		attempt.Before[oldState]--
 		attempt.Before[newState]++
 		r.Attempt = &attempt
-		a.markChanged(r.Num)
+		a.markRunChanged(r.Num)
 		if r.State.Final() && r.State != saltpeter.RunLaunchFailed {
 			a.recomputeOutcome(r)
 		}

@@ -5,30 +5,33 @@ package fsm
 // which changes nothing else. The leader proposes that command automatically once every member supports it. Earlier
 // entries are always applied under the old rules, including when the log is replayed.
 
-// Rules1 activates the first set of rule changes after version 1.
+// Rules1 is the command that activates the state machine's first set of behavior changes after version 1.
 type Rules1 struct{}
 
-// Rules2 activates the rule changes that follow Rules1.
+// Rules2 is the command that activates the state machine's second set of behavior changes.
 type Rules2 struct{}
 
-// Rules3 activates the rule changes that follow Rules2, including the tracking of open failures per machine.
+// Rules3 is the command that activates the state machine's third set of behavior changes, which includes tracking a
+// job's unresolved failures per machine.
 type Rules3 struct{}
 
-// Rules4 activates the rule changes that follow Rules3, which allow a month of history. Snapshots contain packed runs,
-// output can be deleted without deleting its run, and the default history limits rise (see state.updateLimits).
+// Rules4 is the command that activates the state machine's fourth set of behavior changes, which allows a month of
+// history. Snapshots contain packed runs, output can be deleted without deleting its run, and the default history
+// limits rise (see state.updateHistoryLimits).
 type Rules4 struct{}
 
-// Rules5 activates the rule changes that follow Rules4. They fix how job keys such as uses, after and parameters work
-// in combination.
+// Rules5 is the command that activates the state machine's fifth set of behavior changes. These fix how job keys such
+// as "uses", "after" and "parameters" work in combination.
 type Rules5 struct{}
 
-// AllRules returns the commands that activate rules, oldest first.
+// AllRules returns the commands that activate each set of behavior changes, from Rules1 to the newest.
 func AllRules() []Command { return []Command{&Rules1{}, &Rules2{}, &Rules3{}, &Rules4{}, &Rules5{}} }
 
 // NewestRules returns the command that activates the newest rules.
 func NewestRules() Command { return &Rules5{} }
 
-// RulesOf returns the command that activates the rules that include code, as used in `since` struct tags.
+// RulesOf returns the command that activates a feature, given the command code in the feature's `since` struct tag.
+// That is the oldest rules command whose own code is at least as high.
 func RulesOf(code Code) Command {
 	for _, rules := range AllRules() {
 		if rules.Code() >= code {
@@ -64,27 +67,28 @@ func (*Rules5) apply(a *applier) any {
 	return Done{}
 }
 
-// follows reports whether the rules with the given command code are active. Any command with a higher code also
-// activates them, because every version that supports such a command also supports these rules.
-func (s *state) follows(rules Code) bool { return s.HighestCode >= rules }
+// rulesActive reports whether the cluster has activated the set of behavior changes identified by rulesCode, such as
+// CodeRules3. Applying a command with a higher code also activates the set, because every version that knows that
+// command also supports these rules.
+func (s *state) rulesActive(rulesCode Code) bool { return s.HighestCode >= rulesCode }
 
-// recordCode records that a command with this code was applied, and initializes the state for any rules that this
-// activates.
-func (s *state) recordCode(code Code) {
-	hadRules3 := s.follows(CodeRules3)
-	hadRules4 := s.follows(CodeRules4)
-	hadRules5 := s.follows(CodeRules5)
+// recordCommandCode records that a command with this code was applied. If that activates a new set of rules, it also
+// builds the state that those rules need.
+func (s *state) recordCommandCode(code Code) {
+	hadRules3 := s.rulesActive(CodeRules3)
+	hadRules4 := s.rulesActive(CodeRules4)
+	hadRules5 := s.rulesActive(CodeRules5)
 	s.HighestCode = max(s.HighestCode, code)
-	if !hadRules3 && s.follows(CodeRules3) {
+	if !hadRules3 && s.rulesActive(CodeRules3) {
 		s.rebuildOpenFailures()
 	}
-	if !hadRules4 && s.follows(CodeRules4) {
-		s.updateLimits()
+	if !hadRules4 && s.rulesActive(CodeRules4) {
+		s.updateHistoryLimits()
 	}
-	if !hadRules5 && s.follows(CodeRules5) {
-		s.rebuildUsage()
+	if !hadRules5 && s.rulesActive(CodeRules5) {
+		s.rebuildResourceUsage()
 	}
 }
 
 // Follows reports whether the rules with the given command code, such as CodeRules3, are active.
-func (v *View) Follows(rules Code) bool { return v.s.follows(rules) }
+func (v *View) Follows(rules Code) bool { return v.s.rulesActive(rules) }

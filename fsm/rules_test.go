@@ -23,7 +23,7 @@ func TestRulesAreActivatedByTheirCommand(t *testing.T) {
 		t.Fatal("the command did not begin them, or did so for what was before")
 	}
 	s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
-	if err != nil || !s.follows(CodeRules1) {
+	if err != nil || !s.rulesActive(CodeRules1) {
 		t.Fatalf("a snapshot forgot them: %v", err)
 	}
 	if NewestRules().Code() > NewestCode {

@@ -37,13 +37,13 @@ func (r *run) computeOutcome(job *saltpeter.Job) runOutcome {
 	return outcome
 }
 
-// hasThresholds reports whether the job sets success or unreachable, so that a run can succeed even if some machines
-// don't.
+// hasThresholds reports whether the job sets a "success" or "unreachable" threshold, which lets a run succeed even if
+// some machines don't.
 func hasThresholds(job *saltpeter.Job) bool { return job.Unreachable != 0 || job.Success != 0 }
 
-// outcomeByThresholds returns the outcome of a run, given how many of its counted machines succeeded or were
-// unreachable. Above the job's unreachable limit, every unreachable machine counts as an ordinary failure. A more
-// tolerant job therefore never gets a worse outcome.
+// outcomeByThresholds returns the outcome of a run under the job's "success" and "unreachable" thresholds, given its
+// machine counts. If too many machines are unreachable, all of those count as ordinary failures. This ensures that a
+// more tolerant job never gets a worse outcome.
 func outcomeByThresholds(job *saltpeter.Job, succeeded, unreachable, counted int) runOutcome {
 	if unreachable == counted { // a run that reached no machine never succeeds
 		return runOutcome{state: saltpeter.RunFailed, text: "no machine was reached"}

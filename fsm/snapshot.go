@@ -132,10 +132,10 @@ func (s *snapshot) writeRecords(w *snapshotWriter) {
 	w.writeRecord(kindHead, newHeadRecord(s.state, s.outputManifest, s.feedManifest))
 	s.state.definitions.Scan(func(_ string, d *definition) bool { return w.writeRecord(kindDefinition, d.encoded) })
 	s.state.jobs.Scan(func(_ string, j *job) bool {
-		return w.writeRecord(kindJob, &jobRecord{*j, j.skipSeries(), s.state.openFailuresOf(j.Name)})
+		return w.writeRecord(kindJob, &jobRecord{*j, j.allSkipSeries(), s.state.openFailuresOf(j.Name)})
 	})
 	w.writeRuns(s.state)
-	s.state.startKeys.Scan(func(_ string, k startKey) bool { return w.writeRecord(kindStartKey, k) })
+	s.state.startKeys.Scan(func(_ string, k idempotencyRecord) bool { return w.writeRecord(kindStartKey, k) })
 	s.state.nodes.Scan(func(_ string, n NodeRecord) bool { return w.writeRecord(kindNode, n) })
 	if s.state.restoreDraft != nil {
 		for _, chunk := range s.state.restoreDraft.stateChunks {
@@ -162,7 +162,7 @@ func (w *snapshotWriter) writeRecord(kind recordKind, v any) bool {
 	if w.err != nil {
 		return false
 	}
-	b, err := encMode.Marshal(v)
+	b, err := cborEncoder.Marshal(v)
 	// Fail now, rather than write a snapshot that can't be read back.
 	if err == nil && len(b) >= maxRecordBytes {
 		err = fmt.Errorf("a record of kind %d has %d bytes", kind, len(b))
@@ -201,7 +201,8 @@ func (st *Store) Restore(rc io.ReadCloser) error {
 	return nil
 }
 
-// replaceState makes s the current state, and restores the segments to the manifests in head.
+// replaceState makes s the current state. It also resets the output store and the change feed to the segments that the
+// snapshot's head record lists.
 func (st *Store) replaceState(s *state, head *headRecord) (err error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -241,7 +242,7 @@ func readSnapshot(r io.Reader, p packingConfig) (*state, *headRecord, error) {
 		if kind == kindEnd {
 			break
 		}
-		if err := loader.addRecord(kind, body); err != nil {
+		if err := loader.loadRecord(kind, body); err != nil {
 			return nil, nil, fmt.Errorf("%w: %w", ErrSnapshot, err)
 		}
 	}

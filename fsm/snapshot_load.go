@@ -12,14 +12,15 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// snapshotLoader builds a state from the records of a snapshot. Each runRecord must be directly followed by its pages.
+// snapshotLoader builds a state from the records of a snapshot. Each runRecord must be directly followed by the
+// targetPageRecords that hold the run's targets.
 type snapshotLoader struct {
 	s          *state
 	head       *headRecord
 	currentRun *run                // the run whose pages are being read
 	symbols    []hashedSymbol      // all symbols read so far
 	block      *blockBuilder       // the block that is being filled
-	idBuckets  map[uint16][]uint64 // collected for history.byID, where each insert would copy a bucket
+	idBuckets  map[uint16][]uint64 // collected for runHistory.byID, where each insert would copy a bucket
 
 	// These maps are faster than the state's B-trees, which matters for a million runs.
 	definitions map[saltpeter.Digest]*definition
@@ -36,7 +37,7 @@ func newSnapshotLoader(p packingConfig) *snapshotLoader {
 	}
 }
 
-func (l *snapshotLoader) addRecord(kind recordKind, body []byte) error {
+func (l *snapshotLoader) loadRecord(kind recordKind, body []byte) error {
 	if kind != kindPage {
 		if err := l.finishCurrentRun(); err != nil {
 			return err
@@ -44,32 +45,32 @@ func (l *snapshotLoader) addRecord(kind recordKind, body []byte) error {
 	}
 	switch kind {
 	case kindRows:
-		return l.addRows(body)
+		return l.loadPackedRunsRecord(body)
 	case kindHead:
-		return l.addHead(body)
+		return l.loadHeadRecord(body)
 	case kindDefinition:
-		return l.addDefinition(body)
+		return l.loadDefinitionRecord(body)
 	case kindJob:
-		return l.addJob(body)
+		return l.loadJobRecord(body)
 	case kindRun:
-		return l.addRun(body)
+		return l.loadRunRecord(body)
 	case kindPage:
-		return l.addPage(body)
+		return l.loadPageRecord(body)
 	case kindStartKey:
-		var k startKey
-		if err := snapshotDecMode.Unmarshal(body, &k); err != nil {
+		var k idempotencyRecord
+		if err := snapshotDecoder.Unmarshal(body, &k); err != nil {
 			return fmt.Errorf("key: %w", err)
 		}
-		l.s.addStartKey(k)
+		l.s.addIdempotencyRecord(k)
 	case kindNode:
 		var n NodeRecord
-		if err := snapshotDecMode.Unmarshal(body, &n); err != nil {
+		if err := snapshotDecoder.Unmarshal(body, &n); err != nil {
 			return fmt.Errorf("node: %w", err)
 		}
 		l.s.nodes.Set(n.ID, n)
 	case kindRestoreChunk:
 		var chunk []byte
-		if err := snapshotDecMode.Unmarshal(body, &chunk); err != nil || l.s.restoreDraft == nil {
+		if err := snapshotDecoder.Unmarshal(body, &chunk); err != nil || l.s.restoreDraft == nil {
 			return errors.Join(errors.New("a backup chunk is out of order"), err)
 		}
 		l.s.restoreDraft.stateChunks = append(l.s.restoreDraft.stateChunks, chunk)
@@ -79,9 +80,9 @@ func (l *snapshotLoader) addRecord(kind recordKind, body []byte) error {
 	return nil
 }
 
-func (l *snapshotLoader) addHead(body []byte) error {
+func (l *snapshotLoader) loadHeadRecord(body []byte) error {
 	head := l.head
-	if err := snapshotDecMode.Unmarshal(body, head); err != nil {
+	if err := snapshotDecoder.Unmarshal(body, head); err != nil {
 		return fmt.Errorf("head: %w", err)
 	}
 	if head.HighestCode > maxSupportedCode {
@@ -115,13 +116,13 @@ func (l *snapshotLoader) addHead(body []byte) error {
 			return fmt.Errorf("settings: %w", err)
 		}
 	}
-	s.updateLimits()
+	s.updateHistoryLimits()
 	return nil
 }
 
-func (l *snapshotLoader) addDefinition(body []byte) error {
+func (l *snapshotLoader) loadDefinitionRecord(body []byte) error {
 	var encoded []byte
-	if err := snapshotDecMode.Unmarshal(body, &encoded); err != nil {
+	if err := snapshotDecoder.Unmarshal(body, &encoded); err != nil {
 		return fmt.Errorf("definition: %w", err)
 	}
 	j, err := saltpeter.DecodeJob(encoded)
@@ -134,9 +135,9 @@ func (l *snapshotLoader) addDefinition(body []byte) error {
 	return nil
 }
 
-func (l *snapshotLoader) addJob(body []byte) error {
+func (l *snapshotLoader) loadJobRecord(body []byte) error {
 	var record jobRecord
-	if err := snapshotDecMode.Unmarshal(body, &record); err != nil {
+	if err := snapshotDecoder.Unmarshal(body, &record); err != nil {
 		return fmt.Errorf("job: %w", err)
 	}
 	j := record.job
@@ -154,9 +155,9 @@ func (l *snapshotLoader) addJob(body []byte) error {
 	return nil
 }
 
-func (l *snapshotLoader) addRun(body []byte) error {
+func (l *snapshotLoader) loadRunRecord(body []byte) error {
 	var record runRecord
-	if err := snapshotDecMode.Unmarshal(body, &record); err != nil {
+	if err := snapshotDecoder.Unmarshal(body, &record); err != nil {
 		return fmt.Errorf("run: %w", err)
 	}
 	r := &run{}
@@ -169,9 +170,9 @@ func (l *snapshotLoader) addRun(body []byte) error {
 	return nil
 }
 
-func (l *snapshotLoader) addPage(body []byte) error {
-	var record pageRecord
-	if err := snapshotDecMode.Unmarshal(body, &record); err != nil {
+func (l *snapshotLoader) loadPageRecord(body []byte) error {
+	var record targetPageRecord
+	if err := snapshotDecoder.Unmarshal(body, &record); err != nil {
 		return fmt.Errorf("page: %w", err)
 	}
 	r := l.currentRun
@@ -190,7 +191,7 @@ func (l *snapshotLoader) addPage(body []byte) error {
 		r.storedBytes += t.StoredBytes
 		targets[i] = t
 	}
-	r.addPage(targets)
+	r.addTargetPage(targets)
 	return nil
 }
 
@@ -223,18 +224,18 @@ func (l *snapshotLoader) finish() error {
 	for _, jd := range l.s.revision.Jobs {
 		l.s.addDefinitionRef(jd.Digest, +1)
 	}
-	l.s.dependents = l.s.buildDependents()
+	l.s.dependents = l.s.buildDependentJobIndex()
 	var err error
 	l.s.jobs.Scan(func(_ string, j *job) bool {
 		if j.Active && l.s.definition(j.Digest) == nil {
 			err = fmt.Errorf("job %q has no definition", j.Name)
 		}
 		l.s.trackRemovedJob(j)
-		sortByTick(j.ticksAhead)
+		sortByTick(j.futureTicks)
 		return err == nil
 	})
 	if err == nil {
-		l.s.rebuildUsage()
+		l.s.rebuildResourceUsage()
 	}
 	return err
 }
@@ -262,7 +263,7 @@ func (l *snapshotLoader) finishCurrentRun() error {
 	}
 	// A snapshot from before Rules4 has no rows, so its runs are packed while it loads, to save memory. That must not
 	// happen for a newer snapshot, because finishBlock would overwrite the blocks that packRuns creates.
-	if !l.s.follows(CodeRules4) {
+	if !l.s.rulesActive(CodeRules4) {
 		l.s.packRuns()
 	}
 	return nil
@@ -290,7 +291,7 @@ func (l *snapshotLoader) indexRun(r *run) (*job, error) {
 	if j != nil {
 		j.outputBytes += r.outputSize()
 		if r.Tick > max(j.HighWaterMark, 0) {
-			j.ticksAhead = append(j.ticksAhead, claimedTick{r.Tick, r.Num})
+			j.futureTicks = append(j.futureTicks, claimedTick{r.Tick, r.Num})
 		}
 	}
 	if r.Counts.Total() == 0 {

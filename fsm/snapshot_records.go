@@ -8,9 +8,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// snapshotDecMode decodes snapshot records. Unlike decMode, it puts no practical limit on the length of arrays; the
-// size of a record limits them.
-var snapshotDecMode = must(cbor.DecOptions{
+// snapshotDecoder decodes snapshot records. Unlike commandDecoder, it puts no practical limit on the length of arrays;
+// the size of a record limits them.
+var snapshotDecoder = must(cbor.DecOptions{
 	DupMapKey:        cbor.DupMapKeyEnforcedAPF,
 	MaxArrayElements: math.MaxInt32,
 	MaxNestedLevels:  16,
@@ -60,7 +60,7 @@ type runRecord struct {
 	targetDraft
 }
 
-type pageRecord struct {
+type targetPageRecord struct {
 	_       struct{} `cbor:",toarray"`
 	Run     uint64
 	Targets []targetRecord
@@ -110,8 +110,8 @@ func newRunRecord(r *run) *runRecord {
 	return record
 }
 
-func newPageRecord(num uint64, p *targetPage) *pageRecord {
-	record := &pageRecord{Run: num, Targets: make([]targetRecord, len(p.targets))}
+func newTargetPageRecord(num uint64, p *targetPage) *targetPageRecord {
+	record := &targetPageRecord{Run: num, Targets: make([]targetRecord, len(p.targets))}
 	for i := range p.targets {
 		t := &p.targets[i]
 		info := t.host.Value()

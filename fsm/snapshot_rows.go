@@ -7,24 +7,25 @@ import (
 	"unique"
 )
 
-// rowsRecord is a snapshot record that holds inactive runs. For each run, Rows contains the difference from the
-// previous run's number, followed by the length-prefixed row. Symbols are numbered across the whole snapshot, in order
-// of first use. Equal states therefore produce equal bytes, regardless of how each node has packed its runs.
-type rowsRecord struct {
+// packedRunsRecord is a snapshot record that holds finished runs in compact form. For each run, the Rows field contains
+// the difference from the previous run's number, followed by the length-prefixed packedRow. Shared strings (symbols)
+// are numbered across the whole snapshot, in order of first use. Equal states therefore produce equal bytes, regardless
+// of how each node has packed its runs.
+type packedRunsRecord struct {
 	_       struct{}    `cbor:",toarray"`
 	Symbols [][4]string // symbols that this record introduces: text, boot ID, host, version
 	Rows    []byte
 }
 
 const (
-	rowsRecordBytes = 256 << 10 // size at which a rowsRecord is flushed
+	packedRunsFlushBytes = 256 << 10 // size at which a packedRunsRecord is flushed
 	// A run that exceeds either limit is written as a runRecord with pages, instead of as a row.
 	maxRowTargets = 100_000
 	maxRowBytes   = 16 << 20
 )
 
-// rowsWriter batches rows into snapshot records.
-type rowsWriter struct {
+// packedRunsWriter batches compactly encoded runs into snapshot records.
+type packedRunsWriter struct {
 	*snapshotWriter
 	symbols        *stringTable
 	symbolsWritten int
@@ -33,23 +34,24 @@ type rowsWriter struct {
 	row            []byte // the row that is being encoded
 }
 
-// writeRuns writes all runs. Before Rules4 it writes every run with its pages, because older versions can't read rows.
+// writeRuns writes all runs to the snapshot. Before the Rules4 upgrade, it writes every run in unpacked form, because
+// older versions can't read packed runs.
 func (w *snapshotWriter) writeRuns(s *state) {
-	if !s.follows(CodeRules4) {
+	if !s.rulesActive(CodeRules4) {
 		s.runs.Scan(func(r *run) bool { return w.writeRunWithPages(*r) })
 		return
 	}
-	writer := &rowsWriter{snapshotWriter: w, symbols: newStringTable()}
+	writer := &packedRunsWriter{snapshotWriter: w, symbols: newStringTable()}
 	s.runs.scanRows(func(r *run) bool {
 		if !r.isInactive() {
 			return writer.flush() && w.writeRunWithPages(*r)
 		}
-		writer.row = appendRow(writer.row[:0], r, writer.symbols)
+		writer.row = appendRunRow(writer.row[:0], r, writer.symbols)
 		if r.numTargets() > 0 {
-			writer.row = appendTargets(writer.row, r, writer.symbols)
+			writer.row = appendPackedTargets(writer.row, r, writer.symbols)
 		}
 		return writer.addRow(r.Num, int(r.numTargets()), func() *run { return r })
-	}, func(b *block, i int, row *packedRow) bool {
+	}, func(b *runBlock, i int, row *packedRow) bool {
 		writer.row = row.appendRenumbered(writer.row[:0], b.symbols, writer.symbols)
 		if large := b.largeTargetsAt(i); large != nil {
 			writer.row = appendRenumberedTargets(writer.row, large.bytes(), large.count, large.symbols, writer.symbols)
@@ -59,23 +61,23 @@ func (w *snapshotWriter) writeRuns(s *state) {
 	writer.flush()
 }
 
-// addRow adds w.row to the current record, and reports whether it succeeded. If the row is too large, it writes the run
-// from loadRun with its pages instead.
-func (w *rowsWriter) addRow(num uint64, targetCount int, loadRun func() *run) bool {
+// addRow adds the encoded run in w.row to the current record, and reports whether it succeeded. If the run is too large
+// for that, addRow gets it from loadRun and writes it in unpacked form.
+func (w *packedRunsWriter) addRow(num uint64, targetCount int, loadRun func() *run) bool {
 	if targetCount > maxRowTargets || len(w.row) > maxRowBytes {
 		return w.flush() && w.writeRunWithPages(*loadRun())
 	}
 	w.rows = binary.AppendUvarint(binary.AppendUvarint(w.rows, num-w.lastNum), uint64(len(w.row)))
 	w.rows = append(w.rows, w.row...)
 	w.lastNum = num
-	return len(w.rows) < rowsRecordBytes || w.flush()
+	return len(w.rows) < packedRunsFlushBytes || w.flush()
 }
 
-func (w *rowsWriter) flush() bool {
+func (w *packedRunsWriter) flush() bool {
 	if len(w.rows) == 0 {
 		return true
 	}
-	record := rowsRecord{Rows: w.rows}
+	record := packedRunsRecord{Rows: w.rows}
 	for _, sym := range w.symbols.list[w.symbolsWritten:] {
 		info := sym.host.Value()
 		record.Symbols = append(record.Symbols, [4]string{sym.text.Value(), info.bootID, info.host, info.version})
@@ -90,14 +92,14 @@ func (w *snapshotWriter) writeRunWithPages(r run) bool {
 	r.unpackTargets()
 	w.writeRecord(kindRun, newRunRecord(&r))
 	for _, p := range r.pages {
-		w.writeRecord(kindPage, newPageRecord(r.Num, p))
+		w.writeRecord(kindPage, newTargetPageRecord(r.Num, p))
 	}
 	return w.err == nil
 }
 
-func (l *snapshotLoader) addRows(body []byte) error {
-	var record rowsRecord
-	if err := snapshotDecMode.Unmarshal(body, &record); err != nil {
+func (l *snapshotLoader) loadPackedRunsRecord(body []byte) error {
+	var record packedRunsRecord
+	if err := snapshotDecoder.Unmarshal(body, &record); err != nil {
 		return fmt.Errorf("rows: %w", err)
 	}
 	for _, fields := range record.Symbols {
@@ -106,21 +108,21 @@ func (l *snapshotLoader) addRows(body []byte) error {
 	}
 	// One run is reused for validation, because most rows are copied into blocks unchanged.
 	r := new(run)
-	for c, num := (rowCodec{buf: record.Rows}), uint64(0); len(c.buf) > 0; {
-		num += codeNumber(&c, new(uint64))
+	for c, num := (runFieldCodec{buf: record.Rows}), uint64(0); len(c.buf) > 0; {
+		num += readOrWriteNumber(&c, new(uint64))
 		var row packedRow
-		if !row.parse(c.codeBytes(nil)) || c.malformed {
+		if !row.parse(c.readOrWriteBytes(nil)) || c.malformed {
 			return fmt.Errorf("run %d: %w", num, errMalformedPacked)
 		}
-		if err := l.addRow(num, &row, r); err != nil {
+		if err := l.loadPackedRun(num, &row, r); err != nil {
 			return fmt.Errorf("run %d: %w", num, err)
 		}
 	}
 	return nil
 }
 
-// addRow validates a row and adds it to the history. It uses r as scratch space.
-func (l *snapshotLoader) addRow(num uint64, row *packedRow, r *run) error {
+// loadPackedRun validates one encoded run and adds it to the history. It uses r as scratch space.
+func (l *snapshotLoader) loadPackedRun(num uint64, row *packedRow, r *run) error {
 	*r = run{}
 	if err := row.decodeInto(r, l.symbols); err != nil {
 		return err
@@ -162,7 +164,7 @@ func (l *snapshotLoader) addRow(num uint64, row *packedRow, r *run) error {
 		l.block = newBlockBuilder(h.blockStart(num), nil)
 	}
 	l.block.data = row.appendTo(l.block.data)
-	l.block.addRunRow(r, large)
+	l.block.addSummarizedRow(r, large)
 	return nil
 }
 

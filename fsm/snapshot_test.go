@@ -101,12 +101,12 @@ func withChecksum(b []byte) []byte {
 // A snapshot with a valid checksum is still rejected if it violates the invariants that apply relies on.
 func TestInconsistentSnapshotsAreRejected(t *testing.T) {
 	tests := map[string]func(s *state){
-		"run without definition": func(s *state) { s.mutRun(1).Digest[0]++ },
-		"job without definition": func(s *state) { s.mutJob("a").Digest[0]++ },
-		"batch without targets":  func(s *state) { s.mutRun(1).Batches[0].Targets = []uint32{4} },
-		"target without batch":   func(s *state) { s.mutRun(1).mutTarget(0).Batch = 1 },
-		"batch below none":       func(s *state) { s.mutRun(1).mutTarget(0).Batch = -2 },
-		"unknown state":          func(s *state) { s.mutRun(1).mutTarget(0).State = 99 },
+		"run without definition": func(s *state) { s.mutableRun(1).Digest[0]++ },
+		"job without definition": func(s *state) { s.mutableJob("a").Digest[0]++ },
+		"batch without targets":  func(s *state) { s.mutableRun(1).Batches[0].Targets = []uint32{4} },
+		"target without batch":   func(s *state) { s.mutableRun(1).mutableTarget(0).Batch = 1 },
+		"batch below none":       func(s *state) { s.mutableRun(1).mutableTarget(0).Batch = -2 },
+		"unknown state":          func(s *state) { s.mutableRun(1).mutableTarget(0).State = 99 },
 		"empty window":           func(s *state) { s.windows.list = []*saltpeter.Window{nil} },
 		"settings":               func(s *state) { s.settingsJSON = []byte("{") },
 		"definition":             func(s *state) { s.definitions.Set("x", &definition{encoded: []byte("{")}) },
@@ -212,7 +212,7 @@ func TestSnapshotVersion1Loads(t *testing.T) {
 		s.definitions.Len() != 3 {
 		t.Errorf("draft %+v, %d definitions", s.configDraft, s.definitions.Len())
 	}
-	if d := store.state.mutRun(5).draft; d == nil || d.NextPart != 1 ||
+	if d := store.state.mutableRun(5).draft; d == nil || d.NextPart != 1 ||
 		!slices.Equal(d.Machines, []string{"m2", "m3"}) || !slices.Equal(d.Down, []bool{false, true}) {
 		t.Errorf("targets' draft %+v", d)
 	}
@@ -355,7 +355,7 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 		h.apply(&PutToken{Token: saltpeter.Token{Name: "ci", Role: saltpeter.RoleViewer, Hash: saltpeter.Digest{1}}}))
 	mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "k1"}))
 	mustAccept(t, h.apply(&LoseSegments{Round: 1, Segments: []LostSegment{{No: 900, Last: 900}}}))
-	j := h.store.state.mutJob("b")
+	j := h.store.state.mutableJob("b")
 	j.LastFail, j.KnownFailure = j.LastOK, &saltpeter.KnownFailure{Remark: "r"}
 	h.store.state.openFailures.Set(openFailure{Job: "b", Machine: "m", LastRun: 1, ConfirmedRun: 1})
 	j.Alert = &saltpeter.Alert{Kind: saltpeter.AlertFailed}
@@ -366,7 +366,7 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 	mustAccept(t, h.apply(&RestorePart{
 		ID: "draft", Kind: backup.KindOutput, Data: encodeFrames(t, backup.Frame{Run: 1, Seq: 1, Data: []byte("x")}),
 	}))
-	r := h.store.state.mutRun(4)
+	r := h.store.state.mutableRun(4)
 	r.OutputKey = 1
 	r.OutputOverhead = 1
 	r.DownAtStart = 1
@@ -391,7 +391,7 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 	r.KilledMillis = 1
 	r.Backs = 1
 	r.Ignored = 1
-	*r.mutTarget(0) = target{
+	*r.mutableTarget(0) = target{
 		machine: r.targetAt(0).machine,
 		host:    unique.Make(hostInfo{"b", "h", "v"}),
 		nonce:   &saltpeter.Nonce{1},
@@ -444,7 +444,7 @@ func TestSnapshotFormatIsStable(t *testing.T) {
 func TestSnapshotWritesEveryField(t *testing.T) {
 	h := newHarnessWithAllFields(t)
 	// This field is newer than testdata/snapshot-rich.snap, so it is only set here.
-	h.store.state.mutRun(4).OutputNotRestored = true
+	h.store.state.mutableRun(4).OutputNotRestored = true
 	reader := &snapshotReader{r: bufio.NewReader(bytes.NewReader(snapshotBytes(t, h.store))), sum: sha256.New()}
 	reader.readBytes(len(snapshotMagic) + 1)
 	isSet := make(map[string]bool)
@@ -452,8 +452,8 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 		kindHead:     headRecord{},
 		kindJob:      jobRecord{},
 		kindRun:      runRecord{},
-		kindPage:     pageRecord{},
-		kindStartKey: startKey{},
+		kindPage:     targetPageRecord{},
+		kindStartKey: idempotencyRecord{},
 		kindNode:     NodeRecord{},
 	}
 	for _, v := range recordTypes {
@@ -471,7 +471,7 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 			continue
 		}
 		v := reflect.New(reflect.TypeOf(recordTypes[kind]))
-		if err := snapshotDecMode.Unmarshal(body, v.Interface()); err != nil {
+		if err := snapshotDecoder.Unmarshal(body, v.Interface()); err != nil {
 			t.Fatal(err)
 		}
 		collectSetFields(isSet, v.Elem())

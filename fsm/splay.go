@@ -11,10 +11,10 @@ import (
 // holds its resource slots. So if a run uses resources, each machine is launched only after its delay (see Run.Splay).
 // The targets within each batch are sorted by delay, so the targets that are due always form a prefix of the list.
 
-// delaysLaunches reports whether the new run r waits for each machine's splay delay before launching it. Before Rules5
-// it is always false.
-func (s *state) delaysLaunches(r *run) bool {
-	return s.follows(CodeRules5) && s.definition(r.Digest).job.Splay > 0 && len(s.resourcesOf(r)) > 0
+// waitsForSplayBeforeLaunch reports whether the new run r launches each machine only after that machine's splay delay,
+// rather than leaving the wait to the wrapper. Before the Rules5 upgrade, it is always false.
+func (s *state) waitsForSplayBeforeLaunch(r *run) bool {
+	return s.rulesActive(CodeRules5) && s.definition(r.Digest).job.Splay > 0 && len(s.resourcesOf(r)) > 0
 }
 
 // sortBySplay moves the waiting targets to the front, and sorts each batch of them by splay delay.
@@ -35,9 +35,9 @@ func sortBySplay(targets []target, def *saltpeter.Job, batchSize int) {
 	}
 }
 
-// dueEnd returns the index of the first target whose splay delay is not over yet, or the number of targets if all are
-// due.
-func (r *run) dueEnd() uint32 {
+// numDueTargets returns how many of the run's targets are past their splay delay. These are always the first targets in
+// the list.
+func (r *run) numDueTargets() uint32 {
 	if r.Splay == nil {
 		return r.numTargets()
 	}
@@ -46,7 +46,7 @@ func (r *run) dueEnd() uint32 {
 
 // firstDueTarget returns the first waiting target whose splay delay is over, or nil.
 func (r *run) firstDueTarget() *target {
-	for i := r.launchCursor; i < r.dueEnd(); i++ {
+	for i := r.launchCursor; i < r.numDueTargets(); i++ {
 		if t := r.targetAt(i); t.State == saltpeter.Waiting {
 			return t
 		}
@@ -82,18 +82,18 @@ func (a *applier) advanceSplay(r *run) {
 	}
 	if splay != before {
 		r.Splay = &splay
-		a.enqueueTargets(r, before.Due)
-		a.markChanged(r.Num)
+		a.queueForResources(r, before.Due)
+		a.markRunChanged(r.Num)
 	}
 }
 
-// hasUnfinishedTargetBefore reports whether any target before the index end is unfinished. It assumes that no target
-// from end on has been launched.
-func (r *run) hasUnfinishedTargetBefore(end uint32) bool {
+// hasUnfinishedTargetBefore reports whether any target with an index below endIndex is unfinished. It assumes that none
+// of the later targets has been launched.
+func (r *run) hasUnfinishedTargetBefore(endIndex uint32) bool {
 	if r.Counts.Unfinished() > int(r.Counts[saltpeter.Waiting]) {
 		return true
 	}
-	for i := r.launchCursor; i < end; i++ {
+	for i := r.launchCursor; i < endIndex; i++ {
 		if r.targetAt(i).State == saltpeter.Waiting {
 			return true
 		}

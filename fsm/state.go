@@ -13,9 +13,9 @@ import (
 // while copying a page of 256 takes 10 µs (see BenchmarkApplyReport).
 const pageSize = 256
 
-// state is the replicated state. Its maps are B-trees, which can be copied in O(1). Each job, run and page records the
-// generation in which it was created, and is copied before it is modified in a later generation, because a view may
-// share it.
+// state is the replicated state. Views share it through copy-on-write: its maps are B-trees, which can be copied in
+// O(1). Each job, run and page of targets records the generation in which it was created, and must be copied before a
+// later generation modifies it.
 //
 // In the types in this file, exported fields are stored in snapshots (see snapshot_records.go). Unexported fields are
 // stored as separate records or derived when a snapshot is loaded.
@@ -29,9 +29,9 @@ type state struct {
 	configDraft  *configDraft // parts received of an incomplete revision
 	definitions  *btree.Map[string, *definition]
 	jobs         *btree.Map[string, *job]
-	dependents   dependents // never modified in place
+	dependents   dependentJobIndex // never modified in place
 
-	runs            history
+	runs            runHistory
 	unfinished      *btree.Map[uint64, struct{}]
 	reconnectedRuns *btree.Map[uint64, struct{}]   // runs with a reconnected target
 	activeRuns      *btree.BTreeG[jobRunKey]       // runs that count for overlap, by job
@@ -42,7 +42,7 @@ type state struct {
 	overfullJobs    *btree.Map[string, struct{}]   // jobs with more runs than history_runs
 	removedJobs     *btree.Map[string, struct{}]   // inactive jobs that have no runs
 	usage           resourceUsage
-	startKeys       *btree.Map[string, startKey]
+	startKeys       *btree.Map[string, idempotencyRecord]
 	startKeysByTime *btree.BTreeG[timeKey[string]]
 	targetCount     int // number of targets in all runs
 	emptyRuns       int // finished runs without targets; each counts as one target
@@ -61,8 +61,8 @@ type state struct {
 	tokens  *btree.Map[string, saltpeter.Token] // keyed by hash
 }
 
-// header holds the fields of the state that a snapshot's headRecord stores directly. Its slices are never modified in
-// place.
+// header holds the state's cluster-wide counters and lists, which are stored unchanged in the first record of a
+// snapshot. Its slices are never modified in place.
 type header struct {
 	ClusterID  string             `cbor:"1,keyasint,omitempty"`
 	Epoch      uint64             `cbor:"2,keyasint,omitempty"`
@@ -85,7 +85,7 @@ type header struct {
 	LaunchKeys []saltpeter.LaunchKey `cbor:"22,keyasint,omitempty"`
 	// LastOutputKey is the counter for the keys of output that is restored from backups.
 	LastOutputKey uint64 `cbor:"23,keyasint,omitempty"`
-	// LastLossRound is the round of the last LoseSegments command.
+	// LastLossRound is the Round number of the last LoseSegments command, which is used to detect repeats.
 	LastLossRound uint64 `cbor:"25,keyasint,omitempty"`
 	// PastRevisions lists the recent configuration revisions, newest last.
 	PastRevisions []saltpeter.PastRevision `cbor:"27,keyasint,omitempty"`
@@ -112,7 +112,7 @@ type definition struct {
 	usesWithEveryJob []string // job.Uses plus the resource saltpeter.AllJobsResource; nil for a one-off job
 }
 
-// job is the state of one job name. It outlives the job's removal from the configuration, and Active is then false.
+// job is the state of one job. It remains after the job is removed from the configuration, with the Active field false.
 type job struct {
 	gen    uint64
 	Name   string           `cbor:"1,keyasint"`
@@ -128,8 +128,8 @@ type job struct {
 	Runs       []uint64 `cbor:"9,keyasint,omitempty"`
 	LastOK     uint64   `cbor:"10,keyasint,omitempty"`
 	LastFail   uint64   `cbor:"11,keyasint,omitempty"`
-	// StatusRun is the finished run that represents the job's health. Before Rules3, it is the run that finished last.
-	// Since Rules3, it stays at the newest failed run for as long as that run has open failures.
+	// StatusRun is the finished run that represents the job's health. Since the Rules3 upgrade, it stays at the newest
+	// failed run until that run's failures are resolved. Before the upgrade, it is the run that finished last.
 	StatusRun uint64 `cbor:"12,keyasint,omitempty"`
 	// SkipSeriesOpen is true if lastSkip may be extended, because no run has been claimed since.
 	SkipSeriesOpen bool   `cbor:"14,keyasint,omitempty"`
@@ -150,13 +150,13 @@ type job struct {
 	// because it is extended in place, and views share skips.
 	lastSkip    saltpeter.Skip
 	outputBytes uint64 // output size of all of the job's runs
-	// trimCursor and untrimmed let retention avoid scanning all runs. Among the runs with numbers below trimCursor,
-	// only those in untrimmed can have output.
+	// trimCursor and untrimmed let retention find runs with output without scanning all runs. A run numbered below
+	// trimCursor has no output, unless it is in the untrimmed list.
 	trimCursor uint64
 	untrimmed  []uint64 // sorted; never modified in place
-	// ticksAhead lists the ticks above the high-water mark that already have a run, in order. The mark may have passed
-	// some of them since. It is never modified in place.
-	ticksAhead []claimedTick
+	// futureTicks lists, in order, the ticks that already had a run when PullMarks lowered the high-water mark below
+	// them. The mark may have passed some of them since. The slice is never modified in place.
+	futureTicks []claimedTick
 }
 
 // claimedTick pairs a tick with the number of its run.
@@ -199,7 +199,8 @@ type run struct {
 	OnFailureStarted bool `cbor:"42,keyasint,omitempty"`
 	// PackedBytes is how many of storedBytes are in the run's output pack, or 0 if it has no pack.
 	PackedBytes uint64 `cbor:"47,keyasint,omitempty"`
-	// ReplaceAttempt is the SetTargets.Attempt whose machine list was used only to kill the commands of earlier runs.
+	// ReplaceAttempt identifies a machine list (by its SetTargets.Attempt) that was used only to kill the commands of
+	// earlier runs.
 	ReplaceAttempt string `cbor:"50,keyasint,omitempty"`
 
 	pages  []*targetPage
@@ -276,8 +277,8 @@ const (
 
 func (t *target) hasFlag(f targetFlags) bool { return t.Flags&f != 0 }
 
-// startKey records the idempotency key of a manual run, and the run that it created.
-type startKey struct {
+// idempotencyRecord holds the idempotency key of a manual run, and the run that it created.
+type idempotencyRecord struct {
 	_             struct{} `cbor:",toarray"`
 	Key           string
 	Run           uint64
@@ -286,12 +287,12 @@ type startKey struct {
 	Millis        int64
 }
 
-func (s *state) addStartKey(k startKey) {
+func (s *state) addIdempotencyRecord(k idempotencyRecord) {
 	s.startKeys.Set(k.Key, k)
 	s.startKeysByTime.Set(timeKey[string]{k.Millis, k.Key})
 }
 
-// lastRetain holds the number and the result of the most recent retention round.
+// lastRetain holds the Round number and the result of the most recent Retain command.
 type lastRetain struct {
 	_     struct{} `cbor:",toarray"`
 	Round uint64
@@ -335,7 +336,7 @@ func newState(p packingConfig) *state {
 		revision:        &saltpeter.Revision{Settings: saltpeter.DefaultSettings()},
 		definitions:     new(btree.Map[string, *definition]),
 		jobs:            new(btree.Map[string, *job]),
-		runs:            newHistory(p),
+		runs:            newRunHistory(p),
 		unfinished:      new(btree.Map[uint64, struct{}]),
 		reconnectedRuns: new(btree.Map[uint64, struct{}]),
 		assumedRuns:     newTimeIndex[uint64](),
@@ -346,14 +347,14 @@ func newState(p packingConfig) *state {
 		overfullJobs:    new(btree.Map[string, struct{}]),
 		removedJobs:     new(btree.Map[string, struct{}]),
 		usage:           newResourceUsage(),
-		startKeys:       new(btree.Map[string, startKey]),
+		startKeys:       new(btree.Map[string, idempotencyRecord]),
 		startKeysByTime: newTimeIndex[string](),
 		nodes:           new(btree.Map[string, NodeRecord]),
 		tokens:          new(btree.Map[string, saltpeter.Token]),
 		header:          header{FeedNext: 1},
 		windows:         newWindowSet(nil),
 	}
-	s.updateLimits()
+	s.updateHistoryLimits()
 	return s
 }
 
@@ -387,8 +388,8 @@ func (s *state) freeze() *state {
 	return &c
 }
 
-// mutJob returns the named job for modification, or nil if it doesn't exist.
-func (s *state) mutJob(name string) *job {
+// mutableJob returns the named job for modification, or nil if it doesn't exist.
+func (s *state) mutableJob(name string) *job {
 	j, ok := s.jobs.Get(name)
 	if !ok {
 		return nil
@@ -404,8 +405,8 @@ func (s *state) mutJob(name string) *job {
 	return j
 }
 
-// mutRun returns the run with the given number for modification, or nil if it doesn't exist.
-func (s *state) mutRun(num uint64) *run { return s.runs.getMutable(num, s.gen) }
+// mutableRun returns the run with the given number for modification, or nil if it doesn't exist.
+func (s *state) mutableRun(num uint64) *run { return s.runs.getMutable(num, s.gen) }
 
 // targetAt returns target i, for reading only.
 func (r *run) targetAt(i uint32) *target {
@@ -415,8 +416,8 @@ func (r *run) targetAt(i uint32) *target {
 	return &r.pages[i/pageSize].targets[i%pageSize]
 }
 
-// mutTarget returns target i for modification. r must come from mutRun.
-func (r *run) mutTarget(i uint32) *target {
+// mutableTarget returns target i for modification. r must come from mutableRun.
+func (r *run) mutableTarget(i uint32) *target {
 	r.unpackTargets()
 	p := r.pages[i/pageSize]
 	if p.gen != r.gen {
@@ -444,12 +445,12 @@ func (r *run) numTargets() uint32 {
 // setTargets sets the run's targets. It copies them into pages that have no spare capacity.
 func (r *run) setTargets(targets []target) {
 	for part := range slices.Chunk(targets, pageSize) {
-		r.addPage(slices.Clone(part))
+		r.addTargetPage(slices.Clone(part))
 	}
 	r.indexMachines()
 }
 
-func (r *run) addPage(targets []target) {
+func (r *run) addTargetPage(targets []target) {
 	r.pages = append(r.pages, &targetPage{gen: r.gen, targets: targets})
 	for i := range targets {
 		r.Counts[targets[i].State]++
@@ -497,9 +498,9 @@ func (s *state) definition(d saltpeter.Digest) *definition {
 	return def
 }
 
-// addDefinitionRef changes the reference count of a definition by delta. An unreferenced definition is not deleted
-// until the next revision is activated, because the proposer of that revision may have seen it here and will not upload
-// it again.
+// addDefinitionRef changes the reference count of a job definition by delta. A definition with no references is kept
+// until the next configuration revision is activated. The node that proposes that revision may have seen the definition
+// here, and would not upload it again.
 func (s *state) addDefinitionRef(d saltpeter.Digest, delta int) {
 	def := s.definition(d)
 	if def == nil {

@@ -59,7 +59,7 @@ func New(opts Options) *Store {
 	if opts.Changed == nil {
 		opts.Changed = func(Change) {}
 	}
-	p := defaultPacking(opts.Shelf)
+	p := defaultPackingConfig(opts.Shelf)
 	if opts.PackAtOnce {
 		p.runsPerBlock = 4
 		p.minLargeTargets = 3
@@ -68,7 +68,7 @@ func New(opts Options) *Store {
 	}
 	st := &Store{opts: opts, state: newState(p), haltCh: make(chan struct{})}
 	if opts.Shelf != nil {
-		opts.Shelf.OnReadError = st.lockAndHalt
+		opts.Shelf.OnReadError = st.haltWithLock
 	}
 	return st
 }
@@ -91,8 +91,8 @@ func (st *Store) halt(err error) {
 	}
 }
 
-// lockAndHalt is like halt, for callers that don't hold st.mu.
-func (st *Store) lockAndHalt(err error) {
+// haltWithLock is like halt, but acquires st.mu itself.
+func (st *Store) haltWithLock(err error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	st.halt(err)
@@ -172,7 +172,7 @@ func (st *Store) applyCommand(a *applier, index uint64, cmd []byte) any {
 	env.Millis = min(max(env.Millis, 1), maxMillis)
 	a.env = &env
 	if code := c.Code(); code > BaseCode {
-		a.s.recordCode(code)
+		a.s.recordCommandCode(code)
 	}
 	result := c.apply(a)
 	a.wakeFleetQueues()
@@ -205,8 +205,8 @@ func (st *Store) AppliedIndex() uint64 {
 	return st.state.Index
 }
 
-// Worked returns a counter that increases while a slow command is being applied. It distinguishes such a command from a
-// hung disk: restoring a million runs can take longer than the timeout for the disk (see
+// Worked returns a progress counter that increases while a slow command is being applied. Callers use it to tell a slow
+// command from a hung disk: restoring a million runs can take longer than the disk timeout (see
 // BenchmarkRestoreMillionTargets).
 func (st *Store) Worked() uint64 { return st.progress.Load() }
 
@@ -227,7 +227,7 @@ func (st *Store) Feed() *outlog.Feed {
 	return st.feed
 }
 
-// storeEffects implements effects for a Store. Any error halts the Store.
+// storeEffects implements sideEffects for a Store. Any error halts the Store.
 type storeEffects Store
 
 func (e *storeEffects) haltOnError(err error) {

@@ -17,15 +17,16 @@ type hashedSymbol struct {
 
 func newHashedSymbol(sym symbol) hashedSymbol { return hashedSymbol{sym, hashString(sym.text.Value())} }
 
-// stringTable assigns numbers to symbols. Its list is append-only, so packed data can keep the prefix that it was
-// written with, and read it without a lock.
+// stringTable assigns numbers to shared strings (symbols), so that packed runs can refer to them compactly. Its list is
+// append-only, so packed data can keep a slice of the list and read it without a lock.
 type stringTable struct {
 	list    []hashedSymbol
 	numbers map[symbol]uint32
 	texts   map[string]uint32 // cache for plain strings, which avoids unique.Make
 
-	// renumberCache caches the results of renumber. Its key is the first element of another symbol list. Its value maps
-	// each index in that list to the number in this table plus 1, or to 0 if that symbol has not been looked up.
+	// renumberCache caches the results of renumber for each foreign symbol list, keyed by the address of the list's
+	// first element. The value has one entry per symbol of that list: its number in this table plus 1, or 0 if it has
+	// not been looked up yet.
 	renumberCache map[*hashedSymbol][]uint32
 }
 
@@ -57,20 +58,20 @@ func (st *stringTable) internText(text string) uint64 {
 	return uint64(n)
 }
 
-// renumber converts numbers in place from indexes in the list from to the numbers of the same symbols in this table. It
-// adds missing symbols.
-func (st *stringTable) renumber(numbers []uint64, from []hashedSymbol) {
-	if len(st.list) > 0 && &from[0] == &st.list[0] {
+// renumber translates numbers, in place, from indexes into oldSymbols to this table's numbers for the same symbols.
+// Symbols that the table lacks are added.
+func (st *stringTable) renumber(numbers []uint64, oldSymbols []hashedSymbol) {
+	if len(st.list) > 0 && &oldSymbols[0] == &st.list[0] {
 		return
 	}
-	cache := st.renumberCache[&from[0]]
-	if len(cache) < len(from) {
-		cache = append(cache, make([]uint32, cap(from)-len(cache))...)
-		st.renumberCache[&from[0]] = cache
+	cache := st.renumberCache[&oldSymbols[0]]
+	if len(cache) < len(oldSymbols) {
+		cache = append(cache, make([]uint32, cap(oldSymbols)-len(cache))...)
+		st.renumberCache[&oldSymbols[0]] = cache
 	}
 	for i, n := range numbers {
 		if cache[n] == 0 {
-			cache[n] = uint32(st.intern(from[n].symbol)) + 1
+			cache[n] = uint32(st.intern(oldSymbols[n].symbol)) + 1
 		}
 		numbers[i] = uint64(cache[n] - 1)
 	}

@@ -14,7 +14,7 @@ type View struct{ s *state }
 // Index returns the index of the last log entry that the view includes.
 func (v *View) Index() uint64 { return v.s.Index }
 
-// Epoch returns the cluster's epoch. The first epoch is 1.
+// Epoch returns the cluster's epoch, a counter that starts at 1 and increases with each restore or recovery.
 func (v *View) Epoch() uint64 { return v.s.Epoch }
 
 // ClusterID returns the cluster's UUID, or "" if the cluster is not initialized yet.
@@ -65,7 +65,7 @@ func (v *View) jobStatus(j *job) saltpeter.JobStatus {
 		status.LastRun, _ = v.Run(j.Runs[len(j.Runs)-1])
 	}
 	if j.StatusRun != 0 {
-		status.LastEnd = v.lastFinalAttempt(j)
+		status.LastEnd = v.lastRunWithoutRetry(j)
 	}
 	status.Failures = j.FailureStreak
 	if status.LastEnd != nil && status.LastEnd.State != saltpeter.RunOK {
@@ -82,9 +82,10 @@ func (v *View) jobStatus(j *job) saltpeter.JobStatus {
 // maxLookBackRuns limits how many of a job's recent runs a backward search examines.
 const maxLookBackRuns = 200
 
-// lastFinalAttempt returns j's StatusRun or, if that run is retried, the newest earlier finished run that is not. Until
-// the last retry has ended, the job therefore shows its previous outcome.
-func (v *View) lastFinalAttempt(j *job) *saltpeter.Run {
+// lastRunWithoutRetry returns the run whose outcome is shown for j. Normally that is j.StatusRun. If that run is being
+// retried, it is the newest earlier finished run that has no retry. The job therefore shows its previous outcome until
+// the last retry has ended.
+func (v *View) lastRunWithoutRetry(j *job) *saltpeter.Run {
 	last, _ := v.Run(j.StatusRun)
 	if last == nil || !last.TriedAgain() {
 		return last
@@ -136,9 +137,10 @@ func (v *View) RunByID(id string) (*saltpeter.Run, bool) {
 	return &r.Run, true
 }
 
-// Runs calls yield for each run with a number below before, newest first. If before is 0, it starts at the newest run.
-func (v *View) Runs(before uint64, yield func(*saltpeter.Run) bool) {
-	v.FindRuns(saltpeter.RunFilter{Before: before}, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+// Runs calls yield for each run with a number less than beforeNum, newest first. If beforeNum is 0, it starts at the
+// newest run.
+func (v *View) Runs(beforeNum uint64, yield func(*saltpeter.Run) bool) {
+	v.FindRuns(saltpeter.RunFilter{Before: beforeNum}, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 		return yield(r)
 	})
 }
@@ -166,8 +168,8 @@ func (v *View) Unfinished(yield func(*saltpeter.Run) bool) {
 	})
 }
 
-// Retries returns up to limit runs whose retry is due at millis. next is when the first remaining retry is due, or 0 if
-// there is none.
+// Retries returns up to limit runs whose retry is due at millis. It also returns when the earliest other retry is due,
+// or 0 if there is none.
 func (v *View) Retries(millis int64, limit int) (due []uint64, next int64) {
 	v.s.retriesByTime.Scan(func(key timeKey[uint64]) bool {
 		if key.millis > millis || len(due) == limit {
@@ -180,8 +182,8 @@ func (v *View) Retries(millis int64, limit int) (due []uint64, next int64) {
 	return due, next
 }
 
-// Backs calls yield, oldest first, for each run with a reconnected target: one whose grant holder came back after an
-// assumed result. The run may be finished.
+// Backs calls yield, oldest first, for each run with a machine that was assumed lost, but came back and is still
+// running the command. The run may be finished.
 func (v *View) Backs(yield func(*saltpeter.Run) bool) {
 	v.s.reconnectedRuns.Scan(func(num uint64, _ struct{}) bool {
 		r, ok := v.Run(num)
@@ -195,10 +197,10 @@ func (v *View) UnfinishedCount() int { return v.s.unfinished.Len() }
 // TargetCount returns the number of targets in all runs.
 func (v *View) TargetCount() int { return v.s.targetCount }
 
-// NextRetain returns the Round for the next Retain command.
+// NextRetain returns the number to put in the Round field of the next Retain command.
 func (v *View) NextRetain() uint64 { return v.s.LastRetain.Round + 1 }
 
-// NextLossRound returns the Round for the next LoseSegments command.
+// NextLossRound returns the number to put in the Round field of the next LoseSegments command.
 func (v *View) NextLossRound() uint64 { return v.s.LastLossRound + 1 }
 
 // HighestUsedCode returns the highest command code that was ever applied, and at least BaseCode. Every member must
@@ -239,13 +241,13 @@ func (v *View) FindTarget(num uint64, machine string) (saltpeter.Target, bool) {
 	return r.exportTarget(i), true
 }
 
-// TargetsOf calls yield for each target of a run in order, starting at index from.
-func (v *View) TargetsOf(num uint64, from uint32, yield func(saltpeter.Target) bool) {
+// TargetsOf calls yield for each target of a run in order, starting at firstIndex.
+func (v *View) TargetsOf(num uint64, firstIndex uint32, yield func(saltpeter.Target) bool) {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
 		return
 	}
-	for i := from; i < r.numTargets(); i++ {
+	for i := firstIndex; i < r.numTargets(); i++ {
 		if !yield(r.exportTarget(i)) {
 			return
 		}
@@ -265,13 +267,13 @@ func (v *View) LaunchedOn(id saltpeter.LaunchID, machine string) []saltpeter.Tar
 	return []saltpeter.Target{t}
 }
 
-// Skips returns a job's series of skipped ticks, oldest first.
+// Skips returns a job's history of skips, oldest first. Each element is a series of consecutive skipped ticks.
 func (v *View) Skips(name string) []saltpeter.Skip {
 	j, ok := v.s.jobs.Get(name)
 	if !ok {
 		return nil
 	}
-	return j.skipSeries()
+	return j.allSkipSeries()
 }
 
 // Windows returns the maintenance windows and pauses, including recently ended ones, in the order in which they were
@@ -294,7 +296,7 @@ func (v *View) KeptFrom(machine string, millis int64) string {
 
 // Keeps reports whether a maintenance window or a pause prevents job from running at millis.
 func (v *View) Keeps(job *saltpeter.Job, millis int64) bool {
-	return v.s.windows.findBlocking(job.Name, job.Group, func(w *saltpeter.Window) bool {
+	return v.s.windows.findBlockingWindow(job.Name, job.Group, func(w *saltpeter.Window) bool {
 		return isWindowActive(w, millis)
 	}) != nil
 }
@@ -318,9 +320,9 @@ func (v *View) LaunchKey(id saltpeter.LaunchID) string {
 	return ""
 }
 
-// KeysInUse returns, for each launch key ID, the runs that used the key and may still be running at millis. A lost
-// machine counts as possibly running for a week. The runs are in no particular order. The empty ID represents launches
-// from before any key was set.
+// KeysInUse returns the runs that may still be running at millis, grouped by the ID of the key that launched them, in
+// no particular order. A lost machine counts as possibly running for a week. Launches from before any key was set are
+// listed under the empty ID.
 func (v *View) KeysInUse(millis int64) map[string][]*saltpeter.Run {
 	out := make(map[string][]*saltpeter.Run)
 	v.s.eachRunExpectingReports(millis, func(r *run) {

@@ -45,7 +45,7 @@ func (v *View) addSlotUsage(use *saltpeter.ResourceUse, num uint64) {
 		use.Holders = append(use.Holders, saltpeter.SlotUsage{Run: r.ID, Job: r.Job, Machines: n})
 	}
 	waiting := int(r.Counts[saltpeter.Waiting])
-	for i := r.dueEnd(); i < r.numTargets(); i++ {
+	for i := r.numDueTargets(); i < r.numTargets(); i++ {
 		waiting -= boolToInt(r.targetAt(i).State == saltpeter.Waiting)
 	}
 	if waiting > 0 {
@@ -73,14 +73,14 @@ func (v *View) WaitsFor(num uint64) string {
 	var parts []string
 	for _, name := range uses {
 		limit := v.s.revision.Settings.Resources[name]
-		if limit.Most == 0 || !v.s.isBlockedBy(r, name) {
+		if limit.Most == 0 || !v.s.isBlockedByResource(r, name) {
 			continue
 		}
 		part := name
 		if name == saltpeter.AllJobsResource {
 			part = "the limit for all jobs"
 		}
-		if ahead := v.s.countAhead(r, name, v.s.queueMachine(r, name), maxReportedAhead); ahead > 0 {
+		if ahead := v.s.countReservationsAhead(r, name, v.s.machineForResourceQueue(r, name), maxReportedAhead); ahead > 0 {
 			part += fmt.Sprintf(" (%d before it)", ahead)
 		}
 		parts = append(parts, part)
@@ -88,16 +88,16 @@ func (v *View) WaitsFor(num uint64) string {
 	return strings.Join(parts, ", ")
 }
 
-// isBlockedBy reports whether resource has no slot for the next machine of the waiting run r.
-func (s *state) isBlockedBy(r *run, resource string) bool {
-	machine := s.queueMachine(r, resource)
-	free := s.freeSlots(resource, machine)
-	return free <= s.countAhead(r, resource, machine, free)
+// isBlockedByResource reports whether the given resource has no free slot for the next machine of the waiting run r.
+func (s *state) isBlockedByResource(r *run, resource string) bool {
+	machine := s.machineForResourceQueue(r, resource)
+	free := s.freeResourceSlots(resource, machine)
+	return free <= s.countReservationsAhead(r, resource, machine, free)
 }
 
-// queueMachine returns the machine whose queue for resource the waiting run r is in: its next machine, or "" if the
-// resource is fleet-wide.
-func (s *state) queueMachine(r *run, resource string) string {
+// machineForResourceQueue returns the machine name that selects the queue in which r waits for the resource. That is
+// r's next machine for a per-machine resource, and "" for a fleet-wide one.
+func (s *state) machineForResourceQueue(r *run, resource string) string {
 	if !s.revision.Settings.Resources[resource].Each {
 		return ""
 	}

@@ -7,32 +7,33 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// endedWindowTTLMillis is how long an ended window is kept. It is longer than any tick can wait to be decided.
+// endedWindowTTLMillis is how long a maintenance window is kept after it has ended. This is longer than the decision to
+// run or skip a tick can be delayed.
 const endedWindowTTLMillis = 25 * 3600 * 1000
 
-// maxStoredWindows is the number of windows above which ended ones are deleted early, oldest first.
+// maxStoredWindows is how many maintenance windows are stored before ended ones are deleted early, oldest first.
 const maxStoredWindows = 10_000
 
 // windowSet holds the maintenance windows and pauses. Its slices are only appended to or replaced, so views can share
 // them. The index keeps unrelated windows from slowing down claims and job listings.
 type windowSet struct {
 	list    []*saltpeter.Window // in the order in which they were set
-	byScope *btree.BTreeG[scopeEntry]
-	// patterns holds the windows with wildcards, which byScope only finds under the literal pattern. Machine patterns
-	// are removed once they are canceled.
+	byScope *btree.BTreeG[scopeWindows]
+	// patterns holds the windows whose names contain wildcards, because a lookup in byScope can't match those. A
+	// machine pattern is removed once it is canceled.
 	patterns      []*saltpeter.Window
 	lastOffMillis int64 // latest OffMillis of any window
 }
 
-// scopeEntry holds all windows with one scope and name.
-type scopeEntry struct {
+// scopeWindows holds all maintenance windows and pauses with one scope and name.
+type scopeWindows struct {
 	scope   saltpeter.Scope
 	name    string
 	windows []*saltpeter.Window
 }
 
 func newWindowSet(list []*saltpeter.Window) windowSet {
-	less := func(a, b scopeEntry) bool { return a.scope < b.scope || (a.scope == b.scope && a.name < b.name) }
+	less := func(a, b scopeWindows) bool { return a.scope < b.scope || (a.scope == b.scope && a.name < b.name) }
 	ws := windowSet{list: list, byScope: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
 	for _, win := range list {
 		ws.addToIndex(win)
@@ -41,7 +42,7 @@ func newWindowSet(list []*saltpeter.Window) windowSet {
 }
 
 func (ws *windowSet) addToIndex(win *saltpeter.Window) {
-	ws.byScope.Set(scopeEntry{win.Scope, win.Name, append(ws.forScope(win.Scope, win.Name), win)})
+	ws.byScope.Set(scopeWindows{win.Scope, win.Name, append(ws.forScope(win.Scope, win.Name), win)})
 	ws.lastOffMillis = max(ws.lastOffMillis, win.OffMillis)
 	if needsPatternMatch(win) {
 		ws.patterns = append(ws.patterns, win)
@@ -54,7 +55,7 @@ func needsPatternMatch(w *saltpeter.Window) bool {
 
 // forScope returns the windows with exactly this scope and name, including those that have ended.
 func (ws *windowSet) forScope(scope saltpeter.Scope, name string) []*saltpeter.Window {
-	entry, _ := ws.byScope.Get(scopeEntry{scope: scope, name: name})
+	entry, _ := ws.byScope.Get(scopeWindows{scope: scope, name: name})
 	return entry.windows
 }
 
@@ -70,17 +71,17 @@ func (ws *windowSet) forJob(name, group string) []*saltpeter.Window {
 	return matching
 }
 
-// replace replaces old with win, which must have the same scope and name.
-func (ws *windowSet) replace(old, win *saltpeter.Window) {
+// replace swaps oldWindow for newWindow, which must have the same scope and name.
+func (ws *windowSet) replace(oldWindow, newWindow *saltpeter.Window) {
 	replaceIn := func(list []*saltpeter.Window) []*saltpeter.Window {
 		list = slices.Clone(list)
-		list[slices.Index(list, old)] = win
+		list[slices.Index(list, oldWindow)] = newWindow
 		return list
 	}
 	ws.list = replaceIn(ws.list)
-	ws.byScope.Set(scopeEntry{win.Scope, win.Name, replaceIn(ws.forScope(win.Scope, win.Name))})
-	ws.lastOffMillis = max(ws.lastOffMillis, win.OffMillis)
-	if old.Pattern || win.Pattern {
+	ws.byScope.Set(scopeWindows{newWindow.Scope, newWindow.Name, replaceIn(ws.forScope(newWindow.Scope, newWindow.Name))})
+	ws.lastOffMillis = max(ws.lastOffMillis, newWindow.OffMillis)
+	if oldWindow.Pattern || newWindow.Pattern {
 		ws.patterns = nil // build a new slice, because views share the old one
 		for _, win := range ws.list {
 			if needsPatternMatch(win) {
@@ -95,16 +96,16 @@ func isActiveOrPlanned(w *saltpeter.Window, millis int64) bool {
 	return w.OffMillis == 0 && (w.UntilMillis == 0 || millis < w.UntilMillis)
 }
 
-// isWindowActive reports whether w applies to a decision that is made at millis. Unless it is planned for later, a
-// window starts when its command is committed, and it is canceled by another commit. So it does not matter if the
-// deciding leader's clock is behind the clocks that stamped those commands.
+// isWindowActive reports whether the maintenance window w is in effect at millis. An immediate window takes effect as
+// soon as it is committed, and so does a cancellation. Their timestamps are not compared with millis, so it does not
+// matter if the current leader's clock is behind.
 func isWindowActive(w *saltpeter.Window, millis int64) bool {
 	return isActiveOrPlanned(w, millis) && (!w.Planned || millis >= w.FromMillis)
 }
 
-// windowBlocksTick reports whether w prevents a run for tick, which is being decided at millis. It does if w is active
-// now, was active at the tick, or was canceled after the tick. The last rule keeps jobs from catching up on earlier
-// ticks when a window is canceled, while still recording each of those ticks as skipped.
+// windowBlocksTick reports whether the maintenance window w prevents a run for the given tick, which is being decided
+// at millis. It does if w is active now, was active at the tick, or was canceled after the tick. Because of the last
+// rule, canceling a window does not make jobs catch up on earlier ticks; those ticks are recorded as skipped.
 func windowBlocksTick(w *saltpeter.Window, tick, millis int64) bool {
 	hadStarted := !w.Planned || w.OffMillis > w.FromMillis
 	canceled := w.OffMillis != 0 && w.OffMillis <= millis && hadStarted
@@ -112,12 +113,12 @@ func windowBlocksTick(w *saltpeter.Window, tick, millis int64) bool {
 	return isWindowActive(w, millis) || w.ActiveAt(tick*1000) || canceledAfterTick
 }
 
-// findBlocking returns one of the job's windows for which blocks is true, or nil. It prefers a maintenance window to a
-// pause.
-func (ws *windowSet) findBlocking(jobName, group string, blocks func(*saltpeter.Window) bool) *saltpeter.Window {
+// findBlockingWindow returns a maintenance window or pause that covers the job and that isBlocking accepts, or nil. It
+// prefers a maintenance window to a pause.
+func (ws *windowSet) findBlockingWindow(jobName, group string, isBlocking func(*saltpeter.Window) bool) *saltpeter.Window {
 	var pause *saltpeter.Window
 	for _, win := range ws.forJob(jobName, group) {
-		if !blocks(win) {
+		if !isBlocking(win) {
 			continue
 		}
 		if !win.Pause {
@@ -128,11 +129,11 @@ func (ws *windowSet) findBlocking(jobName, group string, blocks func(*saltpeter.
 	return pause
 }
 
-// activeForJob returns a maintenance window that covers the job at millis, or nil. If pause is true, it returns a pause
-// instead.
-func (ws *windowSet) activeForJob(jobName, group string, millis int64, pause bool) *saltpeter.Window {
+// activeForJob returns a maintenance window that covers the job at millis, or nil. If wantPause is true, it looks for a
+// pause instead.
+func (ws *windowSet) activeForJob(jobName, group string, millis int64, wantPause bool) *saltpeter.Window {
 	for _, win := range ws.forJob(jobName, group) {
-		if win.Pause == pause && isWindowActive(win, millis) {
+		if win.Pause == wantPause && isWindowActive(win, millis) {
 			return win
 		}
 	}
@@ -154,11 +155,11 @@ func (ws *windowSet) activeForMachine(machine string, millis int64) *saltpeter.W
 	return nil
 }
 
-// setWindow adds a window that starts now or, if it is planned, later. It returns the stored window, and whether
-// anything changed.
+// setWindow adds a maintenance window or pause that starts now or, if it is planned, later. It returns the stored
+// window, and whether anything changed.
 //
-// An immediate window replaces an active one with the same scope, name, kind and source, and keeps that window's start
-// time. A planned window only replaces one that is planned for the same time.
+// An immediate window replaces an equivalent active one (see areEquivalentWindows), and keeps the earlier start time. A
+// planned window only replaces one that is planned for the same time.
 func (s *state) setWindow(win saltpeter.Window) (saltpeter.Window, bool) {
 	replaces := func(old *saltpeter.Window) bool {
 		if win.Planned {
@@ -167,7 +168,7 @@ func (s *state) setWindow(win saltpeter.Window) (saltpeter.Window, bool) {
 		return isWindowActive(old, win.FromMillis)
 	}
 	for _, old := range s.windows.forScope(win.Scope, win.Name) {
-		if sameScopeAndKind(old, &win) && replaces(old) {
+		if areEquivalentWindows(old, &win) && replaces(old) {
 			win.FromMillis = old.FromMillis
 			if *old == win {
 				return win, false
@@ -188,12 +189,12 @@ func canceledWindow(w *saltpeter.Window, millis int64) *saltpeter.Window {
 	return &c
 }
 
-// cancelWindows cancels the active and planned windows that are the same as match, and reports whether there were any.
-// count is the number of windows that were canceled at exactly millis, so that a repeated command returns the same
-// result.
-func (s *state) cancelWindows(match saltpeter.Window, millis int64) (changed bool, count int) {
-	for _, old := range s.windows.forScope(match.Scope, match.Name) {
-		if !sameScopeAndKind(old, &match) {
+// cancelWindows cancels the active and planned maintenance windows that are equivalent to template, and reports whether
+// there were any. count also includes windows that were already canceled at exactly millis, so that a repeated command
+// returns the same result.
+func (s *state) cancelWindows(template saltpeter.Window, millis int64) (changed bool, count int) {
+	for _, old := range s.windows.forScope(template.Scope, template.Name) {
+		if !areEquivalentWindows(old, &template) {
 			continue
 		}
 		switch {
@@ -212,13 +213,13 @@ func (s *state) cancelWindows(match saltpeter.Window, millis int64) (changed boo
 // commands of one leader that are committed out of order.
 const maxClockSkewMillis = 2000
 
-// fixFutureCancellations moves cancellation times that are in the future back to now. Such a cancellation is already
-// committed, so the clock that stamped it was ahead. Without the fix, ticks would be skipped until then because of a
-// window that users can no longer see.
+// clampFutureWindowCancellations corrects maintenance windows whose cancellation time is in the future, by setting that
+// time to now. Such a time comes from a clock that was ahead. Without the correction, ticks would keep being skipped
+// because of a window that users can no longer see.
 //
-// Claims call it, because a majority has agreed with their clock. A cancellation within maxClockSkewMillis is left
-// alone, because the tick that is being decided may really precede it.
-func (s *state) fixFutureCancellations(now int64) {
+// It is called for claims, because a majority of nodes has agreed with a claim's clock. A cancellation up to
+// maxClockSkewMillis ahead is left alone, because the tick being decided may really precede it.
+func (s *state) clampFutureWindowCancellations(now int64) {
 	if s.windows.lastOffMillis <= now+maxClockSkewMillis {
 		return
 	}
@@ -248,19 +249,19 @@ func (s *state) pruneWindows(millis int64) {
 	}
 }
 
-// sameScopeAndKind reports whether two windows have the same scope, name, kind (pause or maintenance) and source (files
-// or user).
-func sameScopeAndKind(a, b *saltpeter.Window) bool {
+// areEquivalentWindows reports whether two windows have the same scope, name, kind (pause or maintenance) and source
+// (files or user). Their times may differ.
+func areEquivalentWindows(a, b *saltpeter.Window) bool {
 	return a.Scope == b.Scope && a.Name == b.Name && a.Pause == b.Pause && a.File == b.File
 }
 
-// fileWindows returns the windows that the configuration files define.
-func (s *state) fileWindows(maintenance saltpeter.FileMaintenance) []saltpeter.Window {
+// windowsFromConfigFiles returns the maintenance windows that the configuration files define.
+func (s *state) windowsFromConfigFiles(maintenance saltpeter.FileMaintenance) []saltpeter.Window {
 	var list []saltpeter.Window
 	add := func(scope saltpeter.Scope, names ...string) {
 		for _, name := range names {
 			// Before Rules1, every name was treated literally.
-			pattern := s.follows(CodeRules1) && saltpeter.IsPattern(name)
+			pattern := s.rulesActive(CodeRules1) && saltpeter.IsPattern(name)
 			list = append(list, saltpeter.Window{Scope: scope, Name: name, Pattern: pattern, File: true})
 		}
 	}
@@ -284,10 +285,10 @@ func fileWindowKeyOf(w *saltpeter.Window) fileWindowKey {
 	return fileWindowKey{w.Scope, w.Name, w.Pattern}
 }
 
-// setFileMaintenance starts and cancels windows, so that the active windows from the configuration files match
-// maintenance.
+// setFileMaintenance starts and cancels maintenance windows, so that exactly those that the configuration files now
+// define are active. Windows set by users are not affected.
 func (s *state) setFileMaintenance(maintenance saltpeter.FileMaintenance, millis int64, actor string) {
-	requested := s.fileWindows(maintenance)
+	requested := s.windowsFromConfigFiles(maintenance)
 	want := map[fileWindowKey]bool{}
 	for i := range requested {
 		want[fileWindowKeyOf(&requested[i])] = true

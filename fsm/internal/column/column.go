@@ -68,8 +68,8 @@ func Append(b []byte, values []uint64) []byte {
 	}
 	b[headerPos] |= outliersFlag
 	b = binary.AppendUvarint(b, uint64(len(outliers)))
-	b = encodingForAll(positions).appendValues(b, positions)
-	return encodingForAll(outliers).appendValues(b, outliers)
+	b = encodingWithoutOutliers(positions).appendValues(b, positions)
+	return encodingWithoutOutliers(outliers).appendValues(b, outliers)
 }
 
 // AppendFixedWidth is like Append, but does not look for outliers and takes a third of the time. Use it for values that
@@ -78,7 +78,7 @@ func AppendFixedWidth(b []byte, values []uint64) []byte {
 	if len(values) == 1 {
 		return Append(b, values)
 	}
-	return encodingForAll(values).appendValues(b, values)
+	return encodingWithoutOutliers(values).appendValues(b, values)
 }
 
 // chooseEncoding returns the base and width that encode values in the fewest bits. Zero often means "none" and is far
@@ -109,8 +109,8 @@ func chooseEncoding(values []uint64) (best fixedWidthList) {
 	return best
 }
 
-// encodingForAll returns the base and the smallest supported width that fit all values without outliers.
-func encodingForAll(values []uint64) fixedWidthList {
+// encodingWithoutOutliers returns the base and the smallest supported width that fit all values.
+func encodingWithoutOutliers(values []uint64) fixedWidthList {
 	base := slices.Min(values)
 	return fixedWidthList{base: base, width: roundWidth(uint(bits.Len64(slices.Max(values) - base)))}
 }
@@ -222,23 +222,23 @@ func (c *Column) At(i int) uint64 {
 	return c.at(i)
 }
 
-// Fill fills dst with consecutive numbers, starting at position from. It is several times faster than calling At for
-// each.
-func (c *Column) Fill(dst []uint64, from int) {
+// Fill copies numbers from the column into dst, beginning at position start. It is several times faster than calling At
+// for each.
+func (c *Column) Fill(dst []uint64, start int) {
 	i := 0
 	base := c.base
 	width := c.width
 	data := c.data
 	mask := uint64(1)<<width - 1
-	for bit := uint(from) * width; i < len(dst) && int(bit/8)+8 <= len(data); i, bit = i+1, bit+width {
+	for bit := uint(start) * width; i < len(dst) && int(bit/8)+8 <= len(data); i, bit = i+1, bit+width {
 		dst[i] = base + binary.LittleEndian.Uint64(data[bit/8:])>>(bit%8)&mask
 	}
 	for ; i < len(dst); i++ {
-		dst[i] = c.at(from + i)
+		dst[i] = c.at(start + i)
 	}
 	if o := c.outliers; o != nil {
-		for k := o.firstAtOrAfter(from); k < o.count && o.positions.at(k) < uint64(from+len(dst)); k++ {
-			dst[int(o.positions.at(k))-from] = o.values.at(k)
+		for k := o.firstAtOrAfter(start); k < o.count && o.positions.at(k) < uint64(start+len(dst)); k++ {
+			dst[int(o.positions.at(k))-start] = o.values.at(k)
 		}
 	}
 }
@@ -266,12 +266,12 @@ func (c *Column) CountValues(n int, yield func(value uint64, count int)) {
 	}
 }
 
-// Find calls yield, in order, with the position of each of the column's n numbers that is in set. Bit v of set
-// represents the number v. If only outliers can be in the set, the other numbers are not read.
-func (c *Column) Find(n int, set uint64, yield func(position int)) {
-	if c.width == 0 && set>>c.base&1 == 0 {
+// Find searches the column's n numbers for the values in valueMask, where bit v stands for the value v. It calls yield
+// with the position of each match, in order. If only outliers can match, the other numbers are not read.
+func (c *Column) Find(n int, valueMask uint64, yield func(position int)) {
+	if c.width == 0 && valueMask>>c.base&1 == 0 {
 		for k := 0; c.outliers != nil && k < c.outliers.count; k++ {
-			if set>>c.outliers.values.at(k)&1 != 0 {
+			if valueMask>>c.outliers.values.at(k)&1 != 0 {
 				yield(int(c.outliers.positions.at(k)))
 			}
 		}
@@ -282,7 +282,7 @@ func (c *Column) Find(n int, set uint64, yield func(position int)) {
 		batch := buf[:min(len(buf), n-from)]
 		c.Fill(batch, from)
 		for i, v := range batch {
-			if set>>v&1 != 0 {
+			if valueMask>>v&1 != 0 {
 				yield(from + i)
 			}
 		}
