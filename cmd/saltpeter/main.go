@@ -40,7 +40,8 @@ func main() {
 	os.Exit(code)
 }
 
-// stderr receives the log and error messages. A stalled reader of standard error does not block the node.
+// stderr is the writer for log and error messages. It keeps the node from blocking if the process that reads standard
+// error stalls.
 var stderr = newAsyncWriter(os.Stderr)
 
 // stdoutErr is the most recent error from writing to standard output, or nil.
@@ -80,7 +81,7 @@ func run() int {
 		printStdout("[MAIN] Saltpeter version  %s\n", buildinfo.Version())
 		return 0
 	}
-	if fatal := printProblems(problems); fatal {
+	if fatal := printSettingsProblems(problems); fatal {
 		return exitUsage
 	}
 	if err := serve(node); err != nil {
@@ -90,9 +91,9 @@ func run() int {
 	return 0
 }
 
-// parseFlags parses a command line that may contain only flags. If ok is false, the caller must exit with code, because
-// help was shown or the arguments are invalid.
-func parseFlags(fs *pflag.FlagSet, args []string) (code int, ok bool) {
+// parseFlags parses a command line that may contain only flags. It returns false if help was shown or the arguments are
+// invalid. The caller must then exit with exitCode.
+func parseFlags(fs *pflag.FlagSet, args []string) (exitCode int, ok bool) {
 	err := fs.Parse(args)
 	switch {
 	case errors.Is(err, pflag.ErrHelp):
@@ -115,9 +116,9 @@ func printError(err error) {
 	}
 }
 
-// printProblems prints the problems found in the node's settings. It reports whether any of them is an error, which
-// prevents the node from starting.
-func printProblems(problems []saltpeter.Problem) bool {
+// printSettingsProblems prints the problems found in the node's settings. It reports whether any of them is an error,
+// which prevents the node from starting.
+func printSettingsProblems(problems []saltpeter.Problem) bool {
 	fatal := false
 	for _, p := range problems {
 		fmt.Fprintln(stderr, p.String())

@@ -30,17 +30,17 @@ func runRecover(args []string) int {
 		return code
 	}
 	node, problems := config.ReadNode(fs, os.Environ())
-	if printProblems(problems) {
+	if printSettingsProblems(problems) {
 		return exitUsage
 	}
-	if err := confirmAndRecover(node, *assumeYes, *dryRun); err != nil {
+	if err := recoverWithConfirmation(node, *assumeYes, *dryRun); err != nil {
 		printError(err)
 		return exitFailed
 	}
 	return 0
 }
 
-func confirmAndRecover(node config.Node, assumeYes, dryRun bool) error {
+func recoverWithConfirmation(node config.Node, assumeYes, dryRun bool) error {
 	info, err := member.InspectRecovery(node)
 	if err != nil {
 		return err

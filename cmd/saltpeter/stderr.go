@@ -14,9 +14,9 @@ const (
 	maxQueuedLines = 4096                   // how far the reader may fall behind before lines are dropped
 )
 
-// asyncWriter writes lines to a reader that may hang, such as a log collector. Normally a line has been written when
-// Write returns. If the reader falls behind, lines are queued and Write returns immediately. Lines that don't fit in
-// the queue are dropped and counted.
+// asyncWriter writes log lines to a consumer that may hang, such as a log collector. Normally Write waits until its
+// line has been written. If the consumer falls behind, Write queues the line and returns immediately. Lines that don't
+// fit in the queue are dropped and counted.
 type asyncWriter struct {
 	queue   chan *queuedLine
 	pending atomic.Int64
@@ -73,8 +73,8 @@ func (w *asyncWriter) flush() {
 	}
 }
 
-// enqueue queues text for writing and reports whether no other line is pending ahead of it. It returns nil if the queue
-// is full. The caller must hold w.mu.
+// enqueue queues text for writing. It returns the queued line, or nil if the queue is full, and reports whether that
+// line is first in the queue. The caller must hold w.mu.
 func (w *asyncWriter) enqueue(text []byte) (line *queuedLine, first bool) {
 	line = &queuedLine{bytes.Clone(text), w.dropped, make(chan struct{})}
 	first = w.pending.Add(1) == 1

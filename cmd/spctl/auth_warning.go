@@ -15,7 +15,7 @@ func (c *cli) warnAuthOffOnce() {
 	if c.authWarned {
 		return
 	}
-	marker := c.authWarningMarker()
+	marker := c.authWarningMarkerPath()
 	if marker != "" {
 		if _, err := os.Stat(marker); err == nil {
 			return
@@ -33,9 +33,9 @@ func (c *cli) warnAuthOffOnce() {
 	}
 }
 
-// authWarningMarker returns the path of the file whose existence records that the user has seen the warning. It returns
-// "" if the user has no cache directory.
-func (c *cli) authWarningMarker() string {
+// authWarningMarkerPath returns the path of the marker file, which exists once the user has seen the warning that
+// authentication is off. It returns "" if the user has no cache directory.
+func (c *cli) authWarningMarkerPath() string {
 	dir := c.getenv("XDG_CACHE_HOME")
 	if dir == "" && c.getenv("HOME") != "" {
 		dir = filepath.Join(c.getenv("HOME"), ".cache")

@@ -19,10 +19,10 @@ import (
 // stdioPath is the file name that means standard input or standard output.
 const stdioPath = "-"
 
-type saveFlags struct{ withOutput, stale, force bool }
+type snapshotSaveFlags struct{ withOutput, stale, force bool }
 
-// checkedBackup describes a backup that was read to the end and verified.
-type checkedBackup struct {
+// verifiedBackup describes a backup that was read to the end and verified.
+type verifiedBackup struct {
 	about  backup.Metadata
 	totals backup.Totals
 	bytes  uint64
@@ -30,10 +30,10 @@ type checkedBackup struct {
 
 // saveBackup downloads a backup to path and prints a summary. A regular file is replaced atomically. Standard output,
 // devices and pipes receive the data as it arrives.
-func (c *cli) saveBackup(ctx context.Context, cl *client.Client, path string, flags saveFlags) error {
+func (c *cli) saveBackup(ctx context.Context, cl *client.Client, path string, flags snapshotSaveFlags) error {
 	info, err := os.Stat(path)
 	exists := err == nil
-	var checked checkedBackup
+	var checked verifiedBackup
 	prefix := "wrote " + path
 	switch {
 	case path == stdioPath || (exists && c.isStdout(info)):
@@ -45,21 +45,21 @@ func (c *cli) saveBackup(ctx context.Context, cl *client.Client, path string, fl
 		// Only the backup may go to standard output, so redirect all other output.
 		c.out = c.errOut
 		prefix = "wrote to standard output:"
-		checked, err = runInterruptibly(ctx, func() (checkedBackup, error) { return streamBackup(ctx, cl, out, flags) })
+		checked, err = runInterruptibly(ctx, func() (verifiedBackup, error) { return streamBackup(ctx, cl, out, flags) })
 		if err == nil && c.quiet && !c.wantsJSONOrYAML() {
 			return nil
 		}
 	case exists && info.IsDir():
 		return usageErrorf("%s is a directory", path).
 			WithHint("name a file in it: %s", filepath.Join(path, "saltpeter.backup"))
-	case exists && !flags.force && storesData(info):
+	case exists && !flags.force && isFileOrDisk(info):
 		return saltpeter.Errorf(saltpeter.CodeConflict, "%s already exists", path).WithHint("--force overwrites it")
 	case exists && !info.Mode().IsRegular():
-		checked, err = runInterruptibly(ctx, func() (checkedBackup, error) {
-			return saveToDevice(ctx, cl, path, flags)
+		checked, err = runInterruptibly(ctx, func() (verifiedBackup, error) {
+			return saveBackupToDevice(ctx, cl, path, flags)
 		})
 	default:
-		checked, err = saveToFile(ctx, cl, path, flags)
+		checked, err = saveBackupToFile(ctx, cl, path, flags)
 	}
 	if err != nil {
 		return err
@@ -81,8 +81,8 @@ func (c *cli) isStdout(info fs.FileInfo) bool {
 	return err == nil && os.SameFile(info, stdoutInfo)
 }
 
-// storesData reports whether info describes a regular file or a disk, whose content a backup would overwrite.
-func storesData(info fs.FileInfo) bool {
+// isFileOrDisk reports whether info describes a regular file or a disk, whose content a backup would overwrite.
+func isFileOrDisk(info fs.FileInfo) bool {
 	return info.Mode().IsRegular() || isBlockDevice(info)
 }
 
@@ -90,11 +90,11 @@ func isBlockDevice(info fs.FileInfo) bool {
 	return info.Mode()&(fs.ModeDevice|fs.ModeCharDevice) == fs.ModeDevice
 }
 
-// saveToFile downloads a backup to a temporary file, verifies it, and then moves it into place. Afterwards path holds
-// either a complete backup or its previous content.
-func saveToFile(
-	ctx context.Context, cl *client.Client, path string, flags saveFlags,
-) (checked checkedBackup, err error) {
+// saveBackupToFile downloads a backup to a temporary file, verifies it, and then moves it into place. Afterwards path
+// holds either a complete backup or its previous content.
+func saveBackupToFile(
+	ctx context.Context, cl *client.Client, path string, flags snapshotSaveFlags,
+) (checked verifiedBackup, err error) {
 	target, err := resolveSymlinks(path)
 	if err != nil {
 		return checked, fileError("write", path, err)
@@ -138,10 +138,10 @@ func resolveSymlinks(path string) (string, error) {
 	return "", unix.ELOOP
 }
 
-// saveToDevice writes a backup to a device or a named pipe.
-func saveToDevice(
-	ctx context.Context, cl *client.Client, path string, flags saveFlags,
-) (checked checkedBackup, err error) {
+// saveBackupToDevice writes a backup to a device or a named pipe.
+func saveBackupToDevice(
+	ctx context.Context, cl *client.Client, path string, flags snapshotSaveFlags,
+) (checked verifiedBackup, err error) {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return checked, fileError("write", path, err)
@@ -159,8 +159,8 @@ func saveToDevice(
 
 // streamBackup downloads a backup to dst and verifies it along the way.
 func streamBackup(
-	ctx context.Context, cl *client.Client, dst io.Writer, flags saveFlags,
-) (checked checkedBackup, err error) {
+	ctx context.Context, cl *client.Client, dst io.Writer, flags snapshotSaveFlags,
+) (checked verifiedBackup, err error) {
 	r, w := io.Pipe()
 	verified := make(chan error, 1)
 	go func() {
@@ -182,8 +182,8 @@ func interruptedBackupError(err error) error {
 		WithHint("try again; the node's log has details")
 }
 
-// backupWriteError rewrites a file system error to name path, which is the file name that the user gave. Other errors,
-// such as those from the node, are returned unchanged.
+// backupWriteError rewords a file system error so that it mentions the path that the user gave. Other errors, such as
+// those from the node, are returned unchanged.
 func backupWriteError(path string, err error) error {
 	if _, ok := errors.AsType[*fs.PathError](err); ok {
 		return fileError("write", path, err)
@@ -192,7 +192,7 @@ func backupWriteError(path string, err error) error {
 }
 
 // verifyBackup reads a backup to the end, which verifies it, and returns its description.
-func verifyBackup(src io.Reader) (checked checkedBackup, err error) {
+func verifyBackup(src io.Reader) (checked verifiedBackup, err error) {
 	reader := &countingReader{src: src}
 	checked.about, checked.totals, err = backup.Read(reader, nil)
 	checked.bytes = reader.bytes
@@ -211,11 +211,11 @@ func (c *countingReader) Read(p []byte) (int, error) {
 }
 
 // readBackup reads and verifies the backup at path.
-func (c *cli) readBackup(ctx context.Context, path string) (checkedBackup, error) {
-	return runInterruptibly(ctx, func() (checkedBackup, error) {
+func (c *cli) readBackup(ctx context.Context, path string) (verifiedBackup, error) {
+	return runInterruptibly(ctx, func() (verifiedBackup, error) {
 		f, err := c.openBackup(path)
 		if err != nil {
-			return checkedBackup{}, err
+			return verifiedBackup{}, err
 		}
 		defer f.Close()
 		checked, err := verifyBackup(f)

@@ -33,7 +33,7 @@ type environment struct {
 	now         func() time.Time
 	localZone   *time.Location // this host's time zone
 	termWidth   int            // terminal width in columns, or 0 if unknown
-	// socketPath is the node's unix socket. It is used if no address is given and the user may open it.
+	// socketPath is the node's unix socket, which spctl uses if no address is given and the user may open the socket.
 	socketPath string
 }
 
@@ -42,12 +42,12 @@ type cli struct {
 	environment
 	addr        string
 	caFile      string
-	cred        credentials
+	cred        tokenFlags
 	authWarned  bool // suppresses the warning that authentication is off
 	quiet       bool
 	format      string
 	yamlDocs    int // number of YAML documents written so far
-	zone        zoneFlags
+	zone        timeZoneFlags
 	color       string
 	timeoutFlag string
 	timeout     time.Duration // parsed value of --timeout, or 0 if it is not given
@@ -69,7 +69,7 @@ func run(ctx context.Context, env environment, args []string) int {
 	if help.Len() > 0 {
 		c.stdout("%s", &help)
 	}
-	if _, silent := errors.AsType[exitError](err); err == nil || silent {
+	if _, silent := errors.AsType[silentExitError](err); err == nil || silent {
 		err = cmp.Or(c.outErr, err)
 	}
 	code := c.reportError(ctx, err)
@@ -90,7 +90,7 @@ func (c *cli) root() *cobra.Command {
 		Version:           version(),
 		Args:              c.rejectUnknownCommand,
 		RunE:              c.clientRunE(c.status),
-		PersistentPreRunE: c.checkFlags,
+		PersistentPreRunE: c.checkGlobalFlags,
 		SilenceErrors:     true,
 		SilenceUsage:      true,
 	}
@@ -148,9 +148,9 @@ func (c *cli) root() *cobra.Command {
 	return root
 }
 
-// checkFlags validates the global flags.
-func (c *cli) checkFlags(cmd *cobra.Command, _ []string) error {
-	if err := c.checkFormat(); err != nil {
+// checkGlobalFlags validates the flags that all commands share.
+func (c *cli) checkGlobalFlags(cmd *cobra.Command, _ []string) error {
+	if err := c.checkOutputFormat(); err != nil {
 		return err
 	}
 	if err := c.resolveZone(); err != nil {
@@ -256,7 +256,7 @@ func printRawList[T any](c *cli, l client.List[T]) error {
 	return c.printValue(api.Page[json.RawMessage]{Items: l.Raw, NextCursor: l.Next, Index: l.Index})
 }
 
-// printValue prints a Go value as JSON or YAML. Use printRaw for a node's response.
+// printValue prints a Go value as JSON or YAML. To print a node's response as received, use printRaw.
 func (c *cli) printValue(v any) error {
 	var b strings.Builder
 	enc := json.NewEncoder(&b)
@@ -267,26 +267,26 @@ func (c *cli) printValue(v any) error {
 	return c.printRaw(json.RawMessage(b.String()))
 }
 
-// exactArgs returns a validator that requires one argument for each name, in command-line order.
+// exactArgs returns a validator that requires exactly the named positional arguments, in the given order.
 func exactArgs(names ...string) cobra.PositionalArgs { return rangeArgs(len(names), names...) }
 
-// minArgs returns a validator that requires at least the given number of arguments, of which the first must not be
-// empty. The error message uses name for the missing arguments.
-func minArgs(required int, name string) cobra.PositionalArgs {
+// minArgs returns a validator that requires at least minCount arguments and rejects an empty first argument. The error
+// message refers to the missing arguments as argName.
+func minArgs(minCount int, argName string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
-		if len(args) < required || args[0] == "" {
-			return usageErrorf("%s is missing", name).WithHint("usage: %s", cmd.UseLine())
+		if len(args) < minCount || args[0] == "" {
+			return usageErrorf("%s is missing", argName).WithHint("usage: %s", cmd.UseLine())
 		}
 		return nil
 	}
 }
 
-// rangeArgs returns a validator that accepts one non-empty argument for each name. The first required arguments must be
-// given, and the rest are optional.
-func rangeArgs(required int, names ...string) cobra.PositionalArgs {
+// rangeArgs returns a validator that accepts from minCount to len(names) arguments, none of them empty. Error messages
+// refer to each argument by its entry in names.
+func rangeArgs(minCount int, names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
-		case len(args) < required:
+		case len(args) < minCount:
 			return usageErrorf("%s is missing", names[len(args)]).WithHint("usage: %s", cmd.UseLine())
 		case len(args) > len(names):
 			return usageErrorf("unexpected argument %q", args[len(names)]).WithHint("usage: %s", cmd.UseLine())

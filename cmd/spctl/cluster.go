@@ -29,14 +29,14 @@ func (c *cli) clusterCommand() *cobra.Command {
 		Use: "remove NODE", Short: "Remove a node from the cluster, by name or id", Args: exactArgs("NODE"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			resp, err := cl.RemoveMember(ctx, args[0], force)
-			return c.showRemoved(resp, err)
+			return c.showRemovedMember(resp, err)
 		}),
 	}
 	leave := &cobra.Command{
 		Use: "leave", Short: "Remove the node at the first address from the cluster", Args: exactArgs(),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
 			resp, err := cl.LeaveCluster(ctx, force)
-			return c.showRemoved(resp, err)
+			return c.showRemovedMember(resp, err)
 		}),
 	}
 	for _, sub := range []*cobra.Command{remove, leave} {
@@ -129,7 +129,7 @@ func (c *cli) showCluster(cluster *api.Cluster) {
 			leaderText += " · firing lag p99 " + formatMillis(*cluster.Schedules.LagMillis, " ")
 		}
 	}
-	c.stdout("Cluster   %s (%s) · %s · can lose %s\nLeader    %s\n", shortID(cluster.ID),
+	c.stdout("Cluster   %s (%s) · %s · can lose %s\nLeader    %s\n", shortClusterID(cluster.ID),
 		units.Count(cluster.Voters, "voter"), health, units.Count(cluster.CanLose, "node"), printable(leaderText))
 	if len(cluster.Members) > 0 {
 		t := &table{
@@ -146,12 +146,12 @@ func (c *cli) showCluster(cluster *api.Cluster) {
 	}
 	c.printWarnings(clusterWarnings(cluster)...)
 	if cluster.Schedules != nil {
-		c.stdout("%s\n", printable(c.scheduleLine(cluster.Schedules)))
+		c.stdout("%s\n", printable(c.scheduleSummaryLine(cluster.Schedules)))
 	}
 }
 
-// shortID returns the first group of a cluster's UUID, which is enough to distinguish clusters.
-func shortID(id string) string {
+// shortClusterID returns the first group of a cluster's UUID, which is enough to distinguish clusters.
+func shortClusterID(id string) string {
 	first, _, _ := strings.Cut(id, "-")
 	return printable(cmp.Or(first, "none"))
 }
@@ -212,8 +212,8 @@ func formatClockOffset(ms *int64) string {
 	return formatOptional(ms, "%+dms")
 }
 
-// formatMillis formats a number of milliseconds in a unit that is easy to read, such as "1m" for 69014. For
-// milliseconds and seconds, sep separates the number from the unit.
+// formatMillis formats a number of milliseconds in a unit that is easy to read, such as "1m" for 69014. Durations under
+// a minute have sep between the number and the unit.
 func formatMillis(ms int64, sep string) string {
 	d := time.Duration(ms) * time.Millisecond
 	switch {
@@ -234,9 +234,9 @@ func formatOptional[N int | int64 | uint64](n *N, format string) string {
 	return fmt.Sprintf(format, *n)
 }
 
-// scheduleLine returns a one-line summary of the cluster's jobs: their number, the next tick, and the running and
-// missed counts.
-func (c *cli) scheduleLine(s *api.Schedules) string {
+// scheduleSummaryLine returns one line with the number of jobs, when the next job is due, and the numbers of running
+// and missed runs.
+func (c *cli) scheduleSummaryLine(s *api.Schedules) string {
 	line := "Schedules " + units.Count(s.Jobs, "job")
 	if s.Next != nil {
 		dueIn := "now"
@@ -309,7 +309,8 @@ func clusterWarnings(cluster *api.Cluster) []string {
 	return warnings
 }
 
-// gossipNote returns a message suffix with the gossip state of an unreachable member, or "" if gossip has none.
+// gossipNote returns what the gossip protocol knows about an unreachable member, as a suffix for a warning. It returns
+// "" if gossip knows nothing about the member.
 func gossipNote(m *api.ClusterMember) string {
 	switch {
 	case m.Seen == "":
@@ -339,7 +340,7 @@ func (c *cli) clusterMembers(ctx context.Context, cl *client.Client, _ []string)
 }
 
 // clusterInit creates a cluster and waits until the node is its leader. The wait is needed because the node
-// reinitializes itself in between.
+// reinitializes itself before it becomes the leader.
 func (c *cli) clusterInit(ctx context.Context, cl *client.Client, forceInit bool) error {
 	initCluster := cl.InitCluster
 	if forceInit {
@@ -387,19 +388,19 @@ func (c *cli) transferLeader(ctx context.Context, cl *client.Client, args []stri
 			c.stdout("%s is already the leader (term %d)\n", printable(t.To), t.Term)
 		} else {
 			c.stdout("leadership %s → %s in %d ms (term %d)%s\n",
-				printable(t.From), printable(t.To), t.Millis, t.Term, c.transferImpact(ctx, cl, &before.Value, t.To))
+				printable(t.From), printable(t.To), t.Millis, t.Term, c.describeTransferImpact(ctx, cl, &before.Value, t.To))
 		}
 	})
 }
 
-// transferImpactTimeout limits how long transferImpact waits for the new leader.
+// transferImpactTimeout limits how long describeTransferImpact waits for the new leader.
 const transferImpactTimeout = 3 * time.Second
 
-// transferImpact describes the effect of a leadership transfer: how many ticks were recorded as missed since the state
-// in before, and how many wrapper connections stayed in place. It returns "" if the new leader has not scheduled a
-// future tick within transferImpactTimeout.
-func (c *cli) transferImpact(ctx context.Context, cl *client.Client, before *api.Cluster, leader string) string {
-	if before.Schedules == nil {
+// describeTransferImpact describes the effect of a leadership transfer: how many scheduled starts were missed since
+// oldState was fetched, and how many wrapper connections stayed in place. It returns "" if the new leader has not
+// scheduled a future start within transferImpactTimeout.
+func (c *cli) describeTransferImpact(ctx context.Context, cl *client.Client, oldState *api.Cluster, newLeader string) string {
+	if oldState.Schedules == nil {
 		return ""
 	}
 	ctx, cancel := context.WithTimeout(ctx, transferImpactTimeout)
@@ -408,7 +409,7 @@ func (c *cli) transferImpact(ctx context.Context, cl *client.Client, before *api
 		requestedAt := c.now()
 		resp, err := cl.Cluster(ctx)
 		current := &resp.Value
-		if err == nil && current.Leader == leader && isScheduledBeyond(current.Schedules, requestedAt) {
+		if err == nil && current.Leader == newLeader && isScheduledBeyond(current.Schedules, requestedAt) {
 			wrappers := 0
 			for i := range current.Members {
 				if w := current.Members[i].Wrappers; w != nil {
@@ -416,7 +417,7 @@ func (c *cli) transferImpact(ctx context.Context, cl *client.Client, before *api
 				}
 			}
 			// Missed covers the last 24 hours, so it can also drop as old ticks expire.
-			missed := max(int(current.Schedules.Missed)-int(before.Schedules.Missed), 0)
+			missed := max(int(current.Schedules.Missed)-int(oldState.Schedules.Missed), 0)
 			return fmt.Sprintf("; %s missed, %s untouched",
 				units.Count(missed, "start"), units.Count(wrappers, "wrapper connection"))
 		}
@@ -424,7 +425,7 @@ func (c *cli) transferImpact(ctx context.Context, cl *client.Client, before *api
 	return ""
 }
 
-// isScheduledBeyond reports whether the leader's next tick is after t, or there are no jobs to schedule.
+// isScheduledBeyond reports whether the next scheduled start is after t, or there are no jobs to schedule.
 func isScheduledBeyond(s *api.Schedules, t time.Time) bool {
 	if s == nil {
 		return false
@@ -435,7 +436,7 @@ func isScheduledBeyond(s *api.Schedules, t time.Time) bool {
 	return s.Next != nil && s.Next.Time().After(t)
 }
 
-func (c *cli) showRemoved(resp client.Answer[api.Removed], err error) error {
+func (c *cli) showRemovedMember(resp client.Answer[api.Removed], err error) error {
 	return printResponse(c, resp, err, func(r *api.Removed) {
 		c.stdout("%s is removed; %s left\n", printable(r.Name), units.Count(r.Voters, "voter"))
 	})
@@ -443,6 +444,6 @@ func (c *cli) showRemoved(resp client.Answer[api.Removed], err error) error {
 
 func (c *cli) clusterHealth(ctx context.Context, cl *client.Client, _ []string) error {
 	resp, err := cl.Health(ctx)
-	err = printResponse(c, resp, err, func(h *api.Health) { c.showChecks(h, "NODE", " — ") })
+	err = printResponse(c, resp, err, func(h *api.Health) { c.showHealthChecks(h, "NODE", " — ") })
 	return exitUnless(err, resp.Value.Healthy, exitFailed)
 }

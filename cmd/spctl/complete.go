@@ -46,8 +46,8 @@ func (c *cli) completeFlag(cmd *cobra.Command, flag string, complete completer) 
 	}
 }
 
-// completions returns the candidates from complete. Shell completion can't show errors, so it returns nil if no node
-// responds.
+// completions runs a completer and returns its candidates. Shell completion can't show errors, so the result is nil if
+// no node responds.
 func (c *cli) completions(ctx context.Context, complete completer) []string {
 	c.authWarned, c.quiet = true, true
 	cl, err := c.connect()

@@ -19,7 +19,7 @@ type configCheckResult struct {
 }
 
 func (c *cli) configCommand() *cobra.Command {
-	return c.groupCommand("config", "Check and push configuration files, show the active configuration and its history",
+	return c.parentCommand("config", "Check and push configuration files, show the active configuration and its history",
 		c.configCheckCommand(), c.configPushCommand(), c.configSourceCommand(), c.configReloadCommand(),
 		c.configHistoryCommand())
 }
@@ -47,7 +47,7 @@ func (c *cli) configCheckCommand() *cobra.Command {
 				if err := c.checkTargets(ctx, result); err != nil {
 					return err
 				}
-				c.checkDeletion(ctx, dir, result)
+				c.checkHistoryDeletion(ctx, dir, result)
 			}
 			return c.showConfigCheck(result)
 		},

@@ -19,15 +19,15 @@ import (
 const (
 	// maxConcurrentMatches is how many target expressions are sent to a node at the same time.
 	maxConcurrentMatches = 4
-	// maxUnknownNamed is how many unknown machines a warning lists by name.
-	maxUnknownNamed = 5
+	// maxListedUnknownMachines is how many unknown machines a warning lists by name.
+	maxListedUnknownMachines = 5
 )
 
-// expressionKey identifies a target expression, so that jobs with the same expression share one request.
-type expressionKey struct{ kind, targets string }
+// targetExpressionKey identifies a target expression, so that jobs with the same expression share one request.
+type targetExpressionKey struct{ kind, targets string }
 
-// matchResult holds a node's response for one target expression.
-type matchResult struct {
+// targetMatchResult holds a node's response for one target expression.
+type targetMatchResult struct {
 	job     *saltpeter.Job // the first job that uses the expression
 	matched api.Matched
 	err     error
@@ -40,13 +40,13 @@ func (c *cli) checkTargets(ctx context.Context, result *config.Result) error {
 	if err != nil {
 		return err
 	}
-	keyOf := func(j *saltpeter.Job) expressionKey {
-		return expressionKey{j.TargetType, strings.Join(j.Targets, "\x00")}
+	keyOf := func(j *saltpeter.Job) targetExpressionKey {
+		return targetExpressionKey{j.TargetType, strings.Join(j.Targets, "\x00")}
 	}
-	matches := map[expressionKey]*matchResult{}
+	matches := map[targetExpressionKey]*targetMatchResult{}
 	for _, j := range result.Jobs {
 		if matches[keyOf(j)] == nil {
-			matches[keyOf(j)] = &matchResult{job: j}
+			matches[keyOf(j)] = &targetMatchResult{job: j}
 		}
 	}
 	var g errgroup.Group
@@ -73,21 +73,21 @@ func (c *cli) checkTargets(ctx context.Context, result *config.Result) error {
 	return nil
 }
 
-// checkDeletion adds a warning to result if the limits in the files would delete stored history. It finds out with a
-// dry run of a push.
-func (c *cli) checkDeletion(ctx context.Context, dir string, result *config.Result) {
+// checkHistoryDeletion adds a warning to result if the limits in the configuration files would delete stored history.
+// To find out, it pushes the files to a node as a dry run.
+func (c *cli) checkHistoryDeletion(ctx context.Context, dir string, result *config.Result) {
 	if !result.OK() {
 		return
 	}
 	files, _ := config.ReadDir(dir) // result already has these problems
-	dryRun, err := c.sendPush(ctx, api.ConfigPush{Files: filesToSend(files), DryRun: true})
+	dryRun, err := c.sendConfigPush(ctx, api.ConfigPush{Files: filesToSend(files), DryRun: true})
 	if err != nil {
 		c.stderr("%s can't tell whether these files delete history: %s\n",
 			c.colorize(yellow, "!"), printable(err.Error()))
 		return
 	}
 	if changes := dryRun.Value.Changes; changes != nil && changes.Deletes != (api.Deletion{}) {
-		result.AddSettingsProblem(config.LevelWarning, deletionText(changes.Deletes), "check their numbers and units")
+		result.AddSettingsProblem(config.LevelWarning, historyDeletionText(changes.Deletes), "check their numbers and units")
 	}
 }
 
@@ -118,7 +118,7 @@ func checkMaintenanceMachines(ctx context.Context, cl *client.Client, result *co
 
 // fetch asks a node to match the expression and stores the response in m. An error about the expression itself is
 // stored in m.err, and any other error is returned.
-func (m *matchResult) fetch(ctx context.Context, cl *client.Client) error {
+func (m *targetMatchResult) fetch(ctx context.Context, cl *client.Client) error {
 	resp, err := cl.Match(ctx, m.job.TargetType, m.job.Targets)
 	switch saltpeter.CodeOf(err) {
 	case saltpeter.CodeConfig, saltpeter.CodeInvalid, saltpeter.CodeTooLarge:
@@ -130,7 +130,7 @@ func (m *matchResult) fetch(ctx context.Context, cl *client.Client) error {
 }
 
 // addProblems adds the expression's errors and warnings to result, as problems of the given job.
-func (m *matchResult) addProblems(result *config.Result, job string) {
+func (m *targetMatchResult) addProblems(result *config.Result, job string) {
 	if e, ok := errors.AsType[*saltpeter.Error](m.err); ok {
 		level := config.LevelError
 		if e.Code == saltpeter.CodeTooLarge {
@@ -148,10 +148,10 @@ func (m *matchResult) addProblems(result *config.Result, job string) {
 	switch {
 	case len(m.matched.Machines) == 0:
 		result.AddTargetsProblem(job, config.LevelWarning, "matches no machine now", "a run would end as no-targets")
-	case len(unknown) > maxUnknownNamed:
+	case len(unknown) > maxListedUnknownMachines:
 		result.AddTargetsProblem(job, config.LevelWarning,
-			fmt.Sprintf("%s and %d more: %s", strings.Join(unknown[:maxUnknownNamed], ", "),
-				len(unknown)-maxUnknownNamed, unknownMachineText(m.matched.Launcher)), "")
+			fmt.Sprintf("%s and %d more: %s", strings.Join(unknown[:maxListedUnknownMachines], ", "),
+				len(unknown)-maxListedUnknownMachines, unknownMachineText(m.matched.Launcher)), "")
 	case len(unknown) > 0:
 		result.AddTargetsProblem(job, config.LevelWarning,
 			strings.Join(unknown, ", ")+": "+unknownMachineText(m.matched.Launcher), "")

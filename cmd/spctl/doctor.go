@@ -41,13 +41,13 @@ func (c *cli) doctorCommand() *cobra.Command {
 
 func (c *cli) doctor(ctx context.Context, cl *client.Client, machines []string) error {
 	resp, err := cl.Doctor(ctx, machines)
-	err = printResponse(c, resp, err, func(h *api.Health) { c.showChecks(h, "WHERE", ": ") })
+	err = printResponse(c, resp, err, func(h *api.Health) { c.showHealthChecks(h, "WHERE", ": ") })
 	return exitUnless(err, resp.Value.Healthy, exitFailed)
 }
 
-// showChecks prints a table of health checks. locationHeader is the title of the node or machine column, and hintSep
-// separates each finding from its suggested fix.
-func (c *cli) showChecks(h *api.Health, locationHeader, hintSep string) {
+// showHealthChecks prints a table of health checks. locationHeader is the title of the node or machine column, and
+// hintSep separates each finding from its suggested fix.
+func (c *cli) showHealthChecks(h *api.Health, locationHeader, hintSep string) {
 	t := &table{header: []string{"LEVEL", "CHECK", locationHeader, "FOUND"}}
 	for i := range h.Checks {
 		check := &h.Checks[i]

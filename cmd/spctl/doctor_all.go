@@ -101,15 +101,15 @@ func groupFaults(checks []api.Check) []*faultGroup {
 	return faults
 }
 
-// location returns the affected machines, or the node if there are none. Unless all is true, it names only the first
-// few machines.
-func (f *faultGroup) location(all bool) string {
+// location returns the names of the affected machines, or the node's name if no machine is affected. Unless listAll is
+// true, it names only the first few machines.
+func (f *faultGroup) location(listAll bool) string {
 	const maxNamed = 3
 	n := len(f.machines)
 	switch {
 	case n == 0:
 		return f.Node
-	case all || n <= maxNamed:
+	case listAll || n <= maxNamed:
 		return strings.Join(f.machines, " ")
 	default:
 		return fmt.Sprintf("%s and %d more", strings.Join(f.machines[:maxNamed], " "), n-maxNamed)

@@ -105,15 +105,15 @@ func (c *cli) exec(ctx context.Context, body api.ExecBody, maybeTarget string, f
 	if follow {
 		return c.followStart(ctx, cl, &resp.Value)
 	}
-	return c.printStarted(resp)
+	return c.printStartedRun(resp)
 }
 
-// confirmExec rejects a command that begins with a machine's name. On a terminal, it also asks for confirmation before
-// a run on many machines.
+// confirmExec guards against mistakes in spctl exec. It rejects a command whose first word is a machine's name and, on
+// a terminal, asks for confirmation before a run on many machines.
 func (c *cli) confirmExec(ctx context.Context, cl *client.Client, body api.ExecBody, firstWord string, yes bool) error {
 	reqCtx, cancel := c.requestContext(ctx)
 	defer cancel()
-	if isMachine(reqCtx, cl, firstWord) {
+	if matchesKnownMachine(reqCtx, cl, firstWord) {
 		return usageErrorf("%q could be a machine or the command", firstWord).
 			WithHint("separate machines with commas, and put -- before the command")
 	}
@@ -130,8 +130,8 @@ func (c *cli) confirmExec(ctx context.Context, cl *client.Client, body api.ExecB
 	return nil
 }
 
-// printStarted prints a newly started run that spctl does not follow.
-func (c *cli) printStarted(resp client.Answer[api.Run]) error {
+// printStartedRun prints a newly started run that spctl does not follow.
+func (c *cli) printStartedRun(resp client.Answer[api.Run]) error {
 	if c.wantsJSONOrYAML() {
 		return c.printRaw(resp.Raw)
 	}

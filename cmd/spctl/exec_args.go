@@ -16,8 +16,9 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// parseExecCommand parses the words after TARGETS, which are more options followed by the command, and returns the
-// command. It rejects words that could belong to either, because a wrong guess would run the wrong command.
+// parseExecCommand returns the command to run, given the words after TARGETS. It first parses any spctl options that
+// precede the command. It rejects a word that could belong to either spctl or the command, because a wrong guess would
+// run the wrong command.
 func parseExecCommand(cmd *cobra.Command, words []string) ([]string, error) {
 	flags := cmd.Flags()
 	var err error
@@ -73,9 +74,9 @@ func parseLeadingFlags(cmd *cobra.Command, words []string) ([]string, error) {
 	return cmd.Flags().Args(), nil
 }
 
-// isMachine reports whether word names a known machine, directly, in a list or as a pattern. It returns false if the
-// request fails, because starting the run will then fail with a more useful error.
-func isMachine(ctx context.Context, cl *client.Client, word string) bool {
+// matchesKnownMachine reports whether word, read as a name, a list or a pattern, matches a known machine. It returns
+// false if the request fails, because starting the run will then fail with a more useful error.
+func matchesKnownMachine(ctx context.Context, cl *client.Client, word string) bool {
 	if word == "" {
 		return false
 	}
@@ -89,8 +90,8 @@ func isMachine(ctx context.Context, cl *client.Client, word string) bool {
 
 var characterClass = regexp.MustCompile(`\[[^]]*\]`)
 
-// parseExecTargets returns the target type and the targets for the given --type value and TARGETS argument. Without a
-// type, text that contains commas is a list.
+// parseExecTargets returns the target type and the targets, given the --type value and the TARGETS argument. If --type
+// is empty, an argument with commas is read as a list of machines.
 func parseExecTargets(kind, text string) (string, []string, error) {
 	hasCommas := strings.Contains(characterClass.ReplaceAllString(text, ""), ",") // web-[1,2] is a glob
 	if kind == "" && hasCommas {

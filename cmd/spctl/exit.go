@@ -42,17 +42,17 @@ var exitCodes = map[saltpeter.ErrorCode]int{
 	saltpeter.CodeInternal:        exitFailed,
 }
 
-// exitError makes spctl exit with the given code without printing an error message.
-type exitError int
+// silentExitError makes spctl exit with the given code without printing an error message.
+type silentExitError int
 
-func (e exitError) Error() string { return fmt.Sprintf("exit code %d", int(e)) }
+func (e silentExitError) Error() string { return fmt.Sprintf("exit code %d", int(e)) }
 
 // reportError prints err, if there is anything to print, and returns the exit code for it.
 func (c *cli) reportError(ctx context.Context, err error) int {
 	if err == nil {
 		return 0
 	}
-	if silent, ok := errors.AsType[exitError](err); ok {
+	if silent, ok := errors.AsType[silentExitError](err); ok {
 		return int(silent)
 	}
 	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
@@ -79,10 +79,10 @@ func (c *cli) staleWarning() string {
 	return text + ": nothing new starts until there is a leader"
 }
 
-// printClientWarnings warns on standard error if the responses were stale or authentication is off. It prints nothing
-// after an error in JSON, so that standard error stays valid JSON.
+// printClientWarnings warns on standard error if the responses were stale or authentication is off. If an error was
+// already printed there as JSON, it prints nothing, so that standard error stays valid JSON.
 func (c *cli) printClientWarnings(err error) {
-	if _, silent := errors.AsType[exitError](err); err != nil && !silent && c.wantsJSONOrYAML() {
+	if _, silent := errors.AsType[silentExitError](err); err != nil && !silent && c.wantsJSONOrYAML() {
 		return
 	}
 	if c.client.Stale() {

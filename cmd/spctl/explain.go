@@ -55,7 +55,7 @@ func (c *cli) explainCommand() *cobra.Command {
 			case f.hasExpr:
 				return usageErrorf("--job and --expr can't be combined")
 			case f.filesDir != "":
-				return c.explainFiles(f.job, f)
+				return c.explainJobFromFiles(f.job, f)
 			default:
 				return c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
 					return c.explainJob(ctx, cl, f.job, f)
@@ -78,8 +78,8 @@ func (c *cli) explainCommand() *cobra.Command {
 	return cmd
 }
 
-// explainFiles prints when a job would be due according to configuration files that are not active yet.
-func (c *cli) explainFiles(name string, f explainFlags) error {
+// explainJobFromFiles prints when a job would be due according to configuration files that are not active yet.
+func (c *cli) explainJobFromFiles(name string, f explainFlags) error {
 	after, err := f.startTime(c)
 	if err != nil {
 		return err
@@ -109,7 +109,7 @@ func (c *cli) explainFiles(name string, f explainFlags) error {
 	return c.showExplanation(f, &explanation)
 }
 
-// affectsSchedule reports whether the error p makes job's schedule unreliable, although the job itself could be parsed.
+// affectsSchedule reports whether a configuration error makes the schedule of a successfully parsed job unreliable.
 // That happens if the job or one of its calendars is defined twice.
 func affectsSchedule(p saltpeter.Problem, job *saltpeter.Job) bool {
 	isUnder := func(path string) bool { return p.Path == path || strings.HasPrefix(p.Path, path+".") }
@@ -121,14 +121,15 @@ func affectsSchedule(p saltpeter.Problem, job *saltpeter.Job) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return isUnder(calendars + "." + name) })
 }
 
-// describeTriggers describes the successes and the failure of other jobs that start a job. It ignores empty names.
-func describeTriggers(successes []string, failure string) (triggers []string) {
-	names := slices.DeleteFunc(slices.Clone(successes), func(name string) bool { return name == "" })
+// describeTriggers returns phrases for the results of other jobs that start a job, such as "dump and sync" or "a
+// failure of backup". It ignores empty job names.
+func describeTriggers(afterSuccessOf []string, afterFailureOf string) (triggers []string) {
+	names := slices.DeleteFunc(slices.Clone(afterSuccessOf), func(name string) bool { return name == "" })
 	if len(names) > 0 {
 		triggers = append(triggers, strings.Join(names, " and "))
 	}
-	if failure != "" {
-		triggers = append(triggers, "a failure of "+failure)
+	if afterFailureOf != "" {
+		triggers = append(triggers, "a failure of "+afterFailureOf)
 	}
 	return triggers
 }
@@ -198,7 +199,8 @@ func (c *cli) explainExpr(f explainFlags) error {
 	return c.showExplanation(f, &explanation)
 }
 
-// printExprErrors prints the errors of a schedule expression, underlining the invalid part. It returns an exitError.
+// printExprErrors prints the errors of a schedule expression, underlining the invalid part. It returns a
+// silentExitError.
 func (c *cli) printExprErrors(expr string, errs cronexpr.Errors) error {
 	for _, e := range errs {
 		c.stderr("%s %s: %s\n", c.colorize(red, "error:"), e.Field, printable(e.Msg))
@@ -214,7 +216,7 @@ func (c *cli) printExprErrors(expr string, errs cronexpr.Errors) error {
 			c.stderr("  %s\n", printable(e.Hint))
 		}
 	}
-	return exitError(exitInvalidConfig)
+	return silentExitError(exitInvalidConfig)
 }
 
 func runeCount(s string) int { return len([]rune(s)) }
@@ -225,8 +227,8 @@ func utcOffset(at time.Time, zone *time.Location) int {
 	return offset
 }
 
-// zoneLabel returns the name to display for zone. The local zone has only abbreviations such as CET and CEST, so it is
-// labeled "this host" if the first and last of times have different ones.
+// zoneLabel returns the name to display for a time zone. For the local zone, that is an abbreviation such as CET, or
+// "this host" if the abbreviation differs between the first and the last of the given times.
 func zoneLabel(zone *time.Location, times []time.Time) string {
 	if zone != time.Local || len(times) == 0 {
 		return zone.String()
@@ -277,12 +279,12 @@ func (c *cli) showExplanation(f explainFlags, explanation *cronexpr.Explanation)
 	if zonesDiffer { // the dates are in the job's zone, not the user's
 		zoneSuffix = " in " + zone
 	}
-	c.showDaysOff(explanation.Off, zoneSuffix)
+	c.showExcludedDays(explanation.Off, zoneSuffix)
 	return nil
 }
 
-// showDaysOff prints the excluded days. Consecutive days with the same reason share a line.
-func (c *cli) showDaysOff(days []cronexpr.SkippedDay, zoneSuffix string) {
+// showExcludedDays prints the days that a schedule excludes. Consecutive days with the same reason share a line.
+func (c *cli) showExcludedDays(days []cronexpr.SkippedDay, zoneSuffix string) {
 	for len(days) > 0 {
 		n := 1
 		for n < len(days) && days[n].For == days[0].For && isNextDay(days[n-1].Day, days[n].Day) {
@@ -299,8 +301,8 @@ func (c *cli) showDaysOff(days []cronexpr.SkippedDay, zoneSuffix string) {
 	}
 }
 
-// isNextDay reports whether next is the day after day. Both are dates in the form 2006-01-02.
-func isNextDay(day, next string) bool {
-	at, err := time.Parse(time.DateOnly, day)
-	return err == nil && at.AddDate(0, 0, 1).Format(time.DateOnly) == next
+// isNextDay reports whether secondDate is one day after firstDate. Both have the form 2006-01-02.
+func isNextDay(firstDate, secondDate string) bool {
+	at, err := time.Parse(time.DateOnly, firstDate)
+	return err == nil && at.AddDate(0, 0, 1).Format(time.DateOnly) == secondDate
 }

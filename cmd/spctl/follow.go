@@ -32,9 +32,9 @@ const (
 	maxPartialLine     = 64 << 10         // bytes buffered of a line that has no newline yet
 )
 
-// follower prints a run's state changes and output as they happen, until the run finishes or all selected machines have
-// ended. It starts a goroutine for each machine's output. All goroutines end before follow returns.
-type follower struct {
+// runFollower prints a run's state changes and output as they happen, until the run finishes or all selected machines
+// have ended. It starts a goroutine for each machine's output. All goroutines end before the follow method returns.
+type runFollower struct {
 	c             *cli
 	cl            *client.Client
 	runID         string
@@ -55,8 +55,8 @@ type follower struct {
 	outMu sync.Mutex // keeps lines of different machines from interleaving
 }
 
-func newFollower(c *cli, cl *client.Client, runID string, machines []string) *follower {
-	f := &follower{
+func newRunFollower(c *cli, cl *client.Client, runID string, machines []string) *runFollower {
+	f := &runFollower{
 		c: c, cl: cl, runID: runID, printedStates: map[string]string{}, streams: map[string]*outputStream{},
 		tail: -1, liveSlots: make(chan struct{}, maxLiveStreams), endedSlots: make(chan struct{}, maxEndedStreams),
 	}
@@ -70,7 +70,7 @@ func newFollower(c *cli, cl *client.Client, runID string, machines []string) *fo
 }
 
 // follow prints the run's progress until the end, and returns the run's last state.
-func (f *follower) follow(ctx context.Context) (client.Answer[api.Run], error) {
+func (f *runFollower) follow(ctx context.Context) (client.Answer[api.Run], error) {
 	ctx, cancel := context.WithCancel(ctx)
 	run, err := f.watch(ctx)
 	if err != nil {
@@ -81,7 +81,7 @@ func (f *follower) follow(ctx context.Context) (client.Answer[api.Run], error) {
 	return run, cmp.Or(err, streamErr)
 }
 
-func (f *follower) watch(ctx context.Context) (run client.Answer[api.Run], err error) {
+func (f *runFollower) watch(ctx context.Context) (run client.Answer[api.Run], err error) {
 	tag, lastResponse := "", f.c.now()
 	for {
 		resp, newTag, err := f.cl.WaitRun(ctx, f.runID, tag, longPollTimeout)
@@ -103,9 +103,13 @@ func (f *follower) watch(ctx context.Context) (run client.Answer[api.Run], err e
 	}
 }
 
-// waitIfTransient handles the result of a request while following. If err is nil, it updates *lastResponse. If err may
-// be temporary, because a node is restarting or a leader is being elected, it waits and returns nil so that the caller
-// retries. It returns all other errors, and also temporary ones once *lastResponse is more than followRetryTimeout ago.
+// waitIfTransient decides whether spctl keeps following a run after a request that returned err. A nil result means
+// that it does.
+//
+//   - After a success, it sets *lastResponse to the current time.
+//   - After a transient error, such as a node restart or a leader election, it waits and returns nil so that the caller
+//     retries. Once *lastResponse is older than followRetryTimeout, it returns the error instead.
+//   - Any other error is returned.
 func (c *cli) waitIfTransient(ctx context.Context, err error, lastResponse *time.Time) error {
 	if err == nil {
 		*lastResponse = c.now()
@@ -129,7 +133,7 @@ func (c *cli) printRetrying(err error) {
 }
 
 // update prints the machines' state changes and starts streaming the output of machines that have started.
-func (f *follower) update(ctx context.Context, run *api.Run) error {
+func (f *runFollower) update(ctx context.Context, run *api.Run) error {
 	if run.Counts["total"] == 0 {
 		return nil // the run's machines are not known yet, or it has none
 	}
@@ -137,10 +141,10 @@ func (f *follower) update(ctx context.Context, run *api.Run) error {
 	if err != nil {
 		return err
 	}
-	if err := f.checkSelected(ctx, machines.Items); err != nil {
+	if err := f.checkSelectedMachines(ctx, machines.Items); err != nil {
 		return err
 	}
-	width := prefixWidth(machines.Items)
+	width := machinePrefixWidth(machines.Items)
 	single := len(machines.Items) == 1 || len(f.selected) == 1
 	if f.raw && !single {
 		return rawNeedsOneMachineError(machines.Items)
@@ -164,7 +168,7 @@ func (f *follower) update(ctx context.Context, run *api.Run) error {
 			stream.markEnded()
 		}
 		if f.showStates && m.Final() {
-			f.printResult(m, width)
+			f.printMachineResult(m, width)
 		}
 	}
 	f.selectedEnded = f.selected != nil && f.allSelectedEnded(machines.Items)
@@ -172,7 +176,7 @@ func (f *follower) update(ctx context.Context, run *api.Run) error {
 }
 
 // allSelectedEnded reports whether all selected machines have a final result and none is still running.
-func (f *follower) allSelectedEnded(machines []api.Machine) bool {
+func (f *runFollower) allSelectedEnded(machines []api.Machine) bool {
 	for i := range machines {
 		if m := &machines[i]; f.selected[m.Machine] && (!m.Final() || m.Back) {
 			return false
@@ -183,8 +187,8 @@ func (f *follower) allSelectedEnded(machines []api.Machine) bool {
 
 // shouldStream reports whether m's output should be streamed now. With JSON output, a machine that ended without output
 // is included too, so that its empty output is reported.
-func (f *follower) shouldStream(m *api.Machine) bool {
-	if f.failedOnly && !isFailure(m) {
+func (f *runFollower) shouldStream(m *api.Machine) bool {
+	if f.failedOnly && !isFailedMachine(m) {
 		return false
 	}
 	if f.hideOutput {
@@ -196,8 +200,9 @@ func (f *follower) shouldStream(m *api.Machine) bool {
 	return f.c.wantsJSONOrYAML() && m.Final()
 }
 
-// checkSelected returns an error if a selected machine is not in the run, because its output would never arrive.
-func (f *follower) checkSelected(ctx context.Context, machines []api.Machine) error {
+// checkSelectedMachines returns an error if a selected machine is not in the run, because its output would never
+// arrive.
+func (f *runFollower) checkSelectedMachines(ctx context.Context, machines []api.Machine) error {
 	missing := maps.Clone(f.selected)
 	for i := range machines {
 		delete(missing, machines[i].Machine)
@@ -209,8 +214,8 @@ func (f *follower) checkSelected(ctx context.Context, machines []api.Machine) er
 	return nil
 }
 
-// printResult prints a machine's final state after all its output has been printed.
-func (f *follower) printResult(m *api.Machine, width int) {
+// printMachineResult prints a machine's final state after all its output has been printed.
+func (f *runFollower) printMachineResult(m *api.Machine, width int) {
 	stream := f.streams[m.Machine]
 	if stream == nil || f.printedStates[m.Machine] == m.State {
 		f.printStateIfChanged(m, width)
@@ -224,20 +229,20 @@ func (f *follower) printResult(m *api.Machine, width int) {
 	})
 }
 
-func (f *follower) printStateIfChanged(m *api.Machine, width int) {
+func (f *runFollower) printStateIfChanged(m *api.Machine, width int) {
 	if f.printedStates[m.Machine] != m.State {
 		f.printedStates[m.Machine] = m.State
 		f.printState(m, width)
 	}
 }
 
-func (f *follower) printState(m *api.Machine, width int) {
+func (f *runFollower) printState(m *api.Machine, width int) {
 	state := machineStateCell(m)
 	line := state.text
 	switch {
 	case m.State == "ok":
 		line = "✓ ok"
-	case m.Final() && !isSkipped(m.State):
+	case m.Final() && !isSkippedState(m.State):
 		line = "✗ " + m.State
 		if m.Code != nil {
 			line += fmt.Sprintf(" %d", *m.Code)
@@ -251,7 +256,7 @@ func (f *follower) printState(m *api.Machine, width int) {
 	}
 	f.outMu.Lock()
 	defer f.outMu.Unlock()
-	f.c.stderr("%s  %s\n", padName(m.Machine, width), f.c.colorize(state.color, printable(line)))
+	f.c.stderr("%s  %s\n", padMachineName(m.Machine, width), f.c.colorize(state.color, printable(line)))
 }
 
 // outputStream tracks the goroutine that reads one machine's output.
@@ -278,7 +283,7 @@ func (s *outputStream) isRunning() bool {
 
 // startStream starts a goroutine that prints m's output until m has a final result. If m was assumed lost and has
 // reconnected, only the output stored so far is printed.
-func (f *follower) startStream(ctx context.Context, m *api.Machine, w *lineWriter) {
+func (f *runFollower) startStream(ctx context.Context, m *api.Machine, w *lineWriter) {
 	ctx, cancel := context.WithCancel(ctx)
 	stream := &outputStream{cancel, make(chan struct{}), make(chan struct{})}
 	f.streams[m.Machine] = stream
@@ -289,7 +294,7 @@ func (f *follower) startStream(ctx context.Context, m *api.Machine, w *lineWrite
 	f.group.Go(func() error {
 		defer close(stream.done)
 		defer cancel()
-		semaphore := f.acquireSlot(ctx, stream)
+		semaphore := f.acquireStreamSlot(ctx, stream)
 		if semaphore == nil {
 			return nil
 		}
@@ -303,7 +308,7 @@ func (f *follower) startStream(ctx context.Context, m *api.Machine, w *lineWrite
 }
 
 // printOutput writes a machine's output to w. With JSON or YAML output, it prints the API's chunks instead.
-func (f *follower) printOutput(ctx context.Context, machine string, follow bool, w *lineWriter) error {
+func (f *runFollower) printOutput(ctx context.Context, machine string, follow bool, w *lineWriter) error {
 	if f.c.wantsJSONOrYAML() {
 		return f.cl.Pieces(ctx, f.runID, machine, follow, func(chunk json.RawMessage) error {
 			f.outMu.Lock()
@@ -333,10 +338,10 @@ func (f *follower) printOutput(ctx context.Context, machine string, follow bool,
 	return err
 }
 
-// acquireSlot waits for a free stream slot and returns the semaphore that it came from, which the caller must release.
-// It returns nil if ctx ends first. A machine that has ended uses endedSlots, so that it does not wait for running
-// machines.
-func (f *follower) acquireSlot(ctx context.Context, stream *outputStream) chan struct{} {
+// acquireStreamSlot waits until the concurrency limit allows another output stream. It returns the semaphore that the
+// caller must release, or nil if ctx ends first. Machines that have ended use a separate semaphore, so that they do not
+// wait for running machines.
+func (f *runFollower) acquireStreamSlot(ctx context.Context, stream *outputStream) chan struct{} {
 	select {
 	case f.liveSlots <- struct{}{}:
 		return f.liveSlots
@@ -352,24 +357,24 @@ func (f *follower) acquireSlot(ctx context.Context, stream *outputStream) chan s
 	}
 }
 
-// newWriter returns the writer for a machine's output. Unless single is true, each line is prefixed with the machine's
+// newWriter returns the writer for a machine's output. Unless omitPrefix is true, each line starts with the machine's
 // name.
-func (f *follower) newWriter(machine string, width int, single bool) *lineWriter {
+func (f *runFollower) newWriter(machine string, width int, omitPrefix bool) *lineWriter {
 	w := &lineWriter{out: f.c.out, mu: &f.outMu, sanitize: f.c.stdoutTTY && !f.raw}
-	if !single {
-		w.prefix = f.c.colorize(faint, padName(machine, width)+" │ ")
+	if !omitPrefix {
+		w.prefix = f.c.colorize(faint, padMachineName(machine, width)+" │ ")
 	}
 	return w
 }
 
-// padName truncates name to maxPrefixWidth columns and pads it to width.
-func padName(name string, width int) string {
+// padMachineName truncates a name to maxPrefixWidth columns and pads it to the given width.
+func padMachineName(name string, width int) string {
 	name = text.Trim(printable(name), maxPrefixWidth)
 	return text.Pad(name, width, ' ')
 }
 
-// lineWriter writes complete lines, each with a prefix. If it has no prefix and does not sanitize, it writes bytes as
-// they arrive.
+// lineWriter writes a machine's output in complete lines, each with a prefix. If it has neither a prefix to add nor
+// text to sanitize, it passes bytes through as they arrive.
 type lineWriter struct {
 	out      io.Writer
 	mu       *sync.Mutex // guards out
@@ -418,8 +423,8 @@ func (w *lineWriter) writeNote(text string) error {
 	return err
 }
 
-// Write implements io.Writer. When writing complete lines, it buffers an incomplete last line until its newline
-// arrives.
+// Write implements io.Writer. Unless w passes bytes straight through, an incomplete last line is buffered until its
+// newline arrives.
 func (w *lineWriter) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -106,7 +106,7 @@ func TestStartFollowSucceeds(t *testing.T) {
 func TestFollowEndsLastLineOnTerminal(t *testing.T) {
 	for _, tty := range []bool{true, false} {
 		var out syncBuffer
-		f := newFollower(&cli{environment: environment{out: &out, stdoutTTY: tty}}, nil, "r", nil)
+		f := newRunFollower(&cli{environment: environment{out: &out, stdoutTTY: tty}}, nil, "r", nil)
 		f.showStates = true
 		w := f.newWriter("only", 4, true)
 		for _, chunk := range []string{"one\ntw", "o"} {
@@ -416,7 +416,7 @@ func TestFollowPrintsResultAfterOutput(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := newFollower(c, cl, run.ID, nil)
+	f := newRunFollower(c, cl, run.ID, nil)
 	f.showStates = true
 	if _, err := f.follow(t.Context()); err != nil {
 		t.Fatal(err)

@@ -63,7 +63,7 @@ func (c *cli) showHelp(root *cobra.Command, args []string) error {
 	page, err := docs.Pages.ReadFile(cmp.Or(movedTopics[topic], topic) + ".md")
 	switch {
 	case err == nil:
-		c.stdout("%s", renderPage(string(page), c.useColor()))
+		c.stdout("%s", renderManualPage(string(page), c.useColor()))
 		if isCommand {
 			c.stdout("\nFor the command's flags and examples: %s --help\n", command.CommandPath())
 		}
@@ -82,8 +82,8 @@ var (
 	heading  = regexp.MustCompile(`(?m)^#+ (.*)$`)
 )
 
-// renderPage converts a Markdown page of the manual to text for a terminal.
-func renderPage(page string, color bool) string {
+// renderManualPage converts a Markdown page of the manual to text for a terminal.
+func renderManualPage(page string, color bool) string {
 	page = pageLink.ReplaceAllStringFunc(page, func(l string) string {
 		m := pageLink.FindStringSubmatch(l)
 		if m[1] == m[2]+".md" || m[1] == m[2] {

@@ -37,7 +37,7 @@ func TestHelpShowsPages(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want := renderPage(string(page), false)
+		want := renderManualPage(string(page), false)
 		if tc.isCommand {
 			want += "\nFor the command's flags and examples: spctl " + tc.topic + " --help\n"
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// fetchHistoryStart returns when the history of job begins, or that of all jobs if job is empty. It returns 0 if there
-// is no history, or if the node is too old to report it.
+// fetchHistoryStart returns when the stored run history of a job begins. An empty job name means all jobs. It returns 0
+// if there is no history, or if the node's version is too old to report it.
 func fetchHistoryStart(ctx context.Context, cl *client.Client, job string) (api.Time, error) {
 	// Filter by a rare state, so that the node has few runs to count.
 	counts, err := cl.CountRuns(ctx, buildQuery(map[string]string{"job": job, "state": saltpeter.RunClaimed.String()}))
@@ -22,9 +22,9 @@ func fetchHistoryStart(ctx context.Context, cl *client.Client, job string) (api.
 	return counts.HistoryFrom, err
 }
 
-// queryTime returns the time in the named query parameter, as formatted by parsePeriod. It returns 0 if the parameter
+// timeFromQuery parses the time that parsePeriod formatted for the named query parameter. It returns 0 if the parameter
 // is missing.
-func queryTime(query url.Values, name string) api.Time {
+func timeFromQuery(query url.Values, name string) api.Time {
 	t, err := time.Parse(time.RFC3339, query.Get(name))
 	if err != nil {
 		return 0
@@ -33,7 +33,7 @@ func queryTime(query url.Values, name string) api.Time {
 }
 
 // explainNoRuns looks for the reason why a query matched no runs. It returns an error if the job does not exist, and
-// prints a note if the period begins before the history.
+// prints a note if the requested period begins before the stored history does.
 func (c *cli) explainNoRuns(ctx context.Context, cl *client.Client, query url.Values) error {
 	job := query.Get("job")
 	if job != "" && !saltpeter.IsPattern(job) && !strings.Contains(job, ",") {
@@ -45,19 +45,19 @@ func (c *cli) explainNoRuns(ctx context.Context, cl *client.Client, query url.Va
 		return nil
 	}
 	from, err := fetchHistoryStart(ctx, cl, job)
-	if since := queryTime(query, "since"); from > since && (since != 0 || from > queryTime(query, "until")) {
-		c.printHistoryFrom(from)
+	if since := timeFromQuery(query, "since"); from > since && (since != 0 || from > timeFromQuery(query, "until")) {
+		c.warnAboutHistoryStart(from)
 	}
 	return err
 }
 
-// printHistoryFrom warns that the requested period begins before the history.
-func (c *cli) printHistoryFrom(from api.Time) {
+// warnAboutHistoryStart warns that the requested period begins before the stored history does.
+func (c *cli) warnAboutHistoryStart(from api.Time) {
 	c.stderr("the history begins at %s; older runs may be missing\n", c.formatTime(from))
 }
 
-// trendLines describes a job's last success and its usual duration. Both are empty if t is nil, which is the case with
-// older nodes.
+// trendLines describes a job's last success and its usual duration. Both results are empty if t is nil, because older
+// nodes report no trend.
 func (c *cli) trendLines(t *api.Trend) (lastOK, duration string) {
 	switch {
 	case t == nil:

@@ -27,12 +27,12 @@ import (
 )
 
 func (c *cli) importCommand() *cobra.Command {
-	return c.groupCommand("import", "Convert another scheduler's entries into jobs",
+	return c.parentCommand("import", "Convert another scheduler's entries into jobs",
 		c.importCrontabCommand(), c.importSaltCommand(), c.importSaltpeterCommand())
 }
 
-// crontabImport holds the options of spctl import crontab.
-type crontabImport struct {
+// crontabImportOptions holds the options of spctl import crontab.
+type crontabImportOptions struct {
 	crontab.Options
 	importFlags
 }
@@ -53,8 +53,8 @@ func (f *importFlags) register(flags *pflag.FlagSet, kind, destination string) {
 		"with --minions: Salt's configuration directory, if it isn't /etc/salt")
 }
 
-// existingJobNames returns the names of the jobs that are already in the output directory. It also normalizes an
-// outputDir of "-" to "".
+// existingJobNames returns the names of the jobs that are already in the output directory. As a side effect, it changes
+// f.outputDir from "-" to "".
 func (f *importFlags) existingJobNames() (names []string) {
 	if f.outputDir == stdioPath {
 		f.outputDir = "" // empty already means standard output
@@ -68,7 +68,7 @@ func (f *importFlags) existingJobNames() (names []string) {
 }
 
 func (c *cli) importCrontabCommand() *cobra.Command {
-	var im crontabImport
+	var im crontabImportOptions
 	cmd := &cobra.Command{
 		Use:   "crontab [MACHINE=]FILE...",
 		Short: "Convert crontabs into jobs",
@@ -99,7 +99,7 @@ func (c *cli) importCrontabCommand() *cobra.Command {
 }
 
 // readSources reads the crontabs named in args, or fetches them from the minions if --minions is given.
-func (im *crontabImport) readSources(cmd *cobra.Command, args []string) ([]crontab.Source, error) {
+func (im *crontabImportOptions) readSources(cmd *cobra.Command, args []string) ([]crontab.Source, error) {
 	if im.Zone != "" {
 		if _, err := cronexpr.LoadLocation(im.Zone); err != nil {
 			return nil, usageErrorf("--timezone %q is not a time zone", im.Zone).
@@ -156,8 +156,8 @@ func (im *crontabImport) readSources(cmd *cobra.Command, args []string) ([]cront
 	return sources, nil
 }
 
-// readCrontabs reads the file at path, or all files in it if it is a directory. This includes files that cron ignores,
-// which the conversion detects later.
+// readCrontabs reads the file at path, or all files in the directory at path. It also reads files that cron ignores;
+// the conversion detects those later.
 func readCrontabs(machine, path string) ([]crontab.Source, error) {
 	if path == stdioPath {
 		path = "/dev/stdin"
@@ -209,20 +209,20 @@ func readCrontabs(machine, path string) ([]crontab.Source, error) {
 	return sources, nil
 }
 
-func (c *cli) importCrontabs(im *crontabImport, sources []crontab.Source) error {
+func (c *cli) importCrontabs(im *crontabImportOptions, sources []crontab.Source) error {
 	im.ReservedNames = im.existingJobNames()
 	jobs, notes := crontab.Convert(sources, im.Options)
-	if err := c.writeJobs(im.outputDir, jobs); err != nil {
+	if err := c.writeImportedJobs(im.outputDir, jobs); err != nil {
 		return err
 	}
-	c.reportUnresponsive(&im.importFlags, "crontabs")
-	c.reportImport(sources, jobs, notes)
+	c.reportUnresponsiveMinions(&im.importFlags, "crontabs")
+	c.reportCrontabImport(sources, jobs, notes)
 	return exitUnless(nil, len(jobs) > 0, exitFailed)
 }
 
-// writeJobs writes jobs as YAML to standard output if dir is empty, and otherwise to one file per crontab in dir. It
-// never overwrites a file, and writes nothing if one of the files already exists.
-func (c *cli) writeJobs(dir string, jobs []crontab.Job) error {
+// writeImportedJobs writes jobs as YAML into dir, one file per crontab, or to standard output if dir is empty. If one
+// of the files already exists, it writes nothing.
+func (c *cli) writeImportedJobs(dir string, jobs []crontab.Job) error {
 	files := map[string][]crontab.Job{}
 	for _, j := range jobs {
 		path := ""
@@ -256,9 +256,9 @@ func (c *cli) writeJobs(dir string, jobs []crontab.Job) error {
 	return nil
 }
 
-// reportNotes prints the notes about entries that were not converted, followed by all other notes. It returns the
+// printImportNotes prints the notes about entries that were not converted, followed by all other notes. It returns the
 // number of entries that were not converted.
-func (c *cli) reportNotes(notes []crontab.Note) (omitted int) {
+func (c *cli) printImportNotes(notes []crontab.Note) (omitted int) {
 	for _, n := range notes {
 		if n.Skipped {
 			omitted++
@@ -273,9 +273,9 @@ func (c *cli) reportNotes(notes []crontab.Note) (omitted int) {
 	return omitted
 }
 
-// reportImport prints the notes and a summary of a crontab import.
-func (c *cli) reportImport(sources []crontab.Source, jobs []crontab.Job, notes []crontab.Note) {
-	omitted := c.reportNotes(notes)
+// reportCrontabImport prints the notes and a summary of a crontab import.
+func (c *cli) reportCrontabImport(sources []crontab.Source, jobs []crontab.Job, notes []crontab.Note) {
+	omitted := c.printImportNotes(notes)
 	omittedFiles := 0
 	for _, n := range notes {
 		if n.Skipped && n.Line == 0 {

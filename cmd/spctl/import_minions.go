@@ -20,8 +20,8 @@ import (
 // maxImportBytes limits the output of a command that collects crontabs or schedules.
 const maxImportBytes = 256 << 20
 
-// describeHostScript prints a machine's time zone, its cron implementation, and the variables and limits that cron
-// applies to jobs in addition to their crontabs.
+// describeHostScript is a shell script that prints a machine's time zone, its cron implementation, and the system-wide
+// variables and limits that cron applies to jobs.
 const describeHostScript = `zone=$(readlink -f /etc/localtime 2>/dev/null)
 case "$zone" in */zoneinfo/*) zone=${zone#*/zoneinfo/};; *) zone=$(cat /etc/timezone 2>/dev/null);; esac
 echo "zone $zone"
@@ -36,8 +36,8 @@ echo "limits $(cat /etc/security/limits.conf /etc/security/limits.d/*.conf 2>/de
   sed -n 's/^[[:space:]]*\([^#[:space:]]\{1,\}\)[[:space:]].*/\1/p' | sort -u | tr '\n' ' ')"
 `
 
-// collectCrontabsScript runs describeHostScript and then prints the machine's crontabs. Each is base64-encoded on one
-// line, because a crontab can contain anything.
+// collectCrontabsScript is a shell script that runs describeHostScript and then prints the machine's crontabs. Each
+// crontab is base64-encoded on one line, because it can contain anything.
 const collectCrontabsScript = describeHostScript +
 	`for f in /etc/crontab /etc/cron.d/* /etc/cron.d/.[!.]* \
   /var/spool/cron/* /var/spool/cron/crontabs/* /var/spool/cron/tabs/*; do
@@ -106,8 +106,8 @@ func (f *importFlags) runSalt(ctx context.Context, result any, args ...string) (
 	return strings.TrimSpace(string(out) + stderr.String()), nil
 }
 
-// reportUnresponsive lists the minions from which nothing was imported because they did not respond.
-func (c *cli) reportUnresponsive(f *importFlags, kind string) {
+// reportUnresponsiveMinions lists the minions that were left out of an import because they did not respond.
+func (c *cli) reportUnresponsiveMinions(f *importFlags, kind string) {
 	if len(f.unresponsive) > 0 {
 		c.stderr("%s the %s of %s, which did not answer: %s\n", c.colorize(red, "left out:"), kind,
 			units.Count(len(f.unresponsive), "minion"), printable(strings.Join(f.unresponsive, ", ")))
@@ -115,7 +115,7 @@ func (c *cli) reportUnresponsive(f *importFlags, kind string) {
 }
 
 // fetchFromMinions fetches the crontabs of the selected minions through Salt.
-func (im *crontabImport) fetchFromMinions(ctx context.Context) ([]crontab.Source, error) {
+func (im *crontabImportOptions) fetchFromMinions(ctx context.Context) ([]crontab.Source, error) {
 	responses, err := im.callMinions(ctx, "cmd.run", collectCrontabsScript, "python_shell=True")
 	if err != nil {
 		return nil, err
@@ -133,7 +133,7 @@ func (im *crontabImport) fetchFromMinions(ctx context.Context) ([]crontab.Source
 }
 
 // parseScriptOutput parses the output of describeHostScript or collectCrontabsScript from one machine.
-func (im *crontabImport) parseScriptOutput(machine, text string) (result hostCrontabs, err error) {
+func (im *crontabImportOptions) parseScriptOutput(machine, text string) (result hostCrontabs, err error) {
 	hasZone := false
 	var attributes *crontab.FileAttributes // from the last "stat" line, for the next file
 	result.host = &crontab.Host{}

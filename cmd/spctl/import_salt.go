@@ -14,15 +14,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// saltImport holds the options of spctl import salt.
-type saltImport struct {
+// saltImportOptions holds the options of spctl import salt.
+type saltImportOptions struct {
 	saltschedule.Options
 	importFlags
 	zone string
 }
 
 func (c *cli) importSaltCommand() *cobra.Command {
-	var im saltImport
+	var im saltImportOptions
 	cmd := &cobra.Command{
 		Use:   "salt [TARGETS=]FILE...",
 		Short: "Convert Salt schedules into jobs",
@@ -46,7 +46,7 @@ func (c *cli) importSaltCommand() *cobra.Command {
 }
 
 // readSources reads the schedules from the files named in args, or fetches them from the minions if --minions is given.
-func (im *saltImport) readSources(cmd *cobra.Command, args []string) (sources []saltschedule.Source, err error) {
+func (im *saltImportOptions) readSources(cmd *cobra.Command, args []string) (sources []saltschedule.Source, err error) {
 	if _, err := cronexpr.LoadLocation(im.zone); err != nil {
 		return nil, usageErrorf("--timezone %q is not a time zone", im.zone).
 			WithHint("write a name such as Europe/Zurich")
@@ -86,14 +86,14 @@ func (im *saltImport) readSources(cmd *cobra.Command, args []string) (sources []
 	return sources, nil
 }
 
-func (c *cli) importSalt(im *saltImport, sources []saltschedule.Source) error {
+func (c *cli) importSalt(im *saltImportOptions, sources []saltschedule.Source) error {
 	im.ReservedNames, im.Today = im.existingJobNames(), c.now()
 	jobs, notes := saltschedule.Convert(sources, im.Options)
-	if err := c.writeJobs(im.outputDir, jobs); err != nil {
+	if err := c.writeImportedJobs(im.outputDir, jobs); err != nil {
 		return err
 	}
-	c.reportUnresponsive(&im.importFlags, "schedules")
-	omitted := c.reportNotes(notes)
+	c.reportUnresponsiveMinions(&im.importFlags, "schedules")
+	omitted := c.printImportNotes(notes)
 	onAllMachines, withSplay := 0, 0
 	for _, j := range jobs {
 		if len(j.Machines) == 1 && j.Machines[0] == "*" {
@@ -117,7 +117,7 @@ func (c *cli) importSalt(im *saltImport, sources []saltschedule.Source) error {
 	}
 	c.stderr("%s; %s left out\n", units.Count(len(jobs), "job"), fmt.Sprint(omitted))
 	if len(jobs) == 0 {
-		return exitError(exitFailed)
+		return silentExitError(exitFailed)
 	}
 	c.stderr("Remove the schedules from Salt before you activate the jobs, or both will run.\n")
 	return nil

@@ -14,8 +14,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// ticksShown is how many upcoming scheduled times spctl import saltpeter lists for each job.
-const ticksShown = 10
+// upcomingStartsShown is how many scheduled times spctl import saltpeter lists for each job.
+const upcomingStartsShown = 10
 
 // jobCompatibility describes how a job of the Python Saltpeter behaves in this version.
 type jobCompatibility struct {
@@ -40,7 +40,7 @@ func (c *cli) importSaltpeterCommand() *cobra.Command {
 }
 
 func (c *cli) reportCompatibility(result *config.Result) error {
-	jobs, otherProblems := c.classifyJobs(result)
+	jobs, otherProblems := c.classifyJobCompatibility(result)
 	if c.wantsJSONOrYAML() {
 		return exitUnless(c.printValue(map[string]any{"jobs": jobs, "problems": otherProblems}), result.OK(),
 			exitInvalidConfig)
@@ -49,14 +49,15 @@ func (c *cli) reportCompatibility(result *config.Result) error {
 	return exitUnless(nil, result.OK(), exitInvalidConfig)
 }
 
-// classifyJobs returns the compatibility of each job, sorted by name, and the problems that belong to no job.
-func (c *cli) classifyJobs(result *config.Result) (jobs []jobCompatibility, otherProblems []saltpeter.Problem) {
+// classifyJobCompatibility returns the compatibility of each job, sorted by name, and the problems that belong to no
+// job.
+func (c *cli) classifyJobCompatibility(result *config.Result) (jobs []jobCompatibility, otherProblems []saltpeter.Problem) {
 	for _, j := range result.Jobs {
 		jobs = append(jobs, jobCompatibility{
 			Name:    j.Name,
 			Verdict: "as before",
 			Why:     []saltpeter.Problem{},
-			Next:    cronexpr.Of(&j.Schedule).Explain(c.now(), ticksShown).Next,
+			Next:    cronexpr.Of(&j.Schedule).Explain(c.now(), upcomingStartsShown).Next,
 		})
 	}
 	for _, name := range result.Refused {
@@ -92,7 +93,7 @@ func (c *cli) showCompatibility(jobs []jobCompatibility, otherProblems []saltpet
 		for _, p := range j.Why {
 			fmt.Fprintf(&b, "  %s\n", printable(p.String()))
 		}
-		fmt.Fprintf(&b, "  next (UTC): %s\n", formatStarts(j.Next))
+		fmt.Fprintf(&b, "  next (UTC): %s\n", formatStartTimes(j.Next))
 	}
 	for _, p := range otherProblems {
 		fmt.Fprintf(&b, "%s\n", printable(p.String()))
@@ -102,8 +103,8 @@ func (c *cli) showCompatibility(jobs []jobCompatibility, otherProblems []saltpet
 	c.stdout("%s", b.String())
 }
 
-// formatStarts joins start times with commas. It includes the date only when it changes.
-func formatStarts(starts []time.Time) string {
+// formatStartTimes joins start times with commas. A time includes its date only if that differs from the previous date.
+func formatStartTimes(starts []time.Time) string {
 	if len(starts) == 0 {
 		return "never"
 	}

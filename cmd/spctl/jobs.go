@@ -56,7 +56,7 @@ func (c *cli) jobsCommand() *cobra.Command {
 	cmd.Flags().StringVar(&group, "group", "", "only the jobs of this group")
 	c.completeFlag(cmd, "group", (*cli).groupNames)
 	cmd.AddCommand(c.jobsShowCommand(), c.skipsCommand(), c.targetsCommand(), c.explainCommand(), c.pauseCommand(),
-		c.resumeCommand(), c.knownCommand())
+		c.resumeCommand(), c.knownFailureCommand())
 	return cmd
 }
 
@@ -92,7 +92,7 @@ func (c *cli) showJobs(jobs []api.Job) {
 		if r := j.LastRun; r != nil {
 			last = c.relativeTime(r.Claimed)
 			elapsed = c.formatElapsed(r.Claimed, r.Ended)
-			result = c.resultCell(r)
+			result = c.runResultCell(r)
 		}
 		if lastRunHidesFailures(j) {
 			result = cell{result.text + ", failed on " + joinFirstNames(j.FailsOn), red}
@@ -116,7 +116,7 @@ func (c *cli) nextRunCell(j *api.Job) cell {
 	}
 }
 
-// warnAboutMaintenance prints the active maintenance windows that keep any of jobs from starting.
+// warnAboutMaintenance prints the active maintenance windows that keep any of the given jobs from starting.
 func (c *cli) warnAboutMaintenance(ctx context.Context, cl *client.Client, jobs []api.Job) {
 	windows, err := cl.Maintenance(ctx)
 	if err != nil {
@@ -124,13 +124,14 @@ func (c *cli) warnAboutMaintenance(ctx context.Context, cl *client.Client, jobs 
 	}
 	for i := range windows.Items {
 		w := &windows.Items[i]
-		if slices.ContainsFunc(jobs, func(j api.Job) bool { return blocksJob(w, &j) }) {
-			c.stderr("%s %s\n", c.colorize(yellow, "!"), printable(c.windowLine(w)))
+		if slices.ContainsFunc(jobs, func(j api.Job) bool { return maintenanceBlocksJob(w, &j) }) {
+			c.stderr("%s %s\n", c.colorize(yellow, "!"), printable(c.maintenanceLine(w)))
 		}
 	}
 }
 
-// lastRunHidesFailures reports whether j has open failures that the result of its last run does not show.
+// lastRunHidesFailures reports whether a job has open failures (machines where it failed and has not succeeded since)
+// that the result of its last run does not show.
 func lastRunHidesFailures(j *api.Job) bool {
 	if len(j.FailsOn) == 0 || j.LastRun == nil || j.LastEnd == nil {
 		return false
@@ -138,8 +139,8 @@ func lastRunHidesFailures(j *api.Job) bool {
 	return j.LastRun.ID != j.LastEnd.ID || j.LastRun.State == saltpeter.RunKilled.String()
 }
 
-// blocksJob reports whether the maintenance window w keeps j from starting on all its machines.
-func blocksJob(w *api.Window, j *api.Job) bool {
+// maintenanceBlocksJob reports whether the maintenance window w covers the whole job j, rather than single machines.
+func maintenanceBlocksJob(w *api.Window, j *api.Job) bool {
 	switch w.Scope {
 	case "all":
 		return true
@@ -152,8 +153,8 @@ func blocksJob(w *api.Window, j *api.Job) bool {
 	}
 }
 
-// resultCell returns a run's state and success ratio, such as "ok 3/3", in the color of the state.
-func (c *cli) resultCell(r *api.Run) cell {
+// runResultCell returns a run's state and success ratio, such as "ok 3/3", in the color of the state.
+func (c *cli) runResultCell(r *api.Run) cell {
 	var color string
 	switch r.State {
 	case "ok":
@@ -196,11 +197,11 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 	lastOK, duration := c.trendLines(trend)
 	last := "-"
 	if j.LastRun != nil {
-		last = j.LastRun.ID + " " + c.resultCell(j.LastRun).text + " " + c.relativeTime(j.LastRun.Claimed)
+		last = j.LastRun.ID + " " + c.runResultCell(j.LastRun).text + " " + c.relativeTime(j.LastRun.Claimed)
 	}
 	next := c.nextRunCell(j).text
 	if j.Paused != nil && j.Paused.Active {
-		next += " " + c.windowDetails(j.Paused)
+		next += " " + c.maintenanceDetails(j.Paused)
 	}
 	timeout := "none"
 	if j.Timeout > 0 {
@@ -228,7 +229,7 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 		{"Uses", strings.Join(j.Uses, ", ")}, {"Waits", waitPolicyLine(j)}, {"User", j.User}, {"Cwd", j.Cwd},
 		{"Timeout", timeout}, {"Retry", retry},
 		{"Limits", formatLimits(j.Limits)},
-		{"Notify", notifyLine(j)}, {"Heartbeat", heartbeat}, {"Last", last}, {"Last ok", lastOK}, {"Takes", duration},
+		{"Notify", notifyPolicyLine(j)}, {"Heartbeat", heartbeat}, {"Last", last}, {"Last ok", lastOK}, {"Takes", duration},
 		{"Fails on", joinFirstNames(j.FailsOn)}, {"Skipped", fmt.Sprint(j.Skipped)}, {"Source", j.Source},
 		{"Revision", fmt.Sprintf("%d · digest %s", j.Revision, j.Digest)},
 	})
@@ -242,7 +243,7 @@ func scheduleText(s *api.Schedule) string {
 	return s.Words + " · " + s.Expr + " · " + s.Timezone + " · days: " + s.DayMatch
 }
 
-// pendingDependenciesLine lists the jobs in j's after list that must still succeed. It returns "" if there are none.
+// pendingDependenciesLine lists the jobs that must still succeed before j starts. It returns "" if there are none.
 func pendingDependenciesLine(j *api.Job) string {
 	if len(j.AfterMissing) == 0 {
 		return ""
@@ -291,8 +292,8 @@ func formatRetryCount(n int) string {
 	return fmt.Sprintf("up to %d times", n)
 }
 
-// notifyLine describes which channels are notified of a job's failures, and when.
-func notifyLine(j *api.Job) string {
+// notifyPolicyLine describes which channels are notified of a job's failures, and when.
+func notifyPolicyLine(j *api.Job) string {
 	line := strings.Join(j.Notify, ", ")
 	if j.NotifyAfter > 0 {
 		line += fmt.Sprintf(" · after %s in a row", units.Count(j.NotifyAfter, "failure"))

@@ -58,8 +58,8 @@ func (c *cli) kill(ctx context.Context, cl *client.Client, run string, machines 
 	})
 }
 
-// confirmKill asks for confirmation on a terminal before a run in progress is killed. If the run can't be fetched or
-// has finished, it returns nil and leaves the error to the kill request.
+// confirmKill asks the user, on a terminal, to confirm killing a run in progress. If the run can't be fetched or has
+// finished, it returns nil, so that the kill request reports the error.
 func (c *cli) confirmKill(ctx context.Context, cl *client.Client, run string, machines []string) error {
 	if !c.stdinTTY || !c.stdoutTTY {
 		return nil

@@ -9,7 +9,7 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-func (c *cli) knownCommand() *cobra.Command {
+func (c *cli) knownFailureCommand() *cobra.Command {
 	var off bool
 	cmd := &cobra.Command{
 		Use:   "known JOB [REMARK]",

@@ -85,8 +85,8 @@ func (c *cli) logsSince(ctx context.Context, cl *client.Client, job string, f lo
 	if err != nil {
 		return err
 	}
-	if from > queryTime(query, "since") {
-		c.printHistoryFrom(from)
+	if from > timeFromQuery(query, "since") {
+		c.warnAboutHistoryStart(from)
 	}
 	if len(runs.Items) == 0 {
 		c.stderrUnlessQuiet("no runs since then\n")
@@ -115,16 +115,16 @@ func (c *cli) logs(ctx context.Context, cl *client.Client, name string, f logFla
 	return c.showLogs(ctx, cl, run, f)
 }
 
-// showLogs prints the output of a run that is stored so far.
+// showLogs prints the output that a run has stored so far.
 func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f logFlags) error {
-	c.printDropReason(run)
+	c.printOutputDropReason(run)
 	machines, err := c.fetchMachines(ctx, cl, run.ID, f.machines)
 	if err != nil {
 		return err
 	}
 	total := len(machines)
 	if f.failed {
-		machines = slices.DeleteFunc(machines, func(m api.Machine) bool { return !isFailure(&m) })
+		machines = slices.DeleteFunc(machines, func(m api.Machine) bool { return !isFailedMachine(&m) })
 	}
 	switch {
 	case len(machines) == 0 && total > 0:
@@ -136,11 +136,11 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 	case f.raw && len(machines) > 1:
 		return rawNeedsOneMachineError(machines)
 	}
-	printer := newFollower(c, cl, run.ID, nil)
+	printer := newRunFollower(c, cl, run.ID, nil)
 	printer.raw, printer.tail = f.raw, f.tail
 	for i := range machines {
 		m := &machines[i]
-		w := printer.newWriter(m.Machine, prefixWidth(machines), len(machines) == 1 && (total == 1 || !f.failed))
+		w := printer.newWriter(m.Machine, machinePrefixWidth(machines), len(machines) == 1 && (total == 1 || !f.failed))
 		if err := printer.printOutput(ctx, m.Machine, false, w); err != nil {
 			return err
 		}
@@ -155,8 +155,8 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 	return nil
 }
 
-// printDroppedBytes reports how much of a machine's output is missing. It is for runs whose output was not deleted as a
-// whole.
+// printDroppedBytes reports how much of a machine's output is missing. Don't call it if the run's entire output was
+// deleted.
 func (c *cli) printDroppedBytes(m *api.Machine) {
 	if m.Stored == 0 { // output_limit can't be the cause, because it always keeps the beginning
 		c.stderr("%s: %s of output are missing\n", printable(m.Machine), formatSize(m.LeftOut))
@@ -165,14 +165,14 @@ func (c *cli) printDroppedBytes(m *api.Machine) {
 	c.stderr("%s: %s of output were dropped (output_limit)\n", printable(m.Machine), formatSize(m.LeftOut))
 }
 
-// These are the reasons why a run's output is gone. Each completes a sentence after "was".
+// These are the reasons why a run's output is gone. Each completes the sentence "the output was ...".
 const (
 	reasonDeleted     = "deleted to make room (output_total)"
 	reasonNotRestored = "not in the restored backup"
 )
 
-// dropReason returns why a run's output is gone, or "" if it isn't.
-func dropReason(run *api.Run) string {
+// outputDropReason returns why a run's output is gone, or "" if it isn't.
+func outputDropReason(run *api.Run) string {
 	switch {
 	case run.OutputNotRestored:
 		return reasonNotRestored
@@ -183,11 +183,11 @@ func dropReason(run *api.Run) string {
 	}
 }
 
-// printDropReason prints why a run's output is gone, if it is.
-func (c *cli) printDropReason(run *api.Run) {
+// printOutputDropReason prints why a run's output is gone, if it is.
+func (c *cli) printOutputDropReason(run *api.Run) {
 	if run.OutputDropped {
 		c.stderr("the output of run %s was %s; its results are kept: spctl runs machines %s\n",
-			printable(run.ID), dropReason(run), shellQuote(run.ID))
+			printable(run.ID), outputDropReason(run), shellQuote(run.ID))
 	}
 }
 
@@ -196,8 +196,8 @@ func mayHaveStarted(m api.Machine) bool {
 	return m.State != saltpeter.NotStarted.String() && m.State != saltpeter.Unreachable.String()
 }
 
-// isFailure reports whether m has a final state other than ok and was not skipped.
-func isFailure(m *api.Machine) bool {
+// isFailedMachine reports whether m has a final state other than ok and was not skipped.
+func isFailedMachine(m *api.Machine) bool {
 	s, ok := saltpeter.ParseTargetState(m.State)
 	return ok && s.Final() && s != saltpeter.OK && !s.IsSkipped()
 }
@@ -207,7 +207,7 @@ func rawNeedsOneMachineError(machines []api.Machine) error {
 		WithHint("name one with -m, as %s", shellQuote(machines[0].Machine))
 }
 
-func prefixWidth(machines []api.Machine) int {
+func machinePrefixWidth(machines []api.Machine) int {
 	width := 0
 	for i := range machines {
 		width = max(width, min(text.StringWidth(printable(machines[i].Machine)), maxPrefixWidth))
@@ -215,25 +215,25 @@ func prefixWidth(machines []api.Machine) int {
 	return width
 }
 
-// findRun returns the run with the ID name, or else the newest run of the job with that name. If the job has no run yet
-// and follow is true, it waits for the first one.
-func (c *cli) findRun(ctx context.Context, cl *client.Client, name string, follow bool) (*api.Run, error) {
-	resp, err := cl.Run(ctx, name)
+// findRun looks up runOrJob as a run ID, and then as a job name, which selects the job's newest run. If the job has no
+// run yet and wait is true, it waits for the first one.
+func (c *cli) findRun(ctx context.Context, cl *client.Client, runOrJob string, wait bool) (*api.Run, error) {
+	resp, err := cl.Run(ctx, runOrJob)
 	if err == nil {
 		return &resp.Value, nil
 	}
 	if saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
 		return nil, err
 	}
-	runs, listErr := cl.Runs(ctx, url.Values{"job": {name}}, 1)
+	runs, listErr := cl.Runs(ctx, url.Values{"job": {runOrJob}}, 1)
 	if listErr == nil && len(runs.Items) > 0 {
-		c.stderr("newest run of %s: %s\n", printable(name), printable(runs.Items[0].ID))
+		c.stderr("newest run of %s: %s\n", printable(runOrJob), printable(runs.Items[0].ID))
 		return &runs.Items[0], nil
 	}
-	if _, jobErr := cl.Job(ctx, name); follow && jobErr == nil {
-		return c.waitForFirstRun(ctx, cl, name)
+	if _, jobErr := cl.Job(ctx, runOrJob); wait && jobErr == nil {
+		return c.waitForFirstRun(ctx, cl, runOrJob)
 	}
-	return nil, withRunHint(ctx, cl, name, err)
+	return nil, withRunHint(ctx, cl, runOrJob, err)
 }
 
 func (c *cli) waitForFirstRun(ctx context.Context, cl *client.Client, job string) (*api.Run, error) {
@@ -269,10 +269,10 @@ func (c *cli) fetchMachines(ctx context.Context, cl *client.Client, run string, 
 	return machines, nil
 }
 
-// followLogs prints output until the run finishes or the selected machines have ended. The run's result does not affect
-// the exit code, but a result other than ok is mentioned, because the output may end abruptly.
+// followLogs prints output until the run finishes or the selected machines have ended. If the run did not succeed, it
+// says so, because the output may end abruptly. The run's result does not affect the exit code.
 func (c *cli) followLogs(ctx context.Context, cl *client.Client, run *api.Run, f logFlags) error {
-	c.printDropReason(run)
+	c.printOutputDropReason(run)
 	names := f.machines
 	if run.Counts["total"] > 0 {
 		// Check the names now. Otherwise spctl would wait for a mistyped machine until the run finishes.
@@ -283,7 +283,7 @@ func (c *cli) followLogs(ctx context.Context, cl *client.Client, run *api.Run, f
 	if f.raw && len(names) > 1 {
 		return usageErrorf("--raw needs a single machine, but %d were given", len(names))
 	}
-	printer := newFollower(c, cl, run.ID, names)
+	printer := newRunFollower(c, cl, run.ID, names)
 	printer.raw = f.raw
 	printer.tail = f.tail
 	printer.failedOnly = f.failed

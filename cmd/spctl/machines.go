@@ -15,7 +15,7 @@ import (
 )
 
 func (c *cli) machinesCommand() *cobra.Command {
-	var f runFlags
+	var f runFilterFlags
 	var failing bool
 	var limit int
 	cmd := &cobra.Command{
@@ -28,7 +28,7 @@ func (c *cli) machinesCommand() *cobra.Command {
 	}
 	cmd.RunE = c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 		if failing {
-			return c.rankMachines(ctx, cl, f, firstArgOr(args, ""), limit)
+			return c.rankFailingMachines(ctx, cl, f, firstArgOr(args, ""), limit)
 		}
 		if !reflect.ValueOf(f).IsZero() || cmd.Flags().Changed("limit") {
 			return usageErrorf("flags that filter runs need --failing").
@@ -42,11 +42,11 @@ func (c *cli) machinesCommand() *cobra.Command {
 	})
 	cmd.Flags().BoolVar(&failing, "failing", false, "rank the machines that fail where others succeed")
 	cmd.Flags().IntVar(&limit, "limit", 20, "how many machines to rank")
-	c.addRunFlags(cmd, &f)
+	c.addRunFilterFlags(cmd, &f)
 	return c.completeFirstArg(cmd, (*cli).machineNames)
 }
 
-func (c *cli) rankMachines(ctx context.Context, cl *client.Client, f runFlags, text string, limit int) error {
+func (c *cli) rankFailingMachines(ctx context.Context, cl *client.Client, f runFilterFlags, text string, limit int) error {
 	if limit < 1 {
 		return usageErrorf("--limit %d is out of range", limit).WithHint("1 or more")
 	}
@@ -60,7 +60,7 @@ func (c *cli) rankMachines(ctx context.Context, cl *client.Client, f runFlags, t
 		}
 		f.machines = []string{pattern}
 	}
-	query, err := c.runQuery(f)
+	query, err := c.runFilterQuery(f)
 	if err != nil {
 		return err
 	}
@@ -69,10 +69,10 @@ func (c *cli) rankMachines(ctx context.Context, cl *client.Client, f runFlags, t
 	if err == nil && resp.Value.Total == 0 {
 		err = c.explainNoRuns(ctx, cl, query)
 	}
-	return printResponse(c, resp, err, c.showRanking)
+	return printResponse(c, resp, err, c.showMachineRanking)
 }
 
-func (c *cli) showRanking(r *api.MachineRanking) {
+func (c *cli) showMachineRanking(r *api.MachineRanking) {
 	t := &table{
 		header: []string{"RANK", "MACHINE", "ALONE", "FAILED", "LAST", "FAILS ALONE IN", "LAST RUN"}, wideColumns: 1,
 	}

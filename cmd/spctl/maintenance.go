@@ -36,10 +36,10 @@ func (c *cli) listMaintenance(ctx context.Context, cl *client.Client, _ []string
 		list = cl.Maintenance
 	}
 	windows, err := list(ctx)
-	return printList(c, windows, err, "no maintenance", c.showWindows)
+	return printList(c, windows, err, "no maintenance", c.showMaintenanceWindows)
 }
 
-func (c *cli) showWindows(windows []api.Window) {
+func (c *cli) showMaintenanceWindows(windows []api.Window) {
 	t := &table{header: []string{"SCOPE", "NAME", "SINCE", "UNTIL", "BY", "REASON"}, nameColumn: 1}
 	for i := range windows {
 		w := &windows[i]
@@ -56,14 +56,14 @@ func (c *cli) showWindows(windows []api.Window) {
 	c.printTable(t)
 }
 
-// scopeFlags holds the flags that select what a maintenance window covers.
-type scopeFlags struct {
+// maintenanceScopeFlags holds the flags that select what a maintenance window covers.
+type maintenanceScopeFlags struct {
 	all                    bool
 	groups, jobs, machines []string
 	defaultAll             bool // giving no scope flag means all jobs
 }
 
-func (s *scopeFlags) register(c *cli, cmd *cobra.Command) {
+func (s *maintenanceScopeFlags) register(c *cli, cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.BoolVar(&s.all, "all", false, "all jobs")
 	flags.StringArrayVar(&s.groups, "group", nil, "the jobs of groups: db,web or db*")
@@ -76,7 +76,7 @@ func (s *scopeFlags) register(c *cli, cmd *cobra.Command) {
 
 // parse returns the selected scope and its comma-separated names. It returns an error unless exactly one scope is
 // selected.
-func (s *scopeFlags) parse(cmd *cobra.Command) (scope, name string, err error) {
+func (s *maintenanceScopeFlags) parse(cmd *cobra.Command) (scope, name string, err error) {
 	given := 0
 	for _, option := range []struct {
 		flag, scope string
@@ -117,15 +117,15 @@ func describeScope(scope, name string) string {
 	return scope + " " + printable(name)
 }
 
-// planFlags holds the flags of spctl maintenance on, other than the scope.
-type planFlags struct {
+// maintenanceOnFlags holds the flags of spctl maintenance on, other than the scope.
+type maintenanceOnFlags struct {
 	from, until, duration, reason string
 	forever, yes                  bool
 }
 
 func (c *cli) maintenanceOnCommand() *cobra.Command {
-	var scopes scopeFlags
-	var f planFlags
+	var scopes maintenanceScopeFlags
+	var f maintenanceOnFlags
 	cmd := &cobra.Command{
 		Use:   "on (--all|--group G|--job J|-m MACHINE) (--for 2h|--until 06:00|--forever) [--from 22:00]",
 		Short: "Start or schedule maintenance; runs in progress continue",
@@ -146,7 +146,7 @@ func (c *cli) maintenanceOnCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			plan, err := c.parsePlan(f)
+			plan, err := c.parseMaintenancePlan(f)
 			if err != nil {
 				return err
 			}
@@ -163,8 +163,8 @@ func (c *cli) maintenanceOnCommand() *cobra.Command {
 	return cmd
 }
 
-// parsePlan returns the start, end and reason of a maintenance window from its flags.
-func (c *cli) parsePlan(f planFlags) (client.Plan, error) {
+// parseMaintenancePlan returns the start, end and reason of a maintenance window from its flags.
+func (c *cli) parseMaintenancePlan(f maintenanceOnFlags) (client.Plan, error) {
 	plan := client.Plan{Reason: f.reason}
 	duration, err := parseDurationFlag("--for", f.duration)
 	if err != nil {
@@ -183,14 +183,14 @@ func (c *cli) parsePlan(f planFlags) (client.Plan, error) {
 	var from, until units.TimeSpec
 	zone := c.zone.location
 	if f.from != "" {
-		if from, err = c.parseMoment("--from", f.from, zone); err != nil {
+		if from, err = c.parseTimeFlag("--from", f.from, zone); err != nil {
 			return plan, err
 		}
 		zone = cmp.Or(from.Zone(), zone) // a zone given in --from also applies to --until
 		plan.From = from.After(c.now())
 	}
 	if f.until != "" {
-		if until, err = c.parseMoment("--until", f.until, zone); err != nil {
+		if until, err = c.parseTimeFlag("--until", f.until, zone); err != nil {
 			return plan, err
 		}
 		plan.Until = until.After(c.now())
@@ -229,12 +229,12 @@ func (c *cli) showMaintenanceOn(scope, name string, m *api.Maintenance) {
 		reason = fmt.Sprintf(" — %q", m.Reason)
 	}
 	c.stdoutUnlessQuiet("Maintenance %s for %s %s%s\n",
-		state, describeScope(scope, name), c.windowPeriod(&m.Window), printable(reason))
+		state, describeScope(scope, name), c.maintenancePeriodText(&m.Window), printable(reason))
 	c.printMaintenanceImpact(scope, m)
 }
 
-// printMaintenanceImpact prints which starts a maintenance window skips and which runs continue. It also prints the
-// node's warnings about names that may be mistyped.
+// printMaintenanceImpact prints which scheduled starts will be skipped because of a maintenance window, and which runs
+// continue. It also prints the node's warnings about names that may be mistyped.
 func (c *cli) printMaintenanceImpact(scope string, m *api.Maintenance) {
 	covers := &m.Covers
 	if scope == "machine" && len(m.Warnings) < len(m.Windows) {
@@ -269,7 +269,7 @@ func (c *cli) printMaintenanceImpact(scope string, m *api.Maintenance) {
 }
 
 func (c *cli) maintenanceOffCommand() *cobra.Command {
-	scopes := scopeFlags{defaultAll: true}
+	scopes := maintenanceScopeFlags{defaultAll: true}
 	cmd := &cobra.Command{
 		Use:   "off [--all|--group G|--job J|-m MACHINE]",
 		Short: "End a maintenance; without flags, the one for all jobs",
@@ -283,7 +283,7 @@ func (c *cli) maintenanceOffCommand() *cobra.Command {
 				resp, err := cl.MaintenanceOff(ctx, scopeKind, name)
 				return printResponse(c, resp, err, func(l *api.Lifted) {
 					c.showMaintenanceOff(scopeKind, name, l)
-					c.printRemainingWindows(ctx, cl, scopeKind, l.Active)
+					c.printRemainingMaintenance(ctx, cl, scopeKind, l.Active)
 				})
 			})
 		},
@@ -303,15 +303,15 @@ func (c *cli) showMaintenanceOff(scope, name string, ended *api.Lifted) {
 	c.stdoutUnlessQuiet(text, describeScope(scope, name))
 }
 
-// printRemainingWindows prints the maintenance windows that still apply after one has ended. These are the remaining
-// windows of the same scope or, if scope is "all", those of every scope.
-func (c *cli) printRemainingWindows(ctx context.Context, cl *client.Client, scope string, remaining []api.Window) {
+// printRemainingMaintenance prints the maintenance windows that still apply after one has ended. Normally it prints the
+// given windows. If scope is "all", it fetches and prints the windows of every scope instead.
+func (c *cli) printRemainingMaintenance(ctx context.Context, cl *client.Client, scope string, remaining []api.Window) {
 	if scope == "all" {
 		if all, err := cl.Maintenance(ctx); err == nil { // ignore errors, because the window has already ended
 			remaining = all.Items
 		}
 	}
-	for _, line := range c.windowLines(remaining) {
+	for _, line := range c.maintenanceLines(remaining) {
 		c.stderr("%s still applies: %s\n", c.colorize(yellow, "!"), printable(line))
 	}
 }

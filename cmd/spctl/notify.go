@@ -40,7 +40,7 @@ func (c *cli) listNotifications(ctx context.Context, cl *client.Client, _ []stri
 
 func (c *cli) showNotifications(n *api.Notifications) {
 	for _, h := range n.Heartbeats {
-		c.printWarnings(heartbeatLine(h))
+		c.printWarnings(heartbeatFailureLine(h))
 	}
 	if len(n.Channels) == 0 {
 		c.stderrUnlessQuiet("nobody is notified: the configuration has no channel; see: spctl help notifications\n")
@@ -69,7 +69,7 @@ func (c *cli) channelWarnings(ch *api.Channel) (lines []string) {
 			fmt.Sprintf("%s is not accepting messages: %s (began %s)", ch.Name, ch.Problem, c.relativeTime(ch.Since)))
 	}
 	if ch.Refused > 0 {
-		lines = append(lines, undeliveredLine(ch))
+		lines = append(lines, undeliveredNotificationsLine(ch))
 	}
 	if ch.Dropped > 0 {
 		lines = append(lines,
@@ -79,12 +79,12 @@ func (c *cli) channelWarnings(ch *api.Channel) (lines []string) {
 	return lines
 }
 
-func undeliveredLine(ch *api.Channel) string {
+func undeliveredNotificationsLine(ch *api.Channel) string {
 	return fmt.Sprintf("%s was not notified of %s; last error: %s",
 		ch.Name, units.Count(int(ch.Refused), "change"), ch.Refusal) //nolint:gosec // the count fits in an int
 }
 
-func heartbeatLine(h api.Heartbeat) string {
+func heartbeatFailureLine(h api.Heartbeat) string {
 	return fmt.Sprintf("heartbeat of %s is failing: %s", h.Job, h.Problem)
 }
 

@@ -11,8 +11,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// These are the output formats of -o. JSON and YAML are for scripts and have the same keys. The name format prints only
-// names, one per line.
+// These are the output formats of -o. JSON and YAML are for scripts and have the same keys. With -o name, spctl prints
+// only names, one per line.
 const (
 	formatTable = "table"
 	formatWide  = "wide"
@@ -23,8 +23,8 @@ const (
 
 var formats = []string{formatTable, formatWide, formatJSON, formatYAML, formatName}
 
-// checkFormat rejects an unknown output format.
-func (c *cli) checkFormat() error {
+// checkOutputFormat rejects an unknown value of -o.
+func (c *cli) checkOutputFormat() error {
 	if slices.Contains(formats, c.format) {
 		return nil
 	}
@@ -92,8 +92,8 @@ func (c *cli) printWarnings(warnings ...string) {
 	}
 }
 
-// printSecret writes a secret to standard output. If that is a regular file, printSecret first makes it private,
-// because files created by shell redirection are usually world-readable.
+// printSecret writes a secret to standard output. If standard output is a regular file, it first makes the file
+// private, because files created by shell redirection are usually world-readable.
 func (c *cli) printSecret(text string) error {
 	f, _ := c.out.(*os.File)
 	info, err := f.Stat() // fails if f is nil, that is, if the output is not a file

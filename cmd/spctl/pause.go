@@ -25,7 +25,7 @@ func (c *cli) pauseCommand() *cobra.Command {
 			resp, err := cl.Pause(ctx, args[0], client.Span{For: d, Reason: reason})
 			return printResponse(c, resp, withJobHint(ctx, cl, args[0], err), func(w *api.Window) {
 				c.stdoutUnlessQuiet("%s is paused %s; resume it with: spctl jobs resume %s\n",
-					printable(args[0]), c.windowPeriod(w), shellQuote(args[0]))
+					printable(args[0]), c.maintenancePeriodText(w), shellQuote(args[0]))
 			})
 		}),
 	}
@@ -52,8 +52,9 @@ func (c *cli) resumeCommand() *cobra.Command {
 	}, (*cli).jobNames)
 }
 
-// windowPeriod describes when a window ends, and also when it begins if that is in the future.
-func (c *cli) windowPeriod(w *api.Window) string {
+// maintenancePeriodText describes when a maintenance window or pause ends. It includes the beginning if that is in the
+// future.
+func (c *cli) maintenancePeriodText(w *api.Window) string {
 	from, begin := "", c.now()
 	if w.From.Time().After(begin) {
 		from, begin = "from "+c.formatTime(w.From)+" ", w.From.Time()

@@ -56,7 +56,7 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 		return c.showInvalidConfig(problems, nil)
 	}
 	req := api.ConfigPush{Files: filesToSend(files), From: opts.from, DryRun: true}
-	preview, err := c.sendPush(ctx, req)
+	preview, err := c.sendConfigPush(ctx, req)
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 		if revision := preview.Value.Revision; revision > 0 {
 			title = fmt.Sprintf("changes to revision %d", revision)
 		}
-		c.showChanges(title, preview.Value.Changes, preview.Value.Keys)
+		c.showConfigChanges(title, preview.Value.Changes, preview.Value.Keys)
 		if c.outErr != nil {
 			return c.outErr // don't push changes that the user could not see
 		}
@@ -84,7 +84,7 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 		return nil
 	}
 	if !opts.yes {
-		if err := c.confirmRemoval(ctx, preview.Value.Changes); err != nil {
+		if err := c.confirmDestructiveChanges(ctx, preview.Value.Changes); err != nil {
 			return err
 		}
 	}
@@ -92,7 +92,7 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 	if !opts.hasFrom {
 		req.From = preview.Value.Revision
 	}
-	resp, err := c.sendPush(ctx, req)
+	resp, err := c.sendConfigPush(ctx, req)
 	return printResponse(c, resp, err, func(p *api.ConfigPushed) {
 		c.stdoutUnlessQuiet(
 			"revision %d is active, with %s; the nodes' own files are ignored until: spctl config source files\n",
@@ -128,8 +128,9 @@ func (c *cli) showInvalidConfig(problems []saltpeter.Problem, resp *api.ConfigPu
 	return exitUnless(err, false, exitInvalidConfig)
 }
 
-// confirmRemoval asks for confirmation on a terminal if changes remove jobs or delete history.
-func (c *cli) confirmRemoval(ctx context.Context, changes *api.ConfigChanges) error {
+// confirmDestructiveChanges asks for confirmation on a terminal if a configuration change removes jobs or deletes
+// history.
+func (c *cli) confirmDestructiveChanges(ctx context.Context, changes *api.ConfigChanges) error {
 	var losses []string
 	if len(changes.Removed) > 0 {
 		losses = append(losses, units.Count(len(changes.Removed), "job"))
@@ -146,9 +147,9 @@ func (c *cli) confirmRemoval(ctx context.Context, changes *api.ConfigChanges) er
 // maxChangesShown is how many configuration changes are listed.
 const maxChangesShown = 100
 
-// showChanges prints the changes to the active configuration, one line per job. keys maps a job's name to its changed
-// keys, where they are known.
-func (c *cli) showChanges(title string, changes *api.ConfigChanges, keys map[string][]string) {
+// showConfigChanges prints the changes to the active configuration, one line per job. If changedKeysByJob has an entry
+// for a job, the line also lists those keys.
+func (c *cli) showConfigChanges(title string, changes *api.ConfigChanges, changedKeysByJob map[string][]string) {
 	if changes.Empty() {
 		c.stdoutUnlessQuiet("%s: none\n", title)
 		return
@@ -157,7 +158,7 @@ func (c *cli) showChanges(title string, changes *api.ConfigChanges, keys map[str
 	add := func(color, symbol string, names ...string) {
 		for _, name := range names {
 			line := symbol + " " + printable(name)
-			if changedKeys := keys[name]; len(changedKeys) > 0 {
+			if changedKeys := changedKeysByJob[name]; len(changedKeys) > 0 {
 				line += ": " + printable(strings.Join(changedKeys, ", "))
 			}
 			lines = append(lines, c.colorize(color, line))
@@ -176,11 +177,11 @@ func (c *cli) showChanges(title string, changes *api.ConfigChanges, keys map[str
 		lines = append(lines[:maxChangesShown], fmt.Sprintf("and %d more; -o json lists them", more+changes.LeftOut))
 	}
 	if changes.Deletes != (api.Deletion{}) {
-		lines = append(lines, c.colorize(red, "- history: "+deletionText(changes.Deletes)))
+		lines = append(lines, c.colorize(red, "- history: "+historyDeletionText(changes.Deletes)))
 	}
 	c.stdoutUnlessQuiet("%s:\n%s\n", title, strings.Join(lines, "\n"))
 }
 
-func deletionText(d api.Deletion) string {
+func historyDeletionText(d api.Deletion) string {
 	return "the lower limits delete " + d.String() + ", after history_delay"
 }

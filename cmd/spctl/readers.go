@@ -7,8 +7,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// readerLine describes how far a destination, such as a search server, lags behind the change feed.
-func (c *cli) readerLine(r *api.Reader) string {
+// feedReaderLagLine describes how far a destination of the change feed, such as a search server, lags behind.
+func (c *cli) feedReaderLagLine(r *api.Reader) string {
 	if r.Behind == 0 {
 		return r.Name + " · up to date"
 	}
@@ -16,8 +16,9 @@ func (c *cli) readerLine(r *api.Reader) string {
 		units.Count(int(r.Behind), "event"), c.relativeTime(r.Oldest)) //nolint:gosec // the count fits in an int
 }
 
-// readerWarnings returns the problems of a change feed destination that need an operator's attention.
-func readerWarnings(r *api.Reader) (lines []string) {
+// feedReaderWarnings returns the delivery problems that need an operator's attention for one destination of the change
+// feed, such as a search server.
+func feedReaderWarnings(r *api.Reader) (lines []string) {
 	if r.Problem != "" {
 		lines = append(lines, fmt.Sprintf("delivery to %s is delayed: %s", r.Name, r.Problem))
 	}

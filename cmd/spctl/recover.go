@@ -53,7 +53,7 @@ func (c *cli) runNodeBinary(ctx context.Context, args []string) error {
 	cmd.Stderr = c.errOut
 	err = cmd.Run()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() > 0 {
-		return exitError(exit.ExitCode())
+		return silentExitError(exit.ExitCode())
 	}
 	return err
 }

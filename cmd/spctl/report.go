@@ -26,7 +26,7 @@ func (c *cli) reportCommand() *cobra.Command {
 		if _, _, err := c.parsePeriod(since, until); err != nil && !cmd.Flags().Changed("since") {
 			since = "18:00" // --until is before the default --since, so start at the 18:00 before it
 		}
-		return c.runReport(ctx, cl, group, since, until)
+		return c.printPeriodReport(ctx, cl, group, since, until)
 	})
 	cmd.Flags().StringVar(&since, "since", "yesterday 18:00",
 		"start of the period: 12h, 22:00, yesterday 18:00, 2026-12-24")
@@ -45,20 +45,21 @@ type periodReport struct {
 	Failed  []api.Run     `json:"failed"`
 	Running []api.Run     `json:"going"`
 	Skips   []api.JobSkip `json:"skips"`
-	// HistoryFrom is when the history begins, if that is after Since.
+	// HistoryFrom is when the stored history begins. It is set only if that is later than the start of the period.
 	HistoryFrom api.Time `json:"history_from,omitempty"`
-	// Shorter maps each job whose own history begins even later to that time.
+	// Shorter maps a job's name to the start of its stored history, for jobs whose history begins later than the
+	// overall history.
 	Shorter map[string]api.Time `json:"shorter,omitempty"`
 }
 
-func (c *cli) runReport(ctx context.Context, cl *client.Client, group, since, until string) error {
+func (c *cli) printPeriodReport(ctx context.Context, cl *client.Client, group, since, until string) error {
 	report := periodReport{Failed: []api.Run{}, Running: []api.Run{}}
 	var err error
 	if report.Since, report.Until, err = c.parsePeriod(since, until); err != nil {
 		return err
 	}
 	query := buildQuery(map[string]string{"since": report.Since, "until": report.Until, "group": group})
-	runs, err := report.countOKRuns(ctx, cl, query)
+	runs, err := report.fetchNonOKRuns(ctx, cl, query)
 	if err != nil {
 		return err
 	}
@@ -88,9 +89,10 @@ func (c *cli) runReport(ctx context.Context, cl *client.Client, group, since, un
 	return c.showReport(&report)
 }
 
-// countOKRuns asks the node to count the successful runs, of which there may be a million, and returns the other runs.
-// It stores the count and the start of the history in p. An older node can't count, so all runs are returned.
-func (p *periodReport) countOKRuns(
+// fetchNonOKRuns returns the matching runs that are not ok. There may be a million successful runs, so it only has the
+// node count those, and stores the count and the start of the history in p. With an older node that can't count, it
+// returns all matching runs.
+func (p *periodReport) fetchNonOKRuns(
 	ctx context.Context, cl *client.Client, query url.Values,
 ) (client.List[api.Run], error) {
 	counts, err := cl.CountRuns(ctx, query)
@@ -100,7 +102,7 @@ func (p *periodReport) countOKRuns(
 	if err != nil {
 		return client.List[api.Run]{}, err
 	}
-	since := queryTime(query, "since")
+	since := timeFromQuery(query, "since")
 	okState := saltpeter.RunOK.String()
 	p.OK = counts.States[okState]
 	p.Shorter = counts.Shorter
@@ -116,8 +118,8 @@ func (p *periodReport) countOKRuns(
 
 func (c *cli) showReport(report *periodReport) error {
 	span := url.Values{"since": {report.Since}, "until": {report.Until}}
-	period := "Since " + c.formatTime(queryTime(span, "since"))
-	until := queryTime(span, "until")
+	period := "Since " + c.formatTime(timeFromQuery(span, "since"))
+	until := timeFromQuery(span, "until")
 	if until != 0 {
 		period += " until " + c.formatTime(until)
 	}

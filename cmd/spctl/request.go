@@ -9,8 +9,8 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// groupCommand returns a command that only contains subcommands. Run by itself, it prints its help.
-func (c *cli) groupCommand(name, short string, subcommands ...*cobra.Command) *cobra.Command {
+// parentCommand returns a command that only contains subcommands. Run by itself, it prints its help.
+func (c *cli) parentCommand(name, short string, subcommands ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   name,
 		Short: short,
@@ -43,22 +43,22 @@ func (c *cli) clientRunE(
 	}
 }
 
-// printResponse prints a node's response: the raw object for JSON and YAML output, and otherwise by calling show. If
+// printResponse prints a node's response: as received for JSON and YAML output, and otherwise by calling showText. If
 // err is not nil, it prints nothing and returns err.
-func printResponse[T any](c *cli, resp client.Answer[T], err error, show func(*T)) error {
+func printResponse[T any](c *cli, resp client.Answer[T], err error, showText func(*T)) error {
 	switch {
 	case err != nil:
 		return err
 	case c.wantsJSONOrYAML():
 		return c.printRaw(resp.Raw)
 	}
-	show(&resp.Value)
+	showText(&resp.Value)
 	return c.outErr
 }
 
-// printList is like printResponse, but for a list. With text output, an empty list prints emptyMessage to standard
-// error instead of calling show.
-func printList[T any](c *cli, list client.List[T], err error, emptyMessage string, show func([]T)) error {
+// printList is like printResponse, but for a list. If the list is empty and the output format is text, it prints
+// emptyMessage to standard error instead of calling showText.
+func printList[T any](c *cli, list client.List[T], err error, emptyMessage string, showText func([]T)) error {
 	switch {
 	case err != nil:
 		return err
@@ -68,13 +68,13 @@ func printList[T any](c *cli, list client.List[T], err error, emptyMessage strin
 		c.stderrUnlessQuiet("%s\n", emptyMessage)
 		return nil
 	}
-	show(list.Items)
+	showText(list.Items)
 	return c.outErr
 }
 
-// exitUnless returns code, which makes spctl exit with that code, unless ok is true. A non-nil err takes precedence and
-// is returned as is.
-func exitUnless(err error, ok bool, code exitError) error {
+// exitUnless returns the error that a command ends with: err if that is not nil, otherwise nil if ok is true, and
+// otherwise the given exit code.
+func exitUnless(err error, ok bool, code silentExitError) error {
 	if err == nil && !ok {
 		return code
 	}

@@ -9,14 +9,14 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// runFlags holds the flags that filter runs. All commands that query the history share them.
-type runFlags struct {
+// runFilterFlags holds the flags that filter runs. All commands that query the history share them.
+type runFilterFlags struct {
 	state, job, group, outcome, cause, person, since, until string
 	machines                                                []string
 }
 
-// addRunFlags adds the flags that filter runs to cmd.
-func (c *cli) addRunFlags(cmd *cobra.Command, f *runFlags) {
+// addRunFilterFlags registers the flags that filter runs with cmd.
+func (c *cli) addRunFilterFlags(cmd *cobra.Command, f *runFilterFlags) {
 	flags := cmd.Flags()
 	states := append(api.RunWords(), "unfinished")
 	outcomes := append(api.MachineWords(), "unfinished")
@@ -40,8 +40,8 @@ func (c *cli) addRunFlags(cmd *cobra.Command, f *runFlags) {
 	c.completeFlag(cmd, "cause", fixedCompleter(api.CauseWords()...))
 }
 
-// runQuery converts the flags that filter runs to an API query.
-func (c *cli) runQuery(f runFlags) (url.Values, error) {
+// runFilterQuery builds an API query from the flags that filter runs.
+func (c *cli) runFilterQuery(f runFilterFlags) (url.Values, error) {
 	machines, err := parseMachineNames(f.machines)
 	if err != nil {
 		return nil, err

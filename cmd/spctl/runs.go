@@ -20,7 +20,7 @@ import (
 )
 
 func (c *cli) runsCommand() *cobra.Command {
-	var f runFlags
+	var f runFilterFlags
 	var limit int
 	var cursor string
 	cmd := &cobra.Command{
@@ -37,7 +37,7 @@ func (c *cli) runsCommand() *cobra.Command {
 			if limit < 1 {
 				return usageErrorf("--limit %d is out of range", limit).WithHint("1 or more")
 			}
-			query, err := c.runQuery(f)
+			query, err := c.runFilterQuery(f)
 			if err != nil {
 				return err
 			}
@@ -49,7 +49,7 @@ func (c *cli) runsCommand() *cobra.Command {
 			})
 		},
 	}
-	c.addRunFlags(cmd, &f)
+	c.addRunFilterFlags(cmd, &f)
 	cmd.Flags().IntVar(&limit, "limit", 20, "maximum number to list")
 	cmd.Flags().StringVar(&cursor, "cursor", "", "continue a list from its next_cursor")
 	cmd.AddCommand(c.runsShowCommand(), c.runsMachinesCommand())
@@ -97,7 +97,7 @@ func (c *cli) runsTable(runs []api.Run) *table {
 	}
 	for i := range runs {
 		r := &runs[i]
-		t.addRow(r.ID, c.relativeTime(r.Claimed), r.Actor, c.formatElapsed(r.Claimed, r.Ended), c.resultCell(r),
+		t.addRow(r.ID, c.relativeTime(r.Claimed), r.Actor, c.formatElapsed(r.Claimed, r.Ended), c.runResultCell(r),
 			c.runNote(r), r.Group, c.formatTime(r.Claimed), c.formatTime(r.Ended), r.Cause, r.Origin)
 	}
 	return t
@@ -114,7 +114,7 @@ func (c *cli) machineRunsTable(runs []api.Run) *table {
 	}
 	for i := range runs {
 		r, m := &runs[i], cmp.Or(runs[i].Machine, &api.Machine{}) // a later page may come from an older node
-		t.addRow(r.ID, c.relativeTime(r.Claimed), r.Actor, c.formatElapsed(r.Claimed, r.Ended), c.resultCell(r),
+		t.addRow(r.ID, c.relativeTime(r.Claimed), r.Actor, c.formatElapsed(r.Claimed, r.Ended), c.runResultCell(r),
 			c.runNote(r), machineStateCell(m), formatOptional(m.Code, "%d"), c.formatElapsed(m.Started, m.Ended),
 			r.Group, c.formatTime(r.Claimed), c.formatTime(r.Ended), r.Cause, r.Origin)
 	}
@@ -125,8 +125,8 @@ func (c *cli) runNote(r *api.Run) string {
 	return joinNonEmpty(" · ", r.Command, r.Note, cmp.Or(r.Text, failureCountsLine(r)), c.retryLine(r))
 }
 
-// failureCountsLine lists how many machines of a failed run ended in each failure state other than a nonzero exit code,
-// such as "2 lost".
+// failureCountsLine summarizes the unusual failures in a failed run, such as "1 killed, 2 lost". Machines that merely
+// exited with a nonzero code are not counted.
 func failureCountsLine(r *api.Run) string {
 	if r.State != saltpeter.RunFailed.String() {
 		return ""
@@ -142,7 +142,7 @@ func failureCountsLine(r *api.Run) string {
 	return strings.Join(parts, ", ")
 }
 
-// retryLine describes the retry of a failed run. It returns "" if the job has no retry for the run.
+// retryLine says whether a failed run was or will be retried. It returns "" if no retry applies to the run.
 func (c *cli) retryLine(r *api.Run) string {
 	switch {
 	case r.Retry == nil:
@@ -187,7 +187,7 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 	if r.Back > 0 {
 		reconnected = units.Count(r.Back, "machine") + " assumed lost, still running the command"
 	}
-	output := dropReason(r)
+	output := outputDropReason(r)
 	c.printFields([][2]string{
 		{"Run", r.ID},
 		{"Job", r.Job},
@@ -263,8 +263,8 @@ func (c *cli) showMachines(machines []api.Machine) {
 	c.printTable(t)
 }
 
-// isSkipped reports whether a machine in the given state took no part in the run.
-func isSkipped(state string) bool {
+// isSkippedState reports whether a machine in the given state took no part in the run.
+func isSkippedState(state string) bool {
 	s, ok := saltpeter.ParseTargetState(state)
 	return ok && s.IsSkipped()
 }
@@ -275,7 +275,7 @@ func machineStateCell(m *api.Machine) cell {
 		return cell{m.State, green}
 	case !m.Final():
 		return cell{m.State, blue}
-	case isSkipped(m.State):
+	case isSkippedState(m.State):
 		return cell{m.State, yellow}
 	}
 	return cell{m.State, red}
@@ -300,20 +300,20 @@ func machineNotes(m *api.Machine) string {
 	return strings.Join(parts, " · ")
 }
 
-// withRunHint adds a hint to a not-found error for the run id: the newest run of the job that id refers to, or similar
-// job names. It returns other errors unchanged.
-func withRunHint(ctx context.Context, cl *client.Client, id string, err error) error {
+// withRunHint adds a hint to the error that a run was not found. If runID refers to a job, the hint names the job's
+// newest run; otherwise it lists similar job names. Other errors are returned unchanged.
+func withRunHint(ctx context.Context, cl *client.Client, runID string, err error) error {
 	apiErr, ok := errors.AsType[*saltpeter.Error](err)
 	if !ok || apiErr.Code != saltpeter.CodeNotFound {
 		return err
 	}
-	if _, runErr := cl.Run(ctx, id); runErr == nil {
+	if _, runErr := cl.Run(ctx, runID); runErr == nil {
 		return err // the run exists, so the error is about something in it
 	}
-	job := id
-	if i := strings.LastIndexByte(id, '_'); i > 0 {
-		if _, jobErr := cl.Job(ctx, id); jobErr != nil {
-			job = id[:i]
+	job := runID
+	if i := strings.LastIndexByte(runID, '_'); i > 0 {
+		if _, jobErr := cl.Job(ctx, runID); jobErr != nil {
+			job = runID[:i]
 		}
 	}
 	runs, listErr := cl.Runs(ctx, url.Values{"job": {job}}, 1)

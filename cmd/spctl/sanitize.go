@@ -61,8 +61,8 @@ func sanitizeLine(line string) string {
 	return line
 }
 
-// concealsText reports whether the parameters of a color sequence include 8, which makes text invisible. An 8 that is
-// part of a text or background color, as in 38;5;8, does not count.
+// concealsText reports whether a terminal color sequence makes text invisible, which parameter 8 does. An 8 inside a
+// color value, as in 38;5;8, does not count.
 func concealsText(paramList string) bool {
 	params := strings.Split(paramList, ";")
 	for i, param := range params {

@@ -20,14 +20,14 @@ import (
 
 // searchFlags are the flags that spctl search and spctl messages share.
 type searchFlags struct {
-	runFlags
+	runFilterFlags
 	regexp, ignoreCase bool
 	limit              int
 	cursor             string
 }
 
 func (c *cli) addSearchFlags(cmd *cobra.Command, f *searchFlags, limitUsage string) {
-	c.addRunFlags(cmd, &f.runFlags)
+	c.addRunFilterFlags(cmd, &f.runFilterFlags)
 	flags := cmd.Flags()
 	flags.BoolVarP(&f.regexp, "regexp", "E", false, "TEXT is a regular expression (RE2)")
 	flags.BoolVarP(&f.ignoreCase, "ignore-case", "i", false, "ignore upper and lower case")
@@ -39,7 +39,7 @@ func (c *cli) searchQuery(f *searchFlags, text string) (url.Values, error) {
 	if f.limit < 0 {
 		return nil, usageErrorf("--limit %d is out of range", f.limit).WithHint("1 or more, or 0 for all")
 	}
-	query, err := c.runQuery(f.runFlags)
+	query, err := c.runFilterQuery(f.runFilterFlags)
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func (c *cli) searchCommand() *cobra.Command {
 			found := false
 			end, err := cl.Search(ctx, query, f.limit, func(r client.Answer[api.FoundRun]) error {
 				found = true
-				return printResponse(c, r, nil, c.showFound)
+				return printResponse(c, r, nil, c.showFoundRun)
 			})
 			if err != nil {
 				return err
@@ -90,12 +90,12 @@ func (c *cli) searchCommand() *cobra.Command {
 	return cmd
 }
 
-func (c *cli) showFound(r *api.FoundRun) {
+func (c *cli) showFoundRun(r *api.FoundRun) {
 	if c.format == formatName {
 		c.stdout("%s\n", printable(r.Run.ID))
 		return
 	}
-	c.stdout("%s  %s  %s on %s\n", printable(r.Run.ID), c.colorize(c.resultCell(&r.Run).color, r.Run.State),
+	c.stdout("%s  %s  %s on %s\n", printable(r.Run.ID), c.colorize(c.runResultCell(&r.Run).color, r.Run.State),
 		units.Count(r.Matches, "line"), units.Count(r.Machines, "machine"))
 	for i := range r.Lines {
 		l := &r.Lines[i]
@@ -113,7 +113,8 @@ func formatOutcome(l *api.FoundLine) string {
 	return l.State
 }
 
-// finishSearch reports what a search could not cover, and returns the error that determines the exit code.
+// finishSearch prints what a search left out, such as older runs or deleted output. It returns the error that
+// determines the exit code.
 func (c *cli) finishSearch(
 	ctx context.Context, cl *client.Client, f *searchFlags, end api.SearchEnd, found bool, emptyMessage string,
 ) error {
@@ -122,7 +123,7 @@ func (c *cli) finishSearch(
 	}
 	c.printMissingOutput(end.Missing)
 	if f.since != "" || !found {
-		c.printHistoryStart(end)
+		c.warnAboutSearchHistory(end)
 	}
 	switch {
 	case end.Unreadable > 0:
@@ -132,7 +133,7 @@ func (c *cli) finishSearch(
 	case found:
 		return nil
 	case !end.Complete:
-		return exitError(exitTimeout)
+		return silentExitError(exitTimeout)
 	case f.job != "" && !saltpeter.IsPattern(f.job) && !strings.Contains(f.job, ","):
 		if _, err := cl.Job(ctx, f.job); err != nil {
 			return withJobHint(ctx, cl, f.job, err)
@@ -142,7 +143,7 @@ func (c *cli) finishSearch(
 		emptyMessage = "nothing was found in the output that is still stored"
 	}
 	c.stderrUnlessQuiet("%s\n", emptyMessage)
-	return exitError(exitNotFound)
+	return silentExitError(exitNotFound)
 }
 
 // printMissingOutput reports the runs that a search could not read because their output is gone.
@@ -163,10 +164,10 @@ func (c *cli) printMissingOutput(missing api.MissingOutput) {
 	}
 }
 
-// printHistoryStart reports that a search's period begins before the history, if it does.
-func (c *cli) printHistoryStart(end api.SearchEnd) {
+// warnAboutSearchHistory prints a warning if the searched period begins before the stored history does.
+func (c *cli) warnAboutSearchHistory(end api.SearchEnd) {
 	if end.HistoryFrom != 0 {
-		c.printHistoryFrom(end.HistoryFrom)
+		c.warnAboutHistoryStart(end.HistoryFrom)
 	}
 	if end.ShorterJobs > 0 {
 		c.stderr("older runs may be missing for %s with more runs or skips than are kept\n",

@@ -19,12 +19,12 @@ import (
 )
 
 func (c *cli) shadowCommand() *cobra.Command {
-	return c.groupCommand("shadow", "Compare this cluster with the scheduler that it will replace",
+	return c.parentCommand("shadow", "Compare this cluster with the scheduler that it will replace",
 		c.shadowReportCommand())
 }
 
-// shadowOptions holds the flags of spctl shadow report, and their parsed values.
-type shadowOptions struct {
+// shadowReportOptions holds the flags of spctl shadow report, and their parsed values.
+type shadowReportOptions struct {
 	logs, documents, index string
 	since, late            string
 
@@ -33,7 +33,7 @@ type shadowOptions struct {
 }
 
 func (c *cli) shadowReportCommand() *cobra.Command {
-	opts := shadowOptions{}
+	opts := shadowReportOptions{}
 	cmd := &cobra.Command{
 		Use:   "report --old-logs DIR",
 		Short: "Show which starts the Python Saltpeter missed, made twice or made late",
@@ -63,17 +63,17 @@ func (c *cli) shadowReportCommand() *cobra.Command {
 
 // shadowComparison compares the scheduled times of all jobs with the starts that the Python Saltpeter made.
 type shadowComparison struct {
-	Since   string          `json:"since"`
-	Jobs    []jobComparison `json:"jobs"`
-	Unknown []string        `json:"unknown"` // jobs that only the Python Saltpeter has
-	Last    api.Time        `json:"last"`    // time of the Python Saltpeter's last entry
-	After   int             `json:"after"`   // number of starts that were due after Last
+	Since   string               `json:"since"`
+	Jobs    []jobStartComparison `json:"jobs"`
+	Unknown []string             `json:"unknown"` // jobs that only the Python Saltpeter has
+	Last    api.Time             `json:"last"`    // time of the Python Saltpeter's last entry
+	After   int                  `json:"after"`   // number of starts that were due after Last
 	due     int
 	made    int
 }
 
-// jobComparison compares one job's scheduled times with the starts that the Python Saltpeter made.
-type jobComparison struct {
+// jobStartComparison compares one job's scheduled times with the starts that the Python Saltpeter made.
+type jobStartComparison struct {
 	Job      string           `json:"job"`
 	Due      int              `json:"due"`
 	Made     int              `json:"made"`
@@ -82,7 +82,7 @@ type jobComparison struct {
 	result   shadow.Result
 }
 
-func (c *cli) runShadowReport(ctx context.Context, cl *client.Client, opts *shadowOptions) error {
+func (c *cli) runShadowReport(ctx context.Context, cl *client.Client, opts *shadowReportOptions) error {
 	var err error
 	if opts.from, err = c.parsePastTime("--since", opts.since, c.now()); err != nil {
 		return err
@@ -90,7 +90,7 @@ func (c *cli) runShadowReport(ctx context.Context, cl *client.Client, opts *shad
 	if opts.lateThreshold, err = units.ParseDuration(opts.late); err != nil {
 		return usageErrorf("--late %q is not a duration", opts.late).WithHint("write seconds, or 10s, 1m")
 	}
-	records, err := c.readOldRecords(ctx, opts)
+	records, err := c.readPythonRecords(ctx, opts)
 	if err != nil {
 		return saltpeter.Errorf(saltpeter.CodeNotFound, "%v", err)
 	}
@@ -103,13 +103,13 @@ func (c *cli) runShadowReport(ctx context.Context, cl *client.Client, opts *shad
 	if c.wantsJSONOrYAML() {
 		return c.printValue(comparison)
 	}
-	c.showShadow(comparison)
+	c.showShadowComparison(comparison)
 	return nil
 }
 
-// readOldRecords reads the Python Saltpeter's job logs or search documents. This can take longer than the timeout for a
-// node's response.
-func (c *cli) readOldRecords(ctx context.Context, opts *shadowOptions) (*shadow.Records, error) {
+// readPythonRecords reads what the Python Saltpeter recorded about its runs, from its job logs or from a search server.
+// Reading can take longer than the timeout for a node's response.
+func (c *cli) readPythonRecords(ctx context.Context, opts *shadowReportOptions) (*shadow.Records, error) {
 	if opts.logs != "" {
 		return shadow.ReadLogs(opts.logs, opts.from)
 	}
@@ -129,7 +129,7 @@ func (c *cli) readOldRecords(ctx context.Context, opts *shadowOptions) (*shadow.
 
 // compareStarts compares the scheduled times that this cluster recorded with the Python Saltpeter's records.
 func (c *cli) compareStarts(
-	ctx context.Context, cl *client.Client, opts *shadowOptions, records *shadow.Records,
+	ctx context.Context, cl *client.Client, opts *shadowReportOptions, records *shadow.Records,
 ) (*shadowComparison, error) {
 	due, err := fetchDueTimes(ctx, cl, opts.from, records)
 	if err != nil {
@@ -137,7 +137,7 @@ func (c *cli) compareStarts(
 	}
 	comparison := &shadowComparison{
 		Since:   opts.from.UTC().Format(time.RFC3339),
-		Jobs:    []jobComparison{},
+		Jobs:    []jobStartComparison{},
 		Unknown: []string{},
 		Last:    api.TimeOf(records.Last),
 	}
@@ -155,7 +155,7 @@ func (c *cli) compareStarts(
 		comparison.due += result.Due
 		comparison.made += result.Started
 		comparison.After += result.Unknown
-		comparison.Jobs = append(comparison.Jobs, jobComparison{
+		comparison.Jobs = append(comparison.Jobs, jobStartComparison{
 			Job:      job,
 			Due:      result.Due,
 			Made:     result.Started,
@@ -173,10 +173,10 @@ func (c *cli) compareStarts(
 	return comparison, nil
 }
 
-// maxFindingsShown is how many findings the text output of spctl shadow report lists.
+// maxFindingsShown is how many problems, such as missed or late starts, spctl shadow report lists as text.
 const maxFindingsShown = 50
 
-func (c *cli) showShadow(comparison *shadowComparison) {
+func (c *cli) showShadowComparison(comparison *shadowComparison) {
 	counts, skipped := map[string]int{}, 0
 	for i := range comparison.Jobs {
 		skipped += comparison.Jobs[i].Skipped
@@ -191,7 +191,7 @@ func (c *cli) showShadow(comparison *shadowComparison) {
 	}
 	c.stdoutUnlessQuiet("%s.\n%d missed, %d late, %d made twice\n",
 		line, counts[shadow.Missed], counts[shadow.Late], counts[shadow.Duplicate])
-	c.showFindings(comparison)
+	c.showShadowFindings(comparison)
 	if n := counts[shadow.StartedByBoth]; n > 0 {
 		c.stderrUnlessQuiet("%s\n", c.colorize(red, fmt.Sprintf(
 			"! both schedulers made %s: remove the files of the groups you took over from the other scheduler",
@@ -209,8 +209,9 @@ func (c *cli) showShadow(comparison *shadowComparison) {
 	}
 }
 
-// showFindings prints a table of the jobs that have findings, and a table of the newest findings.
-func (c *cli) showFindings(comparison *shadowComparison) {
+// showShadowFindings prints the problems that a shadow report found, such as missed or late starts: one table with
+// counts per job, and one with the newest problems.
+func (c *cli) showShadowFindings(comparison *shadowComparison) {
 	jobs := &table{header: []string{"JOB", "DUE", "MADE", "SKIPPED", "MISSED", "LATE", "AT MOST", "TWICE"}}
 	var all []shadow.Finding
 	for i := range comparison.Jobs {
@@ -248,8 +249,9 @@ func (c *cli) showFindings(comparison *shadowComparison) {
 	}
 }
 
-// shadowLine returns the status line for shadow mode, which says which jobs another scheduler starts.
-func shadowLine(s *api.Shadow) string {
+// shadowStatusLine returns the status line for shadow mode, in which another scheduler starts the jobs. The line names
+// any job groups that this cluster has taken over.
+func shadowStatusLine(s *api.Shadow) string {
 	if len(s.TakenOver) == 0 {
 		return "shadow: another scheduler starts the jobs; to compare: spctl shadow report"
 	}

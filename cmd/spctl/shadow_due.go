@@ -22,8 +22,8 @@ type dueTimes struct {
 	comparableAfter map[string]int64 // Unix time by job; until then, the job had a different schedule
 }
 
-// fetchDueTimes returns the times at which jobs were due since the given time, based on this cluster's skips and runs.
-// It also removes entries from records that this cluster wrote itself or that can't be compared.
+// fetchDueTimes returns when jobs were due from the given time onward, based on this cluster's skips and runs. It also
+// modifies records, deleting the entries that this cluster wrote itself or that can't be compared.
 func fetchDueTimes(
 	ctx context.Context, cl *client.Client, since time.Time, records *shadow.Records,
 ) (*dueTimes, error) {
@@ -96,10 +96,10 @@ func compileSchedule(s *api.Schedule) *cronexpr.Schedule {
 	return schedule
 }
 
-// addSkipSeries adds the ticks of a series of skips, starting at the Unix time since. A series records only its first
-// and last tick, so the others are computed from schedule. If schedule no longer matches the series, the job can only
-// be compared after the series ends.
-func (d *dueTimes) addSkipSeries(s *api.JobSkip, schedule *cronexpr.Schedule, since int64) {
+// addSkipSeries adds the scheduled times covered by a series of consecutive skips, ignoring those before sinceUnix. A
+// series stores only its first and last time, so the rest are computed from the job's schedule. If the schedule no
+// longer matches the series, the job is left out of the comparison until the series ends.
+func (d *dueTimes) addSkipSeries(s *api.JobSkip, schedule *cronexpr.Schedule, sinceUnix int64) {
 	first := s.First.Time().Unix()
 	last := s.Last.Time().Unix()
 	if schedule == nil || !schedule.Due(first) || !schedule.Due(last) {
@@ -110,7 +110,7 @@ func (d *dueTimes) addSkipSeries(s *api.JobSkip, schedule *cronexpr.Schedule, si
 	if s.Reason == saltpeter.SkipShadow.String() {
 		owner = shadow.OwnerPython
 	}
-	for at, ok := schedule.NextUnix(max(first, since) - 1); ok && at <= last; at, ok = schedule.NextUnix(at) {
+	for at, ok := schedule.NextUnix(max(first, sinceUnix) - 1); ok && at <= last; at, ok = schedule.NextUnix(at) {
 		d.byJob[s.Job] = append(d.byJob[s.Job], shadow.Tick{At: at, Owner: owner})
 	}
 }

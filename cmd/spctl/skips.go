@@ -30,8 +30,8 @@ func (c *cli) skipsCommand() *cobra.Command {
 	return c.completeFirstArg(cmd, (*cli).jobNames)
 }
 
-// listSkips prints the skips that match the group and period. If jobs is not empty, it prints only the skips of
-// jobs[0].
+// listSkips prints the skipped runs of a job group in a period. If a job is given in jobs[0], it prints only that job's
+// skipped runs.
 func (c *cli) listSkips(ctx context.Context, cl *client.Client, jobs []string, group, since, until string) error {
 	from, to, err := c.parsePeriod(since, until)
 	if err != nil {

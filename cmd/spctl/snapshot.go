@@ -21,7 +21,7 @@ import (
 )
 
 func (c *cli) snapshotCommand() *cobra.Command {
-	return c.groupCommand("snapshot", "Save the cluster's state to a file, inspect a backup, or restore it",
+	return c.parentCommand("snapshot", "Save the cluster's state to a file, inspect a backup, or restore it",
 		c.snapshotSaveCommand(), &cobra.Command{
 			Use:   "inspect FILE",
 			Short: "Check a backup and show what it contains; needs no node",
@@ -35,7 +35,7 @@ func (c *cli) snapshotCommand() *cobra.Command {
 }
 
 func (c *cli) snapshotSaveCommand() *cobra.Command {
-	var f saveFlags
+	var f snapshotSaveFlags
 	cmd := &cobra.Command{
 		Use:   "save FILE",
 		Short: "Save the state: active jobs, runs, results, maintenance; with --with-output the output too",
@@ -77,7 +77,7 @@ type backupInfo struct {
 	Totals backup.Totals   `json:"totals"`
 }
 
-func (c *cli) showBackup(prefix string, b checkedBackup) {
+func (c *cli) showBackup(prefix string, b verifiedBackup) {
 	output := "without output"
 	if b.about.Output {
 		output = "output " + formatSize(b.totals.Output)
@@ -192,10 +192,10 @@ func (c *cli) restoreBackup(
 		}
 	}
 	resp, err := sendBackup(ctx, cl, file, false, flags.foreign)
-	return printResponse(c, resp, err, c.showRestored)
+	return printResponse(c, resp, err, c.showRestoreResult)
 }
 
-func (c *cli) showRestored(r *api.Restored) {
+func (c *cli) showRestoreResult(r *api.Restored) {
 	text := fmt.Sprintf("restored on %d/%d nodes (epoch %d, index %d); maintenance is ON so nothing starts. "+
 		"Check, then: spctl maintenance off --all\n", r.Reached, r.Members, r.Epoch, r.Index)
 	if r.Ended > 0 {
@@ -219,24 +219,24 @@ func sendBackup(
 	return cl.RestoreSnapshot(ctx, f, dryRun, foreign)
 }
 
-// confirmByTyping makes the user type want before an action that can't be undone. label describes want in the prompt.
-// Without a terminal, it returns an error.
-func (c *cli) confirmByTyping(ctx context.Context, label, want string) error {
+// confirmByTyping makes the user type expectedText to confirm an action that can't be undone. The prompt includes a
+// description of the text. Without a terminal, it returns an error.
+func (c *cli) confirmByTyping(ctx context.Context, description, expectedText string) error {
 	if !c.stdinTTY {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "this needs confirmation").
 			WithHint("there is no terminal to ask on: give -y")
 	}
-	c.stderr("Type %s to continue (%s): ", label, printable(want))
+	c.stderr("Type %s to continue (%s): ", description, printable(expectedText))
 	answer, err := c.readLine(ctx)
-	if err == nil && answer != want {
+	if err == nil && answer != expectedText {
 		c.stderr("\n")
-		return saltpeter.Errorf(saltpeter.CodeConflict, "that is not %s: nothing was changed", label)
+		return saltpeter.Errorf(saltpeter.CodeConflict, "that is not %s: nothing was changed", description)
 	}
 	return err
 }
 
-// readLine returns the next line that the user types, without surrounding space. The read can't be canceled, so after
-// Ctrl-C readLine returns without waiting for it.
+// readLine returns the next line that the user types, without surrounding space. After Ctrl-C it returns at once,
+// leaving behind the pending read, which can't be canceled.
 func (c *cli) readLine(ctx context.Context) (string, error) {
 	return runInterruptibly(ctx, func() (string, error) {
 		line, _ := bufio.NewReader(c.in).ReadString('\n') // on an error, use the text read so far

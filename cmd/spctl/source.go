@@ -29,7 +29,7 @@ func (c *cli) configSourceCommand() *cobra.Command {
 			"The changes are shown first. If the files have errors, the pushed configuration stays active and the " +
 			"exit code is 8.",
 		Args: exactArgs(),
-		RunE: func(cmd *cobra.Command, _ []string) error { return c.useFiles(cmd.Context(), dryRun, yes) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return c.switchToNodeFiles(cmd.Context(), dryRun, yes) },
 	}
 	filesCmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would change")
 	filesCmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask before jobs are removed")
@@ -39,10 +39,10 @@ func (c *cli) configSourceCommand() *cobra.Command {
 
 func (c *cli) configSource(ctx context.Context, cl *client.Client, _ []string) error {
 	resp, err := cl.ConfigSource(ctx)
-	return printResponse(c, resp, err, c.showSource)
+	return printResponse(c, resp, err, c.showConfigSource)
 }
 
-func (c *cli) showSource(s *api.ConfigSource) {
+func (c *cli) showConfigSource(s *api.ConfigSource) {
 	if s.Revision == 0 {
 		c.stdout("no configuration is active yet\n")
 		return
@@ -67,10 +67,10 @@ func (c *cli) showSource(s *api.ConfigSource) {
 	}
 }
 
-// useFiles switches from a pushed configuration back to the nodes' own files. It does a dry run first, so that the user
-// sees the changes and can confirm removals.
-func (c *cli) useFiles(ctx context.Context, dryRun, yes bool) error {
-	preview, err := c.sendUseFiles(ctx, 0, true)
+// switchToNodeFiles switches from a pushed configuration back to the nodes' own files. It does a dry run first, so that
+// the user sees the changes and can confirm removals.
+func (c *cli) switchToNodeFiles(ctx context.Context, dryRun, yes bool) error {
+	preview, err := c.requestSwitchToNodeFiles(ctx, 0, true)
 	if err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func (c *cli) useFiles(ctx context.Context, dryRun, yes bool) error {
 	if reloaded.Changes != nil && !c.wantsJSONOrYAML() {
 		title := fmt.Sprintf("changes to revision %d from the files of the leader, %s",
 			reloaded.Revision, printable(reloaded.Node))
-		c.showChanges(title, reloaded.Changes, nil)
+		c.showConfigChanges(title, reloaded.Changes, nil)
 		if c.outErr != nil {
 			return c.outErr // don't apply changes that the user could not see
 		}
@@ -93,11 +93,11 @@ func (c *cli) useFiles(ctx context.Context, dryRun, yes bool) error {
 		return c.showFilesUnchanged(preview, invalid)
 	}
 	if !yes && reloaded.Changes != nil {
-		if err := c.confirmRemoval(ctx, reloaded.Changes); err != nil {
+		if err := c.confirmDestructiveChanges(ctx, reloaded.Changes); err != nil {
 			return err
 		}
 	}
-	return c.showReloaded(c.sendUseFiles(ctx, reloaded.Revision, false))
+	return c.showReloadResult(c.requestSwitchToNodeFiles(ctx, reloaded.Revision, false))
 }
 
 // showFilesUnchanged prints the result of spctl config source files when nothing was changed, either because of
@@ -113,13 +113,13 @@ func (c *cli) showFilesUnchanged(preview client.Answer[api.Reloaded], invalid bo
 	return exitUnless(err, !invalid, exitInvalidConfig)
 }
 
-func (c *cli) sendUseFiles(ctx context.Context, from uint64, dryRun bool) (client.Answer[api.Reloaded], error) {
+func (c *cli) requestSwitchToNodeFiles(ctx context.Context, from uint64, dryRun bool) (client.Answer[api.Reloaded], error) {
 	return callWithTimeout(ctx, c, func(ctx context.Context, cl *client.Client) (client.Answer[api.Reloaded], error) {
 		return cl.UseFiles(ctx, from, dryRun)
 	})
 }
 
-func (c *cli) sendPush(ctx context.Context, p api.ConfigPush) (client.Answer[api.ConfigPushed], error) {
+func (c *cli) sendConfigPush(ctx context.Context, p api.ConfigPush) (client.Answer[api.ConfigPushed], error) {
 	return callWithTimeout(ctx, c,
 		func(ctx context.Context, cl *client.Client) (client.Answer[api.ConfigPushed], error) {
 			return cl.PushConfig(ctx, p)

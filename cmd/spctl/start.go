@@ -37,7 +37,7 @@ func (c *cli) startCommand() *cobra.Command {
 				return usageErrorf("--idempotency-key is empty")
 			}
 			req.Job = args[0]
-			if req.Parameters, err = parseParameters(args[1:]); err != nil {
+			if req.Parameters, err = parseJobParameters(args[1:]); err != nil {
 				return err
 			}
 			if failedOf != "" {
@@ -69,8 +69,8 @@ func (c *cli) startCommand() *cobra.Command {
 	return c.completeFirstArg(cmd, (*cli).jobNames)
 }
 
-// parseParameters parses the NAME=VALUE arguments of spctl start.
-func parseParameters(args []string) (map[string]string, error) {
+// parseJobParameters parses the NAME=VALUE arguments of spctl start.
+func parseJobParameters(args []string) (map[string]string, error) {
 	var params map[string]string
 	for _, arg := range args {
 		name, value, ok := strings.Cut(arg, "=")
@@ -89,9 +89,10 @@ func parseParameters(args []string) (map[string]string, error) {
 	return params, nil
 }
 
-// selectFailedMachines limits req to the machines that failed in the run id, and makes that run its parent.
-func (c *cli) selectFailedMachines(ctx context.Context, cl *client.Client, id string, req *client.Start) error {
-	run, err := c.findRun(ctx, cl, id, false)
+// selectFailedMachines limits a start request to the machines that failed in an earlier run, and records that run as
+// the new run's parent.
+func (c *cli) selectFailedMachines(ctx context.Context, cl *client.Client, runID string, req *client.Start) error {
+	run, err := c.findRun(ctx, cl, runID, false)
 	if err != nil {
 		return err
 	}
@@ -103,7 +104,7 @@ func (c *cli) selectFailedMachines(ctx context.Context, cl *client.Client, id st
 		return err
 	}
 	for i := range machines.Items {
-		if isFailure(&machines.Items[i]) {
+		if isFailedMachine(&machines.Items[i]) {
 			req.Machines = append(req.Machines, machines.Items[i].Machine)
 		}
 	}
@@ -137,8 +138,8 @@ func (c *cli) confirmStart(ctx context.Context, req client.Start) error {
 	return c.confirm(ctx, fmt.Sprintf("Start %s on %d machines?", printable(req.Job), n))
 }
 
-// countTargets returns how many machines req would run on. It returns 0 if that can't be determined quickly, because
-// starting the run does not depend on it.
+// countTargets returns how many machines req would run on. It gives up quickly and returns 0, because the run can be
+// started without the count.
 func countTargets(ctx context.Context, cl *client.Client, req client.Start) int {
 	if len(req.Machines) > 0 {
 		return len(req.Machines)
@@ -176,7 +177,7 @@ func (c *cli) startRun(ctx context.Context, req client.Start, follow bool) error
 		return withJobHint(reqCtx, cl, req.Job, err)
 	}
 	if !follow {
-		return c.printStarted(resp)
+		return c.printStartedRun(resp)
 	}
 	return c.followStart(ctx, cl, &resp.Value)
 }
@@ -223,7 +224,7 @@ func (c *cli) followStart(ctx context.Context, cl *client.Client, started *api.R
 // followAttempts follows a run and all its retries. It returns the last attempt, which decides the result.
 func (c *cli) followAttempts(ctx context.Context, cl *client.Client, id string) (client.Answer[api.Run], error) {
 	for {
-		f := newFollower(c, cl, id, nil)
+		f := newRunFollower(c, cl, id, nil)
 		f.showStates, f.hideOutput = !c.wantsJSONOrYAML(), c.wantsJSONOrYAML()
 		run, err := f.follow(ctx)
 		if err == nil && run.Value.TriedAgain() {
@@ -242,7 +243,7 @@ func (c *cli) followAttempts(ctx context.Context, cl *client.Client, id string) 
 	}
 }
 
-// awaitRetry waits until the pending retry of run has started or was dropped, and returns the updated run.
+// awaitRetry waits until a run's pending retry has started or was dropped, and returns the updated run.
 func (c *cli) awaitRetry(
 	ctx context.Context, cl *client.Client, run client.Answer[api.Run],
 ) (client.Answer[api.Run], error) {
@@ -259,8 +260,8 @@ func (c *cli) awaitRetry(
 	return run, nil
 }
 
-// noteRunContinues prints that the run continues if err means that following was interrupted or timed out. It returns
-// err.
+// noteRunContinues tells the user that the run is still going, if err shows that spctl stopped following it because of
+// an interrupt or a timeout. It returns err unchanged.
 func (c *cli) noteRunContinues(run string, err error) error {
 	timedOut := errors.Is(err, context.DeadlineExceeded) || saltpeter.CodeOf(err) == saltpeter.CodeTimeout
 	stoppedEarly := timedOut || errors.Is(err, context.Canceled)

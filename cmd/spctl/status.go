@@ -56,10 +56,10 @@ func (c *cli) showStatus(s *api.Status) {
 		line("Launcher", "%s", joinNonEmpty(" · ", s.Launcher.Kind, s.Launcher.Problem))
 	}
 	for _, m := range s.Launcher.Masters {
-		line("Salt master", "%s", masterLine(&m))
+		line("Salt master", "%s", saltMasterLine(&m))
 	}
 	for i := range s.Readers {
-		line("Documents", "%s", c.readerLine(&s.Readers[i]))
+		line("Documents", "%s", c.feedReaderLagLine(&s.Readers[i]))
 	}
 	c.stdout("%s", b.String())
 	if len(s.Cluster.Members) > 1 {
@@ -95,8 +95,8 @@ func (c *cli) showMembers(s *api.Status) {
 	c.printTable(t)
 }
 
-// observedRoleCell returns m's role as far as the responding node knows it without contacting m. The cell is empty if
-// the node has no information about m.
+// observedRoleCell returns a cluster member's role, as far as the responding node knows it without contacting the
+// member. The cell is empty if the role is unknown.
 func observedRoleCell(s *api.Status, m *api.Member) cell {
 	switch {
 	case m.ID == s.Node.ID:
@@ -142,25 +142,25 @@ func (c *cli) showStatusWarnings(s *api.Status) {
 		add(yellow, "%s", s.Forming)
 	}
 	for i := range s.Readers {
-		addAll(yellow, readerWarnings(&s.Readers[i]))
+		addAll(yellow, feedReaderWarnings(&s.Readers[i]))
 	}
 	for i := range s.Channels {
 		add(yellow, "notifications to %s are failing: %s; see: spctl notify", s.Channels[i].Name, s.Channels[i].Problem)
 	}
 	for i := range s.NotTold {
-		add(yellow, "%s", undeliveredLine(&s.NotTold[i]))
+		add(yellow, "%s", undeliveredNotificationsLine(&s.NotTold[i]))
 	}
 	for _, h := range s.Heartbeats {
-		add(yellow, "%s", heartbeatLine(h))
+		add(yellow, "%s", heartbeatFailureLine(h))
 	}
 	if s.Shadow != nil {
-		add(plain, "%s", shadowLine(s.Shadow))
+		add(plain, "%s", shadowStatusLine(s.Shadow))
 	}
 	c.authWarned = s.Banner != ""
 	if c.authWarned {
 		add(yellow, "%s", s.Banner)
 	}
-	addAll(yellow, c.windowLines(s.Maintenance))
+	addAll(yellow, c.maintenanceLines(s.Maintenance))
 	var differing []string // nodes whose files differ from the pushed configuration
 	for i := range s.Cluster.Members {
 		m := &s.Cluster.Members[i]
@@ -210,9 +210,9 @@ func (c *cli) showStatusWarnings(s *api.Status) {
 	}
 }
 
-// windowLines returns one line per maintenance window. Machine windows beyond maxMachineWindowsShown are summarized in
-// one line.
-func (c *cli) windowLines(windows []api.Window) []string {
+// maintenanceLines returns one line per maintenance window. It lists at most maxMachineWindowsShown windows that cover
+// machines, and summarizes the rest of those in one line.
+func (c *cli) maintenanceLines(windows []api.Window) []string {
 	var lines []string
 	machines := 0
 	for i := range windows {
@@ -220,7 +220,7 @@ func (c *cli) windowLines(windows []api.Window) []string {
 			machines++
 		}
 		if machines <= maxMachineWindowsShown || windows[i].Scope != "machine" {
-			lines = append(lines, c.windowLine(&windows[i]))
+			lines = append(lines, c.maintenanceLine(&windows[i]))
 		}
 	}
 	if machines > maxMachineWindowsShown {
@@ -230,17 +230,17 @@ func (c *cli) windowLines(windows []api.Window) []string {
 	return lines
 }
 
-// windowLine describes a maintenance window in one line.
-func (c *cli) windowLine(w *api.Window) string {
+// maintenanceLine describes a maintenance window in one line.
+func (c *cli) maintenanceLine(w *api.Window) string {
 	scope := "everything"
 	if w.Scope != "all" {
 		scope = w.Scope + " " + w.Name
 	}
-	return "maintenance of " + scope + " " + c.windowDetails(w)
+	return "maintenance of " + scope + " " + c.maintenanceDetails(w)
 }
 
-// windowDetails describes how long a maintenance window or pause lasts, who started it, and why.
-func (c *cli) windowDetails(w *api.Window) string {
+// maintenanceDetails describes how long a maintenance window or pause lasts, who started it, and why.
+func (c *cli) maintenanceDetails(w *api.Window) string {
 	var line string
 	switch {
 	case w.File:
@@ -256,8 +256,8 @@ func (c *cli) windowDetails(w *api.Window) string {
 	return line
 }
 
-// masterLine describes the state of a Salt master in one line.
-func masterLine(m *api.SaltMaster) string {
+// saltMasterLine describes the state of a Salt master in one line.
+func saltMasterLine(m *api.SaltMaster) string {
 	if m.Problem != "" {
 		return m.Problem
 	}

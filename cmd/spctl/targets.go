@@ -63,14 +63,14 @@ func targetTable(t *api.JobTargets) *table {
 			row = append(row, strings.Join(m.Masters, ", "))
 		}
 		if t.Pinged {
-			row = append(row, upCell(m.Up))
+			row = append(row, machineUpCell(m.Up))
 		}
 		out.addRow(append(row, targetNote(t, m))...)
 	}
 	return out
 }
 
-func upCell(up *bool) cell {
+func machineUpCell(up *bool) cell {
 	switch {
 	case up == nil:
 		return cell{"-", plain}

@@ -116,7 +116,7 @@ func (t *table) addRow(cells ...any) {
 // printTable writes t to standard output. On a terminal, it truncates cells to fit the width, except with -o wide.
 func (c *cli) printTable(t *table) {
 	if c.format == formatName {
-		c.showNames(t)
+		c.printNameColumn(t)
 		return
 	}
 	if t.wideColumns > 0 && c.format != formatWide {
@@ -140,7 +140,7 @@ func (c *cli) printTable(t *table) {
 	var b strings.Builder
 	writeRow := func(row []cell) {
 		widths := common
-		if rowWidths := widenForRow(common, natural, row); rowWidths != nil {
+		if rowWidths := widenColumnsForRow(common, natural, row); rowWidths != nil {
 			widths = fitToTerminal(rowWidths)
 		}
 		for i, item := range row {
@@ -166,17 +166,17 @@ func (c *cli) printTable(t *table) {
 	c.stdout("%s", b.String())
 }
 
-func (c *cli) showNames(t *table) {
+func (c *cli) printNameColumn(t *table) {
 	for _, row := range t.rows {
 		c.stdout("%s\n", row[t.nameColumn].text)
 	}
 }
 
-// longCellWidth is the width up to which a cell always widens its column.
+// longCellWidth is the width above which a table cell may be ignored as an outlier when its column is sized.
 const longCellWidth = 40
 
-// columnWidths returns the natural width of each column. It ignores cells that are far longer than their column's
-// median, because one long name would otherwise pad every row.
+// columnWidths returns the width that each column needs for its cells. It ignores cells that are far longer than their
+// column's median, because one long name would otherwise pad every row.
 func (t *table) columnWidths() []int {
 	widths := make([]int, len(t.header))
 	cellWidths := make([]int, 0, len(t.rows))
@@ -198,13 +198,13 @@ func (t *table) columnWidths() []int {
 	return widths
 }
 
-// widenForRow returns a copy of common that is wide enough for the cells of row that exceed their column's natural
-// width. It returns nil if row has no such cell.
-func widenForRow(common, natural []int, row []cell) (rowWidths []int) {
+// widenColumnsForRow returns the column widths for a row with unusually long cells, meaning cells wider than
+// naturalWidths. The result is a copy of sharedWidths in which those cells fit. It is nil if the row has no such cell.
+func widenColumnsForRow(sharedWidths, naturalWidths []int, row []cell) (rowWidths []int) {
 	for i, item := range row {
-		if width := text.StringWidth(item.text); width > natural[i] {
+		if width := text.StringWidth(item.text); width > naturalWidths[i] {
 			if rowWidths == nil {
-				rowWidths = slices.Clone(common)
+				rowWidths = slices.Clone(sharedWidths)
 			}
 			rowWidths[i] = width
 		}
@@ -219,14 +219,14 @@ const (
 	minNameWidth   = 24
 )
 
-// shrinkColumns narrows the widest columns until their sum fits in available, or all are at their minimum. The first
-// column shrinks last, because it names the row and users copy it.
-func shrinkColumns(widths []int, available int) {
+// shrinkColumns narrows the widest columns until the widths add up to at most maxTotal, or all are at their minimum.
+// The first column shrinks last, because it holds the names that users copy.
+func shrinkColumns(widths []int, maxTotal int) {
 	sum := 0
 	for _, w := range widths {
 		sum += w
 	}
-	for ; sum > available; sum-- {
+	for ; sum > maxTotal; sum-- {
 		widest := 0
 		for i := 1; i < len(widths); i++ {
 			if widths[i] > minColumnWidth && (widest == 0 || widths[i] > widths[widest]) {
@@ -288,15 +288,15 @@ func (c *cli) relativeTime(t api.Time) string {
 	return formatRoughDuration(d) + " ago"
 }
 
-// formatElapsed formats the time between from and to. If to is 0, it measures until now. It returns "-" if from is 0.
-func (c *cli) formatElapsed(from, to api.Time) string {
+// formatElapsed formats the time from start to end, or until now if end is 0. It returns "-" if start is 0.
+func (c *cli) formatElapsed(start, end api.Time) string {
 	switch {
-	case from == 0:
+	case start == 0:
 		return "-"
-	case to == 0:
-		return formatDuration(c.now().Sub(from.Time()))
+	case end == 0:
+		return formatDuration(c.now().Sub(start.Time()))
 	default:
-		return formatDuration(to.Time().Sub(from.Time()))
+		return formatDuration(end.Time().Sub(start.Time()))
 	}
 }
 

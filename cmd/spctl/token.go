@@ -123,7 +123,7 @@ func (c *cli) tokenCreateCommand() *cobra.Command {
 	return cmd
 }
 
-// revokeTimeout limits the request that revokes a new token after printing it has failed.
+// revokeTimeout limits how long spctl tries to revoke a new token that it failed to print.
 const revokeTimeout = 10 * time.Second
 
 // printNewToken prints a newly created token, including its secret.
@@ -157,14 +157,14 @@ func (c *cli) revokeTokens(ctx context.Context, cl *client.Client, names []strin
 	return nil
 }
 
-// credentials holds the flags that supply an API token.
-type credentials struct {
+// tokenFlags holds the flags that supply an API token.
+type tokenFlags struct {
 	token string // --token
 	file  string
 }
 
-// loadToken returns the API token to send, or "" if there is none. It uses the first that is set of --token,
-// --token-file, SPCTL_TOKEN and SPCTL_TOKEN_FILE.
+// loadToken returns the API token to send, or "" if there is none. It tries --token, --token-file, SPCTL_TOKEN and
+// SPCTL_TOKEN_FILE, in that order.
 func (c *cli) loadToken() (string, error) {
 	text, source := c.cred.token, "--token"
 	var err error

@@ -34,14 +34,16 @@ func (c *cli) whyCommand() *cobra.Command {
 	return c.completeFirstArg(cmd, (*cli).jobNames)
 }
 
-// diagnosis holds what is known about a job's last start, or the start at a given time. It is the output of spctl why.
-type diagnosis struct {
+// jobDiagnosis holds what is known about a job's last start, or the start at a given time. It is the output of spctl
+// why.
+type jobDiagnosis struct {
 	Job  api.Job        `json:"job"`
 	Run  *api.RunDetail `json:"run"`  // null if there was no run
 	Skip *api.JobSkip   `json:"skip"` // why the job did not run; null if it ran
 	// Blocker is the earlier run that was still in progress, if the start was skipped because of it.
 	Blocker *api.RunDetail `json:"blocker,omitempty"`
-	// Failed is the run that caused the job's open failures, if that is a different run than Run.
+	// Failed is the run that caused the job's open failures, on machines where the job has not succeeded since. It is
+	// nil if the Run field already holds that run.
 	Failed *api.RunDetail `json:"failed,omitempty"`
 	// Off is why the job is not due on the requested day: the name of a calendar, or the job's "every" interval.
 	Off string `json:"off,omitempty"`
@@ -77,12 +79,12 @@ func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at strin
 	if err != nil {
 		return withJobHint(ctx, cl, name, err)
 	}
-	diag := diagnosis{Job: job.Value}
+	diag := jobDiagnosis{Job: job.Value}
 	due, err := c.parseDayOrTime(at)
 	if err != nil {
 		return err
 	}
-	run, skip, err := findStart(ctx, cl, &diag.Job, due)
+	run, skip, err := findRunOrSkip(ctx, cl, &diag.Job, due)
 	if err != nil {
 		return err
 	}
@@ -106,7 +108,7 @@ func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at strin
 			diag.HistoryFrom = from
 		}
 	}
-	if diag.Blocker, err = findBlocker(ctx, cl, &diag); err != nil {
+	if diag.Blocker, err = findBlockingRun(ctx, cl, &diag); err != nil {
 		return err
 	}
 	last := job.Value.LastEnd
@@ -126,12 +128,12 @@ func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at strin
 	return nil
 }
 
-// findDayOff returns the reason why j's schedule excludes the day of due, if it does. It also returns the first
-// scheduled time at or after the start of due.
+// findDayOff returns why a job's schedule excludes the day of the given period, or "" if it doesn't. It also returns
+// the first scheduled time at or after the period's start.
 func findDayOff(
-	ctx context.Context, cl *client.Client, j *api.Job, due timeRange,
+	ctx context.Context, cl *client.Client, j *api.Job, period timeRange,
 ) (reason string, nextDue api.Time, err error) {
-	next, err := cl.NextOf(ctx, j.Name, due.from.Add(-time.Second), 1)
+	next, err := cl.NextOf(ctx, j.Name, period.from.Add(-time.Second), 1)
 	if err != nil {
 		return "", 0, err
 	}
@@ -143,16 +145,16 @@ func findDayOff(
 		zone = time.UTC
 	}
 	for _, off := range next.Value.Off {
-		if off.Day == due.from.In(zone).Format(time.DateOnly) || off.Day == due.to.In(zone).Format(time.DateOnly) {
+		if off.Day == period.from.In(zone).Format(time.DateOnly) || off.Day == period.to.In(zone).Format(time.DateOnly) {
 			return off.For, nextDue, nil
 		}
 	}
 	return "", nextDue, nil
 }
 
-// findBlocker returns the run that caused a start to be skipped for overlap. It returns nil if there is none, or if
-// that run is no longer in the history.
-func findBlocker(ctx context.Context, cl *client.Client, diag *diagnosis) (*api.RunDetail, error) {
+// findBlockingRun returns the earlier run that caused a start to be skipped, because it was still in progress. It
+// returns nil if there is none, or if that run is no longer in the history.
+func findBlockingRun(ctx context.Context, cl *client.Client, diag *jobDiagnosis) (*api.RunDetail, error) {
 	if diag.Skip == nil || diag.Skip.Reason != saltpeter.SkipOverlap.String() || diag.Skip.Detail == "" {
 		return nil, nil
 	}
@@ -167,11 +169,11 @@ func findBlocker(ctx context.Context, cl *client.Client, diag *diagnosis) (*api.
 	return &detail.Value, err
 }
 
-// findStart returns the newest run of j, and its newest skip if that is more recent. If due is set, it returns the run
-// or the skip that was scheduled in that range instead.
-func findStart(ctx context.Context, cl *client.Client, j *api.Job, due timeRange) (*api.Run, *api.JobSkip, error) {
-	run, err := findScheduledRun(ctx, cl, j, due)
-	if err != nil || (run != nil && !due.from.IsZero()) {
+// findRunOrSkip returns the run or the skip of a job that was scheduled in the given period. For a zero period, it
+// returns the newest run, and also the newest skip if that is more recent.
+func findRunOrSkip(ctx context.Context, cl *client.Client, j *api.Job, period timeRange) (*api.Run, *api.JobSkip, error) {
+	run, err := findScheduledRun(ctx, cl, j, period)
+	if err != nil || (run != nil && !period.from.IsZero()) {
 		return run, nil, err
 	}
 	skips, err := cl.Skips(ctx, j.Name, 0)
@@ -179,10 +181,10 @@ func findStart(ctx context.Context, cl *client.Client, j *api.Job, due timeRange
 		return nil, nil, err
 	}
 	matches := func(s *api.Skip) bool {
-		if due.from.IsZero() {
+		if period.from.IsZero() {
 			return run == nil || s.Last > max(run.Scheduled, run.Claimed)
 		}
-		return run == nil && !due.to.Before(s.First.Time()) && !due.from.After(s.Last.Time())
+		return run == nil && !period.to.Before(s.First.Time()) && !period.from.After(s.Last.Time())
 	}
 	var skip *api.JobSkip
 	for _, s := range slices.Backward(skips.Items) {
@@ -194,10 +196,10 @@ func findStart(ctx context.Context, cl *client.Client, j *api.Job, due timeRange
 	return run, skip, nil
 }
 
-// findScheduledRun returns the newest run of j that was scheduled in the range due. If due is not set, it returns the
-// newest run.
-func findScheduledRun(ctx context.Context, cl *client.Client, j *api.Job, due timeRange) (*api.Run, error) {
-	if due.from.IsZero() {
+// findScheduledRun returns the newest run of a job that was scheduled in the given period. For a zero period, it
+// returns the job's newest run.
+func findScheduledRun(ctx context.Context, cl *client.Client, j *api.Job, period timeRange) (*api.Run, error) {
+	if period.from.IsZero() {
 		runs, err := cl.Runs(ctx, url.Values{"job": {j.Name}}, 1)
 		if err != nil || len(runs.Items) == 0 {
 			return nil, err
@@ -206,13 +208,13 @@ func findScheduledRun(ctx context.Context, cl *client.Client, j *api.Job, due ti
 	}
 	// A run is claimed at its scheduled time or up to misfire_grace later. The second search adds an hour, because
 	// misfire_grace may have been longer at the time.
-	since := due.from.Add(-time.Minute)
+	since := period.from.Add(-time.Minute)
 	for _, late := range []time.Duration{time.Minute, time.Hour + time.Duration(j.MisfireGrace*float64(time.Second))} {
-		until := due.to.Add(late)
+		until := period.to.Add(late)
 		runs, err := cl.Runs(ctx, url.Values{
 			"job": {j.Name}, "since": {since.UTC().Format(time.RFC3339)}, "until": {until.UTC().Format(time.RFC3339)},
 		}, 0)
-		if i := slices.IndexFunc(runs.Items, func(r api.Run) bool { return due.contains(r.Scheduled) }); i >= 0 {
+		if i := slices.IndexFunc(runs.Items, func(r api.Run) bool { return period.contains(r.Scheduled) }); i >= 0 {
 			return &runs.Items[i], nil
 		}
 		if err != nil {
@@ -223,7 +225,7 @@ func findScheduledRun(ctx context.Context, cl *client.Client, j *api.Job, due ti
 	return nil, nil
 }
 
-func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *diagnosis, due timeRange) {
+func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDiagnosis, due timeRange) {
 	j := &diag.Job
 	lines := []string{fmt.Sprintf("%s is due %s; next: %s", j.Name, j.Schedule.Words, c.nextRunCell(j).text)}
 	switch {
@@ -271,7 +273,7 @@ var skipAdvice = map[string]string{
 		"see: spctl config history",
 }
 
-func (c *cli) describeSkip(diag *diagnosis) []string {
+func (c *cli) describeSkip(diag *jobDiagnosis) []string {
 	skip := diag.Skip
 	if skip.Reason == saltpeter.SkipShadow.String() {
 		return []string{
@@ -300,7 +302,7 @@ func (c *cli) describeSkip(diag *diagnosis) []string {
 		return append(lines, "start it now with: spctl start "+shellQuote(skip.Job)+" --follow")
 	}
 	if diag.Run != nil {
-		lines = append(lines, "before that, "+c.runLine(&diag.Run.Run))
+		lines = append(lines, "before that, "+c.runSummaryLine(&diag.Run.Run))
 	}
 	start := "start it now with: spctl start "
 	if skip.Reason == saltpeter.SkipMaintenance.String() {
@@ -309,7 +311,7 @@ func (c *cli) describeSkip(diag *diagnosis) []string {
 	return append(lines, advice, start+shellQuote(skip.Job)+" --follow")
 }
 
-// isTargetingProblem reports whether a run got no machines for a reason that checking the job's targets may reveal.
+// isTargetingProblem reports whether a run failed to get any machines, and checking the job's targets might show why.
 func isTargetingProblem(r *api.Run) bool {
 	for _, otherReason := range []string{"maintenance", "pause", "parameters have changed", "no longer there"} {
 		if strings.Contains(r.Text, otherReason) {
@@ -331,8 +333,8 @@ func joinFirstNames(names []string) string {
 	return text
 }
 
-// runLine summarizes a run in one line.
-func (c *cli) runLine(r *api.Run) string {
+// runSummaryLine summarizes a run in one line.
+func (c *cli) runSummaryLine(r *api.Run) string {
 	line := fmt.Sprintf("run %s of %s: %s", r.ID, c.formatTime(r.Claimed), r.State+successRatio(r))
 	if r.Ended != 0 {
 		line += " after " + c.formatElapsed(r.Claimed, r.Ended)
@@ -343,16 +345,16 @@ func (c *cli) runLine(r *api.Run) string {
 	return joinNonEmpty("; ", line, c.retryLine(r))
 }
 
-// isWrapperReason reports whether line is the machine's own explanation of why the command did not start. In that case,
-// the connection to the machine is not the problem.
-func isWrapperReason(line string) bool {
+// isStartErrorFromWrapper reports whether line is the machine's own explanation of why the command did not start. In
+// that case, the connection to the machine is not the problem.
+func isStartErrorFromWrapper(line string) bool {
 	phrases := []string{"(start_within)", "secret ", "set limit", "limits for"}
 	return slices.ContainsFunc(phrases, func(phrase string) bool { return strings.Contains(line, phrase) })
 }
 
 func (c *cli) describeRun(detail *api.RunDetail) []string {
 	r := &detail.Run
-	lines := []string{c.runLine(r)}
+	lines := []string{c.runSummaryLine(r)}
 	failedCount := 0
 	hasOutput := false
 	silentMachine := ""
@@ -378,7 +380,7 @@ func (c *cli) describeRun(detail *api.RunDetail) []string {
 		if s, ok := saltpeter.ParseTargetState(group.State); ok && s.Final() && !s.IsSkipped() {
 			failedCount += group.Count
 			waitedTooLong = waitedTooLong || strings.Contains(group.Line, "(start_within)")
-			if s == saltpeter.Unreachable || (s == saltpeter.NotStarted && !isWrapperReason(group.Line)) {
+			if s == saltpeter.Unreachable || (s == saltpeter.NotStarted && !isStartErrorFromWrapper(group.Line)) {
 				silentMachine = cmp.Or(silentMachine, group.Machines[0])
 			} else {
 				hasOutput = true

@@ -9,8 +9,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/zones"
 )
 
-// zoneFlags holds the flags that select the time zone for displaying and parsing times.
-type zoneFlags struct {
+// timeZoneFlags holds the flags that select the time zone for displaying and parsing times.
+type timeZoneFlags struct {
 	utc      bool
 	name     string
 	location *time.Location
@@ -61,8 +61,8 @@ func (c *cli) formatShortTime(t api.Time) string {
 	return at.Format("01-02 15:04:05")
 }
 
-// parseMoment parses the value of a time flag, such as "tomorrow 06:00".
-func (c *cli) parseMoment(flag, text string, zone *time.Location) (units.TimeSpec, error) {
+// parseTimeFlag parses the value of a time flag, such as "tomorrow 06:00".
+func (c *cli) parseTimeFlag(flag, text string, zone *time.Location) (units.TimeSpec, error) {
 	m, err := units.ParseTimeSpec(text, c.now(), zone)
 	if err != nil {
 		return m, usageErrorf("%s: %w", flag, err).WithHint(units.TimeSpecHint)
@@ -70,8 +70,9 @@ func (c *cli) parseMoment(flag, text string, zone *time.Location) (units.TimeSpe
 	return m, nil
 }
 
-// parsePeriod parses --since and --until, each a duration ago or a past time, and returns them as RFC 3339 timestamps.
-// An empty flag stays empty. A time of day means its latest occurrence, so 22:00 until 06:00 is last night.
+// parsePeriod converts the values of --since and --until to RFC 3339 timestamps. Each value is a past time, or a
+// duration that counts back from now. An empty value stays empty. A time of day means its latest occurrence, so 22:00
+// until 06:00 is last night.
 func (c *cli) parsePeriod(since, until string) (from, to string, err error) {
 	end := c.now()
 	if until != "" {
@@ -94,15 +95,15 @@ func (c *cli) parsePeriod(since, until string) (from, to string, err error) {
 }
 
 // parsePastTime parses a flag that names a time in the past. A duration counts back from now. A time of day means its
-// latest occurrence before the time in before.
-func (c *cli) parsePastTime(flag, text string, before time.Time) (time.Time, error) {
+// last occurrence before upperBound.
+func (c *cli) parsePastTime(flag, text string, upperBound time.Time) (time.Time, error) {
 	if d, err := units.ParseDuration(text); err == nil && d > 0 {
 		return c.now().Add(-d), nil
 	}
 	m, err := units.ParseTimeSpec(text, c.now(), cmp.Or(c.zone.location, time.UTC))
 	if err != nil {
-		return before, usageErrorf("%s %q is neither a duration nor a time", flag, text).
+		return upperBound, usageErrorf("%s %q is neither a duration nor a time", flag, text).
 			WithHint("for example 2h, 3d, 22:00, yesterday 18:00 or 2026-12-24 22:00")
 	}
-	return m.Before(before), nil
+	return m.Before(upperBound), nil
 }

@@ -71,7 +71,7 @@ func Run(opts Options, out io.Writer) (code int, err error) {
 	if err := d.prepare(); err != nil {
 		return 1, errors.Join(err, os.RemoveAll(d.dir))
 	}
-	err = runInterruptible(interrupts, func(ctx context.Context) error {
+	err = runUntilInterrupt(interrupts, func(ctx context.Context) error {
 		err := d.startCluster(ctx)
 		if ctx.Err() != nil {
 			return nil //nolint:nilerr // an interrupt is not an error
@@ -84,14 +84,14 @@ func Run(opts Options, out io.Writer) (code int, err error) {
 		return nil
 	})
 	// A graceful shutdown takes a few seconds. Another interrupt aborts it.
-	shutdownErr := runInterruptible(interrupts, func(ctx context.Context) error {
+	shutdownErr := runUntilInterrupt(interrupts, func(ctx context.Context) error {
 		d.shutdown(ctx)
 		if ctx.Err() != nil {
 			return errForcedShutdown
 		}
 		return nil
 	})
-	d.killAll()
+	d.killAllProcesses()
 	d.client.Close()
 	removeErr := os.RemoveAll(d.dir)
 	switch {
@@ -104,8 +104,8 @@ func Run(opts Options, out io.Writer) (code int, err error) {
 	}
 }
 
-// runInterruptible calls f with a context that the next interrupt cancels, and waits for f to return.
-func runInterruptible(interrupts <-chan os.Signal, f func(context.Context) error) error {
+// runUntilInterrupt calls f with a context that is canceled by the next interrupt signal, and waits for f to return.
+func runUntilInterrupt(interrupts <-chan os.Signal, f func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- f(ctx) }()
@@ -120,7 +120,7 @@ func runInterruptible(interrupts <-chan os.Signal, f func(context.Context) error
 	}
 }
 
-// prepare creates the APIPort client, and the temporary directory with the configuration, cluster key and start script.
+// prepare creates the API client, and the temporary directory with the configuration, cluster key and start script.
 func (d *demo) prepare() error {
 	executable, err := os.Executable()
 	if err != nil {
@@ -175,8 +175,9 @@ func findWrapper(binDir string) (string, error) {
 			"or put the program there", binDir)
 }
 
-// startScript returns a shell script that starts node number $1. Users also run it to restart a node that they killed.
-// The node gets its own session, so that Ctrl-C in the terminal does not stop it before its runs are killed.
+// startScript returns a shell script that starts the node whose number is its first argument. Users also run the script
+// to restart a node that they killed. The node gets its own session, so that Ctrl-C in the terminal does not stop the
+// node before its runs are killed.
 func (d *demo) startScript(executable string) string {
 	var join []string
 	for i := 1; i <= nodeCount; i++ {

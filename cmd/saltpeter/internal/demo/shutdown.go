@@ -16,8 +16,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// shutdown kills the runs and then stops the nodes gracefully, with a timeout for each step. That can fail, for example
-// if the majority is down, so the caller must call killAll afterward.
+// shutdown kills the runs and then stops the nodes gracefully, with a timeout for each step. A step can fail, for
+// example if most nodes are down, so the caller must call killAllProcesses afterward.
 func (d *demo) shutdown(ctx context.Context) {
 	if d.initialized {
 		fmt.Fprint(d.out, "\nending runs … (Ctrl-C again ends everything at once)\n")
@@ -60,9 +60,9 @@ func (d *demo) killRuns(ctx context.Context) {
 	}
 }
 
-// killAll kills all remaining processes of the demo: the nodes, including any that the user restarted, the wrappers,
-// and the wrappers' commands. Each command leads its own session, so its process group is killed separately.
-func (d *demo) killAll() {
+// killAllProcesses kills what remains of the demo: the nodes (even those that the user restarted), the wrappers, and
+// the wrappers' commands. Each command leads its own session, so its process group is killed separately.
+func (d *demo) killAllProcesses() {
 	for range 50 {
 		nodes := d.nodePIDs()
 		wrappers := d.pidsWithPathArg(`/machines/.*/machines/[^/]*`)
@@ -85,8 +85,8 @@ func (d *demo) killAll() {
 
 func (d *demo) nodePIDs() []int { return d.pidsWithPathArg(`/n[0-9]`) }
 
-// pidsWithPathArg returns the processes that have an argument consisting of the demo's directory followed by a match of
-// the regular expression pattern.
+// pidsWithPathArg returns the processes that have a certain path inside the demo's directory as an argument. The part
+// of the path after the directory must match the given regular expression.
 func (d *demo) pidsWithPathArg(pattern string) []int {
 	argPattern := regexp.MustCompile("^" + regexp.QuoteMeta(d.dir) + pattern + "$")
 	return findPIDs(func(dir string) bool {
@@ -109,11 +109,12 @@ func childPIDs(parent int) []int {
 	})
 }
 
-// findPIDs returns the processes, other than this one, whose directory in /proc satisfies matches.
-func findPIDs(matches func(dir string) bool) (pids []int) {
+// findPIDs returns the IDs of the processes for which matchesProcDir returns true, given their /proc/PID directory. It
+// omits the current process.
+func findPIDs(matchesProcDir func(dir string) bool) (pids []int) {
 	dirs, _ := filepath.Glob("/proc/[0-9]*") // fails only for a malformed pattern
 	for _, dir := range dirs {
-		if pid, err := strconv.Atoi(filepath.Base(dir)); err == nil && pid != os.Getpid() && matches(dir) {
+		if pid, err := strconv.Atoi(filepath.Base(dir)); err == nil && pid != os.Getpid() && matchesProcDir(dir) {
 			pids = append(pids, pid)
 		}
 	}

@@ -9,12 +9,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/script"
 )
 
-// defaultShells are the values of SHELL that select the shell that Saltpeter uses anyway.
+// defaultShells are the SHELL values that need no conversion, because Saltpeter uses that shell anyway.
 var defaultShells = []string{"", "/bin/sh", "/usr/bin/sh", "sh"}
 
-// convertCommand sets e's command from text, the command part of a crontab line. It rewrites cron's % and SHELL
+// convertCommand converts the command part of a crontab line and stores the result in e. It rewrites cron's % and SHELL
 // features as plain shell syntax. It reports whether the line can become a job.
-func (r *reader) convertCommand(e *entry, text string) bool {
+func (r *crontabParser) convertCommand(e *entry, text string) bool {
 	command, input, hasInput := cutStdin(text)
 	parsed, err := syntax.NewParser(syntax.Variant(syntax.LangBash)).Parse(strings.NewReader(command), "")
 	switch {
@@ -24,7 +24,7 @@ func (r *reader) convertCommand(e *entry, text string) bool {
 		return false
 	case err != nil:
 		r.addNote(e.line, false, "the shell can't read this command: %v", err)
-	case hasPlaceholder(parsed):
+	case hasTemplatePlaceholder(parsed):
 		r.addNote(e.line, true, "a template's placeholder was not filled in")
 		return false
 	}
@@ -78,14 +78,14 @@ func cutStdin(text string) (command, input string, hasInput bool) {
 	return strings.TrimRight(commandBuf.String(), " \t"), inputBuf.String(), hasInput
 }
 
-// withHeredoc returns a script that passes input to command as a here-document. The script argument is the parsed
-// command, or nil if the command needs no braces around it.
-func withHeredoc(command string, script *syntax.File, input string) string {
+// withHeredoc returns a shell script that passes input to command as a here-document. It puts braces around a compound
+// command, unless parsedCommand is nil.
+func withHeredoc(command string, parsedCommand *syntax.File, input string) string {
 	delimiter := "INPUT"
 	for strings.Contains("\n"+input+"\n", "\n"+delimiter+"\n") {
 		delimiter += "_"
 	}
-	if script != nil && !isSimpleCommand(script) {
+	if parsedCommand != nil && !isSimpleCommand(parsedCommand) {
 		command = "{ " + command + "\n}"
 	}
 	if !strings.HasSuffix(input, "\n") {
@@ -104,9 +104,9 @@ func isSimpleCommand(script *syntax.File) bool {
 	return ok && len(call.Args) > 0 && !script.Stmts[0].Background && len(script.Stmts[0].Comments) == 0
 }
 
-// hasPlaceholder reports whether script has an unquoted template placeholder such as {{ name }}, which has no meaning
-// in any shell.
-func hasPlaceholder(script *syntax.File) (found bool) {
+// hasTemplatePlaceholder reports whether script has an unquoted template placeholder such as {{ name }}, which has no
+// meaning in any shell.
+func hasTemplatePlaceholder(script *syntax.File) (found bool) {
 	syntax.Walk(script, func(n syntax.Node) bool {
 		if w, ok := n.(*syntax.Word); ok && w.Lit() == "{{" {
 			found = true

@@ -44,11 +44,11 @@ type Options struct {
 	User string
 	// Zone is the IANA name of the time zone of all schedules. If it is empty, each crontab uses its machine's zone.
 	Zone string
-	// System declares that the lines have a user column, and Personal that they don't. If neither is set, the format is
-	// detected.
+	// System declares that the lines have a user column, as in /etc/crontab. Personal declares that they have none. If
+	// neither field is true, the format is detected.
 	System, Personal bool
 	// Cron is the cron implementation, Debian or Cronie. If it is empty, it is detected from the machine or from
-	// cronie-only syntax. Guess is the fallback if detection fails.
+	// cronie-only syntax. The Guess field names the implementation to assume if detection fails.
 	Cron, Guess string
 	// ReservedNames lists job names that are already in use. New jobs get other names.
 	ReservedNames []string
@@ -88,8 +88,8 @@ type entry struct {
 // Variable is an environment variable.
 type Variable struct{ Name, Value string }
 
-// reader holds the state for parsing one crontab.
-type reader struct {
+// crontabParser holds the state for parsing one crontab.
+type crontabParser struct {
 	src            *Source
 	opts           Options
 	flavor         string // the cron implementation: Debian, Cronie, or empty if unknown
@@ -108,7 +108,7 @@ type reader struct {
 func Convert(sources []Source, opts Options) (jobs []Job, notes []Note) {
 	var entries []entry
 	for i := range sources {
-		r := reader{src: &sources[i], opts: opts, zone: normalizeZone(cmp.Or(opts.Zone, sources[i].Zone))}
+		r := crontabParser{src: &sources[i], opts: opts, zone: normalizeZone(cmp.Or(opts.Zone, sources[i].Zone))}
 		r.read()
 		entries = append(entries, r.entries...)
 		notes = append(notes, r.notes...)
@@ -121,9 +121,9 @@ func Convert(sources []Source, opts Options) (jobs []Job, notes []Note) {
 	return jobs, notes
 }
 
-// read parses the crontab. If cron would ignore the file, read discards all entries and notes. It then adds one note
-// with the reason, unless the file had no jobs.
-func (r *reader) read() {
+// read parses the crontab. If cron would ignore the file, all entries and notes are discarded. One note with the reason
+// replaces them, provided that the file had jobs.
+func (r *crontabParser) read() {
 	if r.src.IsDir {
 		r.addNote(0, true, "is a directory: name it to import what is in it")
 		return
@@ -133,20 +133,20 @@ func (r *reader) read() {
 		jobCount := len(r.entries)
 		r.entries, r.notes = nil, nil
 		if jobCount > 0 {
-			r.addNote(0, true, "%s ignores this file: %s%s", r.cronName(), reason, r.flavorHint())
+			r.addNote(0, true, "%s ignores this file: %s%s", r.cronName(), reason, r.cronFlavorHint())
 		}
 	}
 }
 
 // readText parses the crontab's lines into r.entries and r.notes.
-func (r *reader) readText() {
+func (r *crontabParser) readText() {
 	text := strings.TrimPrefix(string(r.src.Text), "\ufeff")
 	if !utf8.ValidString(text) {
 		r.addNote(0, true, "is not UTF-8 text: convert it first (iconv -f latin1 -t utf-8)")
 		return
 	}
 	lines := strings.Split(text, "\n")
-	r.detectFlavor(lines)
+	r.detectCronFlavor(lines)
 	r.hasUserColumn = r.detectUserColumn(lines)
 	for i, line := range lines {
 		body := strings.TrimLeft(strings.TrimRight(line, "\r \t"), " \t")
@@ -175,15 +175,15 @@ func (r *reader) readText() {
 	}
 }
 
-func (r *reader) addNote(line int, skipped bool, format string, args ...any) {
+func (r *crontabParser) addNote(line int, skipped bool, format string, args ...any) {
 	r.notes = append(r.notes, Note{
 		Source: r.src.Name, Line: line, Skipped: skipped, Text: fmt.Sprintf(format, args...),
 	})
 }
 
-// readComment saves a comment line for the job below it. It skips commented-out jobs and the usual header that names
-// the columns.
-func (r *reader) readComment(body string) {
+// readComment saves a comment line for the job below it. It skips commented-out jobs and column headers such as "m h
+// dom mon dow".
+func (r *crontabParser) readComment(body string) {
 	text := strings.TrimSpace(strings.TrimLeft(body, "#"))
 	lower := strings.ToLower(text)
 	isColumnHeader := strings.Contains(lower, "dom") && strings.Contains(lower, "dow")
@@ -196,7 +196,7 @@ func (r *reader) readComment(body string) {
 
 // readEntry parses a line that begins with a schedule. It adds an entry, or a note that explains why the line was
 // skipped.
-func (r *reader) readEntry(line int, body string) {
+func (r *crontabParser) readEntry(line int, body string) {
 	sched, rest, err := r.cutSchedule(body)
 	if err != nil {
 		r.addNote(line, true, "%v%s", err, templateHint(body))
@@ -223,7 +223,7 @@ func (r *reader) readEntry(line int, body string) {
 			return
 		}
 	}
-	rest, ok := r.cutFlags(line, rest)
+	rest, ok := r.cutCommandFlags(line, rest)
 	if !ok {
 		return
 	}
@@ -260,9 +260,9 @@ func cutWord(text string) (word, rest string, found bool) {
 // flagsPattern matches the flags that cronie and OpenBSD's cron accept before a command.
 var flagsPattern = regexp.MustCompile(`^-[nqs]+(?:[ \t]+|$)`)
 
-// cutFlags removes the flags before a command and adds a note about them. It returns false if the line never worked,
-// because Debian's cron does not support flags.
-func (r *reader) cutFlags(line int, rest string) (command string, ok bool) {
+// cutCommandFlags removes flags such as -n from the front of a command and adds a note about them. It returns false if
+// the line has flags but was written for Debian's cron, where such a line never worked.
+func (r *crontabParser) cutCommandFlags(line int, rest string) (command string, ok bool) {
 	letters := ""
 	for match := flagsPattern.FindString(rest); match != ""; match = flagsPattern.FindString(rest) {
 		letters += strings.TrimSpace(match[1:])

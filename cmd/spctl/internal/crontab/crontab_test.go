@@ -156,7 +156,7 @@ func TestConvertMergesIdenticalLines(t *testing.T) {
 // minutes.
 func TestCutScheduleMatchesCron(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
-	randomField := func(spec fieldSpec) string {
+	randomField := func(spec timeFieldSpec) string {
 		a, b := spec.low+rnd.IntN(spec.high-spec.low+1), spec.low+rnd.IntN(spec.high-spec.low+1)
 		switch rnd.IntN(6) {
 		case 0, 1:
@@ -173,7 +173,7 @@ func TestCutScheduleMatchesCron(t *testing.T) {
 	}
 	for range 200 {
 		var fields [5]string
-		for i, spec := range fieldSpecs {
+		for i, spec := range timeFieldSpecs {
 			fields[i] = randomField(spec)
 		}
 		s, _, err := cutSchedule(strings.Join(fields[:], " ") + " x")
@@ -200,8 +200,8 @@ func TestCutScheduleMatchesCron(t *testing.T) {
 func newCronMatcher(t *testing.T, fields [5]string) func(time.Time) bool {
 	t.Helper()
 	var sets [5]uint64
-	for i, spec := range fieldSpecs {
-		set, err := spec.parseSet(fields[i])
+	for i, spec := range timeFieldSpecs {
+		set, err := spec.parseValueSet(fields[i])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -318,16 +318,16 @@ func TestCutScheduleResolvesRandomTimes(t *testing.T) {
 	} {
 		for i := range 50 {
 			line := fmt.Sprintf("%s /x %d", expr, i)
-			var r reader
+			var r crontabParser
 			s, _, err := r.cutSchedule(line)
 			again, _, _ := r.cutSchedule(line)
 			if err != nil || s != again || strings.Contains(s.expr, "~") {
 				t.Fatalf("%s: %+v and %+v, %v", line, s, again, err)
 			}
 			got, want := strings.Fields(s.expr), strings.Fields(allowed)
-			for j, spec := range fieldSpecs {
-				gotSet, err := spec.parseSet(got[j])
-				allowedSet, _ := spec.parseSet(want[j])
+			for j, spec := range timeFieldSpecs {
+				gotSet, err := spec.parseValueSet(got[j])
+				allowedSet, _ := spec.parseValueSet(want[j])
 				if err != nil || gotSet == 0 || gotSet&^allowedSet != 0 {
 					t.Errorf("%s became %s, which is not in %s: %v", line, s.expr, allowed, err)
 				}

@@ -15,8 +15,8 @@ type Host struct {
 	LimitedUsers []string
 }
 
-// mayLimit reports whether an entry in limits.conf may apply to user.
-func (h *Host) mayLimit(user string) bool {
+// mayLimitUser reports whether an entry in /etc/security/limits.conf may apply to the given user.
+func (h *Host) mayLimitUser(user string) bool {
 	return slices.ContainsFunc(h.LimitedUsers, func(domain string) bool {
 		if domain == user {
 			return true
@@ -41,7 +41,7 @@ func pamNotes(entries []entry) (notes []Note) {
 				variables[name] = true
 			}
 		}
-		if host.mayLimit(e.user) {
+		if host.mayLimitUser(e.user) {
 			users[e.user] = true
 		}
 	}

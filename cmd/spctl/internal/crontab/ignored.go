@@ -31,7 +31,7 @@ var debianFileNamePattern = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)
 
 // ignoreReason returns the reason why cron would ignore the file. It returns "" if cron would read it, or if the file
 // is not in one of cron's directories.
-func (r *reader) ignoreReason() string {
+func (r *crontabParser) ignoreReason() string {
 	dir, name := path.Split(r.src.Path)
 	isDebian := r.flavor == Debian
 	switch {
@@ -44,11 +44,11 @@ func (r *reader) ignoreReason() string {
 	case isDebian && len(r.src.Text) > 0 && r.src.Text[len(r.src.Text)-1] != '\n':
 		return "its last line has no newline"
 	}
-	return r.insecureReason()
+	return r.insecureFileReason()
 }
 
 // isBackupName reports whether cron treats a file with this name as a hidden file or a backup copy.
-func (r *reader) isBackupName(name string) bool {
+func (r *crontabParser) isBackupName(name string) bool {
 	if name[0] == '.' || name[0] == '#' || strings.HasSuffix(name, "~") {
 		return true
 	}
@@ -58,8 +58,9 @@ func (r *reader) isBackupName(name string) bool {
 	return r.flavor != Cronie && strings.Contains(name, ".dpkg-")
 }
 
-// insecureReason returns the reason why cron would reject the file's owner, mode or link count, or "" if there is none.
-func (r *reader) insecureReason() string {
+// insecureFileReason returns why cron would reject the file's owner, mode or link count, or "" if cron would accept
+// them.
+func (r *crontabParser) insecureFileReason() string {
 	attrs, owner := r.src.Attributes, "root"
 	if attrs == nil {
 		return ""
@@ -82,9 +83,9 @@ func (r *reader) insecureReason() string {
 	return ""
 }
 
-// detectFlavor determines which cron implementation the crontab was written for. It checks the options, then the
+// detectCronFlavor determines which cron implementation the crontab was written for. It checks the options, then the
 // crontab's machine, then looks for syntax that only cronie and OpenBSD support. It falls back to Options.Guess.
-func (r *reader) detectFlavor(lines []string) {
+func (r *crontabParser) detectCronFlavor(lines []string) {
 	r.flavor = r.opts.Cron
 	r.flavorCertain = true
 	if r.flavor == "" && InCronDir(r.src.Path) && r.src.Host != nil {
@@ -120,9 +121,9 @@ func usesCronieSyntax(line string) bool {
 
 const debianHint = " (if this crontab is from Debian or Ubuntu: --cron debian)"
 
-// flavorHint returns a message suffix that explains how to select the other cron implementation. It returns "" unless
-// the implementation was only guessed.
-func (r *reader) flavorHint() string {
+// cronFlavorHint returns a message suffix that explains how to select the other cron implementation. It returns "" if
+// the implementation is known for certain.
+func (r *crontabParser) cronFlavorHint() string {
 	switch {
 	case r.flavorCertain:
 		return ""
@@ -132,7 +133,7 @@ func (r *reader) flavorHint() string {
 	return debianHint
 }
 
-func (r *reader) cronName() string {
+func (r *crontabParser) cronName() string {
 	if r.flavor == Debian {
 		return "Debian's cron"
 	}

@@ -27,12 +27,12 @@ type Job struct {
 	originalCommand string
 }
 
-// mergeEntries converts entries to jobs. Identical entries on several machines become one job. No job gets a name in
-// reserved.
-func mergeEntries(entries []entry, reserved []string) (jobs []Job, notes []Note) {
+// mergeEntries converts crontab entries to jobs. Identical entries on several machines become one job. The jobs' names
+// avoid those in reservedNames.
+func mergeEntries(entries []entry, reservedNames []string) (jobs []Job, notes []Note) {
 	index := map[string]int{}
-	names := usedNames{}
-	for _, name := range reserved {
+	names := usedJobNames{}
+	for _, name := range reservedNames {
 		names[name] = true
 	}
 	for i := range entries {
@@ -57,7 +57,7 @@ func mergeEntries(entries []entry, reserved []string) (jobs []Job, notes []Note)
 	}
 	for i := range jobs {
 		slices.Sort(jobs[i].Machines)
-		jobs[i].Name = names.reserveFor(jobs[i].originalCommand)
+		jobs[i].Name = names.reserveNameFor(jobs[i].originalCommand)
 	}
 	return jobs, notes
 }

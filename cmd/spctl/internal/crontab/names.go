@@ -9,19 +9,21 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// setupCommands only prepare for a later command on the same line, so a job is never named after them.
+// setupCommands are shell commands that only prepare for a later command on the same line, so a job is never named
+// after them.
 var setupCommands = []string{
 	"cd", "test", "[", "true", ":", "exec", "eval", "export", "source", ".", "set", "sleep",
 }
 
-// commandRunners are programs that run another command or script. The job is named after that command instead.
+// commandRunners are programs that run another command or script. A job is named after what they run, not after them.
 var commandRunners = []string{
 	"sh", "bash", "dash", "ksh", "zsh", "env", "nice", "ionice", "timeout", "flock", "sudo", "su", "runuser",
 	"setsid", "nohup", "chronic", "time", "python", "python2", "python3", "perl", "php", "ruby", "node", "java",
 	"make", "bundle", "rake", "systemctl", "service", "docker", "podman", "salt-call",
 }
 
-// genericPrograms are too general to name a job, so their first argument is added to the name.
+// genericPrograms are programs whose name alone says too little about a job, so the job's name also includes their
+// first argument.
 var genericPrograms = []string{
 	"find", "rm", "cp", "mv", "tar", "rsync", "curl", "wget", "mail", "date", "echo", "printf", "run-parts",
 }
@@ -29,11 +31,11 @@ var genericPrograms = []string{
 // maxNameLength keeps generated job names short enough to type.
 const maxNameLength = 48
 
-// usedNames is the set of job names that are already in use.
-type usedNames map[string]bool
+// usedJobNames is the set of job names that are already in use.
+type usedJobNames map[string]bool
 
-// reserveFor derives an unused job name from command, adds it to the set and returns it.
-func (n usedNames) reserveFor(command string) string {
+// reserveNameFor derives an unused job name from a shell command, adds the name to the set and returns it.
+func (n usedJobNames) reserveNameFor(command string) string {
 	parts := commandNameParts(command)
 	name := "job"
 	if len(parts) > 0 {
@@ -48,13 +50,14 @@ func (n usedNames) reserveFor(command string) string {
 	return ReserveUniqueName(n, name)
 }
 
-// ReserveUniqueName returns base, with a numeric suffix if that name is already taken. It adds the result to taken.
-func ReserveUniqueName(taken map[string]bool, base string) string {
-	name := base
-	for i := 2; taken[name]; i++ {
-		name = fmt.Sprintf("%s-%d", base, i)
+// ReserveUniqueName picks a name that is not in usedNames, adds it to that set and returns it. The name is baseName,
+// with a numeric suffix if necessary.
+func ReserveUniqueName(usedNames map[string]bool, baseName string) string {
+	name := baseName
+	for i := 2; usedNames[name]; i++ {
+		name = fmt.Sprintf("%s-%d", baseName, i)
 	}
-	taken[name] = true
+	usedNames[name] = true
 	return name
 }
 
@@ -76,7 +79,8 @@ func commandNameParts(command string) (parts []string) {
 	return parts
 }
 
-// callNameParts returns the words of one simple command that can be used in a job name, or nil for a setup command.
+// callNameParts returns the words of one simple shell command that can be used in a job name. It returns nil for one of
+// the setupCommands, such as cd.
 func callNameParts(call *syntax.CallExpr) (parts []string) {
 	var args []string
 	for _, w := range call.Args {

@@ -9,16 +9,16 @@ import (
 	"strings"
 )
 
-// resolveRandomTimes replaces each random time (~) in a line's schedule with a fixed one. Cronie and OpenBSD pick a new
-// value whenever they read the crontab. Here the line's text is the seed, so that identical lines on several machines
-// still become one job.
+// resolveRandomTimes replaces each random time (~) in a crontab line's schedule with a fixed one. Cronie and OpenBSD
+// pick a new value whenever they read the crontab. This function instead seeds the choice with the line's text, so that
+// identical lines on several machines still become one job.
 func resolveRandomTimes(body string) string {
 	h := fnv.New64a()
 	h.Write([]byte(body)) //nolint:errcheck // writing to a hash never fails
 	rng := rand.New(rand.NewPCG(h.Sum64(), 0))
 	rest := body
-	fields := make([]string, len(fieldSpecs))
-	for i, spec := range fieldSpecs {
+	fields := make([]string, len(timeFieldSpecs))
+	for i, spec := range timeFieldSpecs {
 		var found bool
 		fields[i], rest, found = cutWord(rest)
 		if !found {
@@ -31,7 +31,7 @@ func resolveRandomTimes(body string) string {
 
 // resolveRandom replaces each random item (~) in field with a value drawn from rng. It leaves invalid items unchanged,
 // so that parsing the field rejects them later.
-func (f fieldSpec) resolveRandom(field string, rng *rand.Rand) string {
+func (f timeFieldSpec) resolveRandom(field string, rng *rand.Rand) string {
 	items := strings.Split(strings.ToLower(field), ",")
 	for i, item := range items {
 		span, step, hasStep := strings.Cut(item, "/")

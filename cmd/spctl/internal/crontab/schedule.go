@@ -18,14 +18,14 @@ type schedule struct {
 	dayMatchNote string // a note for the user about dayMatch, or empty
 }
 
-// fieldSpec describes one of the five time fields of a crontab line.
-type fieldSpec struct {
+// timeFieldSpec describes one of the five time fields of a crontab line.
+type timeFieldSpec struct {
 	name      string
 	low, high int
 	names     string // concatenated three-letter names of the values, starting at low
 }
 
-var fieldSpecs = [5]fieldSpec{
+var timeFieldSpecs = [5]timeFieldSpec{
 	{"minute", 0, 59, ""},
 	{"hour", 0, 23, ""},
 	{"day of month", 1, 31, ""},
@@ -47,7 +47,7 @@ var macros = map[string]string{
 
 // cutSchedule parses the schedule at the start of a line and returns the rest of the line. It also handles cronie's
 // extensions: random times, and a leading dash, which turns off logging for the line.
-func (r *reader) cutSchedule(body string) (s schedule, rest string, err error) {
+func (r *crontabParser) cutSchedule(body string) (s schedule, rest string, err error) {
 	body = strings.TrimPrefix(body, "-")
 	if r.flavor != Debian || !r.flavorCertain {
 		body = resolveRandomTimes(body)
@@ -70,12 +70,12 @@ func cutSchedule(body string) (s schedule, rest string, err error) {
 	}
 	var fields [5]string
 	rest = body
-	for i, spec := range fieldSpecs {
+	for i, spec := range timeFieldSpecs {
 		var found bool
 		fields[i], rest, found = cutWord(rest)
 		if !found {
 			return s, "", fmt.Errorf("is neither a job nor a variable: expected %d fields and a command",
-				len(fieldSpecs))
+				len(timeFieldSpecs))
 		}
 		if fields[i], err = spec.translate(fields[i]); err != nil {
 			return s, "", fmt.Errorf("cron never ran this line: %w", err)
@@ -86,8 +86,8 @@ func cutSchedule(body string) (s schedule, rest string, err error) {
 	return s, rest, nil
 }
 
-// setDayMatch sets how the day of month and the day of week are combined. Cron runs a line on days that match either
-// field. If one of the fields begins with a star, both must match.
+// setDayMatch sets how the day of month and the day of week are combined. As under cron, a day must match both fields
+// if one of them begins with a star. Otherwise it may match either.
 func (s *schedule) setDayMatch(body string, fields [5]string) {
 	if fields[2] == "*" || fields[4] == "*" {
 		return
@@ -105,27 +105,27 @@ func (s *schedule) setDayMatch(body string, fields [5]string) {
 
 // translate converts a field to Saltpeter's syntax. A field that Saltpeter supports is only lowercased. Any other field
 // is expanded to the list of values that it selects under cron.
-func (f fieldSpec) translate(field string) (string, error) {
-	set, err := f.parseSet(strings.ToLower(field))
+func (f timeFieldSpec) translate(field string) (string, error) {
+	set, err := f.parseValueSet(strings.ToLower(field))
 	if err != nil {
 		return "", fmt.Errorf("bad %s %q: %w", f.name, field, err)
 	}
 	if f.isSupported(strings.ToLower(field)) {
 		return strings.ToLower(field), nil
 	}
-	return f.formatSet(set), nil
+	return f.formatValueSet(set), nil
 }
 
 // isSupported reports whether Saltpeter can parse field. If it can, the field means the same as under cron.
-func (f fieldSpec) isSupported(field string) bool {
+func (f timeFieldSpec) isSupported(field string) bool {
 	fields := []string{"*", "*", "*", "*", "*"}
-	fields[slices.Index(fieldSpecs[:], f)] = field
+	fields[slices.Index(timeFieldSpecs[:], f)] = field
 	_, _, err := cronexpr.Parse(strings.Join(fields, " "), cronexpr.Options{})
 	return err == nil
 }
 
-// parseSet parses field the way cron does. It returns a bit set of the selected values.
-func (f fieldSpec) parseSet(field string) (set uint64, err error) {
+// parseValueSet parses a time field the way cron does. It returns a bit set of the selected values.
+func (f timeFieldSpec) parseValueSet(field string) (set uint64, err error) {
 	for item := range strings.SplitSeq(field, ",") {
 		span, step, hasStep := strings.Cut(item, "/")
 		first, last, isRange := strings.Cut(span, "-")
@@ -162,7 +162,7 @@ func (f fieldSpec) parseSet(field string) (set uint64, err error) {
 	return set, nil
 }
 
-func (f fieldSpec) parseValue(text string) (int, error) {
+func (f timeFieldSpec) parseValue(text string) (int, error) {
 	if i := strings.Index(f.names, text); len(text) == 3 && i >= 0 && i%3 == 0 {
 		return f.low + i/3, nil
 	}
@@ -173,8 +173,8 @@ func (f fieldSpec) parseValue(text string) (int, error) {
 	return n, nil
 }
 
-// formatSet formats a bit set as a comma-separated list, using ranges for consecutive values.
-func (f fieldSpec) formatSet(set uint64) string {
+// formatValueSet formats a bit set as a comma-separated list, using ranges for consecutive values.
+func (f timeFieldSpec) formatValueSet(set uint64) string {
 	if f.names != "" && f.high == 7 && set&(1<<7) != 0 { // Sunday is both 0 and 7
 		set = set&^(1<<7) | 1
 	}

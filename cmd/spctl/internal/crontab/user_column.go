@@ -35,9 +35,9 @@ var commonPrograms = []string{
 
 var userNamePattern = regexp.MustCompile(`^[a-z_][a-z0-9_-]{0,31}$`)
 
-// detectUserColumn reports whether the crontab has a user name between the schedule and the command. The options decide
-// first, then the file's path. If neither does, it guesses from the majority of the lines.
-func (r *reader) detectUserColumn(lines []string) bool {
+// detectUserColumn reports whether the crontab has a user name between the schedule and the command. It checks the
+// options first, then the file's path. As a last resort, it guesses from the majority of the lines.
+func (r *crontabParser) detectUserColumn(lines []string) bool {
 	dir, file := path.Split(r.src.Path)
 	dir = path.Clean(dir)
 	switch {
@@ -71,18 +71,18 @@ func (r *reader) detectUserColumn(lines []string) bool {
 	return withUser > withoutUser
 }
 
-// columnGuess is a guess about whether one crontab line has a user column.
-type columnGuess int
+// userColumnGuess is a guess about whether one crontab line has a user column.
+type userColumnGuess int
 
 const (
-	columnUnknown columnGuess = iota
+	columnUnknown userColumnGuess = iota
 	columnPresent
 	columnAbsent
 )
 
-// guessUserColumn guesses whether rest, the text after a line's schedule, begins with a user name.
-func guessUserColumn(rest string) columnGuess {
-	first, afterFirst, hasMore := cutWord(rest)
+// guessUserColumn guesses whether the text after a line's schedule begins with a user name.
+func guessUserColumn(afterSchedule string) userColumnGuess {
+	first, afterFirst, hasMore := cutWord(afterSchedule)
 	second, _, _ := cutWord(afterFirst)
 	switch {
 	case !hasMore || !userNamePattern.MatchString(first) || slices.Contains(commonPrograms, first):
@@ -98,7 +98,7 @@ func guessUserColumn(rest string) columnGuess {
 
 // defaultUser returns the user for lines that have no user column. That is Options.User if it is set, and otherwise the
 // file name of a crontab in a spool directory.
-func (r *reader) defaultUser() string {
+func (r *crontabParser) defaultUser() string {
 	dir, file := path.Split(r.src.Path)
 	if !r.hasUserColumn && r.opts.User == "" && slices.Contains(spoolDirs, path.Clean(dir)) {
 		return file

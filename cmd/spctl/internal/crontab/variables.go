@@ -38,7 +38,7 @@ func parseAssignment(body string) (name, value string, ok bool) {
 }
 
 // setVariable applies a variable assignment to the lines below it.
-func (r *reader) setVariable(line int, name, value string) {
+func (r *crontabParser) setVariable(line int, name, value string) {
 	if _, comment, found := strings.Cut(value, " #"); found {
 		r.addNote(line, false, "%s ends with what looks like a comment (#%s): it is part of the value, as under cron",
 			name, comment)
@@ -72,14 +72,18 @@ func (r *reader) setVariable(line int, name, value string) {
 	}
 }
 
-// setZone applies CRON_TZ to the lines below it. Debian's cron ignores CRON_TZ, so setZone does too if the crontab is
-// known to be Debian's. If Debian is only a guess, Options.Zone takes priority. Without that option CRON_TZ applies,
-// because the crontab's author intended it to.
-func (r *reader) setZone(line int, value string) {
+// setZone applies a CRON_TZ assignment to the lines below it. Debian's cron ignores CRON_TZ, so the assignment is
+// dropped in two cases:
+//
+//   - The crontab is known to be Debian's.
+//   - The crontab is guessed to be Debian's, and Options.Zone is set.
+//
+// A guess alone is not enough, because the crontab's author intended CRON_TZ to apply.
+func (r *crontabParser) setZone(line int, value string) {
 	if r.flavor == Debian && (r.flavorCertain || r.opts.Zone != "") {
 		r.addNote(line, false,
 			"CRON_TZ=%s is left out: Debian's cron ignores it, and the jobs below run in %s, as they did%s",
-			value, cmp.Or(r.zone, "UTC"), r.flavorHint())
+			value, cmp.Or(r.zone, "UTC"), r.cronFlavorHint())
 		return
 	}
 	if _, err := cronexpr.LoadLocation(value); err != nil {
@@ -93,7 +97,8 @@ func (r *reader) setZone(line int, value string) {
 	}
 }
 
-// normalizeZone returns the timezone value for a job. That is "" for UTC and its aliases, because UTC is the default.
+// normalizeZone returns the value of a job's timezone key for a zone name. It returns "" for UTC and its aliases,
+// because UTC is the default.
 func normalizeZone(name string) string {
 	utcNames := []string{"UTC", "Etc/UTC", "Etc/UCT", "Etc/Zulu", "Etc/Universal", "UCT", "Zulu", "Universal"}
 	if slices.Contains(utcNames, name) {

@@ -8,7 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// EncodeYAML encodes jobs as a configuration file. It quotes strings that EncodeYAML would otherwise parse as another
+// EncodeYAML encodes jobs as a configuration file. It quotes strings that a YAML parser would otherwise read as another
 // type.
 func EncodeYAML(jobs []Job) ([]byte, error) {
 	var out bytes.Buffer

@@ -32,7 +32,7 @@ func (e *entry) buildCommand() (command, user, cwd string, env []crontab.Variabl
 		return "", "", "", nil, fmt.Errorf("%s has no command in its args", function)
 	}
 	if slices.Contains(shellFunctions, function) && !e.src.Master {
-		if commandLine, ok := shellCommand(args, kwargs); ok {
+		if commandLine, ok := extractShellCommand(args, kwargs); ok {
 			user, _ = kwargs["runas"].(string)
 			cwd, _ = kwargs["cwd"].(string)
 			variables, _ := kwargs["env"].(map[string]any)
@@ -57,9 +57,9 @@ func (e *entry) buildCommand() (command, user, cwd string, env []crontab.Variabl
 	return strings.Join(words, " "), "", "", nil, nil
 }
 
-// shellCommand returns the command in the arguments of a function such as cmd.run. It returns false if the call has
-// arguments that a job can't express.
-func shellCommand(args []any, kwargs map[string]any) (string, bool) {
+// extractShellCommand returns the shell command from the arguments of a Salt function such as cmd.run. It returns false
+// if the call has arguments that a job can't express.
+func extractShellCommand(args []any, kwargs map[string]any) (string, bool) {
 	for name, v := range kwargs {
 		var supported bool
 		switch name {
@@ -102,7 +102,7 @@ var plainArgPattern = regexp.MustCompile(`^[A-Za-z_./][A-Za-z0-9_./:@%+,*-]*$`)
 
 var yamlKeywords = []string{"true", "false", "yes", "no", "on", "off", "null", "none", "y", "n"}
 
-// isPlainArg reports whether Salt's command line passes text on as a string, without quotes around it.
+// isPlainArg reports whether text can be given unquoted on Salt's command line and still be read as a string.
 func isPlainArg(text string) bool {
 	return plainArgPattern.MatchString(text) && !strings.HasSuffix(text, ":") &&
 		!slices.Contains(yamlKeywords, strings.ToLower(text))

@@ -31,7 +31,8 @@ var unsupportedKeyNotes = map[string]string{
 	"run_explicit":         "it ran at fixed times that are not carried over",
 }
 
-// convertEntry adds one job for each of e's schedules, and notes about anything that it can't convert.
+// convertEntry converts a Salt schedule entry to jobs, one for each schedule that it needs. It adds notes about
+// anything that it can't convert.
 func (c *converter) convertEntry(e *entry) {
 	if enabled, ok := e.fields["enabled"].(bool); ok && !enabled {
 		c.addNote(e, true, "is disabled")
@@ -42,9 +43,9 @@ func (c *converter) convertEntry(e *entry) {
 		c.addNote(e, true, "%v", err)
 		return
 	}
-	times, err := c.timings(e)
+	times, err := c.schedulesFor(e)
 	if err == nil {
-		err = validateTimings(times)
+		err = validateSchedules(times)
 	}
 	if err != nil {
 		c.addNote(e, true, "%v", err)
@@ -67,7 +68,7 @@ func (c *converter) convertEntry(e *entry) {
 	}
 	for _, t := range times {
 		job := crontab.Job{
-			Name:     c.reserveName(e.name),
+			Name:     c.reserveJobName(e.name),
 			File:     "salt-schedule",
 			Origins:  []string{e.src.Name + ": " + e.name},
 			Schedule: t.expr,
@@ -90,8 +91,8 @@ func (c *converter) convertEntry(e *entry) {
 
 var invalidNameChars = regexp.MustCompile(`[^\pL\pN._-]+`)
 
-// reserveName derives a valid, unused job name from saltName and marks it as used.
-func (c *converter) reserveName(saltName string) string {
+// reserveJobName derives a valid, unused job name from saltName and marks it as used.
+func (c *converter) reserveJobName(saltName string) string {
 	base := strings.Trim(invalidNameChars.ReplaceAllString(saltName, "-"), "-.")
 	if saltpeter.CheckJobName(base) != nil {
 		base = "salt-job"

@@ -96,14 +96,14 @@ func (c *converter) readSource(src *Source) (entries []*entry) {
 			noteSkipped("%s: the whole schedule is disabled", targets)
 			return
 		}
-		entries = append(entries, entriesOf(src, targets, schedule)...)
+		entries = append(entries, scheduleEntries(src, targets, schedule)...)
 	}
 	if schedule, ok := findSchedule(document); ok {
 		addSchedule(cmp.Or(src.Targets, "*"), schedule)
 		return entries
 	}
 	for _, minion := range slices.Sorted(maps.Keys(document)) {
-		schedule, ok := parseListResponse(document[minion])
+		schedule, ok := parseScheduleListResponse(document[minion])
 		if !ok {
 			if _, isState := document[minion].(map[string]any); isState {
 				noteSkipped("%s: has no schedule; for a state, import its result: salt MINION schedule.list --out=json",
@@ -121,8 +121,8 @@ func (c *converter) readSource(src *Source) (entries []*entry) {
 	return entries
 }
 
-// findSchedule returns the schedule in m. That is the value of its "schedule" key, or m itself if m contains jobs. It
-// returns false if there is neither.
+// findSchedule returns the Salt schedule in a YAML map. That is the value of the map's "schedule" key, or the map
+// itself if it contains jobs. It returns false if there is neither.
 func findSchedule(m map[string]any) (map[string]any, bool) {
 	if inner, ok := m["schedule"].(map[string]any); ok {
 		return inner, true
@@ -137,9 +137,9 @@ func findSchedule(m map[string]any) (map[string]any, bool) {
 	return nil, false
 }
 
-// parseListResponse returns the schedule in one minion's response to schedule.list. The response is either a map or a
-// string that contains YAML.
-func parseListResponse(v any) (map[string]any, bool) {
+// parseScheduleListResponse returns the schedule in one minion's response to schedule.list. The response is either a
+// map or a string that contains YAML.
+func parseScheduleListResponse(v any) (map[string]any, bool) {
 	if text, ok := v.(string); ok {
 		var m map[string]any
 		if yaml.Unmarshal([]byte(text), &m) != nil {
@@ -163,9 +163,9 @@ func parseListResponse(v any) (map[string]any, bool) {
 	return nil, true // the minion's schedule is empty
 }
 
-// entriesOf returns the entries of a schedule, sorted by name. It omits Salt's internal jobs, whose names begin with
-// "__".
-func entriesOf(src *Source, targets string, schedule map[string]any) (entries []*entry) {
+// scheduleEntries returns the entries of a schedule, sorted by name. It omits Salt's internal jobs, whose names begin
+// with "__".
+func scheduleEntries(src *Source, targets string, schedule map[string]any) (entries []*entry) {
 	for _, name := range slices.Sorted(maps.Keys(schedule)) {
 		if fields, ok := schedule[name].(map[string]any); ok && !strings.HasPrefix(name, "__") {
 			entries = append(entries, &entry{src: src, name: name, targets: []string{targets}, fields: fields})

@@ -14,15 +14,16 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// timing is the schedule of a converted job.
-type timing struct {
+// jobSchedule is the schedule of a converted job.
+type jobSchedule struct {
 	expr, dayMatch, every string
-	// interval is the time between two starts if Salt counted it from the minion's startup, and 0 for fixed times.
+	// interval is the time between two starts, for an entry that Salt repeated from the minion's startup onward. It is
+	// 0 for an entry with fixed times.
 	interval time.Duration
 }
 
-// timings returns the schedules for e. There can be several if e has a list of times.
-func (c *converter) timings(e *entry) ([]timing, error) {
+// schedulesFor converts the times of a Salt entry to job schedules. A list of times may need several schedules.
+func (c *converter) schedulesFor(e *entry) ([]jobSchedule, error) {
 	if e.fields["cron"] != nil || e.fields["when"] != nil || e.fields["once"] != nil {
 		for _, key := range []string{"range", "skip_during_range"} {
 			if e.fields[key] != nil {
@@ -32,13 +33,13 @@ func (c *converter) timings(e *entry) ([]timing, error) {
 	}
 	switch {
 	case e.fields["cron"] != nil:
-		t, err := cronTiming(fmt.Sprint(e.fields["cron"]))
-		return []timing{t}, err
+		t, err := scheduleFromCron(fmt.Sprint(e.fields["cron"]))
+		return []jobSchedule{t}, err
 	case e.fields["when"] != nil:
-		return whenTimings(e.fields["when"])
+		return schedulesFromWhenKey(e.fields["when"])
 	case e.fields["once"] != nil:
-		t, err := onceTiming(fmt.Sprint(e.fields["once"]))
-		return []timing{t}, err
+		t, err := scheduleFromOnceKey(fmt.Sprint(e.fields["once"]))
+		return []jobSchedule{t}, err
 	}
 	interval := time.Duration(0)
 	for unit, length := range map[string]time.Duration{
@@ -55,13 +56,13 @@ func (c *converter) timings(e *entry) ([]timing, error) {
 	if interval < time.Second {
 		return nil, errors.New("has no time at which it runs")
 	}
-	t, err := c.intervalTiming(e, interval)
-	return []timing{t}, err
+	t, err := c.scheduleFromInterval(e, interval)
+	return []jobSchedule{t}, err
 }
 
-// validateTimings returns an error if any of the schedules is invalid for a job, for example because its year is out of
-// range.
-func validateTimings(timings []timing) error {
+// validateSchedules returns an error if any of the schedules is invalid for a job, for example because its year is out
+// of range.
+func validateSchedules(timings []jobSchedule) error {
 	for _, t := range timings {
 		if _, _, err := cronexpr.Parse(t.expr, cronexpr.Options{Or: t.dayMatch == "or", Every: t.every}); err != nil {
 			return err
@@ -70,15 +71,15 @@ func validateTimings(timings []timing) error {
 	return nil
 }
 
-// intervalTiming converts an interval to a schedule. If no schedule has exactly that interval, it uses the nearest one
-// and adds a note.
-func (c *converter) intervalTiming(e *entry, interval time.Duration) (timing, error) {
+// scheduleFromInterval converts an interval to a schedule. If no schedule has exactly that interval, it uses the
+// nearest one and adds a note.
+func (c *converter) scheduleFromInterval(e *entry, interval time.Duration) (jobSchedule, error) {
 	hours, allDay, err := c.allowedHours(e)
 	if err != nil {
-		return timing{}, err
+		return jobSchedule{}, err
 	}
 	if days := int(interval / (24 * time.Hour)); days > 0 && interval%(24*time.Hour) == 0 {
-		t := timing{expr: fmt.Sprintf("0 %d * * *", hours[0]), interval: interval}
+		t := jobSchedule{expr: fmt.Sprintf("0 %d * * *", hours[0]), interval: interval}
 		if days > 1 {
 			t.every = fmt.Sprintf("%d days from %s", days, c.Today.Format(time.DateOnly))
 		}
@@ -93,7 +94,7 @@ func (c *converter) intervalTiming(e *entry, interval time.Duration) (timing, er
 	if !allDay {
 		hour = formatRanges(hours)
 	}
-	t := timing{interval: nearest}
+	t := jobSchedule{interval: nearest}
 	switch {
 	case nearest < time.Minute:
 		t.expr = fmt.Sprintf("%s * %s * * *", formatStep(int(nearest/time.Second)), hour)
@@ -158,7 +159,8 @@ func formatRanges(list []int) string {
 	return strings.Join(parts, ",")
 }
 
-// allowedHours returns the whole hours of the day in which e's range and skip_during_range allow the job to run.
+// allowedHours returns the whole hours of the day in which an entry may run, according to its "range" and
+// "skip_during_range" keys.
 func (c *converter) allowedHours(e *entry) (hours []int, allDay bool, err error) {
 	allowed := [24]bool{}
 	for h := range allowed {
@@ -203,8 +205,9 @@ func (c *converter) allowedHours(e *entry) (hours []int, allDay bool, err error)
 	return hours, len(hours) == 24, nil
 }
 
-// cronTiming converts a cron expression in the syntax of Python's croniter, which has the optional seconds field last.
-func cronTiming(text string) (t timing, err error) {
+// scheduleFromCron converts the value of Salt's "cron" key to a schedule. Salt uses the syntax of Python's croniter, in
+// which the optional seconds field comes last.
+func scheduleFromCron(text string) (t jobSchedule, err error) {
 	fields := strings.Fields(text)
 	if len(fields) == 6 {
 		fields = append(fields[5:], fields[:5]...)
@@ -218,9 +221,9 @@ func cronTiming(text string) (t timing, err error) {
 	return t, err
 }
 
-// whenTimings converts the value of "when", which is one time or a list of times. Times that differ only in the hour
-// share a schedule.
-func whenTimings(v any) (timings []timing, err error) {
+// schedulesFromWhenKey converts the value of Salt's "when" key, which is one time or a list of times. Times that differ
+// only in the hour share a schedule.
+func schedulesFromWhenKey(v any) (timings []jobSchedule, err error) {
 	texts, ok := v.([]any)
 	if !ok {
 		texts = []any{v}
@@ -228,7 +231,7 @@ func whenTimings(v any) (timings []timing, err error) {
 	hours := make(map[[2]int][]int) // keyed by minute and weekday
 	var order [][2]int
 	for _, value := range texts {
-		day, at, err := parseWhen(fmt.Sprint(value))
+		day, at, err := parseWeekdayTime(fmt.Sprint(value))
 		if err != nil {
 			return nil, err
 		}
@@ -244,15 +247,16 @@ func whenTimings(v any) (timings []timing, err error) {
 		if key[1] >= 0 {
 			dow = strings.ToLower(time.Weekday(key[1]).String()[:3])
 		}
-		timings = append(timings, timing{
+		timings = append(timings, jobSchedule{
 			expr: fmt.Sprintf("%d %s * * %s", key[0], formatRanges(slices.Compact(hours[key])), dow),
 		})
 	}
 	return timings, nil
 }
 
-// parseWhen parses a time such as `5:00pm` or `Monday 17:00`. The returned day is -1 if text has no weekday.
-func parseWhen(text string) (day int, at time.Duration, err error) {
+// parseWeekdayTime parses a time with an optional weekday, such as `5:00pm` or `Monday 17:00`. The returned day is -1
+// if text has no weekday.
+func parseWeekdayTime(text string) (day int, at time.Duration, err error) {
 	words := strings.Fields(text)
 	day = -1
 	if len(words) > 1 {
@@ -295,8 +299,8 @@ func parseTimeOfDay(text string) (time.Duration, bool) {
 	return time.Duration(hour)*time.Hour + time.Duration(minute)*time.Minute, hour < 24 && minute < 60
 }
 
-// onceTiming converts the value of "once", a date with a time, to a schedule that is due only at that time.
-func onceTiming(text string) (t timing, err error) {
+// scheduleFromOnceKey converts the value of Salt's "once" key, a date with a time, to a schedule that is due only then.
+func scheduleFromOnceKey(text string) (t jobSchedule, err error) {
 	for _, layout := range []string{
 		"2006-01-02T15:04:05", "2006-01-02 15:04:05", "2006-01-02T15:04", "2006-01-02 15:04:05 +0000 UTC",
 	} {
@@ -323,16 +327,17 @@ func toNumber(v any) (float64, bool) {
 }
 
 const (
-	// minIntervalForSplay is the shortest interval that gets a splay by default. Under Salt each minion counted the
-	// interval from its own startup, so the minions did not all run the job at the same time.
+	// minIntervalForSplay is the shortest interval for which a job's starts are spread out (splayed) by default. Under
+	// Salt, each minion counted the interval from its own startup, so the minions did not all run the job at the same
+	// time.
 	minIntervalForSplay = 5 * time.Minute
 	// maxDefaultSplay is the upper limit of the splay that a job gets by default.
 	maxDefaultSplay = 10 * time.Minute
 )
 
-// splay returns the period over which the job's starts are spread. It is the entry's own splay if there is one, and
-// otherwise a default for long intervals on minions.
-func (e *entry) splay(t timing) time.Duration {
+// splay returns the period over which the job's starts are spread. It uses the entry's "splay" key if there is one.
+// Otherwise a minion's job with a long interval gets a default, and any other job gets 0.
+func (e *entry) splay(t jobSchedule) time.Duration {
 	v := e.fields["splay"]
 	if span, ok := v.(map[string]any); ok {
 		v = span["end"]

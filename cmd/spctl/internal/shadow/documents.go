@@ -48,8 +48,8 @@ type searchPage struct {
 	} `json:"hits"`
 }
 
-// ReadDocuments reads the Python Saltpeter's documents from the search server, starting at since. It returns an error
-// if there are none.
+// ReadDocuments reads the documents that the Python Saltpeter wrote to the search server at or after the given time. It
+// returns an error if there are none.
 func ReadDocuments(ctx context.Context, server SearchServer, since time.Time) (*Records, error) {
 	types := slices.Sorted(maps.Keys(kindByMsgType))
 	query := map[string]any{

@@ -16,12 +16,12 @@ import (
 // pythonTimeLayout is the time format in the Python Saltpeter's logs. A fraction may follow the seconds.
 const pythonTimeLayout = "2006-01-02 15:04:05-07:00"
 
-// maxEntryLength is the maximum length of a log line that can be an entry. An entry has only a job name, a machine name
-// and a few words, so longer lines are command output.
+// maxEntryLength is the length of the longest log line that is parsed as an Entry. An entry has only a job name, a
+// machine name and a few words, so longer lines are command output.
 const maxEntryLength = 64 << 10
 
-// ReadLogs reads the Python Saltpeter's job logs in dir, including rotated and compressed ones. It skips files that
-// were last modified before since.
+// ReadLogs reads the Python Saltpeter's job logs in dir, including rotated and compressed ones. It skips files whose
+// last modification is earlier than the given time.
 func ReadLogs(dir string, since time.Time) (*Records, error) {
 	paths, err := filepath.Glob(filepath.Join(escapeGlob(dir), "*.log*"))
 	if err != nil {
@@ -129,7 +129,7 @@ func parseLogLine(job string, line []byte, lastTime time.Time) (Entry, bool) {
 	return Entry{}, false
 }
 
-// isRunID reports whether text is the ID of a run of job, that is, the job's name, an underscore and digits.
+// isRunID reports whether text is a run ID of the given job: the job's name, an underscore and digits.
 func isRunID(job, text string) bool {
 	digits, ok := strings.CutPrefix(text, job+"_")
 	return ok && digits != "" && strings.Trim(digits, "0123456789") == ""

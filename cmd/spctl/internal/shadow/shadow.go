@@ -1,6 +1,6 @@
-// Package shadow compares the ticks that a cluster recorded in shadow mode with the runs that the Python Saltpeter
-// started. [ReadLogs] and [ReadDocuments] load the Python Saltpeter's [Records] from its job logs or from a search
-// server, and [Compare] returns a [Result] for one job. The package starts no goroutines.
+// Package shadow compares the ticks (scheduled start times) that a cluster recorded in shadow mode with the runs that
+// the Python Saltpeter started. [ReadLogs] and [ReadDocuments] load the Python Saltpeter's [Records] from its job logs
+// or from a search server, and [Compare] returns a [Result] for one job. The package starts no goroutines.
 package shadow
 
 import (
@@ -63,7 +63,7 @@ func (r *Records) updateTimeRange() {
 	}
 }
 
-// Owner identifies the scheduler that was responsible for starting a job at a tick.
+// Owner identifies the scheduler that was responsible for starting a job at a scheduled time.
 type Owner uint8
 
 // The schedulers that can be responsible for a tick.
@@ -99,7 +99,7 @@ const (
 	NoMachine     = "no machine" // the run reached no machine
 )
 
-// Finding is a problem with one tick of a job, or the same problem with several consecutive ticks.
+// Finding is a problem with one scheduled start of a job, or the same problem with several consecutive starts.
 type Finding struct {
 	Job   string `json:"job"`
 	What  string `json:"what"`
@@ -113,7 +113,7 @@ type Finding struct {
 	lastTickIndex int // index of the last affected tick
 }
 
-// Result summarizes how the Python Saltpeter handled the ticks of one job.
+// Result summarizes how the Python Saltpeter handled the scheduled starts (ticks) of one job.
 type Result struct {
 	Due        int       // ticks at which it had to start the job
 	Started    int       // due ticks at which it did start the job
@@ -123,10 +123,11 @@ type Result struct {
 }
 
 const (
-	// maxStartDelay is how long after a tick a run may start and still belong to that tick. The Python Saltpeter never
-	// catches up on missed ticks, but it may be slow.
+	// maxStartDelay is the longest delay after a scheduled time at which a run is still attributed to that time. The
+	// Python Saltpeter never catches up on missed starts, but it may be slow.
 	maxStartDelay = 10 * time.Minute
-	// duplicateWindow is how soon after a run another run counts as a duplicate. Later runs count as manual runs.
+	// duplicateWindow is how soon a second run must follow the first to count as a duplicate. After that, it counts as
+	// a manual run.
 	duplicateWindow = time.Minute
 	// maxClockSkew is the tolerated difference between the clocks of the two schedulers.
 	maxClockSkew = time.Second
@@ -148,22 +149,22 @@ func (r *pythonRun) commandStartTime() time.Time {
 	return r.firstLaunchAt
 }
 
-// tickRuns is a tick of a job together with the runs that the Python Saltpeter started for it.
-type tickRuns struct {
+// tickWithRuns is a scheduled time of a job, together with the runs that the Python Saltpeter started for it.
+type tickWithRuns struct {
 	Tick
 	runs       []*pythonRun
 	overlapped bool
 }
 
-func (t *tickRuns) dueTime() time.Time { return time.Unix(t.At, 0) }
+func (t *tickWithRuns) dueTime() time.Time { return time.Unix(t.At, 0) }
 
-// Compare reports how the Python Saltpeter handled the ticks of one job. Both due and entries must be sorted by time.
-func Compare(job string, due []Tick, entries []Entry, opts Options) Result {
-	ticks := make([]tickRuns, len(due))
-	for i := range due {
-		ticks[i].Tick = due[i]
+// Compare reports how the Python Saltpeter handled the scheduled starts of one job. Both slices must be sorted by time.
+func Compare(job string, dueTicks []Tick, entries []Entry, opts Options) Result {
+	ticks := make([]tickWithRuns, len(dueTicks))
+	for i := range dueTicks {
+		ticks[i].Tick = dueTicks[i]
 	}
-	assignEntries(ticks, entries)
+	assignEntriesToTicks(ticks, entries)
 	reassignLateRuns(ticks)
 	var result Result
 	for i := range ticks {
@@ -174,8 +175,9 @@ func Compare(job string, due []Tick, entries []Entry, opts Options) Result {
 	return result
 }
 
-// assignEntries assigns each run and each overlap in entries to the latest tick at or before its time.
-func assignEntries(ticks []tickRuns, entries []Entry) {
+// assignEntriesToTicks attributes each logged run, and each start skipped for overlap, to the latest scheduled time at
+// or before it.
+func assignEntriesToTicks(ticks []tickWithRuns, entries []Entry) {
 	var lastRun *pythonRun
 	for _, e := range entries {
 		i := sort.Search(len(ticks), func(i int) bool { return ticks[i].dueTime().After(e.At.Add(maxClockSkew)) }) - 1
@@ -200,7 +202,7 @@ func assignEntries(ticks []tickRuns, entries []Entry) {
 
 // reassignLateRuns handles runs that started so late that the job was already due again. If a tick has several runs and
 // the previous tick has none, the first run is moved to the previous tick.
-func reassignLateRuns(ticks []tickRuns) {
+func reassignLateRuns(ticks []tickWithRuns) {
 	for i := 1; i < len(ticks); i++ {
 		tick, previous := &ticks[i], &ticks[i-1]
 		previousMissed := previous.Owner == OwnerPython && len(previous.runs) == 0 && !previous.overlapped
@@ -211,8 +213,8 @@ func reassignLateRuns(ticks []tickRuns) {
 	}
 }
 
-// addFinding adds f to the result. If the same or the previous tick has the same problem, it merges f into that
-// finding.
+// addFinding adds a finding to the result. If the same problem was already found at this scheduled time or the previous
+// one, it extends the existing finding instead.
 func (r *Result) addFinding(f Finding) {
 	for i := range r.Findings {
 		previous := &r.Findings[len(r.Findings)-1-i]
@@ -231,7 +233,7 @@ func (r *Result) addFinding(f Finding) {
 }
 
 // evaluateTick updates the counters and findings for one tick.
-func (r *Result) evaluateTick(job string, tickIndex int, tick *tickRuns, opts *Options) {
+func (r *Result) evaluateTick(job string, tickIndex int, tick *tickWithRuns, opts *Options) {
 	report := func(what string, late time.Duration) {
 		dueAt := tick.dueTime().UTC()
 		r.addFinding(Finding{
