@@ -7,9 +7,9 @@ import (
 	"strconv"
 )
 
-// DetectAdvertiseAddress sets the advertised address if neither --advertise nor --bind determines it. It picks the
-// --join entry that refers to this host, so that all hosts can share one node file. localAddrs holds the addresses of
-// this host's interfaces.
+// DetectAdvertiseAddress sets the address at which others reach this node, if neither --advertise nor --bind determines
+// one. It picks the --join entry that refers to this host, so that all hosts can share one node settings file.
+// localAddrs holds the addresses of this host's network interfaces.
 func (n *Node) DetectAdvertiseAddress(localAddrs []netip.Addr, lookup func(host string) ([]string, error)) {
 	if n.AdvertiseHost() != "" {
 		return
@@ -21,7 +21,7 @@ func (n *Node) DetectAdvertiseAddress(localAddrs []netip.Addr, lookup func(host 
 			// An entry with a different port is another node, even if it is on this host.
 			continue
 		}
-		if addr := addressIfLocal(host, localAddrs, lookup); addr != "" && !slices.Contains(found, addr) {
+		if addr := advertiseAddressIfLocal(host, localAddrs, lookup); addr != "" && !slices.Contains(found, addr) {
 			found = append(found, addr)
 		}
 	}
@@ -38,16 +38,16 @@ func (n *Node) DetectAdvertiseAddress(localAddrs []netip.Addr, lookup func(host 
 	n.Advertise, n.sources["advertise"] = found[0], n.Source("join")
 }
 
-// addressIfLocal returns the address to advertise if host, taken from a --join entry, refers to this host. Otherwise it
-// returns "".
-func addressIfLocal(host string, localAddrs []netip.Addr, lookup func(host string) ([]string, error)) string {
-	if ip, err := netip.ParseAddr(host); err == nil {
+// advertiseAddressIfLocal returns the address to advertise if joinHost, the host part of a --join entry, refers to the
+// local host. Otherwise it returns "".
+func advertiseAddressIfLocal(joinHost string, localAddrs []netip.Addr, lookup func(host string) ([]string, error)) string {
+	if ip, err := netip.ParseAddr(joinHost); err == nil {
 		if !ip.IsLoopback() && slices.Contains(localAddrs, ip.Unmap()) {
-			return host
+			return joinHost
 		}
 		return ""
 	}
-	addrs, err := lookup(host)
+	addrs, err := lookup(joinHost)
 	if err != nil {
 		return ""
 	}
@@ -57,14 +57,14 @@ func addressIfLocal(host string, localAddrs []netip.Addr, lookup func(host strin
 			continue
 		}
 		switch {
-		case ip.IsLoopback() && host != "localhost":
+		case ip.IsLoopback() && joinHost != "localhost":
 			// Debian's /etc/hosts maps the host's own name to a loopback address.
-			return host
+			return joinHost
 		case !ip.IsLoopback() && slices.Contains(localAddrs, ip.Unmap()):
 			if len(addrs) > 1 { // the name resolves to several nodes
 				return text
 			}
-			return host
+			return joinHost
 		}
 	}
 	return ""

@@ -20,8 +20,8 @@ type calendar struct {
 	hasErrors bool     // if set, days is incomplete
 }
 
-// namePattern matches valid calendar and resource names. A calendar name must not look like a date, or contain the
-// punctuation that a schedule uses to store its excluded days.
+// namePattern matches valid calendar and resource names. It excludes names that look like a date, and the punctuation
+// with which a schedule stores its excluded days.
 var namePattern = regexp.MustCompile(`^[\pL_][\pL\pN_-]*$`)
 
 // readCalendars reads the calendars setting. A calendar can list dates, and iCalendar files in the configuration
@@ -37,7 +37,7 @@ func (l *loader) readCalendars(r *mapReader) calendars {
 		for _, entry := range f.val.fields {
 			if _, err := cronexpr.NormalizeDate(entry.name); err == nil || !namePattern.MatchString(entry.name) {
 				l.errorf(entry.key.pos(), sub.keyPath(entry.name), "write a name of letters, digits, - and _",
-					"%s is not a valid calendar name", printable(entry.name))
+					"%s is not a valid calendar name", replaceUnprintable(entry.name))
 				continue
 			}
 			// A mapping with only this calendar avoids a linear search through all calendars.
@@ -59,20 +59,20 @@ func (l *loader) readCalendar(r *mapReader, f field) calendar {
 	var cal calendar
 	errorsBefore, lastDay := l.errorCount, ""
 	for item, text := range r.stringItems(f.name, true) {
-		if !isICal(text) {
-			if day, ok := r.readDay(item, text, func() string { return "" }); ok {
+		if !isICalFileName(text) {
+			if day, ok := r.readDateItem(item, text, func() string { return "" }); ok {
 				cal.days = append(cal.days, day)
-				lastDay = max(lastDay, lastDayOf(day))
+				lastDay = max(lastDay, lastDayOfRange(day))
 			}
 			continue
 		}
 		file := l.iCals[text]
 		if file == nil {
-			r.fail(item, "put the file into the same directory", "there is no file %s", printable(text))
+			r.fail(item, "put the file into the same directory", "there is no file %s", replaceUnprintable(text))
 			continue
 		}
 		l.readICal(text, file)
-		l.guard.enterFile(f.key.src.name)
+		l.guard.setCurrentFile(f.key.src.name)
 		cal.hasErrors = cal.hasErrors || file.hasErrors
 		if file.days != "" {
 			cal.days = append(cal.days, file.days)
@@ -92,8 +92,9 @@ func (l *loader) readCalendar(r *mapReader, f field) calendar {
 	return cal
 }
 
-// lastDayOf returns the last day of a date or date range, or "" if it repeats every year.
-func lastDayOf(day string) string {
+// lastDayOfRange returns the last day of a date range or of a single date. It returns "" for dates that repeat every
+// year.
+func lastDayOfRange(day string) string {
 	end := day[max(0, len(day)-len(time.DateOnly)):]
 	if _, err := time.Parse(time.DateOnly, end); err != nil {
 		return ""
@@ -101,9 +102,9 @@ func lastDayOf(day string) string {
 	return end
 }
 
-// readDay parses one item of a list of days. If the item is invalid, it reports an error whose hint ends with the
-// result of hintSuffix.
-func (r *mapReader) readDay(item field, text string, hintSuffix func() string) (string, bool) {
+// readDateItem parses one date or date range in a list of days. If the item is invalid, it reports an error and appends
+// the result of hintSuffix to the error's hint.
+func (r *mapReader) readDateItem(item field, text string, hintSuffix func() string) (string, bool) {
 	day, err := cronexpr.NormalizeDate(text)
 	if err != nil {
 		r.fail(item, cronexpr.DateHint+hintSuffix(), "%v", err)
@@ -115,15 +116,15 @@ func (r *mapReader) readDay(item field, text string, hintSuffix func() string) (
 	return day, true
 }
 
-// readExcept returns the days on which a job is not due, in the form that a schedule stores. Each calendar is expanded
-// to its name followed by its days.
-func (s *scheduleReader) readExcept() string {
+// readExcludedDays reads the "except" key, which lists the days on which a job is not due. It returns them in the form
+// that a schedule stores, such as "holidays(25 dec,1 jan),2026-12-24".
+func (s *scheduleReader) readExcludedDays() string {
 	var out []string
 	size := 0
 	for item, text := range s.stringItems("except", true) {
 		cal, isCalendar := s.calendars[text]
 		if !isCalendar {
-			if day, ok := s.readDay(item, text, func() string { return s.suggestCalendar(text) }); ok {
+			if day, ok := s.readDateItem(item, text, func() string { return s.calendarHintSuffix(text) }); ok {
 				out = append(out, day)
 			}
 			continue
@@ -148,8 +149,9 @@ func (s *scheduleReader) readExcept() string {
 // maxCalendarsInHint is the maximum number of calendar names that a hint lists.
 const maxCalendarsInHint = 20
 
-// suggestCalendar returns the end of the hint for an except item that is neither a date nor a calendar name.
-func (s *scheduleReader) suggestCalendar(text string) string {
+// calendarHintSuffix suggests calendar names for an item of the "except" key that is neither a date nor a known
+// calendar. The result is appended to the error's hint.
+func (s *scheduleReader) calendarHintSuffix(text string) string {
 	if suggestion := didYouMeanInJob(s.mapReader.report, text, s.calendars); suggestion != "" {
 		return "; " + suggestion
 	}

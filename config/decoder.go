@@ -25,33 +25,33 @@ const (
 type decoder struct {
 	src        *source
 	rep        *report
-	cache      map[*yaml.Node]decoded
+	cache      map[*yaml.Node]sizedValue
 	inProgress map[*yaml.Node]bool
 	mergedKeys int
 }
 
-// decoded is a decoded value with its size.
-type decoded struct {
+// sizedValue is a decoded YAML value with its size.
+type sizedValue struct {
 	val         *value
 	size        int // bytes in all keys and values, with aliases expanded
 	aliasedSize int // the part of size that comes from aliases
 }
 
-// addChild adds the sizes of a nested value to d. Both sizes are capped just above maxAliasedBytes.
-func (d *decoded) addChild(child decoded) {
+// addChildSizes adds the sizes of a nested value to d. Both sizes are capped just above maxAliasedBytes.
+func (d *sizedValue) addChildSizes(child sizedValue) {
 	d.size = min(d.size+child.size, maxAliasedBytes+1)
 	d.aliasedSize = min(d.aliasedSize+child.aliasedSize, maxAliasedBytes+1)
 }
 
 func newDecoder(src *source, rep *report) *decoder {
-	return &decoder{src: src, rep: rep, cache: make(map[*yaml.Node]decoded), inProgress: make(map[*yaml.Node]bool)}
+	return &decoder{src: src, rep: rep, cache: make(map[*yaml.Node]sizedValue), inProgress: make(map[*yaml.Node]bool)}
 }
 
 // decode returns the value of a node. The value is never nil. An invalid node is reported and decoded as null.
-func (d *decoder) decode(n *yaml.Node, path string, depth int) decoded {
+func (d *decoder) decode(n *yaml.Node, path string, depth int) sizedValue {
 	if n.Kind == yaml.AliasNode && n.Alias != nil {
 		if d.inProgress[n.Alias] {
-			return d.reject(n, path, "write the value out", "the anchor %s contains itself", n.Value)
+			return d.rejectNode(n, path, "write the value out", "the anchor %s contains itself", n.Value)
 		}
 		out := d.decode(n.Alias, path, depth)
 		out.aliasedSize = out.size
@@ -61,25 +61,25 @@ func (d *decoder) decode(n *yaml.Node, path string, depth int) decoded {
 		return cached
 	}
 	if depth > maxDepth {
-		return d.reject(n, path, "", "nested more than %d levels deep", maxDepth)
+		return d.rejectNode(n, path, "", "nested more than %d levels deep", maxDepth)
 	}
 	d.inProgress[n] = true
 	out := d.decodeByKind(n, path, depth)
 	delete(d.inProgress, n)
 	if out.aliasedSize > maxAliasedBytes {
-		out = d.reject(n, path, "use fewer anchors", "expanding its aliases adds more than %s",
+		out = d.rejectNode(n, path, "use fewer anchors", "expanding its aliases adds more than %s",
 			units.FormatSize(maxAliasedBytes))
 	}
 	d.cache[n] = out
 	return out
 }
 
-func (d *decoder) decodeByKind(n *yaml.Node, path string, depth int) decoded {
+func (d *decoder) decodeByKind(n *yaml.Node, path string, depth int) sizedValue {
 	v := d.newValue(n)
 	switch n.Kind {
 	case yaml.ScalarNode:
 		d.decodeScalar(n, v, path)
-		return decoded{val: v, size: 1 + len(n.Value)}
+		return sizedValue{val: v, size: 1 + len(n.Value)}
 	case yaml.SequenceNode:
 		d.checkTag(n, path, "!!seq")
 		return d.decodeList(n, v, path, depth)
@@ -87,7 +87,7 @@ func (d *decoder) decodeByKind(n *yaml.Node, path string, depth int) decoded {
 		d.checkTag(n, path, "!!map")
 		return d.decodeMapping(n, v, path, depth)
 	default:
-		return decoded{val: v, size: 1}
+		return sizedValue{val: v, size: 1}
 	}
 }
 
@@ -95,16 +95,16 @@ func (d *decoder) newValue(n *yaml.Node) *value {
 	return &value{src: d.src, line: n.Line, charCol: n.Column}
 }
 
-func (d *decoder) reject(n *yaml.Node, path, hint, format string, args ...any) decoded {
+func (d *decoder) rejectNode(n *yaml.Node, path, hint, format string, args ...any) sizedValue {
 	v := d.newValue(n)
 	pos := v.pos()
 	d.rep.errorf(pos, path, hint, format, args...)
-	return decoded{val: v, size: 1}
+	return sizedValue{val: v, size: 1}
 }
 
 func (d *decoder) checkTag(n *yaml.Node, path, want string) {
 	if n.Tag != want && n.Tag != "" {
-		d.reject(n, path, "leave the tag out", "the tag %s is not supported", n.Tag)
+		d.rejectNode(n, path, "leave the tag out", "the tag %s is not supported", n.Tag)
 	}
 }
 
@@ -124,7 +124,7 @@ func (d *decoder) decodeScalar(n *yaml.Node, v *value, path string) {
 	case n.Tag == "!!int" || n.Tag == "!!float" || n.Tag == "!!bool" || n.Tag == "!!null" || n.Tag == "!!timestamp":
 		v.scalar = resolveScalar(n.Value)
 		if v.kind == kindString {
-			d.reject(n, path, "leave the tag out, or write such a value", "%q is not a value for the tag %s",
+			d.rejectNode(n, path, "leave the tag out, or write such a value", "%q is not a value for the tag %s",
 				n.Value, n.Tag)
 		}
 		if n.Tag == "!!float" && v.kind == kindInt {
@@ -137,31 +137,31 @@ func (d *decoder) decodeScalar(n *yaml.Node, v *value, path string) {
 			"a value that begins with ! has a YAML tag, and this tag is unknown")
 		v.kind = kindString
 	default:
-		d.reject(n, path, "leave the tag out", "the tag %s is not supported", n.Tag)
+		d.rejectNode(n, path, "leave the tag out", "the tag %s is not supported", n.Tag)
 		v.kind = kindString
 	}
 }
 
-func (d *decoder) decodeList(n *yaml.Node, v *value, path string, depth int) decoded {
+func (d *decoder) decodeList(n *yaml.Node, v *value, path string, depth int) sizedValue {
 	v.kind = kindList
-	out := decoded{val: v, size: 1}
+	out := sizedValue{val: v, size: 1}
 	for i, child := range n.Content {
 		item := d.decode(child, fmt.Sprintf("%s[%d]", path, i), depth+1)
 		v.list = append(v.list, item.val)
-		out.addChild(item)
+		out.addChildSizes(item)
 	}
 	return out
 }
 
-// decodeMapping stores the mapping n in v. As in PyYAML, merged keys come first, and the mapping's own keys override
-// them.
-func (d *decoder) decodeMapping(n *yaml.Node, v *value, path string, depth int) decoded {
+// decodeMapping stores the mapping n in v. As in PyYAML, keys merged with << come first, and the mapping's own keys
+// override them.
+func (d *decoder) decodeMapping(n *yaml.Node, v *value, path string, depth int) sizedValue {
 	v.kind = kindMap
-	out := decoded{val: v, size: 1}
+	out := sizedValue{val: v, size: 1}
 	builder := mapBuilder{mapping: v, index: make(map[string]int, len(n.Content)/2)}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		if n.Content[i].Tag == "!!merge" {
-			out.addChild(d.applyMerge(&builder, n.Content[i+1], path, depth))
+			out.addChildSizes(d.applyMergeKey(&builder, n.Content[i+1], path, depth))
 		}
 	}
 	ownKeys := make(map[string]*value)
@@ -179,15 +179,16 @@ func (d *decoder) decodeMapping(n *yaml.Node, v *value, path string, depth int) 
 		}
 		child := d.decode(n.Content[i+1], keyPath, depth+1)
 		child.size += len(name)
-		out.addChild(child)
+		out.addChildSizes(child)
 		builder.set(field{name, key, child.val})
 	}
 	return out
 }
 
-// reportDuplicateKey reports a key that appears twice in a mapping. Inside a job this is a warning and the last value
-// applies, as in PyYAML. At the top level it is an error, because a job would be lost. It is also an error in
-// saltpeter_config and saltpeter_maintenance.
+// reportDuplicateKey reports a key that appears twice in a mapping:
+//   - At the top level it is an error, because a job would be lost.
+//   - In saltpeter_config and saltpeter_maintenance it is also an error.
+//   - Elsewhere it is a warning and the last value applies, as in PyYAML.
 func (d *decoder) reportDuplicateKey(key *value, keyPath string, first *value, path string) {
 	pos := first.pos()
 	reportf := d.rep.warnf
@@ -208,7 +209,7 @@ func (d *decoder) decodeKey(n *yaml.Node, path string) *value {
 	}
 	v := d.newValue(original)
 	if n.Kind != yaml.ScalarNode {
-		d.reject(original, path, "write a string", "a key is a list or a mapping")
+		d.rejectNode(original, path, "write a string", "a key is a list or a mapping")
 		v.kind, v.text = kindString, fmt.Sprintf("?%d:%d", original.Line, original.Column)
 		return v
 	}
@@ -231,9 +232,9 @@ func (b *mapBuilder) set(f field) {
 	b.mapping.fields = append(b.mapping.fields, f)
 }
 
-// applyMerge applies `<<: *a` or `<<: [*a, *b]`, where a's keys take precedence over b's. It returns the decoded merge
-// source, so that the caller can count its size.
-func (d *decoder) applyMerge(builder *mapBuilder, n *yaml.Node, path string, depth int) decoded {
+// applyMergeKey copies the keys that a YAML merge (`<<: *x` or `<<: [*x, *y]`) refers to into builder. Earlier mappings
+// in the list take precedence. It returns the decoded value of the << key, so that the caller can count its size.
+func (d *decoder) applyMergeKey(builder *mapBuilder, n *yaml.Node, path string, depth int) sizedValue {
 	from := d.decode(n, path, depth+1)
 	sources := []*value{from.val}
 	if from.val.kind == kindList {
@@ -241,14 +242,14 @@ func (d *decoder) applyMerge(builder *mapBuilder, n *yaml.Node, path string, dep
 	}
 	for i := len(sources) - 1; i >= 0; i-- {
 		if sources[i].kind != kindMap {
-			d.reject(n, path, "write <<: *anchor of a mapping", "<< takes a mapping or a list of mappings, not %s",
+			d.rejectNode(n, path, "write <<: *anchor of a mapping", "<< takes a mapping or a list of mappings, not %s",
 				sources[i].kind)
 			continue
 		}
 		d.mergedKeys += len(sources[i].fields)
 		if d.mergedKeys > maxMergedKeys {
-			d.reject(n, path, "merge smaller mappings", "merges copy more than %d keys in this file", maxMergedKeys)
-			return decoded{}
+			d.rejectNode(n, path, "merge smaller mappings", "merges copy more than %d keys in this file", maxMergedKeys)
+			return sizedValue{}
 		}
 		sources[i].isMergeSource = true
 		for _, f := range sources[i].fields {

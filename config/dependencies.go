@@ -8,7 +8,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// readDependencies reads the keys after and after_failure, which name the jobs that trigger this job.
+// readDependencies reads the keys "after" and "after_failure", which name the jobs that trigger this job.
 func (r jobReader) readDependencies() {
 	names := r.readStrings("after", true)
 	if len(names) == 1 {
@@ -37,7 +37,7 @@ func (l *loader) checkDependencies(jobs []*saltpeter.Job) {
 				}
 				f, _ := l.jobsByName[job.Name].val.field(key)
 				hint := cmp.Or(didYouMean(&l.report, name, l.jobsByName), "write the name of a job in these files")
-				l.errorf(f.pos(), joinPath(job.Name, key), hint, "there is no job %s", printable(name))
+				l.errorf(f.pos(), joinPath(job.Name, key), hint, "there is no job %s", replaceUnprintable(name))
 			}
 		}
 	}
@@ -53,7 +53,7 @@ func (l *loader) checkDependencies(jobs []*saltpeter.Job) {
 			cycle = append(cycle[:maxJobsInCycleMessage], "…")
 		}
 		l.errorf(f.pos(), joinPath(cycle[0], key), "leave out one of them",
-			"these jobs would start each other forever: %s", printable(strings.Join(cycle, " → ")))
+			"these jobs would start each other forever: %s", replaceUnprintable(strings.Join(cycle, " → ")))
 	}
 }
 

@@ -18,9 +18,9 @@ import (
 // maxFileSize is the maximum size of a configuration file, in bytes.
 const maxFileSize = 32 << 20
 
-// ReadDir reads the *.yaml and *.ics files in dir, sorted by name. It does not read subdirectories. Hidden files are
-// included, except for Emacs lock files and macOS metadata files. A directory that is unreadable or has no YAML file is
-// reported as a problem of level error.
+// ReadDir reads the *.yaml and *.ics files in dir, sorted by name. It reads hidden files too, but skips subdirectories,
+// Emacs lock files and macOS metadata files. If dir is unreadable or has no YAML file, the returned problems include an
+// error.
 func ReadDir(dir string) ([]File, []saltpeter.Problem) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -29,7 +29,7 @@ func ReadDir(dir string) ([]File, []saltpeter.Problem) {
 			hint = "name the directory: its files are read together"
 		}
 		return nil, []saltpeter.Problem{
-			{File: dir, Level: LevelError, Message: fmt.Sprintf("read directory: %v", stripPath(err)), Hint: hint},
+			{File: dir, Level: LevelError, Message: fmt.Sprintf("read directory: %v", stripPathFromError(err)), Hint: hint},
 		}
 	}
 	var files []File
@@ -41,7 +41,7 @@ func ReadDir(dir string) ([]File, []saltpeter.Problem) {
 			data, err := readFile(filepath.Join(dir, name))
 			if err != nil {
 				problems = append(problems, saltpeter.Problem{
-					File: name, Level: LevelError, Message: fmt.Sprintf("read file: %v", stripPath(err)),
+					File: name, Level: LevelError, Message: fmt.Sprintf("read file: %v", stripPathFromError(err)),
 				})
 				continue
 			}
@@ -52,8 +52,8 @@ func ReadDir(dir string) ([]File, []saltpeter.Problem) {
 			}
 		}
 	}
-	if !slices.ContainsFunc(files, func(f File) bool { return !isICal(f.Name) }) &&
-		countLevel(problems, LevelError) == 0 {
+	if !slices.ContainsFunc(files, func(f File) bool { return !isICalFileName(f.Name) }) &&
+		countProblemsAtLevel(problems, LevelError) == 0 {
 		problems = append(problems, saltpeter.Problem{
 			File:    dir,
 			Level:   LevelError,
@@ -82,7 +82,7 @@ func ignoredEntryWarning(dir string, entry os.DirEntry) (saltpeter.Problem, bool
 	if entry.Type().IsRegular() {
 		return p, false
 	}
-	names := yamlFilesUnder(dir, entry.Name())
+	names := listConfigFilesUnder(dir, entry.Name())
 	if len(names) == 0 {
 		return p, false
 	}
@@ -99,9 +99,9 @@ const (
 	maxFilesInWarning = 100
 )
 
-// yamlFilesUnder returns the paths of the configuration files in subdir, at any depth. A truncated list ends with "and
-// others".
-func yamlFilesUnder(dir, subdir string) []string {
+// listConfigFilesUnder returns the paths of the configuration files in subdir, at any depth. If the list is truncated,
+// its last item is the text "and others".
+func listConfigFilesUnder(dir, subdir string) []string {
 	dirInfo, err := os.Stat(dir)
 	if err != nil {
 		return nil
@@ -121,12 +121,13 @@ type subdirScanner struct {
 	remaining int // number of entries that may still be scanned
 }
 
-// walk collects the configuration files under name, and reports whether name is a readable directory. It skips hidden
-// directories, which belong to version control or Kubernetes, and symlinks that point back to one of ancestors.
-func (s *subdirScanner) walk(name string, ancestors []os.FileInfo) bool {
-	path := filepath.Join(s.dir, name)
+// walk collects the configuration files under relativePath, and reports whether that path is a readable directory. It
+// skips hidden directories, which belong to version control or Kubernetes. It also skips symlinks that loop back to a
+// parent directory.
+func (s *subdirScanner) walk(relativePath string, ancestors []os.FileInfo) bool {
+	path := filepath.Join(s.dir, relativePath)
 	info, err := os.Stat(path)
-	if err != nil || !info.IsDir() || strings.HasPrefix(filepath.Base(name), ".") {
+	if err != nil || !info.IsDir() || strings.HasPrefix(filepath.Base(relativePath), ".") {
 		return false
 	}
 	if slices.ContainsFunc(ancestors, func(ancestor os.FileInfo) bool { return os.SameFile(ancestor, info) }) {
@@ -141,7 +142,7 @@ func (s *subdirScanner) walk(name string, ancestors []os.FileInfo) bool {
 		if s.remaining < 0 {
 			break
 		}
-		child := filepath.Join(name, entry.Name())
+		child := filepath.Join(relativePath, entry.Name())
 		if !entry.Type().IsRegular() && s.walk(child, append(slices.Clip(ancestors), info)) {
 			continue
 		}

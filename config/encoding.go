@@ -9,9 +9,9 @@ import (
 	"unicode/utf8"
 )
 
-// wideEncodings lists the UTF-32 and UTF-16 encodings by byte-order mark. Longer marks come first, because one of them
-// begins with a shorter one.
-var wideEncodings = []struct {
+// byteOrderMarks lists the byte-order marks of UTF-32 and UTF-16. The UTF-32 marks come first, because one of them
+// begins with a UTF-16 mark.
+var byteOrderMarks = []struct {
 	bom      string
 	bomLen   int // in bytes
 	order    binary.ByteOrder
@@ -23,26 +23,26 @@ var wideEncodings = []struct {
 	{"\xFF\xFE", 2, binary.LittleEndian, 2},
 }
 
-// decodeText converts a file's contents to UTF-8 and removes the byte-order mark. As YAML specifies, UTF-16 without a
-// mark is detected from an initial ASCII character. Any other encoding is returned unchanged, and checkUTF8 rejects it
-// later.
-func decodeText(data []byte) (string, error) {
-	for _, e := range wideEncodings {
+// convertToUTF8 converts a file's contents from UTF-16 or UTF-32 to UTF-8, and removes the byte-order mark. As YAML
+// specifies, it detects UTF-16 without a mark from an initial ASCII character. Text in other encodings is returned
+// unchanged, for checkUTF8 to reject later.
+func convertToUTF8(data []byte) (string, error) {
+	for _, e := range byteOrderMarks {
 		if bytes.HasPrefix(data, []byte(e.bom)) {
-			return decodeWide(data[e.bomLen:], e.order, e.unitSize)
+			return decodeUTF16Or32(data[e.bomLen:], e.order, e.unitSize)
 		}
 	}
 	if len(data) >= 2 && data[0] == 0 && data[1] != 0 {
-		return decodeWide(data, binary.BigEndian, 2)
+		return decodeUTF16Or32(data, binary.BigEndian, 2)
 	}
 	if len(data) >= 2 && data[0] != 0 && data[1] == 0 {
-		return decodeWide(data, binary.LittleEndian, 2)
+		return decodeUTF16Or32(data, binary.LittleEndian, 2)
 	}
 	return strings.TrimPrefix(string(data), "\uFEFF"), nil
 }
 
-// decodeWide decodes UTF-16 (unitSize 2) or UTF-32 (unitSize 4).
-func decodeWide(data []byte, order binary.ByteOrder, unitSize int) (string, error) {
+// decodeUTF16Or32 decodes UTF-16 (unitSize 2) or UTF-32 (unitSize 4).
+func decodeUTF16Or32(data []byte, order binary.ByteOrder, unitSize int) (string, error) {
 	name := fmt.Sprintf("UTF-%d", 8*unitSize)
 	if len(data)%unitSize != 0 {
 		return "", fmt.Errorf("the file is %s and ends in the middle of a character", name)
@@ -65,8 +65,8 @@ func decodeWide(data []byte, order binary.ByteOrder, unitSize int) (string, erro
 	return string(text), nil
 }
 
-// checkUTF8 reports whether src is valid UTF-8, and adds an error if it is not, because the intended encoding can only
-// be guessed. Invalid bytes in comment lines are tolerated and replaced.
+// checkUTF8 reports whether src is valid UTF-8. Invalid text is an error, because its intended encoding can only be
+// guessed. In comment lines, however, invalid bytes are simply replaced.
 func checkUTF8(src *source, rep *report) bool {
 	for i, line := range src.lines {
 		if !src.asciiOnly && !utf8.ValidString(line) {

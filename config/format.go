@@ -22,16 +22,16 @@ func Format(problems []saltpeter.Problem) string {
 
 func formatProblem(b *strings.Builder, p saltpeter.Problem) {
 	if p.Line == 0 || p.Source == "" || p.Col < 1 || p.Col > len(p.Source)+1 {
-		b.WriteString(printable(p.String()) + "\n")
+		b.WriteString(replaceUnprintable(p.String()) + "\n")
 		return
 	}
 	head := p
 	head.Hint = ""
-	b.WriteString(printable(head.String()) + "\n")
-	fmt.Fprintf(b, "%5d | %s\n", p.Line, printable(p.Source))
+	b.WriteString(replaceUnprintable(head.String()) + "\n")
+	fmt.Fprintf(b, "%5d | %s\n", p.Line, replaceUnprintable(p.Source))
 	fmt.Fprintf(b, "      | %s%s", caretPadding(p.Source[:p.Col-1]), strings.Repeat("^", caretWidth(p)))
 	if p.Hint != "" {
-		b.WriteString("   " + printable(p.Hint))
+		b.WriteString("   " + replaceUnprintable(p.Hint))
 	}
 	b.WriteByte('\n')
 }
@@ -52,8 +52,9 @@ func caretPadding(before string) string {
 	}, before)
 }
 
-// printable replaces unprintable characters, so that file contents can't send control sequences to the terminal.
-func printable(s string) string {
+// replaceUnprintable replaces unprintable characters with U+FFFD, so that file contents can't send control sequences to
+// the terminal.
+func replaceUnprintable(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r == '\t' || unicode.IsPrint(r) {
 			return r

@@ -12,7 +12,7 @@ import (
 // iCalExtension is the file extension of iCalendar files, the format in which holidays are commonly published.
 const iCalExtension = ".ics"
 
-func isICal(name string) bool { return strings.HasSuffix(name, iCalExtension) }
+func isICalFileName(name string) bool { return strings.HasSuffix(name, iCalExtension) }
 
 // iCalFile is an iCalendar file in the configuration directory. It is parsed when a calendar first refers to it.
 type iCalFile struct {
@@ -29,9 +29,9 @@ func (l *loader) readICal(name string, file *iCalFile) {
 		return
 	}
 	file.used = true
-	l.guard.enterFile(name)
+	l.guard.setCurrentFile(name)
 	src := newSource(name, "")
-	text, err := decodeText(file.data)
+	text, err := convertToUTF8(file.data)
 	if err != nil {
 		file.hasErrors = true
 		l.errorf(position{src: src}, "", "save it as UTF-8", "%v", err)

@@ -57,32 +57,32 @@ func readJob(rep *report, f field, settings *settings, schedules *scheduleCompil
 		Source:  fmt.Sprintf("%s:%d", pos.src.name, pos.line),
 		Written: f.val.toJSON(),
 	}}
-	rep.detectLegacy(f.val)
+	rep.detectLegacyConfig(f.val)
 	r.readDependencies()
 	r.job.Schedule = readSchedule(r.mapReader, schedules)
 	r.readCommand()
 	r.readTargets()
 	r.checkLocalTargets(settings)
-	r.readTimeoutsAndOutputLimit(settings)
+	r.readRunLimits(settings)
 	r.noteLegacyVariables()
 	thresholds := r.readThresholds(settings.runThresholds)
 	r.job.Unreachable = thresholds.unreachable
 	r.job.Success = thresholds.success
 	r.readStopAfterFailures()
 	r.readRetry()
-	r.readOverlap()
-	r.readUses(settings)
+	r.readOverlapOptions()
+	r.readUsedResources(settings)
 	r.readParameters()
 	r.readLaunchOptions(settings)
 	r.readSplay()
 	r.warnIfDelaysExceedStartWithin()
-	r.warnIfReplaceMayNotStart()
-	r.readUTCAndGroup()
-	r.readNotify(settings)
-	r.readMonitoring()
+	r.warnIfReplacementMayNotStart()
+	r.readFormerlyIgnoredKeys()
+	r.readNotifyOptions(settings)
+	r.readMonitoringOptions()
 	r.forEachUnknownKey(r.warnUnknownKey)
 	r.warnEmptyKeys()
-	r.checkSize(f)
+	r.checkEncodedSize(f)
 	return r.job
 }
 
@@ -90,7 +90,7 @@ func readJob(rep *report, f field, settings *settings, schedules *scheduleCompil
 func defaultGroup(file string) string { return strings.TrimSuffix(file, ".yaml") }
 
 func (r jobReader) readCommand() {
-	r.job.Command = r.commandText()
+	r.job.Command = r.readCommandText()
 	if f, ok := r.get("command"); !ok || (f.val.kind == kindString && strings.TrimSpace(f.val.text) == "") {
 		r.reportMissingKey("command", "write command: 'what to run'")
 	}
@@ -108,12 +108,12 @@ func (r jobReader) readCommand() {
 	r.readProcessLimits()
 }
 
-// commandText returns the command as written. Curly quotes or invisible characters around the whole command are
-// removed, with a warning.
-func (r jobReader) commandText() string {
+// readCommandText returns the job's command as written. It removes curly quotes or invisible characters around the
+// whole command, and warns about them.
+func (r jobReader) readCommandText() string {
 	f, ok := r.get("command")
 	if !ok || f.val.src.asciiOnly || f.val.kind != kindString || f.val.quoted ||
-		trimLookalikes(f.val.text) != f.val.text {
+		trimUnicodeSpacesOrQuotes(f.val.text) != f.val.text {
 		return r.readString("command", "")
 	}
 	return f.val.text
@@ -126,10 +126,10 @@ var htmlEntityPattern = regexp.MustCompile(`&(?:amp|lt|gt|quot|apos|nbsp|#39|#34
 // pasted from a web page.
 func (r jobReader) checkShellCommand(f field) {
 	if change := r.describePythonMangling(r.job.Command); change != "" {
-		r.noteLegacy(f, "check that it does what you mean", "is run as it is written (%s)", change)
+		r.noteLegacyDifference(f, "check that it does what you mean", "is run as it is written (%s)", change)
 	}
 	if failure, hidden := script.FindHiddenFailure(r.job.Command); hidden {
-		r.preexistingWarnf(f.pos(), r.keyPath(f.name), "run the pipe with "+failure.SuggestedCommand(),
+		r.warnUnchangedBehaviorf(f.pos(), r.keyPath(f.name), "run the pipe with "+failure.SuggestedCommand(),
 			"the run is ok even if %s fails: only the exit code of the pipe's last command counts", failure.Program)
 	}
 	if found := htmlEntityPattern.FindString(r.job.Command); found != "" {
@@ -138,20 +138,20 @@ func (r jobReader) checkShellCommand(f field) {
 	if f.val.src.asciiOnly || f.val.kind != kindString {
 		return
 	}
-	if offset, found := findUnquotedLookalike(r.job.Command); offset >= 0 {
+	if offset, found := findUnquotedLookalikeChar(r.job.Command); offset >= 0 {
 		r.warnf(f.posAtOffset(offset), r.keyPath(f.name), "retype it",
 			"contains %s, which the shell treats as an ordinary character", found.description)
 	}
 }
 
-// reportMissingKey reports an error for a required key that is empty or absent. The error points at the key or its
-// synonym if either is present, and otherwise at the job.
+// reportMissingKey reports an error for a required key that is empty or absent. The error points at the empty key, or
+// at a synonym that the user wrote instead, or else at the job.
 func (r jobReader) reportMissingKey(key, hint string) {
 	if f, ok := r.mapping.field(key); ok {
 		r.fail(f, hint, "is empty")
 		return
 	}
-	if f, ok := findSynonym(r.mapping, key); ok {
+	if f, ok := findKeySynonym(r.mapping, key); ok {
 		r.used[f.name] = true
 		r.errorf(f.key.pos(), r.keyPath(f.name), "write "+key+": instead", "%s is missing: %s is not a key of a job",
 			key, f.name)
@@ -179,7 +179,7 @@ func (r jobReader) readBatchSize() {
 	r.job.Batch = saltpeter.Batch{Size: int(n), Percent: true}
 }
 
-func (r jobReader) readTimeoutsAndOutputLimit(s *settings) {
+func (r jobReader) readRunLimits(s *settings) {
 	j := r.job
 	j.Timeout = r.readTimeout()
 	j.SoftTimeout = r.readDuration("soft_timeout", 0, 0, units.MaxDuration)
@@ -193,7 +193,7 @@ func (r jobReader) readTimeoutsAndOutputLimit(s *settings) {
 	j.WaitForChildren = r.readBool("wait_for_children", true)
 }
 
-// readTimeout returns the value of timeout, or of hard_timeout if timeout is not set.
+// readTimeout returns the job's timeout from the key "timeout", falling back to "hard_timeout".
 func (r jobReader) readTimeout() time.Duration {
 	hardTimeout := r.readDuration("hard_timeout", defaultTimeout, 0, units.MaxDuration)
 	f, hasHardTimeout := r.get("hard_timeout")
@@ -203,7 +203,7 @@ func (r jobReader) readTimeout() time.Duration {
 		}
 		timeout := r.readDuration("timeout", defaultTimeout, 0, units.MaxDuration)
 		if timeout == 0 && !r.wrapperDisabled() {
-			r.noteLegacy(timeoutField, "", "lets the command run without limit (the Python program ended it at once)")
+			r.noteLegacyDifference(timeoutField, "", "lets the command run without limit (the Python program ended it at once)")
 		}
 		return timeout
 	}
@@ -219,9 +219,9 @@ func (r jobReader) readTimeout() time.Duration {
 	return hardTimeout
 }
 
-// readOverlap reads lockfile, overlap, start_within and allow_overlap. Only the exact text of
-// saltpeter.AllowOverlapPhrase enables allow_overlap.
-func (r jobReader) readOverlap() {
+// readOverlapOptions reads the keys "lockfile", "overlap", "start_within" and "allow_overlap". To take effect,
+// "allow_overlap" must be set to the exact text of saltpeter.AllowOverlapPhrase.
+func (r jobReader) readOverlapOptions() {
 	r.job.Lockfile = r.readString("lockfile", "")
 	if f, ok := r.get("lockfile"); ok && r.job.Lockfile != "" && !strings.HasPrefix(r.job.Lockfile, "/") {
 		r.warn(f, "write an absolute path, or leave it out",
@@ -284,8 +284,8 @@ func (r jobReader) readLaunchOptions(s *settings) {
 	j.ServerHost = r.readServerHost("saltpeter_server_host", s.serverHost)
 }
 
-// readWrapperPath returns the path of sp_wrapper. Files written for the Python Saltpeter may name its wrapper, which
-// can't request a grant. In that case it warns and returns fallback.
+// readWrapperPath returns the path of sp_wrapper. If the key names the Python Saltpeter's wrapper instead, it warns and
+// returns fallback, because the old wrapper can't request a grant (permission to start the command).
 func (r *mapReader) readWrapperPath(key, fallback string) string {
 	path := r.readString(key, fallback)
 	if f, ok := r.get(key); ok && strings.HasSuffix(path, ".py") {
@@ -297,8 +297,8 @@ func (r *mapReader) readWrapperPath(key, fallback string) string {
 	return path
 }
 
-// readUTCAndGroup reads the keys utc and group, both of which had no effect in the Python Saltpeter.
-func (r jobReader) readUTCAndGroup() {
+// readFormerlyIgnoredKeys reads the keys "utc" and "group", both of which had no effect in the Python Saltpeter.
+func (r jobReader) readFormerlyIgnoredKeys() {
 	if f, ok := r.get("utc"); ok {
 		r.warn(f, "leave it out; write timezone: Europe/Bucharest for local time",
 			"has no effect: schedules are in UTC, as they always were")
@@ -329,9 +329,9 @@ func (r jobReader) warnUnknownKey(f field) {
 	}
 	key := canonicalKey(f.name)
 	switch {
-	case successorKeys[key] != "" && f.val.kind == kindString:
+	case nextJobKeySynonyms[key] != "" && f.val.kind == kindString:
 		r.warnf(f.key.pos(), r.keyPath(f.name),
-			fmt.Sprintf("write in %s: %s: %s", printable(f.val.text), successorKeys[key], r.path),
+			fmt.Sprintf("write in %s: %s: %s", replaceUnprintable(f.val.text), nextJobKeySynonyms[key], r.path),
 			"%s does nothing: the later job must name the earlier one", f.name)
 		return
 	case slices.Contains(argumentKeys, key):
@@ -351,11 +351,11 @@ func (r jobReader) warnUnknownKey(f field) {
 	r.warnf(f.key.pos(), r.keyPath(f.name), hint, "%s", message)
 }
 
-// checkSize rejects a job that does not fit into one entry of the replicated log.
+// checkEncodedSize rejects a job that does not fit into one entry of the replicated log.
 //
-// Most jobs are small enough to pass without being encoded. The estimate assumes that every string appears twice, as a
-// field and in Written, and that JSON escapes each byte to at most six.
-func (r jobReader) checkSize(f field) {
+// To avoid encoding every job, it first estimates an upper bound. The estimate assumes that each string is stored twice
+// (in its own field and in Job.Written), and that JSON escaping turns each byte into six.
+func (r jobReader) checkEncodedSize(f field) {
 	if 6*(2*len(r.job.Written)+len(r.job.Schedule.Except)) < maxEncodedSize/2 {
 		return
 	}

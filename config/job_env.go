@@ -25,7 +25,7 @@ func (r jobReader) readEnv() {
 		isDefined := func(name string) bool { _, ok := r.job.Env[name]; return ok }
 		found, fix := script.FindUnexpanded(entry.key.text, entry.val.text, isDefined)
 		if found != "" && entry.val.kind == kindString {
-			r.preexistingWarnf(entry.pos().redacted(), r.keyPath("env."+entry.key.text), "set it in the command: "+fix,
+			r.warnUnchangedBehaviorf(entry.pos().redacted(), r.keyPath("env."+entry.key.text), "set it in the command: "+fix,
 				"contains %s, which the command gets literally: nothing in env is expanded", found)
 		}
 	}
@@ -68,8 +68,8 @@ func (r jobReader) readEnvVar(entry field) {
 	r.job.Env[name] = text
 }
 
-// checkEnvString checks a variable whose value YAML did not convert. It reports differences from the Python Saltpeter,
-// and lookalike characters around the value.
+// checkEnvString reports likely surprises in an environment variable whose value is a plain string: differences from
+// the Python Saltpeter, and invisible characters or curly quotes around the value.
 func (r jobReader) checkEnvString(entry field, path string) {
 	if change := r.describePythonMangling(entry.val.text); change != "" {
 		r.legacyNotef(entry.pos().redacted(), path, "", "is passed as it is written (%s)", change)
@@ -77,8 +77,8 @@ func (r jobReader) checkEnvString(entry field, path string) {
 	if entry.val.src.asciiOnly || entry.val.quoted {
 		return
 	}
-	if clean := trimLookalikes(entry.val.text); clean != entry.val.text {
-		_, found := findLookalike(entry.val.text)
+	if clean := trimUnicodeSpacesOrQuotes(entry.val.text); clean != entry.val.text {
+		_, found := findLookalikeChar(entry.val.text)
 		r.warnf(entry.pos().redacted(), path, "retype it",
 			"there is %s around the value, and the command gets that too", found.description)
 	}

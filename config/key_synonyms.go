@@ -83,8 +83,8 @@ var keySynonyms = map[string]string{
 	"time_limit":                "timeout",
 }
 
-// missingKeyEffects describes what happens if a job lacks a key. It covers the keys whose absence makes a job run at
-// the wrong time, on the wrong machines or in the wrong way.
+// missingKeyEffects describes, for use in warnings, what happens if a job lacks a key. It covers only the keys without
+// which a job would run at the wrong time, on the wrong machines or in the wrong way.
 var missingKeyEffects = map[string]string{
 	"except":            "the job also runs on the days that you meant to skip",
 	"every":             "the job runs at every time of its schedule",
@@ -97,9 +97,9 @@ var missingKeyEffects = map[string]string{
 	"batch_size":        "the job starts on all its machines at once",
 }
 
-// successorKeys maps the keys with which other schedulers name the next job to their Saltpeter equivalents. In
-// Saltpeter, the later job names the earlier one.
-var successorKeys = map[string]string{
+// nextJobKeySynonyms maps other schedulers' keys for "run that job next" to their Saltpeter equivalents. Saltpeter
+// works the other way round: the later job names the earlier one.
+var nextJobKeySynonyms = map[string]string{
 	"on_failure": "after_failure",
 	"onfailure":  "after_failure",
 	"on_error":   "after_failure",
@@ -113,8 +113,9 @@ var successorKeys = map[string]string{
 // argumentKeys lists the keys with which other schedulers pass arguments to a command.
 var argumentKeys = []string{"args", "arguments", "options", "job_args"}
 
-// disableKeys maps the keys with which users try to disable a job to the value that would mean "disabled".
-var disableKeys = map[string]bool{
+// disablingValueByKey holds the keys with which users try to disable a job, such as "enabled". Each maps to the value
+// that would mean "disabled".
+var disablingValueByKey = map[string]bool{
 	"enabled":  false,
 	"enable":   false,
 	"active":   false,
@@ -124,8 +125,8 @@ var disableKeys = map[string]bool{
 	"pause":    true,
 }
 
-// findSynonym returns the first field of m whose name is a synonym of key.
-func findSynonym(m *value, key string) (field, bool) {
+// findKeySynonym returns the first field of m whose name is a synonym of key.
+func findKeySynonym(m *value, key string) (field, bool) {
 	for _, f := range m.fields {
 		if keySynonyms[canonicalKey(f.name)] == key {
 			return f, true
@@ -136,7 +137,7 @@ func findSynonym(m *value, key string) (field, bool) {
 
 // triesToDisableJob reports whether f is an attempt to disable the job, such as enabled: false.
 func triesToDisableJob(f field) bool {
-	disablingValue, ok := disableKeys[canonicalKey(f.name)]
+	disablingValue, ok := disablingValueByKey[canonicalKey(f.name)]
 	return ok && f.val.kind == kindBool && f.val.boolVal == disablingValue
 }
 

@@ -21,8 +21,8 @@ var settingKeys = sync.OnceValue(func() map[string]bool {
 
 var jobKeySet = sync.OnceValue(func() map[string]bool { return setOf(jobKeys) })
 
-// allKeys returns every predefined key that a configuration file can contain. User-chosen names are not included.
-var allKeys = sync.OnceValue(func() map[string]bool {
+// allKnownKeys returns every predefined key that a configuration file can contain. User-chosen names are not included.
+var allKnownKeys = sync.OnceValue(func() map[string]bool {
 	all := setOf(slices.Concat(jobKeys, maintenanceKeys, saltAPIKeys, oidcKeys, retryKeys, channelKeys, sectionKeys))
 	maps.Copy(all, settingKeys())
 	return all
@@ -32,7 +32,7 @@ var allKeys = sync.OnceValue(func() map[string]bool {
 func nodeFileKeys() map[string]bool {
 	known := make(map[string]bool)
 	for _, o := range nodeOptions() {
-		known[fileKey(o.flag)] = true
+		known[fileKeyForFlag(o.flag)] = true
 	}
 	return known
 }

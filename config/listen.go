@@ -78,7 +78,7 @@ func apiAddresses(n Node, s saltpeter.Settings, bind string, port int) []string 
 
 // normalizeAddress returns the canonical form of a listen address that has already been validated.
 func normalizeAddress(text string) string {
-	addr, err := parseAddress(text)
+	addr, err := parseListenAddress(text)
 	if err != nil {
 		return text
 	}
@@ -92,12 +92,12 @@ func isLoopback(addr string) bool {
 
 func hostPort(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }
 
-// Check returns an error if two listeners would use the same port on overlapping addresses. If alone is true, it
-// ignores the node and gossip ports, which a standalone node does not open.
-func (l Listen) Check(alone bool) error {
+// Check returns an error if two listeners would use the same port on overlapping addresses. For a standalone node it
+// ignores the node and gossip ports, which are not opened.
+func (l Listen) Check(standalone bool) error {
 	type listener struct{ name, addr string }
 	listeners := []listener{{"wrappers", l.Wrapper}}
-	if !alone {
+	if !standalone {
 		listeners = append(listeners, listener{"nodes", l.Node}, listener{"gossip", l.Gossip})
 	}
 	for _, a := range l.API {
@@ -125,8 +125,9 @@ func addressesOverlap(a, b string) bool {
 	return hostA == hostB || slices.Contains(wildcards, hostA) || slices.Contains(wildcards, hostB)
 }
 
-// Override returns s with this node's --elasticsearch, --opensearch and --index settings applied. These three become
-// part of the cluster configuration that the node proposes. All other node settings affect only this node.
+// Override returns the cluster settings s with this node's --elasticsearch, --opensearch and --index options applied.
+// These three options become part of the configuration that the node proposes to the cluster. All other node options
+// affect only this node.
 func (n Node) Override(s saltpeter.Settings) saltpeter.Settings {
 	if n.isSet("elasticsearch") {
 		s.Elasticsearch = n.Elasticsearch

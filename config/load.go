@@ -37,8 +37,8 @@ type Result struct {
 	Digest string
 	Files  []string // the file names, sorted
 	Counts Counts
-	// MaintenanceWhole reports whether Maintenance is complete, even if the files have errors elsewhere. If it is true,
-	// any maintenance that is not listed in Maintenance has ended.
+	// MaintenanceWhole reports whether the Maintenance field is complete, which it can be even if the files have other
+	// errors. If so, any maintenance that the field doesn't list has ended.
 	MaintenanceWhole bool
 
 	targetsPos     map[string]position // position of each job's targets, by job name
@@ -59,8 +59,8 @@ type Counts struct {
 // OK reports whether the configuration has no errors and can be activated.
 func (r *Result) OK() bool { return r.Counts.Errors == 0 }
 
-// AddTargetsProblem adds a problem that the caller found with a job's targets. The problem points at the job's targets
-// key.
+// AddTargetsProblem adds a problem that the caller found with a job's targets. The problem points at the job's
+// "targets" key.
 func (r *Result) AddTargetsProblem(job, level, message, hint string) {
 	r.addProblem(level, r.targetsPos[job], joinPath(job, "targets"), hint, message)
 }
@@ -91,9 +91,9 @@ func (r *Result) addProblem(level string, pos position, path, hint, message stri
 
 // updateCounts recounts the problems of each level.
 func (r *Result) updateCounts() {
-	r.Counts.Errors = countLevel(r.Problems, LevelError)
-	r.Counts.Warnings = countLevel(r.Problems, LevelWarning)
-	r.Counts.Notes = countLevel(r.Problems, LevelNote)
+	r.Counts.Errors = countProblemsAtLevel(r.Problems, LevelError)
+	r.Counts.Warnings = countProblemsAtLevel(r.Problems, LevelWarning)
+	r.Counts.Notes = countProblemsAtLevel(r.Problems, LevelNote)
 }
 
 // Load reads and validates the configuration files in dir, as listed by [ReadDir]. It always returns a Result. Errors
@@ -127,26 +127,26 @@ func Parse(files []File) *Result {
 	return new(parseCache).load(files, problems)
 }
 
-// finishResult fills in the parts of r that describe all files together: their names, the digest and the counts. It
-// also rejects a configuration in which every file is empty. incomplete is true if some files could not be read.
-func (l *loader) finishResult(r *Result, files []File, incomplete bool) {
+// finishResult fills in the file names, the digest and the counts of r. It also rejects a configuration in which every
+// file is empty.
+func (l *loader) finishResult(r *Result, files []File, hasUnreadableFiles bool) {
 	for _, f := range files {
 		r.Files = append(r.Files, f.Name)
 	}
-	if len(files) > 0 && !incomplete && !l.hasContent {
+	if len(files) > 0 && !hasUnreadableFiles && !l.hasContent {
 		r.Problems = append(r.Problems, saltpeter.Problem{File: files[0].Name, Level: LevelError,
 			Message: "all files are empty", Hint: "write saltpeter_config: {} if you want no jobs"})
 	}
-	if !incomplete {
-		r.Digest = digest(files)
+	if !hasUnreadableFiles {
+		r.Digest = digestFiles(files)
 	}
 	sortProblems(r.Problems)
 	r.Counts.Files = len(files)
 	r.updateCounts()
 }
 
-// digest returns the hex SHA-256 of the files' names and contents, each prefixed with its length.
-func digest(files []File) string {
+// digestFiles returns the hex SHA-256 of the files' names and contents, each prefixed with its length.
+func digestFiles(files []File) string {
 	h := sha256.New()
 	writeWithLength := func(b []byte) {
 		var n [8]byte

@@ -10,27 +10,29 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// loadTimeout aborts a load that takes too long despite the limits on size and work. For comparison, 10,000 jobs load
-// within a second.
+// loadTimeout is the time after which loading the configuration is aborted. It backs up the limits on size and work.
+// For comparison, 10,000 jobs load within a second.
 const loadTimeout = 2 * time.Minute
 
-// loadGuard is the state shared between the goroutine that performs a load and the caller that waits for it.
+// loadGuard is shared between the goroutine that loads the configuration and the caller that waits for it. It lets the
+// caller abandon a slow load, and name the file in which a load failed.
 type loadGuard struct {
 	file      atomic.Value // string: the name of the file being read
 	abandoned atomic.Bool
 }
 
-// enterFile records which file is being read. It exits the calling goroutine if the load was abandoned after a timeout.
-func (g *loadGuard) enterFile(file string) {
+// setCurrentFile records which file is being read. It exits the calling goroutine if the load was abandoned after a
+// timeout.
+func (g *loadGuard) setCurrentFile(file string) {
 	if g.abandoned.Load() {
 		runtime.Goexit()
 	}
 	g.file.Store(file)
 }
 
-// load parses and validates files. problems lists any problems that were found while reading them. A panic or timeout
-// is returned as an error that names the file, so that neither can take down a node.
-func (c *parseCache) load(files []File, problems []saltpeter.Problem) *Result {
+// load parses and validates the configuration files. The result includes readProblems, which were found while reading
+// the files. So that a bad file can't take down a node, a panic or timeout becomes an error that names the file.
+func (c *parseCache) load(files []File, readProblems []saltpeter.Problem) *Result {
 	guard := new(loadGuard)
 	cacheCopy := *c
 	loaded := make(chan *Result, 1)
@@ -41,7 +43,7 @@ func (c *parseCache) load(files []File, problems []saltpeter.Problem) *Result {
 				panicked <- panicValue
 			}
 		}()
-		loaded <- cacheCopy.loadUnguarded(files, problems, guard)
+		loaded <- cacheCopy.loadUnguarded(files, readProblems, guard)
 	}()
 	failure := saltpeter.Problem{Level: LevelError, Hint: "undo the last change to this file, and report this as a bug"}
 	select {
@@ -59,8 +61,8 @@ func (c *parseCache) load(files []File, problems []saltpeter.Problem) *Result {
 	*c = parseCache{progress: c.progress}
 	failure.File, _ = guard.file.Load().(string)
 	result := &Result{
-		Settings: saltpeter.DefaultSettings(), Problems: append([]saltpeter.Problem{failure}, problems...),
+		Settings: saltpeter.DefaultSettings(), Problems: append([]saltpeter.Problem{failure}, readProblems...),
 	}
-	(&loader{hasContent: true}).finishResult(result, files, countLevel(problems, LevelError) > 0)
+	(&loader{hasContent: true}).finishResult(result, files, countProblemsAtLevel(readProblems, LevelError) > 0)
 	return result
 }

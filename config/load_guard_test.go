@@ -51,7 +51,7 @@ func TestReportLimitsRepeatedProblems(t *testing.T) {
 			items = append(items, fmt.Sprintf("wrong%d", i))
 		}
 		r := loadYAML(jobYAML(key + ": [" + strings.Join(items, ", ") + "]"))
-		if r.Counts.Errors != maxRepeats+1 || !strings.Contains(r.String(), key+": 95 more problems not shown") {
+		if r.Counts.Errors != maxProblemsPerKey+1 || !strings.Contains(r.String(), key+": 95 more problems not shown") {
 			t.Errorf("%s: %s", key, r)
 		}
 	}

@@ -37,11 +37,11 @@ func parseFile(f File) *parsedFile {
 }
 
 func (p *parsedFile) parse(f File) {
-	if isICal(f.Name) {
+	if isICalFileName(f.Name) {
 		p.iCalName = f.Name
 		return
 	}
-	text, err := decodeText(f.Data)
+	text, err := convertToUTF8(f.Data)
 	src := newSource(f.Name, text)
 	filePos := position{src: src}
 	if err != nil {
@@ -75,7 +75,7 @@ func (p *parsedFile) parse(f File) {
 		return
 	}
 	for _, entry := range top.fields {
-		p.addEntry(entry)
+		p.addTopLevelEntry(entry)
 	}
 }
 
@@ -86,8 +86,8 @@ func isEmptyDocument(root *yaml.Node) bool {
 	return root.Value == "" && len(root.Content) == 0 && root.Tag == "!!null"
 }
 
-// addEntry classifies a top-level entry as a section, a job or neither, and records or reports it.
-func (p *parsedFile) addEntry(f field) {
+// addTopLevelEntry records a top-level YAML entry as a section or a job. If the entry is neither, it reports a problem.
+func (p *parsedFile) addTopLevelEntry(f field) {
 	f = p.normalizeEntry(f)
 	isSection := slices.Contains(sectionKeys, f.name)
 	if isSection && f.val.isEmptyOrFalse() {
@@ -117,7 +117,7 @@ func (p *parsedFile) addEntry(f field) {
 // normalizeEntry returns a top-level entry with its section name and known keys in canonical spelling.
 func (p *parsedFile) normalizeEntry(f field) field {
 	if name := canonicalKey(f.name); name != f.name && slices.Contains(sectionKeys, name) && !isJob(f.val) {
-		p.warnf(f.key.pos(), name, "write "+name, "%s is read as %s", printable(f.name), name)
+		p.warnf(f.key.pos(), name, "write "+name, "%s is read as %s", replaceUnprintable(f.name), name)
 		f.name = name
 	}
 	if f.val.kind != kindMap {
@@ -125,19 +125,19 @@ func (p *parsedFile) normalizeEntry(f field) field {
 	}
 	switch f.name {
 	case configKey:
-		f.val = p.normalizeKeys(f.val, f.name, settingKeys())
+		f.val = p.normalizeKeySpelling(f.val, f.name, settingKeys())
 	case maintenanceKey:
-		f.val = p.normalizeKeys(f.val, f.name, setOf(maintenanceKeys))
+		f.val = p.normalizeKeySpelling(f.val, f.name, setOf(maintenanceKeys))
 	case notifyKey:
 		// Its keys are user-chosen channel names.
 	default:
-		f.val = p.normalizeKeys(f.val, f.name, jobKeySet())
+		f.val = p.normalizeKeySpelling(f.val, f.name, jobKeySet())
 	}
 	return f
 }
 
-// rejectMisspelledSection reports an error and returns true if f, which is not a job, looks like a misspelled section
-// name. Such an entry would otherwise be silently ignored.
+// rejectMisspelledSection reports an error and returns true if the top-level entry f looks like a misspelled section
+// name. Such an entry would otherwise be silently ignored. f must not be a job.
 func (p *parsedFile) rejectMisspelledSection(f field) bool {
 	if !strings.HasPrefix(f.name, "saltpeter") {
 		return false
@@ -147,27 +147,27 @@ func (p *parsedFile) rejectMisspelledSection(f field) bool {
 	return true
 }
 
-// isJob reports whether a mapping defines a job. A job has a command, targets, and a schedule or a dependency on
+// isJob reports whether a mapping defines a job. A job has a command, targets, and either a schedule or a dependency on
 // another job. (The Python Saltpeter required all five schedule fields.)
 //
-// A mapping that lacks only command or only targets is treated as a job with an error, unless other mappings merge it
-// with <<.
+// A mapping that lacks only "command" or only "targets" counts as a job too, and gets an error later. The exception is
+// a template, which other mappings merge with <<.
 func isJob(m *value) bool {
-	if !hasSchedule(m) {
+	if !hasScheduleOrDependency(m) {
 		return false
 	}
 	missing := missingKeys(m, "command", "targets")
 	return len(missing) == 0 || (len(missing) == 1 && !m.isMergeSource)
 }
 
-func hasSchedule(m *value) bool {
+func hasScheduleOrDependency(m *value) bool {
 	_, hasScheduleKey := m.field("schedule")
 	_, hasAfter := m.field("after")
 	_, hasAfterFailure := m.field("after_failure")
 	return hasScheduleKey || hasAfter || hasAfterFailure || len(missingKeys(m, requiredScheduleFields...)) == 0
 }
 
-// missingKeys returns the names that are not keys of the mapping m.
+// missingKeys returns those of the given names that the mapping m does not contain.
 func missingKeys(m *value, names ...string) (missing []string) {
 	for _, name := range names {
 		if _, ok := m.field(name); !ok {
@@ -181,15 +181,15 @@ func missingKeys(m *value, names ...string) (missing []string) {
 // get a note. Likely mistakes, such as a job with an incomplete schedule, get a warning.
 func (p *parsedFile) reportNonJob(f field) {
 	missing := missingKeys(f.val, "command", "targets")
-	synonym, hasSynonym := findSynonym(f.val, "schedule")
+	synonym, hasSynonym := findKeySynonym(f.val, "schedule")
 	switch {
 	case slices.ContainsFunc(f.val.fields, func(child field) bool {
-		return child.val.kind == kindMap && hasSchedule(child.val)
+		return child.val.kind == kindMap && hasScheduleOrDependency(child.val)
 	}):
 		p.warnf(f.key.pos(), f.name, "remove the indentation before the job names",
 			"is not a job, and its contents are ignored: jobs belong at the top level of a file")
-	case hasSchedule(f.val):
-		p.notef(f.key.pos(), f.name, "", "is not a job: %s missing (a template for anchors?)", joinWithIsOrAre(missing))
+	case hasScheduleOrDependency(f.val):
+		p.notef(f.key.pos(), f.name, "", "is not a job: %s missing (a template for anchors?)", formatSubjectWithVerb(missing))
 	case len(missing) == 0 && hasSynonym && canonicalKey(synonym.name) == "every":
 		hint := "add a schedule, such as schedule: '0 3 * * sat'"
 		if schedule := suggestSchedule(synonym.val.text); schedule != "" {
@@ -203,14 +203,14 @@ func (p *parsedFile) reportNonJob(f field) {
 	case len(missing) == 0 && !strings.HasPrefix(f.name, "."):
 		p.warnf(f.key.pos(), f.name, "add the missing fields, or use schedule:",
 			"is not a job and is ignored, as in the Python program: %s missing",
-			joinWithIsOrAre(missingKeys(f.val, requiredScheduleFields...)))
+			formatSubjectWithVerb(missingKeys(f.val, requiredScheduleFields...)))
 	default:
 		p.notef(f.key.pos(), f.name, "", "has no schedule and is not a job (a template for anchors?)")
 	}
 }
 
-// joinWithIsOrAre joins names into the start of a sentence, such as "a is" or "a, b and c are".
-func joinWithIsOrAre(names []string) string {
+// formatSubjectWithVerb joins names into the start of a sentence, such as "x is" or "x, y and z are".
+func formatSubjectWithVerb(names []string) string {
 	if len(names) == 1 {
 		return names[0] + " is"
 	}
@@ -223,7 +223,7 @@ func (p *parsedFile) checkJobName(f field) bool {
 		p.errorf(f.key.pos(), f.name, "write a name", "YAML reads the job's name as empty")
 		return false
 	}
-	if offset, found := findLookalike(f.name); offset >= 0 {
+	if offset, found := findLookalikeChar(f.name); offset >= 0 {
 		p.warnf(f.key.pos(), f.name, "retype it", "there is %s in the job's name: is that intended?", found.description)
 	}
 	if err := saltpeter.CheckJobName(f.name); err != nil {
@@ -281,9 +281,9 @@ func (l *loader) addFile(file *parsedFile) {
 // buildResult reads the settings, jobs and maintenance of all files. It returns nil if the cached jobs were read with
 // different settings. The caller must then clear the cache and start over.
 func (l *loader) buildResult(cache *parseCache) *Result {
-	l.enterSections(l.channels)
+	l.setCurrentSectionFiles(l.channels)
 	channels := readChannels(&l.report, l.channels)
-	l.enterSections(l.configs)
+	l.setCurrentSectionFiles(l.configs)
 	configSection := l.mergedConfig()
 	s := l.readSettings(configSection, channels)
 	if cache.settings != nil && !s.equivalentTo(cache.settings) {
@@ -306,8 +306,8 @@ func (l *loader) buildResult(cache *parseCache) *Result {
 	schedules.calendars = s.calendars
 	var allJobs []*saltpeter.Job // includes jobs with errors
 	for i, entry := range l.entries {
-		l.guard.enterFile(entry.key.src.name)
-		entry.readOnce(s, schedules)
+		l.guard.setCurrentFile(entry.key.src.name)
+		entry.readJobOnce(s, schedules)
 		cache.reportProgress(i+1, len(l.entries), 50)
 		allJobs = append(allJobs, entry.job)
 		l.merge(&entry.report)
@@ -319,16 +319,16 @@ func (l *loader) buildResult(cache *parseCache) *Result {
 		}
 	}
 	slices.SortFunc(out.Jobs, func(a, b *saltpeter.Job) int { return strings.Compare(a.Name, b.Name) })
-	known := l.collectNames(out.Jobs, s)
-	checkTakenOver(&l.report, configSection, known.groups)
+	known := l.collectKnownNames(out.Jobs, s)
+	warnUnknownTakenOverGroups(&l.report, configSection, known.groups)
 	l.checkDependencies(allJobs)
 	errorsBefore := l.errorCount
-	l.enterSections(l.maintenance)
+	l.setCurrentSectionFiles(l.maintenance)
 	out.Maintenance, out.maintenancePos = readMaintenance(&l.report, l.maintenance, known)
 	out.MaintenanceWhole = !l.mayHideMaintenance && l.errorCount == errorsBefore
-	l.checkNotifyGroups(&s.notify, known.groups)
+	l.warnUnknownNotifyGroups(&s.notify, known.groups)
 	if len(out.Refused) == 0 && len(out.Jobs) > 0 {
-		l.checkChannelsUsed(s, out.Jobs)
+		l.warnUnusedChannels(s, out.Jobs)
 	}
 	out.Counts.Jobs = len(l.jobs)
 	l.promoteLegacyNotes()
@@ -336,14 +336,15 @@ func (l *loader) buildResult(cache *parseCache) *Result {
 	return out
 }
 
-// enterSections records in the guard which files contain the sections that are about to be read.
-func (l *loader) enterSections(sections []field) {
+// setCurrentSectionFiles records the files that contain the given sections as being read, so that a panic or timeout
+// can name those files.
+func (l *loader) setCurrentSectionFiles(sections []field) {
 	var files []string
 	for _, section := range sections {
 		files = append(files, section.key.src.name)
 	}
 	if len(files) > 0 {
-		l.guard.enterFile(strings.Join(slices.Compact(files), ", "))
+		l.guard.setCurrentFile(strings.Join(slices.Compact(files), ", "))
 	}
 }
 
@@ -382,8 +383,8 @@ func (l *loader) mergedConfig() *value {
 	return merged
 }
 
-// stripPath removes the path from a file system error, because the problem already names the file.
-func stripPath(err error) error {
+// stripPathFromError removes the path from a file system error, because the reported problem already names the file.
+func stripPathFromError(err error) error {
 	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 		return pathErr.Err
 	}

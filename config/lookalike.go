@@ -8,8 +8,9 @@ import (
 	"unicode/utf8"
 )
 
-// lookalikes maps characters that web pages, chat programs and word processors insert to the ASCII text that the user
-// meant. YAML, shells and Salt treat these characters as ordinary letters.
+// lookalikes maps Unicode characters such as curly quotes and no-break spaces to the ASCII text that the user meant.
+// Web pages, chat programs and word processors insert these characters, and YAML, shells and Salt treat them as
+// ordinary letters.
 var lookalikes = map[rune]lookalike{
 	'\u00A0': {"a no-break space", " "},
 	'\u202F': {"a narrow no-break space", " "},
@@ -46,15 +47,16 @@ var lookalikes = map[rune]lookalike{
 	'\uFFFD': {"a character that was lost when the file was converted", ""},
 }
 
-// lookalike describes a Unicode character that is easily mistaken for ASCII text, or is invisible. ascii is its
-// replacement, which is empty if the character should be dropped.
+// lookalike describes a Unicode character that is invisible or easily mistaken for ASCII. The ascii field holds its
+// replacement, or "" if the character should be dropped.
 type lookalike struct{ description, ascii string }
 
 func (l lookalike) isQuote() bool { return l.ascii == "'" || l.ascii == `"` }
 func (l lookalike) isSpace() bool { return l.ascii == " " }
 
-// findLookalike returns the first lookalike character in text and its byte offset. The offset is -1 if there is none.
-func findLookalike(text string) (offset int, found lookalike) {
+// findLookalikeChar returns the first character in text that is invisible or only looks like ASCII, and its byte
+// offset. The offset is -1 if there is none.
+func findLookalikeChar(text string) (offset int, found lookalike) {
 	for i, c := range text {
 		if c >= utf8.RuneSelf {
 			if l, ok := lookalikes[c]; ok {
@@ -65,9 +67,9 @@ func findLookalike(text string) (offset int, found lookalike) {
 	return -1, lookalike{}
 }
 
-// replaceLookalikes returns text with each lookalike character replaced by its ASCII equivalent.
-func replaceLookalikes(text string) string {
-	if offset, _ := findLookalike(text); offset < 0 {
+// replaceLookalikeChars replaces characters such as curly quotes and no-break spaces with their ASCII equivalents.
+func replaceLookalikeChars(text string) string {
+	if offset, _ := findLookalikeChar(text); offset < 0 {
 		return text
 	}
 	var b strings.Builder
@@ -81,9 +83,9 @@ func replaceLookalikes(text string) string {
 	return b.String()
 }
 
-// trimLookalikes removes invisible characters, non-ASCII spaces and an enclosing pair of curly quotes from the ends of
-// text.
-func trimLookalikes(text string) string {
+// trimUnicodeSpacesOrQuotes removes invisible characters, non-ASCII spaces and an enclosing pair of curly quotes from
+// the ends of text.
+func trimUnicodeSpacesOrQuotes(text string) string {
 	text = strings.TrimFunc(text, func(c rune) bool {
 		l, ok := lookalikes[c]
 		isInvisible := l.ascii == "" && c != utf8.RuneError
@@ -101,9 +103,9 @@ func trimLookalikes(text string) string {
 	return text
 }
 
-// findUnquotedLookalike is like findLookalike for a shell command. It skips quoted text, where such characters may be
-// intended.
-func findUnquotedLookalike(command string) (offset int, found lookalike) {
+// findUnquotedLookalikeChar returns the first character in a shell command that is invisible or only looks like ASCII.
+// The offset is -1 if there is none. It skips quoted text, where such characters may be intended.
+func findUnquotedLookalikeChar(command string) (offset int, found lookalike) {
 	quote := rune(0)
 	for i, c := range command {
 		l, ok := lookalikes[c]
@@ -121,21 +123,21 @@ func findUnquotedLookalike(command string) (offset int, found lookalike) {
 	return -1, lookalike{}
 }
 
-// cleanPastedText removes lookalike characters that an editor or web page put around an unquoted value, and returns the
-// result. It warns about the removed characters and about any that remain.
+// cleanPastedText returns text without the invisible characters and curly quotes that an editor or web page put around
+// an unquoted value. It warns about the removed characters, and about similar ones that remain in the text.
 func (r *mapReader) cleanPastedText(f field, text string) string {
 	if f.val.src == nil || f.val.src.asciiOnly || r.secret {
 		return text
 	}
-	offset, found := findLookalike(text)
+	offset, found := findLookalikeChar(text)
 	if offset < 0 {
 		return text
 	}
-	if clean := trimLookalikes(text); clean != text && !f.val.quoted {
+	if clean := trimUnicodeSpacesOrQuotes(text); clean != text && !f.val.quoted {
 		r.warn(f, fmt.Sprintf("write '%s'", strings.ReplaceAll(clean, "'", "''")),
 			"%s is not part of the value, and is ignored", found.description)
 		text = clean
-		offset, found = findLookalike(text)
+		offset, found = findLookalikeChar(text)
 		if offset < 0 {
 			return text
 		}
@@ -146,8 +148,8 @@ func (r *mapReader) cleanPastedText(f field, text string) string {
 
 // notMappingMessage returns the error message for a value that should be a mapping but is not.
 func notMappingMessage(f field) string {
-	if f.val.kind == kindString && !f.val.quoted && normalizeLine(f.val.text) != f.val.text {
-		_, found := findLookalike(f.val.text)
+	if f.val.kind == kindString && !f.val.quoted && normalizeYAMLLine(f.val.text) != f.val.text {
+		_, found := findLookalikeChar(f.val.text)
 		return fmt.Sprintf("has %s next to a colon, where YAML needs an ordinary character", found.description)
 	}
 	return fmt.Sprintf("is %s, expected a mapping", f.val.kind)
@@ -166,7 +168,7 @@ func (f field) posAtOffset(offset int) position {
 
 // canonicalKey returns the canonical spelling of a key, such as target_type for Target-Type.
 func canonicalKey(name string) string {
-	name = strings.ToLower(strings.Trim(replaceLookalikes(name), " \t'\""))
+	name = strings.ToLower(strings.Trim(replaceLookalikeChars(name), " \t'\""))
 	return strings.Map(func(c rune) rune {
 		if c == '-' || unicode.IsSpace(c) {
 			return '_'
@@ -175,10 +177,10 @@ func canonicalKey(name string) string {
 	}, name)
 }
 
-// normalizeKeys returns m with variant spellings of known keys replaced by the canonical ones, and warns about each. It
-// does not modify m. A variant is left unchanged if the canonical key is also present, so it is later reported as
-// unknown.
-func (r *report) normalizeKeys(m *value, path string, known map[string]bool) *value {
+// normalizeKeySpelling returns m with known keys respelled in canonical form, such as target_type for Target-Type, and
+// warns about each change. It does not modify m. If m has both spellings of a key, the variant stays and is later
+// reported as unknown.
+func (r *report) normalizeKeySpelling(m *value, path string, known map[string]bool) *value {
 	out := m
 	for i, f := range m.fields {
 		if known[f.name] {
@@ -196,7 +198,7 @@ func (r *report) normalizeKeys(m *value, path string, known map[string]bool) *va
 			copied.fields = slices.Clone(m.fields)
 			out = &copied
 		}
-		r.warnf(f.key.pos(), joinPath(path, name), "write "+name, "%s is read as %s", printable(f.name), name)
+		r.warnf(f.key.pos(), joinPath(path, name), "write "+name, "%s is read as %s", replaceUnprintable(f.name), name)
 		out.fields[i].name = name
 	}
 	return out

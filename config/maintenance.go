@@ -14,7 +14,8 @@ var maintenanceKeys = []string{"global", "machines", "groups", "jobs"}
 const (
 	// maxMaintenanceNames is the maximum number of machines, groups or jobs in one list of saltpeter_maintenance.
 	maxMaintenanceNames = 100_000
-	// maxMachinePositions is the maximum length of a machines list for which the position of each item is recorded.
+	// maxMachinePositions limits position tracking: if a list of machines is longer, the file positions of its items
+	// are not recorded.
 	maxMachinePositions = 1000
 )
 
@@ -85,7 +86,7 @@ func (m *maintenanceReader) readGlobal(r *mapReader) {
 }
 
 // readNames reads a list of machine, group or job names. It also splits strings at commas, because an operator who
-// writes "a, b" in a hurry means both.
+// writes "web1, web2" in a hurry means two names.
 func (m *maintenanceReader) readNames(
 	r *mapReader, key string, known map[string]bool, unknownMessage string,
 ) (out []string) {
@@ -111,7 +112,7 @@ func (m *maintenanceReader) readNames(
 				if key == "machines" && len(f.val.list) <= maxMachinePositions {
 					m.positions[name] = item.pos()
 				}
-				m.warnIfUnknown(r, item, name, known, unknownMessage)
+				m.warnIfUnknownName(r, item, name, known, unknownMessage)
 			}
 		}
 	}
@@ -121,26 +122,26 @@ func (m *maintenanceReader) readNames(
 	return out
 }
 
-// warnIfUnknown warns if a name or pattern matches none of the known names. It does nothing if known is nil.
-func (m *maintenanceReader) warnIfUnknown(
-	r *mapReader, f field, name string, known map[string]bool, unknownMessage string,
+// warnIfUnknownName warns if a name or pattern matches nothing in knownSet. It does nothing if knownSet is nil.
+func (m *maintenanceReader) warnIfUnknownName(
+	r *mapReader, f field, name string, knownSet map[string]bool, unknownMessage string,
 ) {
-	if known == nil || known[name] {
+	if knownSet == nil || knownSet[name] {
 		return
 	}
 	if saltpeter.IsPattern(name) {
-		for candidate := range known {
+		for candidate := range knownSet {
 			if saltpeter.MatchPattern(name, candidate) {
 				return
 			}
 		}
 	}
-	r.warn(f, didYouMean(m.report, name, known), "%s: %s", name, unknownMessage)
+	r.warn(f, didYouMean(m.report, name, knownSet), "%s: %s", name, unknownMessage)
 }
 
-// collectNames returns the job, group and machine names that the files define. Machine names are known only with the
-// local launcher, which simulates them.
-func (l *loader) collectNames(jobs []*saltpeter.Job, s *settings) knownNames {
+// collectKnownNames returns the job, group and machine names that the files define. Machine names are known only with
+// the local launcher, which simulates the machines on this host.
+func (l *loader) collectKnownNames(jobs []*saltpeter.Job, s *settings) knownNames {
 	known := knownNames{groups: make(map[string]bool), jobs: make(map[string]bool)}
 	for _, j := range jobs {
 		known.jobs[j.Name] = true

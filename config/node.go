@@ -58,8 +58,8 @@ type nodeOption struct {
 	validate    func(text string) error
 }
 
-// nodeOptions returns all node settings. The names of each setting's environment variable and node file key are derived
-// from its flag.
+// nodeOptions returns all node settings. Each setting's flag name also determines its environment variable and its key
+// in the node settings file.
 func nodeOptions() []nodeOption {
 	return []nodeOption{
 		{"configdir", "c", "configuration directory", func(n *Node) any { return &n.ConfigDir }, checkNotEmpty},
@@ -89,7 +89,7 @@ func nodeOptions() []nodeOption {
 		{"join", "", "address of a node of the cluster to join (repeatable)",
 			func(n *Node) any { return &n.Join }, checkHost},
 		{"key-file", "", "file with the cluster's key (default: in the data directory)",
-			func(n *Node) any { return &n.KeyFile }, checkKeyFile},
+			func(n *Node) any { return &n.KeyFile }, checkKeyFilePath},
 		{"node-file", "", "file with this node's own settings", func(n *Node) any { return &n.NodeFile },
 			checkNotEmpty},
 		{"node-port", "", "port for other nodes", func(n *Node) any { return &n.NodePort }, nil},
@@ -159,7 +159,7 @@ func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []saltpeter.Problem) {
 	n.readNodeFile(rep, fileSource != "default")
 	for _, o := range nodeOptions() {
 		if text, ok := env[o.flag]; ok {
-			n.setOption(rep, o, splitCommaList(text), envName(o.flag))
+			n.setOption(rep, o, splitCommaList(text), envNameForFlag(o.flag))
 		}
 		if f := fs.Lookup(o.flag); f != nil && f.Changed {
 			n.setOption(rep, o, flagValues(f), "--"+o.flag)
@@ -193,7 +193,7 @@ func envByFlag(environ []string, rep *report) map[string]string {
 	env := make(map[string]string)
 	var known []string
 	for _, o := range nodeOptions() {
-		known = append(known, envName(o.flag))
+		known = append(known, envNameForFlag(o.flag))
 	}
 	for _, line := range environ {
 		name, text, _ := strings.Cut(line, "=")
@@ -220,13 +220,13 @@ func envByFlag(environ []string, rep *report) map[string]string {
 	return env
 }
 
-// envName returns the environment variable for a flag, such as SALTPETER_DATA_DIR for data-dir.
-func envName(flag string) string {
+// envNameForFlag returns the environment variable for a flag, such as SALTPETER_DATA_DIR for data-dir.
+func envNameForFlag(flag string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// fileKey returns the node file key for a flag, such as data_dir for data-dir.
-func fileKey(flag string) string { return strings.ReplaceAll(flag, "-", "_") }
+// fileKeyForFlag returns a flag's key in the node settings file, such as data_dir for data-dir.
+func fileKeyForFlag(flag string) string { return strings.ReplaceAll(flag, "-", "_") }
 
 func flagValues(f *pflag.Flag) []string {
 	if list, ok := f.Value.(pflag.SliceValue); ok {
@@ -247,7 +247,8 @@ func splitCommaList(text string) []string {
 	return out
 }
 
-// setOption sets one option to values and records its source. Invalid values are added to rep as an error.
+// setOption sets one node option and records where its value came from. If the value is invalid, it adds an error to
+// rep instead.
 func (n *Node) setOption(rep *report, o nodeOption, values []string, source string) {
 	if err := o.assign(n, values); err != nil {
 		rep.addProblem(saltpeter.Problem{File: source, Level: LevelError, Message: err.Error()})
@@ -298,7 +299,7 @@ func (n *Node) readNodeFile(rep *report, mustExist bool) {
 		return
 	case err != nil:
 		rep.addProblem(saltpeter.Problem{
-			File: n.NodeFile, Level: LevelError, Message: fmt.Sprintf("read file: %v", stripPath(err)),
+			File: n.NodeFile, Level: LevelError, Message: fmt.Sprintf("read file: %v", stripPathFromError(err)),
 		})
 		return
 	}
@@ -306,7 +307,7 @@ func (n *Node) readNodeFile(rep *report, mustExist bool) {
 }
 
 func (n *Node) parseNodeFile(rep *report, data []byte) {
-	text, err := decodeText(data)
+	text, err := convertToUTF8(data)
 	src := newSource(n.NodeFile, text)
 	if err != nil {
 		rep.errorf(position{src: src}, "", "save it as UTF-8", "%v", err)
@@ -324,13 +325,13 @@ func (n *Node) parseNodeFile(rep *report, data []byte) {
 		rep.errorf(top.pos(), "", "for example, bind: 10.0.0.1", "the file is %s, expected a mapping", top.kind)
 		return
 	}
-	r := newMapReader(rep, rep.normalizeKeys(top, "", nodeFileKeys()), "")
+	r := newMapReader(rep, rep.normalizeKeySpelling(top, "", nodeFileKeys()), "")
 	var known []string
 	for _, o := range nodeOptions() {
 		if o.flag == "node-file" {
 			continue
 		}
-		known = append(known, fileKey(o.flag))
+		known = append(known, fileKeyForFlag(o.flag))
 		n.setFromFile(r, o)
 	}
 	r.forEachUnknownKey(func(f field) {
@@ -340,7 +341,7 @@ func (n *Node) parseNodeFile(rep *report, data []byte) {
 
 // setFromFile sets one option from the node file, if the file has its key.
 func (n *Node) setFromFile(r *mapReader, o nodeOption) {
-	f, ok := r.get(fileKey(o.flag))
+	f, ok := r.get(fileKeyForFlag(o.flag))
 	if !ok {
 		return
 	}
@@ -372,9 +373,9 @@ func checkNotEmpty(text string) error {
 // clusterKeyPattern matches a cluster key in hexadecimal or base64.
 var clusterKeyPattern = regexp.MustCompile(`^(?:[0-9a-fA-F]{64}|[A-Za-z0-9+_-][A-Za-z0-9+/_-]{42}=?)$`)
 
-// checkKeyFile validates the path of the key file. It rejects a value that looks like the key itself, which must never
-// reach a log.
-func checkKeyFile(text string) error {
+// checkKeyFilePath validates the path of the cluster key file. It rejects a value that looks like the key itself,
+// because the key must never reach a log.
+func checkKeyFilePath(text string) error {
 	if clusterKeyPattern.MatchString(text) {
 		return errors.New("this looks like the key itself: write the path of the key file")
 	}
@@ -382,7 +383,7 @@ func checkKeyFile(text string) error {
 }
 
 func checkListenAddress(text string) error {
-	_, err := parseAddress(text)
+	_, err := parseListenAddress(text)
 	return err
 }
 

@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// maxChannels limits the number of channels, because each channel reads all events independently.
+	// maxChannels limits the number of notification channels, because each channel reads all events independently.
 	maxChannels    = 50
 	maxNotifyAfter = 1000
 
@@ -52,12 +52,12 @@ func readChannels(rep *report, sections []field) []saltpeter.Channel {
 					pos.src.name, pos.line, pos.col)
 			case !channelNamePattern.MatchString(f.name):
 				rep.errorf(f.key.pos(), path, "letters, digits, . _ and - are allowed, 64 at most",
-					"%s is not a valid channel name", printable(f.name))
+					"%s is not a valid channel name", replaceUnprintable(f.name))
 			case f.val.kind != kindMap:
 				// Don't show the value, which may be a secret.
 				rep.errorf(f.key.pos(), path, channelHint, "is %s, expected a mapping", f.val.kind)
 			default:
-				mapping := rep.normalizeKeys(f.val, path, setOf(channelKeys))
+				mapping := rep.normalizeKeySpelling(f.val, path, setOf(channelKeys))
 				r := channelReader{newMapReader(rep, mapping, path)}
 				channels = append(channels, r.readChannel(f))
 			}
@@ -88,13 +88,13 @@ func (r channelReader) readChannel(f field) saltpeter.Channel {
 	_, isAlertmanager := r.mapping.field("alertmanager")
 	switch {
 	case isEmail:
-		r.readEmail(&c)
+		r.readEmailChannel(&c)
 	case isAlertmanager:
 		c.Kind = saltpeter.ChannelAlertmanager
-		r.readAlertmanager(&c)
+		r.readAlertmanagerURLs(&c)
 	default:
 		r.readWebhook(f, &c)
-		c.Body = r.readBody()
+		c.Body = r.readWebhookBody()
 	}
 	r.checkCredentials(f, &c.Access, "token")
 	r.rejectUnknownKeys("a channel for "+c.Kind, channelKeys)
@@ -105,7 +105,7 @@ func (r channelReader) readChannel(f field) saltpeter.Channel {
 // node.
 func (r channelReader) readWebhook(f field, c *saltpeter.Channel) {
 	c.URLFile = r.readAbsolutePath("webhook_file")
-	c.URLEnv = r.readOptionalMatch("webhook_env", variableNamePattern, variableHint)
+	c.URLEnv = r.readOptionalMatchingString("webhook_env", variableNamePattern, variableHint)
 	if urlField, ok := r.get("webhook"); ok {
 		text := r.readString("webhook", "")
 		if err := checkWebhookURL(text); err != nil {
@@ -125,9 +125,9 @@ func (r channelReader) readWebhook(f field, c *saltpeter.Channel) {
 	}
 }
 
-// readEmail reads the recipients, sender and SMTP server of an email channel. TLS is on by default, except for a relay
-// on the node itself that needs no login.
-func (r channelReader) readEmail(c *saltpeter.Channel) {
+// readEmailChannel reads the recipients, sender and SMTP server of an email channel. TLS is on by default, unless the
+// server is on localhost and needs no login.
+func (r channelReader) readEmailChannel(c *saltpeter.Channel) {
 	c.Kind = saltpeter.ChannelEmail
 	c.To = r.readStrings("email", true)
 	c.From = r.readString("from", "")
@@ -152,8 +152,8 @@ func (r channelReader) readEmail(c *saltpeter.Channel) {
 	}
 }
 
-// readAlertmanager reads the URLs of one Alertmanager cluster.
-func (r channelReader) readAlertmanager(c *saltpeter.Channel) {
+// readAlertmanagerURLs reads the URLs of one Alertmanager cluster.
+func (r channelReader) readAlertmanagerURLs(c *saltpeter.Channel) {
 	c.URLs = r.readStrings("alertmanager", true)
 	for _, address := range c.URLs {
 		if err := checkWebhookURL(address); err != nil {
@@ -188,8 +188,8 @@ func isSecretURL(text string) bool {
 	})
 }
 
-// readBody reads the template for a webhook's request body, which is either a mapping or a string of JSON.
-func (r channelReader) readBody() json.RawMessage {
+// readWebhookBody reads the template for a webhook's request body, which is either a mapping or a string of JSON.
+func (r channelReader) readWebhookBody() json.RawMessage {
 	f, ok := r.get("body")
 	if !ok {
 		return nil
@@ -228,8 +228,9 @@ func (n *notifyDefaults) channelsFor(group string) []string {
 	return n.groups["*"]
 }
 
-// readNotify reads the default notification channels, which are either one list for all jobs or a list per group.
-func (r settingsReader) readNotify() {
+// readNotifyDefaults reads the default notification channels, which are either one list for all jobs or a list per job
+// group.
+func (r settingsReader) readNotifyDefaults() {
 	r.settings.notify = notifyDefaults{
 		groups: make(map[string][]string), notifyAfter: r.readInt("notify_after", 0, 1, maxNotifyAfter),
 	}
@@ -248,8 +249,8 @@ func (r settingsReader) readNotify() {
 	r.settings.Notify = r.settings.notify.groups["*"]
 }
 
-// readNotify reads a job's notify and notify_after keys, falling back to the defaults in s.
-func (r jobReader) readNotify(s *settings) {
+// readNotifyOptions reads a job's keys "notify" and "notify_after", falling back to the defaults in s.
+func (r jobReader) readNotifyOptions(s *settings) {
 	r.job.Notify = s.notify.channelsFor(r.job.Group)
 	if f, ok := r.get("notify"); ok {
 		r.job.Notify = r.readChannelNames(f, s.Channels)
@@ -261,8 +262,8 @@ func (r jobReader) readNotify(s *settings) {
 	}
 }
 
-// readMonitoring reads the keys finish_within and heartbeat_url.
-func (r jobReader) readMonitoring() {
+// readMonitoringOptions reads a job's keys "finish_within" and "heartbeat_url".
+func (r jobReader) readMonitoringOptions() {
 	r.job.FinishWithin = r.readDuration("finish_within", 0, time.Second, units.MaxDuration)
 	if f, ok := r.get("finish_within"); ok && len(r.job.Notify) == 0 {
 		r.warn(f, "write notify: [CHANNEL]", "nobody is notified about this job")
@@ -277,8 +278,8 @@ func (r jobReader) readMonitoring() {
 	}
 }
 
-// readChannelNames returns the channel names listed in f, and reports an error for each one that is not in known.
-func (r *mapReader) readChannelNames(f field, known []saltpeter.Channel) []string {
+// readChannelNames returns the notification channels that f names. It reports an error for each undefined channel.
+func (r *mapReader) readChannelNames(f field, definedChannels []saltpeter.Channel) []string {
 	if f.val.isEmptyOrFalse() {
 		return nil
 	}
@@ -289,12 +290,12 @@ func (r *mapReader) readChannelNames(f field, known []saltpeter.Channel) []strin
 		used:    map[string]bool{},
 	}
 	// This was already reported as an error, and the search below would be slow.
-	if len(known) > maxChannels {
+	if len(definedChannels) > maxChannels {
 		return nil
 	}
-	names := make([]string, len(known))
-	for i := range known {
-		names[i] = known[i].Name
+	names := make([]string, len(definedChannels))
+	for i := range definedChannels {
+		names[i] = definedChannels[i].Name
 	}
 	var items []field
 	var out []string
@@ -312,14 +313,14 @@ func (r *mapReader) readChannelNames(f field, known []saltpeter.Channel) []strin
 			continue
 		}
 		hint := cmp.Or(suggest.DidYouMean(name, names), "known: "+strings.Join(names, ", "))
-		r.fail(items[i], hint, "there is no channel %s in %s", printable(name), notifyKey)
+		r.fail(items[i], hint, "there is no channel %s in %s", replaceUnprintable(name), notifyKey)
 	}
 	return out
 }
 
-// checkChannelsUsed warns about channels that no notify key refers to. Defining a channel is not enough to receive
-// notifications.
-func (l *loader) checkChannelsUsed(s *settings, jobs []*saltpeter.Job) {
+// warnUnusedChannels warns about notification channels that no "notify" key refers to. Defining a channel is not enough
+// to receive notifications.
+func (l *loader) warnUnusedChannels(s *settings, jobs []*saltpeter.Job) {
 	used := setOf(s.Notify)
 	for _, job := range jobs {
 		for _, name := range job.Notify {
@@ -337,13 +338,13 @@ func (l *loader) checkChannelsUsed(s *settings, jobs []*saltpeter.Job) {
 	}
 }
 
-// checkNotifyGroups warns about groups in the notify setting that contain no jobs, because operators would expect
-// notifications that never arrive.
-func (l *loader) checkNotifyGroups(defaults *notifyDefaults, known map[string]bool) {
+// warnUnknownNotifyGroups warns if the "notify" setting names a job group that has no jobs. Operators would otherwise
+// expect notifications that never arrive.
+func (l *loader) warnUnknownNotifyGroups(defaults *notifyDefaults, known map[string]bool) {
 	m := maintenanceReader{report: &l.report}
 	for _, f := range defaults.groupFields {
 		if f.name != "*" {
-			m.warnIfUnknown(newMapReader(&l.report, &value{}, joinPath(configKey, "notify")), f, f.name, known,
+			m.warnIfUnknownName(newMapReader(&l.report, &value{}, joinPath(configKey, "notify")), f, f.name, known,
 				"no job is in this group")
 		}
 	}

@@ -1,11 +1,11 @@
 package config
 
-// maxReadableSize is the size in bytes above which a job or the settings are rejected without being read. Between
-// maxEncodedSize and this size they are read first, so that their other problems are reported too.
+// maxReadableSize is the size in bytes above which a job or the settings are rejected without being read. Anything
+// between maxEncodedSize and this size is rejected too, but is read first so that its other problems get reported.
 const maxReadableSize = 2 * maxEncodedSize
 
-// rejectOversized reports an error and returns true if f is larger than maxReadableSize. A few bytes of aliases can
-// expand to megabytes, which would take seconds to encode.
+// rejectOversized reports an error and returns true if f is larger than maxReadableSize. The check is needed because a
+// few bytes of YAML aliases can expand to megabytes, which would take seconds to encode.
 func (r *report) rejectOversized(f field, message, hint string) bool {
 	if f.val.sizeUpTo(maxReadableSize) <= maxReadableSize {
 		return false
@@ -14,7 +14,8 @@ func (r *report) rejectOversized(f field, message, hint string) bool {
 	return true
 }
 
-// oversizedJobHint returns advice on shrinking the first key of the job that exceeds the size limit on its own.
+// oversizedJobHint returns advice on shrinking a job that is too large. If a single key exceeds the size limit, the
+// advice is specific to the first such key.
 func oversizedJobHint(job field) string {
 	for _, f := range job.val.fields {
 		if f.val.sizeUpTo(maxEncodedSize) > maxEncodedSize {

@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/script"
 )
 
-// reservedVariables can't be job parameters, because they change how programs are found or run. Any user who may start
-// the job could use them to run arbitrary code.
+// reservedVariables lists the environment variables that can't be job parameters, because they change how programs are
+// found or run. Anyone allowed to start the job could otherwise run arbitrary code.
 var reservedVariables = []string{
 	"PATH", "IFS", "ENV", "BASH_ENV", "SHELLOPTS", "BASHOPTS", "PS4", "PYTHONPATH", "PERL5LIB", "PERL5OPT", "RUBYOPT",
 	"NODE_OPTIONS",
@@ -37,7 +37,7 @@ func (r jobReader) readParameters() {
 		switch {
 		case !variableNamePattern.MatchString(param.name):
 			r.errorf(param.key.pos(), path, "write letters, digits and _", "%s is not a valid variable name",
-				printable(param.name))
+				replaceUnprintable(param.name))
 		case strings.HasPrefix(param.name, "SP_"), strings.HasPrefix(param.name, "LD_"),
 			slices.Contains(reservedVariables, param.name):
 			r.errorf(param.key.pos(), path, "use another name", "%s changes which programs run", param.name)

@@ -10,8 +10,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// parseSource parses one file and returns its root node, or nil if nothing could be parsed. It reports the entries with
-// syntax errors and still parses the others, so that one mistake does not hide the file's other problems.
+// parseSource parses one YAML file and returns its root node, or nil if nothing could be parsed. After a syntax error
+// it still parses the other top-level entries, so that one mistake does not hide the file's other problems.
 func parseSource(src *source, rep *report) *yaml.Node {
 	if !checkUTF8(src, rep) {
 		return nil

@@ -16,26 +16,27 @@ type parseCache struct {
 	progress func(percent int)      // optional callback for the progress of a load
 }
 
-// reportProgress reports that done of total items have been read in the phase that starts at basePercent. The two
-// phases, files and jobs, take about equally long and count for 50% each.
+// reportProgress passes the progress of a load to the callback, if there is one. A load has two phases that take about
+// equally long: files (basePercent 0) and jobs (basePercent 50). done and total count the items of the current phase.
 func (c *parseCache) reportProgress(done, total, basePercent int) {
 	if c.progress != nil {
 		c.progress(basePercent + 50*done/total)
 	}
 }
 
-// loadUnguarded implements load, without the protection against panics and timeouts.
+// loadUnguarded parses and validates the configuration files. It is [parseCache.load] without the protection against
+// panics and timeouts.
 func (c *parseCache) loadUnguarded(files []File, problems []saltpeter.Problem, guard *loadGuard) *Result {
 	l := &loader{
 		jobsByName: make(map[string]field), iCals: make(map[string]*iCalFile), guard: guard,
-		today: time.Now().UTC().Format(time.DateOnly), mayHideMaintenance: countLevel(problems, LevelError) > 0,
+		today: time.Now().UTC().Format(time.DateOnly), mayHideMaintenance: countProblemsAtLevel(problems, LevelError) > 0,
 	}
 	for _, p := range problems {
 		l.addProblem(p)
 	}
 	parsedFiles := make(map[string]*parsedFile, len(files))
 	for i, f := range files {
-		guard.enterFile(f.Name)
+		guard.setCurrentFile(f.Name)
 		parsed := c.files[f.Name]
 		if parsed == nil || !bytes.Equal(parsed.data, f.Data) {
 			parsed = parseFile(f)
@@ -50,7 +51,7 @@ func (c *parseCache) loadUnguarded(files []File, problems []saltpeter.Problem, g
 		return c.loadUnguarded(files, problems, guard)
 	}
 	c.files = parsedFiles
-	l.finishResult(result, files, countLevel(problems, LevelError) > 0)
+	l.finishResult(result, files, countProblemsAtLevel(problems, LevelError) > 0)
 	return result
 }
 
@@ -62,9 +63,9 @@ type jobEntry struct {
 	targetsPos position
 }
 
-// readOnce reads the job unless it is already cached. To save memory, it then drops all YAML values except those that
-// checkDependencies needs.
-func (e *jobEntry) readOnce(s *settings, schedules *scheduleCompiler) {
+// readJobOnce reads the job unless it is already cached. To save memory, it then drops all YAML values except those
+// that checkDependencies needs.
+func (e *jobEntry) readJobOnce(s *settings, schedules *scheduleCompiler) {
 	if e.job != nil {
 		return
 	}
@@ -81,7 +82,7 @@ func (e *jobEntry) readOnce(s *settings, schedules *scheduleCompiler) {
 	e.val = retained
 }
 
-// equivalentTo reports whether jobs that were read with s would come out the same with other.
+// equivalentTo reports whether both sets of settings would produce the same jobs from the same files.
 func (s *settings) equivalentTo(other *settings) bool {
 	a, b := *s, *other
 	a.notify.groupFields, b.notify.groupFields = nil, nil

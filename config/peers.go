@@ -39,8 +39,7 @@ func (n *Node) AdvertiseHost() string {
 }
 
 // AdvertiseNode returns the host:port at which other nodes reach this node. It uses --advertise, then --bind, then the
-// node's name. It returns an error if it needs the name and the name does not resolve, or resolves to a loopback
-// address.
+// node's name. In the last case, it returns an error if the name does not resolve or resolves to a loopback address.
 func (n *Node) AdvertiseNode(lookup func(host string) ([]string, error)) (string, error) {
 	if _, _, err := net.SplitHostPort(n.Advertise); err == nil {
 		return n.Advertise, nil

@@ -19,7 +19,7 @@ var (
 	allLimits   = slices.Concat([]string{"cpu", saltpeter.LimitCPUs}, sizeLimits, countLimits)
 )
 
-// readProcessLimits reads the limits key, which restricts the memory, CPU and other resources of the command.
+// readProcessLimits reads the "limits" key, which restricts the memory, CPU and other resources of the command.
 func (r jobReader) readProcessLimits() {
 	f, ok := r.get("limits")
 	if !ok {
@@ -45,7 +45,7 @@ func (r jobReader) readProcessLimits() {
 	}
 	sub.forEachUnknownKey(func(limit field) {
 		hint := cmp.Or(suggest.DidYouMean(limit.name, allLimits), "known: "+strings.Join(allLimits, ", "))
-		sub.errorf(limit.key.pos(), sub.keyPath(limit.name), hint, "%s is not a limit", printable(limit.name))
+		sub.errorf(limit.key.pos(), sub.keyPath(limit.name), hint, "%s is not a limit", replaceUnprintable(limit.name))
 	})
 }
 
@@ -74,8 +74,8 @@ func (r *mapReader) readLimit(name string, f field) int64 {
 	return 0
 }
 
-// readSizeLimit returns a limit in bytes. Numbers other than 0 need a unit, because users may expect KiB, as in
-// limits.conf.
+// readSizeLimit returns a process limit in bytes. Numbers other than 0 need a unit, because users who know limits.conf
+// may expect a bare number to mean KiB.
 func (r *mapReader) readSizeLimit(name string, f field) int64 {
 	text, _ := f.val.pythonStr()
 	size, err := units.ParseSize(text)
@@ -91,8 +91,8 @@ func (r *mapReader) readSizeLimit(name string, f field) int64 {
 	return size
 }
 
-// readCPUTimeLimit returns the cpu limit in seconds. The value needs a unit, because users may expect minutes, as in
-// limits.conf.
+// readCPUTimeLimit returns the CPU time limit in seconds. The value needs a unit, because users who know limits.conf
+// may expect a bare number to mean minutes.
 func (r *mapReader) readCPUTimeLimit(f field) int64 {
 	text, _ := f.val.pythonStr()
 	d, err := units.ParseDuration(text)

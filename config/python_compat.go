@@ -7,8 +7,10 @@ import (
 )
 
 // describePythonMangling describes how the Python Saltpeter altered text on its way to the machine, or returns "" if
-// the text arrived unchanged. The Python Saltpeter embedded the text in a YAML string, in which backslash escapes were
-// taken literally unless the text contained a single quote.
+// the text arrived unchanged.
+//
+// The Python Saltpeter embedded the text in a YAML string. If the text had no single quote, backslash escapes in that
+// string were taken literally.
 func (r jobReader) describePythonMangling(text string) string {
 	hasSingleQuote := strings.Contains(text, "'")
 	switch {
@@ -44,13 +46,12 @@ func (r jobReader) wrapperDisabled() bool {
 	return ok && f.val.kind == kindBool && !f.val.boolVal
 }
 
-// legacyVariablePattern matches the environment variables that the Python Saltpeter passed to commands and that are no
-// longer set.
+// legacyVariablePattern matches the environment variables that only the Python Saltpeter passed to commands.
 var legacyVariablePattern = regexp.MustCompile(
 	`\bSP_(?:COMMAND|TIMEOUT|CWD|USER|LOCKFILE|ALLOW_OVERLAP|WEBSOCKET_URL|WRAPPER_LOGLEVEL|WRAPPER_LOGDIR)\b=?`)
 
-// noteLegacyVariables reports each variable in the command that only the Python Saltpeter set, and suggests a
-// replacement.
+// noteLegacyVariables reports where the command uses an environment variable that only the Python Saltpeter provided,
+// and suggests a replacement.
 func (r jobReader) noteLegacyVariables() {
 	f, ok := r.get("command")
 	if !ok || r.wrapperDisabled() {
@@ -76,7 +77,7 @@ func (r jobReader) noteLegacyVariables() {
 		}
 		// Unrelated software may use SP_USER too, so it is no evidence of a legacy file.
 		r.isLegacy = r.isLegacy || name != "SP_USER"
-		r.noteLegacy(f, hint, "%s is empty now (the Python program passed it to commands)", name)
+		r.noteLegacyDifference(f, hint, "%s is empty now (the Python program passed it to commands)", name)
 	}
 }
 
@@ -85,9 +86,10 @@ var legacyKeys = []string{
 	"elasticsearch", "opensearch", "default_wrapper_loglevel", "default_saltpeter_server_host", "utc", "hard_timeout",
 }
 
-// detectLegacy marks the configuration as written for the Python Saltpeter if m has a legacy key or all five schedule
-// fields. Differences from the Python Saltpeter are then reported as warnings instead of notes.
-func (r *report) detectLegacy(m *value) {
+// detectLegacyConfig marks the configuration as written for the Python Saltpeter if the mapping m has one of legacyKeys
+// or all five schedule fields. In such a configuration, differences from the Python Saltpeter are warnings instead of
+// notes.
+func (r *report) detectLegacyConfig(m *value) {
 	r.isLegacy = r.isLegacy || len(missingKeys(m, legacyKeys...)) < len(legacyKeys) ||
 		len(missingKeys(m, requiredScheduleFields...)) == 0
 }

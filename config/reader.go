@@ -32,17 +32,17 @@ func newMapReader(rep *report, mapping *value, path string) *mapReader {
 
 func (r *mapReader) keyPath(key string) string { return joinPath(r.path, key) }
 
-// subReader returns a reader for the nested mapping in f. keys lists the valid keys of that mapping.
-func (r *mapReader) subReader(f field, keys []string) *mapReader {
+// subReader returns a reader for the nested mapping in f. Variant spellings of validKeys are normalized.
+func (r *mapReader) subReader(f field, validKeys []string) *mapReader {
 	path := r.keyPath(f.name)
-	return newMapReader(r.report, r.normalizeKeys(f.val, path, setOf(keys)), path)
+	return newMapReader(r.report, r.normalizeKeySpelling(f.val, path, setOf(validKeys)), path)
 }
 
-// rejectUnknownKeys reports an error for every key that was not looked up. The message refers to the mapping as
-// mappingName, and the hint suggests one of keys.
-func (r *mapReader) rejectUnknownKeys(mappingName string, keys []string) {
+// rejectUnknownKeys reports an error for every key that no read method has looked up. The message calls the mapping
+// mappingName, and the hint suggests one of validKeys.
+func (r *mapReader) rejectUnknownKeys(mappingName string, validKeys []string) {
 	r.forEachUnknownKey(func(f field) {
-		r.errorf(f.key.pos(), r.keyPath(f.name), unknownKeyHint(f.name, keys), "%s is not a key of %s",
+		r.errorf(f.key.pos(), r.keyPath(f.name), unknownKeyHint(f.name, validKeys), "%s is not a key of %s",
 			f.name, mappingName)
 	})
 }
@@ -55,7 +55,8 @@ func (r *mapReader) get(key string) (field, bool) {
 	return f, ok && f.val.kind != kindNull
 }
 
-// requiredKeys holds the keys that get their own error when they are missing, so warnEmptyKeys skips them.
+// requiredKeys holds the keys that a job must have. warnEmptyKeys skips them, because they get their own error when
+// they are missing.
 var requiredKeys = setOf(append([]string{"schedule", "command", "targets"}, requiredScheduleFields...))
 
 // warnEmptyKeys warns about known keys that have no value, because the default may not be what the user intended.
@@ -89,12 +90,12 @@ func (r *mapReader) warn(f field, hint, format string, args ...any) {
 	r.warnf(r.valuePos(f), r.keyPath(f.name), hint, format, args...)
 }
 
-// noteLegacy reports that the Python Saltpeter handled the value of f differently.
-func (r *mapReader) noteLegacy(f field, hint, format string, args ...any) {
+// noteLegacyDifference adds a note that the Python Saltpeter handled the value of f differently.
+func (r *mapReader) noteLegacyDifference(f field, hint, format string, args ...any) {
 	r.legacyNotef(f.pos(), r.keyPath(f.name), hint, format, args...)
 }
 
-// forEachUnknownKey calls fn for every key that was not looked up.
+// forEachUnknownKey calls fn for every key that no read method has looked up.
 func (r *mapReader) forEachUnknownKey(fn func(f field)) {
 	for _, f := range r.mapping.fields {
 		if !r.used[f.name] {
@@ -121,35 +122,36 @@ func (r *mapReader) readString(key, fallback string) string {
 	return r.cleanPastedText(f, f.val.text)
 }
 
-// noteLegacyConversion adds a note if the Python Saltpeter read the string in f as a number or boolean, and so passed
-// it on in a different form.
+// noteLegacyConversion adds a note if the Python Saltpeter changed the text of f by reading it as a number or boolean,
+// such as 3.10 to 3.1.
 func (r *mapReader) noteLegacyConversion(f field) {
 	if r.secret {
 		// Keys with secrets did not exist in the Python Saltpeter, and the note would show the value.
 		return
 	}
 	if pythonText, _ := f.val.pythonStr(); pythonText != f.val.text {
-		r.noteLegacy(f, fmt.Sprintf("quote it: '%s'", f.val.text),
+		r.noteLegacyDifference(f, fmt.Sprintf("quote it: '%s'", f.val.text),
 			"is %s, as written (the Python program got %s from YAML)", f.val.text, pythonText)
 	}
 }
 
-// warnUnusualBase warns if YAML 1.1 reads the number in f in a base other than 10, such as 010 (octal) or 1:30 (base
+// warnIfNotDecimal warns if YAML 1.1 reads the number in f in a base other than 10, such as 010 (octal) or 1:30 (base
 // 60).
-func (r *mapReader) warnUnusualBase(f field) {
-	if base := f.val.unusualBase(); base != "" {
+func (r *mapReader) warnIfNotDecimal(f field) {
+	if base := f.val.nonDecimalBase(); base != "" {
 		s, _ := f.val.pythonStr()
 		r.warn(f, fmt.Sprintf("write %s: %s, or '%s' in quotes for the text", f.key.text, s, f.val.text),
 			"%s is %s to YAML (%s), as it was to the Python program", f.val.text, s, base)
 	}
 }
 
-// unusualBase returns the name of the base if v is an unquoted number that is not decimal, and "" otherwise.
-func (v *value) unusualBase() string {
+// nonDecimalBase returns the name of the base, such as "octal", if v is an unquoted number that is not decimal.
+// Otherwise it returns "".
+func (v *value) nonDecimalBase() string {
 	if v.quoted || (v.kind != kindInt && v.kind != kindFloat) {
 		return ""
 	}
-	return unusualBase(v.text)
+	return nonDecimalBase(v.text)
 }
 
 // readBool returns a boolean value. It also accepts 0, 1 and quoted booleans.
@@ -166,7 +168,7 @@ func (r *mapReader) readBool(key string, fallback bool) bool {
 		return s == "1"
 	case f.val.kind == kindString:
 		// Accept a quoted boolean.
-		resolved := resolveScalar(trimLookalikes(strings.TrimSpace(f.val.text)))
+		resolved := resolveScalar(trimUnicodeSpacesOrQuotes(strings.TrimSpace(f.val.text)))
 		if resolved.kind == kindBool {
 			return resolved.boolVal
 		}
@@ -175,8 +177,8 @@ func (r *mapReader) readBool(key string, fallback bool) bool {
 	return fallback
 }
 
-// describe returns a short description of v for a message. That is its quoted text, or its kind if it is long or has no
-// text.
+// describe returns v's text in quotes, for use in a message. If v is long or has no text, it returns the kind of value
+// instead, such as "a list".
 func (v *value) describe() string {
 	if v.kind == kindList || v.kind == kindMap || v.kind == kindNull {
 		return v.kind.String()
@@ -194,7 +196,7 @@ func (r *mapReader) readInt(key string, fallback, low, high int) int {
 		return fallback
 	}
 	if n, ok := f.val.asInt(); ok && n >= int64(low) && n <= int64(high) {
-		r.warnUnusualBase(f)
+		r.warnIfNotDecimal(f)
 		return int(n)
 	}
 	r.fail(f, fmt.Sprintf("allowed: %d to %d", low, high), "is %s, expected a whole number from %d to %d",
@@ -222,7 +224,7 @@ func (r *mapReader) readDuration(key string, fallback, low, high time.Duration) 
 		r.fail(f, units.DurationHint, "is %s, expected a duration", f.val.describe())
 		return fallback
 	}
-	r.warnUnusualBase(f)
+	r.warnIfNotDecimal(f)
 	if strings.EqualFold(s, "none") { // YAML reads none as a string
 		s = "0"
 	}
@@ -250,7 +252,7 @@ func (r *mapReader) readSize(key string, fallback, low, high int64) int64 {
 		r.fail(f, units.SizeHint, "is %s, expected a size", f.val.describe())
 		return fallback
 	}
-	r.warnUnusualBase(f)
+	r.warnIfNotDecimal(f)
 	n, err := units.ParseSize(s)
 	switch {
 	case err != nil:
@@ -290,7 +292,8 @@ func (r *mapReader) readStrings(key string, allowScalar bool) (out []string) {
 	return out
 }
 
-// stringItems is like readStrings, but yields each string together with a field that locates it in the file.
+// stringItems yields the strings in a list, like readStrings. Each string comes with a field that gives its position in
+// the file.
 func (r *mapReader) stringItems(key string, allowScalar bool) iter.Seq2[field, string] {
 	return func(yield func(field, string) bool) {
 		f, ok := r.get(key)
@@ -308,7 +311,7 @@ func (r *mapReader) stringItems(key string, allowScalar bool) iter.Seq2[field, s
 		seen := make(map[string]bool, len(items))
 		for i, v := range items {
 			item := field{fmt.Sprintf("%s[%d]", key, i), f.key, v}
-			if !r.checkItem(item, seen) {
+			if !r.checkStringItem(item, seen) {
 				continue
 			}
 			text := r.cleanPastedText(item, v.text)
@@ -322,9 +325,9 @@ func (r *mapReader) stringItems(key string, allowScalar bool) iter.Seq2[field, s
 	}
 }
 
-// checkItem reports whether a list item is a valid string that is not yet in seen. If so, it adds the string to seen.
-// Otherwise it reports a problem.
-func (r *mapReader) checkItem(item field, seen map[string]bool) bool {
+// checkStringItem reports whether a list item is a valid string and not a duplicate. It adds a good item to seenItems,
+// and reports a problem for a bad one.
+func (r *mapReader) checkStringItem(item field, seenItems map[string]bool) bool {
 	v, s := item.val, item.val.text
 	_, isScalar := v.pythonStr()
 	switch {
@@ -337,10 +340,10 @@ func (r *mapReader) checkItem(item field, seen map[string]bool) bool {
 		r.fail(item, "leave it out", "contains a control character")
 	case len(s) > maxItemSize:
 		r.fail(item, "shorten it", "has %d bytes (at most %d)", len(s), maxItemSize)
-	case seen[s]:
+	case seenItems[s]:
 		r.warn(item, "leave one out", "%s appears twice", s)
 	default:
-		seen[s] = true
+		seenItems[s] = true
 		r.noteLegacyConversion(item)
 		return true
 	}

@@ -7,37 +7,38 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// maxRepeats is the maximum number of problems of one level that are shown for one key. It mostly affects long lists.
-const maxRepeats = 5
+// maxProblemsPerKey is the maximum number of problems of one level that are shown for one YAML key. It mostly affects
+// long lists.
+const maxProblemsPerKey = 5
 
-// repeatKey identifies a group of problems that share the maxRepeats limit.
-type repeatKey struct {
+// problemGroupKey identifies a group of problems that share the maxProblemsPerKey limit.
+type problemGroupKey struct {
 	file, path, level string
 	python            bool
 }
 
-// repeatCount counts the problems with one repeatKey.
-type repeatCount struct {
+// problemGroupCount counts the problems in a group that shares the maxProblemsPerKey limit.
+type problemGroupCount struct {
 	total        int
 	summaryIndex int // index in report.problems of the "N more problems" entry
 }
 
-// suppressRepeat counts p, and reports whether it exceeds maxRepeats and should be dropped. In that case it adds or
-// updates a summary problem with the number of dropped problems.
-func (r *report) suppressRepeat(p saltpeter.Problem) bool {
+// suppressExcessProblem reports whether p should be dropped because its YAML key has reached maxProblemsPerKey. Each
+// call counts toward that limit. The dropped problems are summarized in one "N more problems" entry.
+func (r *report) suppressExcessProblem(p saltpeter.Problem) bool {
 	if p.Path == "" {
 		return false
 	}
-	key := repeatKey{p.File, p.Path, p.Level, p.Python}
+	key := problemGroupKey{p.File, p.Path, p.Level, p.Python}
 	if i := strings.LastIndexByte(key.path, '['); i > 0 && strings.HasSuffix(key.path, "]") {
 		key.path = key.path[:i]
 	}
 	if r.repeats == nil {
-		r.repeats = make(map[repeatKey]repeatCount)
+		r.repeats = make(map[problemGroupKey]problemGroupCount)
 	}
 	count := r.repeats[key]
 	count.total++
-	if count.total == maxRepeats+1 {
+	if count.total == maxProblemsPerKey+1 {
 		count.summaryIndex = len(r.problems)
 		p.Path = key.path
 		p.Source = ""
@@ -45,9 +46,9 @@ func (r *report) suppressRepeat(p saltpeter.Problem) bool {
 		r.problems = append(r.problems, p)
 	}
 	r.repeats[key] = count
-	if count.total <= maxRepeats {
+	if count.total <= maxProblemsPerKey {
 		return false
 	}
-	r.problems[count.summaryIndex].Message = units.Count(count.total-maxRepeats, "more problem") + " not shown"
+	r.problems[count.summaryIndex].Message = units.Count(count.total-maxProblemsPerKey, "more problem") + " not shown"
 	return true
 }

@@ -18,17 +18,18 @@ const (
 	LevelNote    = "note"    // for information only
 )
 
-// report collects problems. A problem in a line that several jobs share through an anchor is reported only once.
+// report collects the problems found in configuration files. If several jobs share a line through a YAML anchor, a
+// problem in that line is reported only once.
 type report struct {
 	problems        []saltpeter.Problem
-	seen            map[seenKey]bool
-	repeats         map[repeatKey]repeatCount
+	seen            map[problemIdentity]bool
+	repeats         map[problemGroupKey]problemGroupCount
 	errorCount      int  // includes duplicate and suppressed errors
 	suggestionCount int  // number of "did you mean" searches so far
 	isLegacy        bool // the files appear to be written for the Python Saltpeter
 }
 
-type seenKey struct {
+type problemIdentity struct {
 	file      string
 	line, col int
 	message   string
@@ -37,21 +38,21 @@ type seenKey struct {
 // maxSuggestions limits the "did you mean" searches of one report, because each search scans all names.
 const maxSuggestions = 20
 
-// didYouMean returns a hint that suggests known names similar to name. It returns "" if none is similar, or if r has
-// already used maxSuggestions searches.
-func didYouMean[V any](r *report, name string, known map[string]V) string {
+// didYouMean returns a hint that suggests the keys of candidates that resemble name. It returns "" if there are none,
+// or if the report has used up its maxSuggestions searches.
+func didYouMean[V any](r *report, name string, candidates map[string]V) string {
 	r.suggestionCount++
 	if r.suggestionCount > maxSuggestions {
 		return ""
 	}
-	return suggest.DidYouMean(name, slices.Collect(maps.Keys(known)))
+	return suggest.DidYouMean(name, slices.Collect(maps.Keys(candidates)))
 }
 
 // maxSuggestionCandidates is the maximum number of known names that didYouMeanInJob searches.
 const maxSuggestionCandidates = 200
 
-// didYouMeanInJob is like didYouMean for a job's own report. Each job has its own allowance of searches, so it also
-// returns "" if there are too many known names.
+// didYouMeanInJob is like didYouMean, but returns "" if there are more than maxSuggestionCandidates names to search.
+// This extra limit is needed because each job has its own report, and so its own allowance of searches.
 func didYouMeanInJob[V any](r *report, name string, known map[string]V) string {
 	if len(known) > maxSuggestionCandidates {
 		return ""
@@ -86,19 +87,19 @@ func (r *report) addProblem(p saltpeter.Problem) {
 	if p.Level == LevelError {
 		r.errorCount++
 	}
-	if !r.seen[seenKey{p.File, p.Line, p.Col, p.Message}] && !r.suppressRepeat(p) {
+	if !r.seen[problemIdentity{p.File, p.Line, p.Col, p.Message}] && !r.suppressExcessProblem(p) {
 		r.appendOnce(p)
 	}
 }
 
 // appendOnce appends a problem unless the report already has the same message at the same position.
 func (r *report) appendOnce(p saltpeter.Problem) {
-	key := seenKey{p.File, p.Line, p.Col, p.Message}
+	key := problemIdentity{p.File, p.Line, p.Col, p.Message}
 	if r.seen[key] {
 		return
 	}
 	if r.seen == nil {
-		r.seen = make(map[seenKey]bool)
+		r.seen = make(map[problemIdentity]bool)
 	}
 	r.seen[key] = true
 	r.problems = append(r.problems, p)
@@ -122,14 +123,14 @@ func (r *report) warnf(pos position, path, hint, format string, args ...any) {
 	r.add(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
 }
 
-// legacyNotef adds a note about a difference from the Python Saltpeter. promoteLegacyNotes turns it into a warning if
-// the files were written for the Python Saltpeter.
+// legacyNotef adds a note about a difference from the Python Saltpeter. If the files turn out to be written for the
+// Python Saltpeter, promoteLegacyNotes later makes the note a warning.
 func (r *report) legacyNotef(pos position, path, hint, format string, args ...any) {
 	r.addProblem(newProblem(LevelNote, pos, path, hint, fmt.Sprintf(format, args...), true))
 }
 
-// preexistingWarnf adds a warning about behavior that was the same in the Python Saltpeter.
-func (r *report) preexistingWarnf(pos position, path, hint, format string, args ...any) {
+// warnUnchangedBehaviorf adds a warning about behavior that was the same in the Python Saltpeter.
+func (r *report) warnUnchangedBehaviorf(pos position, path, hint, format string, args ...any) {
 	problem := newProblem(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...), false)
 	problem.Always = true
 	r.addProblem(problem)
@@ -148,9 +149,9 @@ func (r *report) notef(pos position, path, hint, format string, args ...any) {
 	r.add(LevelNote, pos, path, hint, fmt.Sprintf(format, args...))
 }
 
-// CondenseProblems returns the problems that a running node should report. It drops differences from the Python
-// Saltpeter, which only a configuration check shows. Warnings and notes that differ only in position are merged into
-// one that includes their count.
+// CondenseProblems returns the problems that a running node should report. It drops the notes about differences from
+// the Python Saltpeter, because only a configuration check shows those. Warnings and notes that differ only in position
+// are merged into one, with a count.
 func CondenseProblems(problems []saltpeter.Problem) []saltpeter.Problem {
 	condensed := []saltpeter.Problem{}
 	indexByKey := map[saltpeter.Problem]int{}
@@ -174,8 +175,8 @@ func CondenseProblems(problems []saltpeter.Problem) []saltpeter.Problem {
 	return condensed
 }
 
-// countLevel returns the number of problems with the given level.
-func countLevel(problems []saltpeter.Problem, level string) int {
+// countProblemsAtLevel returns the number of problems with the given level.
+func countProblemsAtLevel(problems []saltpeter.Problem, level string) int {
 	n := 0
 	for _, p := range problems {
 		if p.Level == level {

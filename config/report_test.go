@@ -36,7 +36,7 @@ func TestRepeatedWarningsAreMerged(t *testing.T) {
 	if !slices.Equal(got, want) || errorCount != 1000 {
 		t.Errorf("%d errors and %q, want 1000 and %q", errorCount, got, want)
 	}
-	if warnings := countLevel(r.Problems, LevelWarning); warnings != 2000 {
+	if warnings := countProblemsAtLevel(r.Problems, LevelWarning); warnings != 2000 {
 		t.Errorf("a check finds %d warnings", warnings)
 	}
 	if empty := CondenseProblems([]saltpeter.Problem{}); empty == nil || len(empty) > 0 {

@@ -11,7 +11,8 @@ import (
 
 const resourceHint = "write how many commands may use it at once: 4, or 1 per machine"
 
-// readResources reads the resources setting, which defines each shared resource and its number of slots.
+// readResources reads the "resources" setting, which defines each shared resource and how many commands may use it at
+// once.
 func (r settingsReader) readResources() {
 	f, ok := r.get("resources")
 	if !ok {
@@ -26,7 +27,7 @@ func (r settingsReader) readResources() {
 		path := r.keyPath("resources." + entry.name)
 		if entry.name != saltpeter.AllJobsResource && !namePattern.MatchString(entry.name) {
 			r.errorf(entry.key.pos(), path, "write letters, digits, - and _; or '*' for all jobs",
-				"%s is not a valid resource name", printable(entry.name))
+				"%s is not a valid resource name", replaceUnprintable(entry.name))
 			continue
 		}
 		text, perMachine := strings.CutSuffix(strings.Join(strings.Fields(entry.val.text), " "), " per machine")
@@ -39,8 +40,8 @@ func (r settingsReader) readResources() {
 	}
 }
 
-// readUses reads the uses key, which lists the resources that the job needs.
-func (r jobReader) readUses(s *settings) {
+// readUsedResources reads the "uses" key, which lists the shared resources that the job needs.
+func (r jobReader) readUsedResources(s *settings) {
 	for _, name := range r.readStrings("uses", true) {
 		if _, ok := s.Resources[name]; ok && name != saltpeter.AllJobsResource {
 			r.job.Uses = append(r.job.Uses, name)
@@ -49,7 +50,7 @@ func (r jobReader) readUses(s *settings) {
 		f, _ := r.get("uses")
 		hint := cmp.Or(didYouMeanInJob(r.report, name, s.Resources),
 			"write in "+configKey+": resources: {"+name+": 1}")
-		r.fail(f, hint, "there is no resource %s", printable(name))
+		r.fail(f, hint, "there is no resource %s", replaceUnprintable(name))
 	}
 	slices.Sort(r.job.Uses)
 }

@@ -18,7 +18,7 @@ const (
 	defaultRetryDelay = time.Minute
 )
 
-// readRetry reads the retry key, which is either a number of retries or a mapping with retryKeys.
+// readRetry reads a job's "retry" key, which is either a number of retries or a mapping with the keys in retryKeys.
 func (r jobReader) readRetry() {
 	f, ok := r.get("retry")
 	if !ok {
@@ -42,21 +42,21 @@ func (r jobReader) readRetry() {
 		return
 	}
 	r.job.Retry = retry
-	if isDueWithin(&r.job.Schedule, retry.Delay) {
+	if alwaysRecursWithin(&r.job.Schedule, retry.Delay) {
 		r.warn(f, "make the delay shorter",
 			"never happens: the job is due again after %s, and a new run replaces a pending retry",
 			units.FormatDuration(longestInterval(&r.job.Schedule)))
 	}
 }
 
-// isDueWithin reports whether a schedule is always due again within d.
-func isDueWithin(s *saltpeter.Schedule, d time.Duration) bool {
+// alwaysRecursWithin reports whether the schedule's upcoming times are never more than d apart.
+func alwaysRecursWithin(s *saltpeter.Schedule, d time.Duration) bool {
 	interval := longestInterval(s)
 	return interval > 0 && interval <= d
 }
 
-// longestInterval returns the longest of the next 100 intervals between the schedule's ticks. It returns 0 if the
-// schedule ends before that.
+// longestInterval returns the longest of the next 100 intervals between scheduled times. It returns 0 if the schedule
+// has fewer intervals left.
 func longestInterval(s *saltpeter.Schedule) (longest time.Duration) {
 	compiled := cronexpr.Of(s)
 	last, hasLast := compiled.NextUnix(time.Now().Unix())
@@ -71,8 +71,8 @@ func longestInterval(s *saltpeter.Schedule) (longest time.Duration) {
 	return longest
 }
 
-// readStopAfterFailures reads the failure limit after which no further batch starts. It is a number of machines or a
-// percentage.
+// readStopAfterFailures reads how many machines may fail before a run stops starting further batches. The limit is a
+// number or a percentage.
 func (r jobReader) readStopAfterFailures() {
 	f, ok := r.get("stop_after_failures")
 	if !ok {
@@ -92,7 +92,7 @@ func (r jobReader) readStopAfterFailures() {
 // maxSplay is the longest time that a wrapper may wait before it starts the command.
 const maxSplay = 24 * time.Hour
 
-// readSplay reads the splay key, the period over which the starts on different machines are spread.
+// readSplay reads the "splay" key, which spreads a job's start on different machines over a period of time.
 func (r jobReader) readSplay() {
 	r.job.Splay = r.readDuration("splay", 0, 0, maxSplay)
 	if f, ok := r.get("splay"); ok && r.job.Splay > 0 && !r.job.UseWrapper {
@@ -100,9 +100,9 @@ func (r jobReader) readSplay() {
 	}
 }
 
-// warnIfReplaceMayNotStart warns if a job with overlap: replace has keys that can prevent the new run from starting
-// after it has killed the previous one.
-func (r jobReader) warnIfReplaceMayNotStart() {
+// warnIfReplacementMayNotStart warns if a job with "overlap: replace" could kill its previous run and then not start
+// the new one, because of other keys such as "start_within".
+func (r jobReader) warnIfReplacementMayNotStart() {
 	j := r.job
 	f, ok := r.get("overlap")
 	if !ok || j.Queue != saltpeter.QueueReplace {
@@ -113,7 +113,7 @@ func (r jobReader) warnIfReplaceMayNotStart() {
 	case j.StartWithin > 0 && mayStartLate:
 		r.warn(f, "leave out start_within, or write overlap: wait",
 			"can kill commands without replacing them: start_within may pass before the new ones start")
-	case j.Splay > 0 && isDueWithin(&j.Schedule, j.Splay):
+	case j.Splay > 0 && alwaysRecursWithin(&j.Schedule, j.Splay):
 		r.warn(f, "make splay shorter, or write overlap: wait",
 			"never starts on some machines: the next run replaces them during their splay delay")
 	case j.StopAfter != (saltpeter.MachineLimit{}):
@@ -122,7 +122,8 @@ func (r jobReader) warnIfReplaceMayNotStart() {
 	}
 }
 
-// warnIfDelaysExceedStartWithin warns if the retry delay or splay is at least as long as start_within.
+// warnIfDelaysExceedStartWithin warns if the job's retry delay or its "splay" period is at least as long as its
+// "start_within" limit.
 func (r jobReader) warnIfDelaysExceedStartWithin() {
 	limit := r.job.StartWithin
 	if limit == 0 {

@@ -40,7 +40,7 @@ func (r settingsReader) readSaltAPI() {
 			r.fail(item, saltAPIHint, "is %s, expected a mapping with url, eauth, user and password_file", v.kind)
 			continue
 		}
-		endpoint := r.readEndpoint(item)
+		endpoint := r.readSaltAPIEndpoint(item)
 		if endpoint.URL != "" && seen[endpoint.URL] {
 			r.fail(item, "leave one out", "the endpoint %s appears twice", endpoint.URL)
 		}
@@ -49,20 +49,20 @@ func (r settingsReader) readSaltAPI() {
 	}
 }
 
-// readEndpoint reads one entry of salt_api.
-func (r settingsReader) readEndpoint(item field) saltpeter.SaltAPI {
+// readSaltAPIEndpoint reads one entry of salt_api.
+func (r settingsReader) readSaltAPIEndpoint(item field) saltpeter.SaltAPI {
 	sub := r.subReader(item, saltAPIKeys)
 	sub.secret = true
 	out := saltpeter.SaltAPI{
-		EAuth: sub.readRequiredMatch("eauth", variableNamePattern,
+		EAuth: sub.readRequiredMatchingString("eauth", variableNamePattern,
 			"write the module of external_auth: sharedsecret, pam, ldap, file, ..."),
-		User:         sub.readRequiredMatch("user", userPattern, "write a user of external_auth"),
+		User:         sub.readRequiredMatchingString("user", userPattern, "write a user of external_auth"),
 		URL:          sub.readEndpointURL(),
 		PasswordFile: sub.readAbsolutePath("password_file"),
 		CAFile:       sub.readAbsolutePath("ca_file"),
 		Insecure:     sub.readBool("insecure", false),
 	}
-	out.PasswordEnv = sub.readOptionalMatch("password_env", variableNamePattern,
+	out.PasswordEnv = sub.readOptionalMatchingString("password_env", variableNamePattern,
 		variableHint+", such as SALT_API_PASSWORD")
 	if f, ok := sub.mapping.field("password"); ok {
 		sub.used["password"] = true
@@ -84,17 +84,17 @@ func (r settingsReader) readEndpoint(item field) saltpeter.SaltAPI {
 
 var userPattern = regexp.MustCompile(`^[^\x00-\x20\x7f]{1,256}$`)
 
-// readRequiredMatch returns the string value of a required key, which must match pattern.
-func (r *mapReader) readRequiredMatch(key string, pattern *regexp.Regexp, hint string) string {
+// readRequiredMatchingString returns the string value of a required key. The value must match pattern.
+func (r *mapReader) readRequiredMatchingString(key string, pattern *regexp.Regexp, hint string) string {
 	if _, ok := r.get(key); !ok {
 		r.errorf(r.mapping.pos(), r.keyPath(key), hint, "%s is missing", key)
 	}
-	return r.readOptionalMatch(key, pattern, hint)
+	return r.readOptionalMatchingString(key, pattern, hint)
 }
 
-// readOptionalMatch returns the string value of an optional key, which must match pattern. It returns "" if the key is
-// absent or invalid.
-func (r *mapReader) readOptionalMatch(key string, pattern *regexp.Regexp, hint string) string {
+// readOptionalMatchingString returns the string value of an optional key. The value must match pattern. It returns ""
+// if the key is absent or invalid.
+func (r *mapReader) readOptionalMatchingString(key string, pattern *regexp.Regexp, hint string) string {
 	text := r.readString(key, "")
 	if f, _ := r.get(key); text != "" && !pattern.MatchString(text) {
 		r.fail(f, hint, "has an invalid format")

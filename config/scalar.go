@@ -157,9 +157,9 @@ func parseFloat(text string) (float64, bool) {
 	return sign * value, true
 }
 
-// unusualBase returns the name of the base in which YAML 1.1 reads a number, such as "octal" for 010. It returns "" if
-// the number has the same value as in decimal.
-func unusualBase(text string) string {
+// nonDecimalBase returns the name of the base in which YAML 1.1 reads a number, such as "octal" for 010. It returns ""
+// if the number has the same value as in decimal.
+func nonDecimalBase(text string) string {
 	digits := strings.TrimLeft(text, "+-")
 	switch {
 	case strings.HasPrefix(digits, "0b"):
@@ -177,11 +177,11 @@ func unusualBase(text string) string {
 	return ""
 }
 
-// intendedNumber returns what a user probably means by a number in an unusual base. For example, 010 becomes 10, and
-// 1:30 is unchanged.
+// intendedNumber returns what a user probably meant by a number that YAML doesn't read as decimal. For example, 010
+// becomes 10, and 1:30 is unchanged.
 func intendedNumber(text string) string {
 	digits := strings.ReplaceAll(strings.TrimLeft(text, "+-"), "_", "")
-	if unusualBase(text) == "octal" {
+	if nonDecimalBase(text) == "octal" {
 		digits = strings.TrimLeft(digits, "0")
 		if digits == "" {
 			return "0"

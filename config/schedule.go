@@ -18,11 +18,11 @@ var requiredScheduleFields = []string{"min", "hour", "dom", "mon", "dow"}
 
 // scheduleCompiler compiles schedules and caches them for the duration of one load, because many jobs share a schedule.
 type scheduleCompiler struct {
-	cache     map[compileKey]compileResult
+	cache     map[scheduleInput]scheduleCompileResult
 	calendars calendars
 }
 
-type compileKey struct {
+type scheduleInput struct {
 	expr               string
 	fields             cronexpr.Fields
 	zone               string
@@ -31,7 +31,7 @@ type compileKey struct {
 	every, except string
 }
 
-type compileResult struct {
+type scheduleCompileResult struct {
 	fields   cronexpr.Fields
 	warnings []string
 	neverDue bool
@@ -39,17 +39,17 @@ type compileResult struct {
 }
 
 func newScheduleCompiler() *scheduleCompiler {
-	return &scheduleCompiler{cache: make(map[compileKey]compileResult)}
+	return &scheduleCompiler{cache: make(map[scheduleInput]scheduleCompileResult)}
 }
 
-func (c *scheduleCompiler) compile(key compileKey, loc *time.Location) compileResult {
+func (c *scheduleCompiler) compile(key scheduleInput, loc *time.Location) scheduleCompileResult {
 	if cached, ok := c.cache[key]; ok {
 		return cached
 	}
 	options := cronexpr.Options{
 		Location: loc, Or: key.matchAny, And: key.matchAll, Every: key.every, Except: key.except,
 	}
-	var out compileResult
+	var out scheduleCompileResult
 	var s *cronexpr.Schedule
 	if key.expr != "" {
 		out.fields, s, out.err = cronexpr.Parse(key.expr, options)
@@ -76,8 +76,8 @@ type scheduleReader struct {
 // readSchedule reads a job's schedule and reports its problems. The result must not be used if there were errors.
 func readSchedule(r *mapReader, c *scheduleCompiler) saltpeter.Schedule {
 	s := &scheduleReader{mapReader: r, scheduleCompiler: c, fields: make(map[string]field, 9)}
-	var key compileKey
-	hasExpr := s.readExpression(&key)
+	var key scheduleInput
+	hasExpr := s.readCronExpression(&key)
 	// A job without any schedule keys runs only after another job.
 	if !hasExpr && len(missingKeys(r.mapping, requiredScheduleFields...)) == len(requiredScheduleFields) {
 		hasExpr, key.expr = true, cronexpr.Never
@@ -115,8 +115,8 @@ func readSchedule(r *mapReader, c *scheduleCompiler) saltpeter.Schedule {
 	return s.toSchedule(key, c.compile(key, loc))
 }
 
-// toSchedule reports the errors and warnings in result, and converts it to the job's schedule.
-func (s *scheduleReader) toSchedule(key compileKey, result compileResult) saltpeter.Schedule {
+// toSchedule converts a compilation result to the job's schedule, and reports the result's errors and warnings.
+func (s *scheduleReader) toSchedule(key scheduleInput, result scheduleCompileResult) saltpeter.Schedule {
 	if result.err != nil {
 		s.reportScheduleError(result.err)
 	}
@@ -124,14 +124,14 @@ func (s *scheduleReader) toSchedule(key compileKey, result compileResult) saltpe
 		return saltpeter.Schedule{}
 	}
 	for _, warning := range result.warnings {
-		s.warn(s.firstPresent("dom", "schedule"), "", "%s", warning)
+		s.warn(s.firstPresentField("dom", "schedule"), "", "%s", warning)
 	}
 	if result.neverDue && strings.TrimSpace(key.expr) != cronexpr.Never {
 		fields := "dom, mon, dow and year"
 		if key.every+key.except != "" {
 			fields = "the schedule, every and except"
 		}
-		s.warn(s.firstPresent("dom", "schedule"), "", "the job is never due: no day matches all of %s", fields)
+		s.warn(s.firstPresentField("dom", "schedule"), "", "the job is never due: no day matches all of %s", fields)
 	}
 	f := result.fields
 	return saltpeter.Schedule{Sec: f.Sec, Min: f.Min, Hour: f.Hour, Dom: f.Dom, Mon: f.Mon, Dow: f.Dow, Year: f.Year,
@@ -139,8 +139,8 @@ func (s *scheduleReader) toSchedule(key compileKey, result compileResult) saltpe
 		LastWorking: strings.Contains(strings.ToUpper(f.Dom), "LW"), PackedDays: cronexpr.HasPackedDays(key.except)}
 }
 
-// readDayFilters reads the keys every and except, which restrict the days on which the schedule is due.
-func (s *scheduleReader) readDayFilters(key *compileKey, isNever bool) {
+// readDayFilters reads the keys "every" and "except", which restrict the days on which the schedule is due.
+func (s *scheduleReader) readDayFilters(key *scheduleInput, isNever bool) {
 	for _, name := range []string{"every", "except"} {
 		f, ok := s.get(name)
 		if !ok {
@@ -151,7 +151,7 @@ func (s *scheduleReader) readDayFilters(key *compileKey, isNever bool) {
 			s.warn(f, "leave it out", "has no effect: the job has no schedule")
 		}
 	}
-	key.except = s.readExcept()
+	key.except = s.readExcludedDays()
 	key.every = s.mapReader.readString("every", "")
 	if suggestion := suggestSchedule(key.every); suggestion != "" {
 		s.reject(s.fields["every"], "write schedule: '"+suggestion+"' alone",
@@ -160,8 +160,9 @@ func (s *scheduleReader) readDayFilters(key *compileKey, isNever bool) {
 	}
 }
 
-// readExpression reads the cron expression in the schedule key, and reports whether the job has that key.
-func (s *scheduleReader) readExpression(key *compileKey) bool {
+// readCronExpression copies the cron expression from the "schedule" key into input, and reports whether the job has
+// that key.
+func (s *scheduleReader) readCronExpression(input *scheduleInput) bool {
 	f, ok := s.get("schedule")
 	if !ok {
 		f, ok = s.mapping.field("schedule")
@@ -183,11 +184,11 @@ func (s *scheduleReader) readExpression(key *compileKey) bool {
 			f.val.describe())
 		return true
 	}
-	key.expr = s.fixLookalikes(f, text)
+	input.expr = s.fixLookalikeChars(f, text)
 	return true
 }
 
-func (s *scheduleReader) readDayMatch(key *compileKey) {
+func (s *scheduleReader) readDayMatch(key *scheduleInput) {
 	f, ok := s.get("day_match")
 	if !ok {
 		return
@@ -200,9 +201,10 @@ func (s *scheduleReader) readDayMatch(key *compileKey) {
 	}
 }
 
-// readField returns the text of one schedule field as the Python Saltpeter saw it. A number in an unusual base is
-// rejected with a message that shows both interpretations. A rejected field or a missing required field is returned as
-// "*", so that the other fields can still be compiled.
+// readField returns the text of one schedule field, such as "hour", as the Python Saltpeter read it. It rejects a
+// non-decimal number such as 010, with a message that shows both interpretations.
+//
+// If the field is invalid, or required but missing, it returns "*" so that the other fields can still be compiled.
 func (s *scheduleReader) readField(name string) string {
 	f, ok := s.get(name)
 	if !ok {
@@ -219,26 +221,26 @@ func (s *scheduleReader) readField(name string) string {
 	if s.rejectInvalidType(f, text) {
 		return "*"
 	}
-	return s.fixLookalikes(f, text)
+	return s.fixLookalikeChars(f, text)
 }
 
-// fixLookalikes returns the text of a schedule with lookalike quotes, dashes and spaces replaced. It warns if there
-// were any.
-func (s *scheduleReader) fixLookalikes(f field, text string) string {
-	offset, found := findLookalike(text)
+// fixLookalikeChars replaces non-ASCII quotes, dashes and spaces in the text of a schedule with ASCII ones. It warns if
+// it finds any.
+func (s *scheduleReader) fixLookalikeChars(f field, text string) string {
+	offset, found := findLookalikeChar(text)
 	if offset < 0 || f.val.src.asciiOnly {
 		return text
 	}
 	s.warnf(f.posAtOffset(offset), s.keyPath(f.name), "retype it", "contains %s, which is read as the usual character",
 		found.description)
-	return replaceLookalikes(trimLookalikes(text))
+	return replaceLookalikeChars(trimUnicodeSpacesOrQuotes(text))
 }
 
 // rejectInvalidType reports an error and returns true if YAML read a schedule field as something unusable, such as a
 // boolean, a list or an octal number.
 func (s *scheduleReader) rejectInvalidType(f field, text string) bool {
 	name := f.name
-	base := f.val.unusualBase()
+	base := f.val.nonDecimalBase()
 	switch {
 	case base != "":
 		s.reject(f, fmt.Sprintf("write %s: %s or %s: '%s'", name, text, name, intendedNumber(f.val.text)),
@@ -274,9 +276,9 @@ func joinList(list []*value) string {
 	return strings.Join(parts, ",")
 }
 
-// firstPresent returns the first of the named schedule keys that is present. If there is none, it returns a field that
-// points at the job.
-func (s *scheduleReader) firstPresent(names ...string) field {
+// firstPresentField returns the first of the named schedule keys that the job has. If there is none, it returns a field
+// that points at the job.
+func (s *scheduleReader) firstPresentField(names ...string) field {
 	for _, n := range names {
 		if f, ok := s.fields[n]; ok {
 			return f
@@ -293,11 +295,11 @@ func (s *scheduleReader) reportScheduleError(err error) {
 	}
 	fieldErrs, ok := errors.AsType[cronexpr.Errors](err)
 	if !ok {
-		s.fail(s.firstPresent("schedule", "min"), "", "%v", err)
+		s.fail(s.firstPresentField("schedule", "min"), "", "%v", err)
 		return
 	}
 	for _, fieldErr := range fieldErrs {
-		f := s.firstPresent(fieldErr.Field, "schedule", "min")
+		f := s.firstPresentField(fieldErr.Field, "schedule", "min")
 		pos := f.pos()
 		if pos.verbatim && fieldErr.Len > 0 {
 			pos.col += fieldErr.Offset

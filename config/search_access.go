@@ -36,17 +36,17 @@ func (r settingsReader) readSearchAccess(key, servers string) (out saltpeter.Sea
 	return out
 }
 
-// readCredentials reads the TLS options and credentials for an external service. The credentials are a user with a
-// password, or a token in the key tokenPrefix+"_file" or tokenPrefix+"_env".
+// readCredentials reads the TLS options and credentials for an external service. The credentials are either a user with
+// a password, or a token. tokenPrefix names the token's keys: "api_key" stands for api_key_file and api_key_env.
 func (r *mapReader) readCredentials(tokenPrefix, userHint string) saltpeter.SearchAccess {
 	out := saltpeter.SearchAccess{
 		PasswordFile: r.readAbsolutePath("password_file"),
 		APIKeyFile:   r.readAbsolutePath(tokenPrefix + "_file"),
 		CAFile:       r.readAbsolutePath("ca_file"),
 		Insecure:     r.readBool("insecure", false),
-		PasswordEnv:  r.readOptionalMatch("password_env", variableNamePattern, variableHint),
-		APIKeyEnv:    r.readOptionalMatch(tokenPrefix+"_env", variableNamePattern, variableHint),
-		User:         r.readOptionalMatch("user", userPattern, userHint),
+		PasswordEnv:  r.readOptionalMatchingString("password_env", variableNamePattern, variableHint),
+		APIKeyEnv:    r.readOptionalMatchingString(tokenPrefix+"_env", variableNamePattern, variableHint),
+		User:         r.readOptionalMatchingString("user", userPattern, userHint),
 	}
 	for _, key := range []string{"password_file", tokenPrefix + "_file"} {
 		if fileField, ok := r.get(key); ok {
@@ -69,7 +69,8 @@ func countNonEmpty(texts ...string) (n int) {
 	return n
 }
 
-// checkCredentials reports an error unless access has a user with one password, or one token, or no credentials.
+// checkCredentials reports an error for an invalid combination of credentials. The valid ones are a user with one
+// password, a single token, or none at all.
 func (r *mapReader) checkCredentials(f field, access *saltpeter.SearchAccess, tokenPrefix string) {
 	hasPassword := access.PasswordFile != "" || access.PasswordEnv != ""
 	if countNonEmpty(access.PasswordFile, access.PasswordEnv, access.APIKeyFile, access.APIKeyEnv) > 1 ||

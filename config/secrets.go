@@ -14,8 +14,8 @@ const variableHint = "write the name of an environment variable on the nodes"
 
 const secretHint = "for example, {file: /etc/app/password}, {env_file: /etc/default/app} or {pillar: 'app:password'}"
 
-// readSecrets reads the secrets key, which specifies where each machine finds values that are kept out of the
-// configuration. A user may write the secret itself here by mistake, so messages never include the values.
+// readSecrets reads a job's "secrets" key, which says where each machine finds the values that are kept out of the
+// configuration. Messages never quote the key's contents, because a user may write the secret itself there by mistake.
 func (r jobReader) readSecrets() {
 	f, ok := r.get("secrets")
 	if !ok {
@@ -33,10 +33,10 @@ func (r jobReader) readSecrets() {
 		switch {
 		case strings.HasPrefix(entry.name, "SP_"):
 			r.errorf(entry.key.pos().redacted(), r.keyPath("secrets"), "use another name",
-				"%s is not a valid secret name: names that begin with SP_ are reserved", printable(entry.name))
+				"%s is not a valid secret name: names that begin with SP_ are reserved", replaceUnprintable(entry.name))
 		case !variableNamePattern.MatchString(entry.name):
 			r.errorf(entry.key.pos().redacted(), r.keyPath("secrets"), "write letters, digits and _",
-				"%s is not a valid secret name", printable(entry.name))
+				"%s is not a valid secret name", replaceUnprintable(entry.name))
 			continue
 		case inEnv:
 			r.errorf(entry.key.pos().redacted(), path, "leave one out", "is in env too")

@@ -9,11 +9,11 @@ import (
 	"strings"
 )
 
-// hostNamePattern matches the host names that wrappers can be sent. Other characters would not get through Salt.
+// hostNamePattern matches the host names that can be passed to wrappers. Other characters would not get through Salt.
 var hostNamePattern = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]*$`)
 
-// ServerAddress returns the host:port that wrappers dial for a saltpeter_server_host value, which is HOST or HOST:PORT.
-// port is the nodes' wrapper port, and is used if text has none.
+// ServerAddress converts a saltpeter_server_host value (HOST or HOST:PORT) to the host:port that wrappers dial. The
+// port argument is the default: the port on which nodes listen for wrappers.
 func ServerAddress(text, port string) (string, error) {
 	host := text
 	if h, p, err := net.SplitHostPort(text); err == nil {

@@ -28,7 +28,8 @@ const (
 	minInterval    = 100 * time.Millisecond
 	maxInterval    = 15 * time.Minute
 	minOutputTotal = 1 << 20
-	// minFeedTotal is two segments, because the change feed is trimmed in whole segments and always keeps the newest.
+	// minFeedTotal is the size of two segments of the change feed. The feed is trimmed in whole segments and always
+	// keeps the newest one.
 	minFeedTotal   = 32 << 20
 	maxTotalSize   = 1 << 40
 	maxHistoryRuns = 10_000_000
@@ -61,27 +62,27 @@ func (l *loader) readSettings(section *value, channels []saltpeter.Channel) *set
 	}
 	r := settingsReader{newMapReader(&l.report, section, configKey), s}
 	s.Written = section.toJSON()
-	l.detectLegacy(section)
+	l.detectLegacyConfig(section)
 	r.readAll()
 	s.calendars = l.readCalendars(r.mapReader)
 	r.warnInsecureSettings()
 	r.forEachUnknownKey(r.warnUnknownKey)
-	r.checkSize()
+	r.checkEncodedSize()
 	return s
 }
 
 // readAll reads every setting except calendars from saltpeter_config.
 func (r settingsReader) readAll() {
 	s := r.settings
-	r.readGeneral()
+	r.readGeneralSettings()
 	r.readListenAddresses()
 	r.readWebSettings()
 	r.readSaltAPI()
 	r.readTimeouts()
 	r.readStorageLimits()
 	r.readSearchSettings()
-	r.readShadow()
-	r.readNotify()
+	r.readShadowMode()
+	r.readNotifyDefaults()
 	r.readResources()
 	s.runThresholds = r.readThresholds(runThresholds{})
 	s.wrapperPath = r.readWrapperPath("default_wrapper_path", "")
@@ -90,8 +91,8 @@ func (r settingsReader) readAll() {
 	s.serverHost = r.readServerHost("default_saltpeter_server_host", "")
 }
 
-// checkSize rejects settings that don't fit into one entry of the replicated log.
-func (r settingsReader) checkSize() {
+// checkEncodedSize rejects settings that don't fit into one entry of the replicated log.
+func (r settingsReader) checkEncodedSize() {
 	encoded, err := json.Marshal(r.settings.Settings)
 	switch {
 	case err != nil:
@@ -116,8 +117,8 @@ type settingsReader struct {
 	settings *settings
 }
 
-// readGeneral reads the settings for the launcher, authentication and logging.
-func (r settingsReader) readGeneral() {
+// readGeneralSettings reads the settings for the launcher, authentication and logging.
+func (r settingsReader) readGeneralSettings() {
 	s := r.settings
 	s.Launcher = r.readChoice("launcher", saltpeter.LauncherSalt, saltpeter.LauncherLocal)
 	s.LocalMinions = r.readStrings("local_minions", false)
@@ -156,7 +157,7 @@ func (r settingsReader) readListenAddresses() {
 
 func (r settingsReader) readAddress(key, fallback string) string {
 	text := r.readString(key, fallback)
-	addr, err := parseAddress(text)
+	addr, err := parseListenAddress(text)
 	if err != nil && checkHost(text) == nil {
 		addr, err = resolveHost(text)
 	}
@@ -180,12 +181,12 @@ func resolveHost(name string) (string, error) {
 	if err != nil || len(found) == 0 {
 		return "", fmt.Errorf("%q is neither an IP address nor a name that this host can resolve", name)
 	}
-	return parseAddress(found[0])
+	return parseListenAddress(found[0])
 }
 
-// parseAddress parses an IP address to listen on. It rejects host names other than localhost, because their addresses
-// may change.
-func parseAddress(text string) (string, error) {
+// parseListenAddress parses an IP address to listen on. It also accepts localhost, but no other host names, because
+// their addresses may change.
+func parseListenAddress(text string) (string, error) {
 	text = strings.TrimSuffix(strings.TrimPrefix(text, "["), "]")
 	if text == "localhost" {
 		return "127.0.0.1", nil
@@ -211,21 +212,21 @@ func (r settingsReader) readTimeouts() {
 	s.MisfireGrace = r.readDuration("misfire_grace", s.MisfireGrace, 0, maxMisfireGrace)
 	s.KillGrace = r.readDuration("kill_grace", s.KillGrace, 0, maxKillGrace)
 	if s.LostAfter < 2*s.Heartbeat {
-		r.fail(r.firstPresent("lost_after", "heartbeat"), "make lost_after at least twice the heartbeat",
+		r.fail(r.firstPresentField("lost_after", "heartbeat"), "make lost_after at least twice the heartbeat",
 			"lost_after is %s and heartbeat %s: one late heartbeat would mark a machine as lost",
 			units.FormatDuration(s.LostAfter), units.FormatDuration(s.Heartbeat))
 	}
 	if s.SilenceToPing+s.PingTimeout > s.StartWindow {
-		r.warn(r.firstPresent("start_window", "silence_to_ping", "ping_timeout"),
+		r.warn(r.firstPresentField("start_window", "silence_to_ping", "ping_timeout"),
 			"make start_window at least silence_to_ping + ping_timeout",
 			"a silent machine's start window (%s) ends before its ping times out (%s)",
 			units.FormatDuration(s.StartWindow), units.FormatDuration(s.SilenceToPing+s.PingTimeout))
 	}
 }
 
-// firstPresent returns the first of the keys that is set. If there is none, it returns a field that points at the
-// section.
-func (r settingsReader) firstPresent(keys ...string) field {
+// firstPresentField returns the field of the first key that is set. If there is none, it returns a field that points at
+// the whole section.
+func (r settingsReader) firstPresentField(keys ...string) field {
 	for _, k := range keys {
 		if f, ok := r.get(k); ok {
 			return f
@@ -254,7 +255,7 @@ func (r settingsReader) readStorageLimits() {
 	s.FeedTotal = r.readSize("feed_total", s.FeedTotal, minFeedTotal, maxTotalSize)
 	// One machine can store up to 1.5 times output_limit.
 	if maxPerMachine := s.OutputLimit / 2 * 3; s.OutputTotal < maxPerMachine {
-		r.fail(r.firstPresent("output_total", "output_limit"), "make output_total at least 1.5 times output_limit",
+		r.fail(r.firstPresentField("output_total", "output_limit"), "make output_total at least 1.5 times output_limit",
 			"output_total is %s: one machine may store %d bytes", units.FormatSize(s.OutputTotal), maxPerMachine)
 	}
 }
@@ -352,9 +353,9 @@ func checkIndexName(name string) error {
 // warnUnknownKey warns about an unknown key in saltpeter_config. As in the Python Saltpeter, the key is ignored.
 func (r settingsReader) warnUnknownKey(f field) {
 	for _, o := range nodeOptions() {
-		if f.name == fileKey(o.flag) {
+		if f.name == fileKeyForFlag(o.flag) {
 			r.warnf(f.key.pos(), r.keyPath(f.name), fmt.Sprintf("write %s in %s, or use --%s or %s on each node",
-				f.name, DefaultNodeFile, o.flag, envName(o.flag)),
+				f.name, DefaultNodeFile, o.flag, envNameForFlag(o.flag)),
 				"%s has no effect here: it differs from node to node, and these files are for the whole cluster",
 				f.name)
 			return

@@ -2,9 +2,9 @@ package config
 
 import "fmt"
 
-// readShadow reads shadow and taken_over. In shadow mode, another scheduler still starts the jobs of all groups that
-// are not listed in taken_over.
-func (r settingsReader) readShadow() {
+// readShadowMode reads the settings "shadow" and "taken_over". In shadow mode, this cluster starts only the job groups
+// listed in "taken_over", and another scheduler still starts the rest.
+func (r settingsReader) readShadowMode() {
 	r.settings.Shadow = r.readBool("shadow", false)
 	r.settings.TakenOver = r.readStrings("taken_over", true)
 	if f, ok := r.get("taken_over"); ok && !r.settings.Shadow {
@@ -13,9 +13,9 @@ func (r settingsReader) readShadow() {
 	}
 }
 
-// checkTakenOver warns about groups in taken_over that contain no jobs. If a group is misspelled, neither scheduler
-// starts its jobs.
-func checkTakenOver(rep *report, section *value, groups map[string]bool) {
+// warnUnknownTakenOverGroups warns if "taken_over", the list of job groups taken over from another scheduler, names a
+// group that has no jobs. If a group is misspelled, neither scheduler starts its jobs.
+func warnUnknownTakenOverGroups(rep *report, section *value, groups map[string]bool) {
 	if section == nil {
 		return
 	}
@@ -34,6 +34,6 @@ func checkTakenOver(rep *report, section *value, groups map[string]bool) {
 		if f.val.kind == kindList {
 			item = field{fmt.Sprintf("%s[%d]", f.name, i), f.key, name}
 		}
-		m.warnIfUnknown(r, item, name.text, groups, "no job is in this group")
+		m.warnIfUnknownName(r, item, name.text, groups, "no job is in this group")
 	}
 }

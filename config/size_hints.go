@@ -11,9 +11,9 @@ func largestField(m *value, storedSizes map[string]int) (largest field, size int
 	return largest, size
 }
 
-// shrinkHint returns advice for a job whose largest key is key.
-func shrinkHint(key string) string {
-	switch key {
+// shrinkHint returns advice on making a job smaller, given the name of its largest key.
+func shrinkHint(largestKey string) string {
+	switch largestKey {
 	case "command", "env":
 		return "move the text into a script on the machines"
 	case "targets":
@@ -23,5 +23,5 @@ func shrinkHint(key string) string {
 	case "parameters":
 		return "use fewer parameters, or shorter patterns"
 	}
-	return "shorten " + key
+	return "shorten " + largestKey
 }

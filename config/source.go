@@ -81,8 +81,8 @@ func (s *source) line(n int) string {
 	return s.lines[n-1]
 }
 
-// position is a location in a file. If verbatim is true, the value appears there exactly as parsed, so offsets into the
-// value can be added to col.
+// position is a location in a configuration file. The verbatim field is true if the file shows the value exactly as it
+// was parsed. In that case, an offset into the value can be added to col.
 type position struct {
 	src       *source
 	line, col int // one-based; col is in bytes
@@ -97,9 +97,9 @@ func (p position) redacted() position {
 	return p
 }
 
-// locate returns the position of a scalar's text, given the line and the column in characters that the parser reported.
-// It searches for the text from that column on, because an anchor, a tag or a quote may precede it. If the text is not
-// found verbatim, the position covers the rest of the line.
+// locate converts the line and character column that the YAML parser reported for a scalar to the position of the
+// scalar's text. An anchor, a tag or a quote may precede the text, so locate searches from that column on. If the text
+// is not found, the position covers the rest of the line.
 func (s *source) locate(line, charCol int, text string) position {
 	lineText := s.line(line)
 	col := s.cursor.seek(lineText, charCol-1)
@@ -120,17 +120,17 @@ type columnCursor struct {
 	chars, bytes int
 }
 
-// seek returns the byte offset in line of the character with index chars.
-func (c *columnCursor) seek(line string, chars int) int {
+// seek converts a character index in line to a byte offset.
+func (c *columnCursor) seek(line string, charIndex int) int {
 	if len(line) <= maxShownLineLen {
-		return byteOffset(line, chars)
+		return byteOffset(line, charIndex)
 	}
-	chars = max(chars, 0)
-	if line != c.line || chars < c.chars {
+	charIndex = max(charIndex, 0)
+	if line != c.line || charIndex < c.chars {
 		*c = columnCursor{line: line}
 	}
-	c.bytes += byteOffset(line[c.bytes:], chars-c.chars)
-	c.chars = chars
+	c.bytes += byteOffset(line[c.bytes:], charIndex-c.chars)
+	c.chars = charIndex
 	return c.bytes
 }
 
@@ -148,8 +148,8 @@ func byteOffset(line string, chars int) int {
 // credentials in a URL.
 var secretPattern = regexp.MustCompile(`(?i)(?:passw|secret|token|key.file)[\w-]*['"]?\s*[:=]\s*\S|[^\s/:]+:[^\s@]+@`)
 
-// sourceLine returns the line to show with a problem. It returns "" if the line is too long to be useful or may contain
-// a password, because others may read the output of a configuration check.
+// sourceLine returns the line to show with a problem, or "" if the line is too long to be useful. It also returns "" if
+// the line may contain a password, because others may read the output of a configuration check.
 func (p position) sourceLine() string {
 	if p.src == nil || p.secret {
 		return ""

@@ -16,9 +16,9 @@ const (
 	maxReparseBytes = 8 << 20
 )
 
-// syntaxRecovery reports the syntax errors of a file and repairs or removes the broken lines, so that the rest can be
-// read. It parses each top-level entry separately. Otherwise an error such as an unclosed quote would be reported far
-// below its cause.
+// syntaxRecovery reports the YAML syntax errors of a file, and repairs or removes the broken lines so that the rest can
+// be read. It parses each top-level entry separately, because otherwise an error such as an unclosed quote would be
+// reported far below its cause.
 type syntaxRecovery struct {
 	*source    // the working copy; lines are blanked, never removed
 	original   *source
@@ -58,8 +58,8 @@ func (r *syntaxRecovery) entryStarts() []int {
 	return starts
 }
 
-// recoverEntry repairs the syntax errors in the entry in lines[from:to]. If that fails, it reports the error and blanks
-// the lines.
+// recoverEntry repairs the syntax errors of the top-level entry in lines[from:to]. If it can't, it reports the error
+// and blanks those lines.
 func (r *syntaxRecovery) recoverEntry(from, to int) {
 	root, syntaxErr := r.parseLines(from, to)
 	line := from + 1
@@ -68,7 +68,7 @@ func (r *syntaxRecovery) recoverEntry(from, to int) {
 		if r.budget <= 0 {
 			break
 		}
-		repaired := r.quoteStar(line) || r.addIndentIndicator(line) || r.tryNormalizeWhitespace(from, to, line)
+		repaired := r.quoteAsteriskValue(line) || r.repairTabInBlockScalar(line) || r.tryNormalizeWhitespace(from, to, line)
 		if !repaired {
 			break
 		}
@@ -87,7 +87,7 @@ func (r *syntaxRecovery) recoverEntry(from, to int) {
 		r.anchors[found[1]] = syntaxErr == nil
 	}
 	if syntaxErr != nil {
-		r.explainError(line, syntaxErr)
+		r.reportSyntaxError(line, syntaxErr)
 		clear(r.lines[from:to])
 	}
 }
@@ -142,11 +142,11 @@ func (r *syntaxRecovery) parseLines(from, to int) (*yaml.Node, *syntaxError) {
 
 // findErrorLine returns the one-based number of the line that causes syntaxErr in lines[from:to].
 //
-// The library's line number is right for unquoted stars, but otherwise it may point at the start of the enclosing
-// mapping. So this function looks for the longest prefix of the entry that parses. If there is none, or the budget runs
-// out, it falls back to the library's line number.
+// The YAML library often points at the start of the enclosing mapping instead, although it is right about an unquoted
+// *. So findErrorLine returns the line after the longest prefix of the entry that parses. It falls back to the
+// library's line number if no prefix parses or the parsing budget runs out.
 func (r *syntaxRecovery) findErrorLine(from, to int, syntaxErr *syntaxError) int {
-	if syntaxErr.line > 0 && findUnquotedStar(r.line(syntaxErr.line)) != nil {
+	if syntaxErr.line > 0 && findUnquotedAsterisk(r.line(syntaxErr.line)) != nil {
 		return syntaxErr.line
 	}
 	for i := from; i < to && syntaxErr.anchor != ""; i++ {
@@ -172,9 +172,10 @@ var (
 	aliasPattern = regexp.MustCompile(`^\*[A-Za-z_.][\w.-]*$`)
 )
 
-// findUnquotedStar returns the submatch indexes of starValuePattern if the line's value begins with an unquoted *, and
-// nil otherwise. A well-formed alias does not match, even if its anchor is undefined.
-func findUnquotedStar(text string) []int {
+// findUnquotedAsterisk checks whether the value on a YAML line begins with an unquoted *. It returns the submatch
+// indexes of starValuePattern if so, and nil otherwise. A well-formed alias such as *name never matches, even if its
+// anchor is undefined.
+func findUnquotedAsterisk(text string) []int {
 	loc := starValuePattern.FindStringSubmatchIndex(text)
 	if loc == nil || aliasPattern.MatchString(text[loc[6]:loc[7]]) || strings.Contains(text[loc[6]:loc[7]]+" ", ": ") {
 		return nil
@@ -182,13 +183,13 @@ func findUnquotedStar(text string) []int {
 	return loc
 }
 
-// quoteStar reports a value that begins with an unquoted * as an error, and quotes it so that parsing can continue. It
-// returns true if it changed the line.
-func (r *syntaxRecovery) quoteStar(line int) bool {
+// quoteAsteriskValue repairs a value that begins with an unquoted *. It reports an error, and quotes the value so that
+// parsing can continue. It returns true if it changed the line.
+func (r *syntaxRecovery) quoteAsteriskValue(line int) bool {
 	text := r.line(line)
-	loc := findUnquotedStar(text)
+	loc := findUnquotedAsterisk(text)
 	if loc == nil {
-		return r.quoteInlineStars(line)
+		return r.quoteInlineAsteriskValues(line)
 	}
 	key, star := "", text[loc[6]:loc[7]]
 	if loc[4] >= 0 {
@@ -196,14 +197,14 @@ func (r *syntaxRecovery) quoteStar(line int) bool {
 	}
 	quoted := "'" + strings.ReplaceAll(star, "'", "''") + "'"
 	hint := "write " + quoted
-	pos := position{src: r.original, line: line, col: loc[6] + 1, length: len(star), secret: r.original.isInEnv(line)}
+	pos := position{src: r.original, line: line, col: loc[6] + 1, length: len(star), secret: r.original.isInEnvBlock(line)}
 	switch {
 	case pos.secret:
 		hint = "quote the value"
 	case key != "":
 		hint = "write " + key + ": " + quoted
 	}
-	r.reportError(pos, r.guessPath(line, key), hint,
+	r.reportError(pos, r.guessKeyPath(line, key), hint,
 		"unquoted * starts a YAML alias (the Python program dropped this whole file)")
 	r.lines[line-1] = text[:loc[6]] + quoted + text[loc[7]:]
 	return true
@@ -212,8 +213,9 @@ func (r *syntaxRecovery) quoteStar(line int) bool {
 // inlineStarPattern matches a value that begins with an unquoted * inside {…} or […], along with its key, if any.
 var inlineStarPattern = regexp.MustCompile(`((?:[{,]\s*([\w-]+) *: +|[\[,] *))(\*[^,\]}]*)`)
 
-// quoteInlineStars is like quoteStar for values inside {…} or […].
-func (r *syntaxRecovery) quoteInlineStars(line int) bool {
+// quoteInlineAsteriskValues reports and quotes the values inside {…} or […] that begin with an unquoted *. It returns
+// true if it changed the line.
+func (r *syntaxRecovery) quoteInlineAsteriskValues(line int) bool {
 	text := r.line(line)
 	from := 0
 	changed := false
@@ -229,13 +231,13 @@ func (r *syntaxRecovery) quoteInlineStars(line int) bool {
 			key = text[loc[4]:loc[5]]
 		}
 		pos := position{
-			src: r.original, line: line, col: loc[6] + 1, length: len(star), secret: r.original.isInEnv(line),
+			src: r.original, line: line, col: loc[6] + 1, length: len(star), secret: r.original.isInEnvBlock(line),
 		}
 		hint := "quote the value"
 		if !pos.secret {
 			hint = "write " + quoted
 		}
-		path := r.guessPath(line, key)
+		path := r.guessKeyPath(line, key)
 		if top, _, ok := strings.Cut(text, ":"); ok && text[0] != ' ' {
 			path = joinPath(top, key)
 		}
@@ -253,9 +255,9 @@ func (r *syntaxRecovery) quoteInlineStars(line int) bool {
 // or > indicator, and the rest of the line.
 var blockHeaderPattern = regexp.MustCompile(`^( *(?:- +)*)([^ ].*: +)?([|>])([+-]?\s*(?:#.*)?)$`)
 
-// addIndentIndicator repairs a block scalar whose text begins with a tab, by adding an explicit indentation indicator
-// to its header. Without one, the library mistakes the tab for indentation. It returns true if it changed the header.
-func (s *source) addIndentIndicator(line int) bool {
+// repairTabInBlockScalar repairs a YAML block scalar whose text begins with a tab, which the library mistakes for
+// indentation. It adds an explicit indentation indicator to the block's header, as in |2, and reports whether it did.
+func (s *source) repairTabInBlockScalar(line int) bool {
 	text := strings.TrimLeft(s.line(line), " ")
 	headerLine := line - 1
 	for headerLine > 0 && strings.TrimSpace(s.line(headerLine)) == "" {
@@ -277,8 +279,9 @@ func (s *source) addIndentIndicator(line int) bool {
 	return true
 }
 
-// guessPath guesses the path of the key on the given line from the nearest top-level key above it.
-func (s *source) guessPath(line int, key string) string {
+// guessKeyPath guesses the dotted path of a key, such as "backup.targets", from the nearest top-level key above its
+// line.
+func (s *source) guessKeyPath(line int, key string) string {
 	for i := line - 1; i >= 0; i-- {
 		text := s.lines[i]
 		if text == "" || strings.ContainsRune(" \t#-", rune(text[0])) {
@@ -292,8 +295,8 @@ func (s *source) guessPath(line int, key string) string {
 	return key
 }
 
-// isInEnv reports whether a line is inside a job's env, and so may contain a secret.
-func (s *source) isInEnv(line int) bool {
+// isInEnvBlock reports whether a line is inside a job's "env" mapping, and so may contain a secret.
+func (s *source) isInEnvBlock(line int) bool {
 	depth := len(s.line(line)) + 1
 	for i := line; i > 0; i-- {
 		body := strings.TrimLeft(s.line(i), " \t")
@@ -313,8 +316,8 @@ func (s *source) isInEnv(line int) bool {
 	return false
 }
 
-// explainError reports the syntax error on a line with a user-friendly message.
-func (r *syntaxRecovery) explainError(line int, syntaxErr *syntaxError) {
+// reportSyntaxError reports the syntax error on a line with a user-friendly message.
+func (r *syntaxRecovery) reportSyntaxError(line int, syntaxErr *syntaxError) {
 	text := r.line(line)
 	body := strings.TrimLeft(text, " ")
 	pos := position{
@@ -322,7 +325,7 @@ func (r *syntaxRecovery) explainError(line int, syntaxErr *syntaxError) {
 		line:   line,
 		col:    len(text) - len(body) + 1,
 		length: len(strings.TrimRight(body, " \t")),
-		secret: r.original.isInEnv(line),
+		secret: r.original.isInEnvBlock(line),
 	}
 	if syntaxErr.anchor != "" {
 		// If the anchor was defined in a removed entry, that entry's error has already been reported.
@@ -337,7 +340,7 @@ func (r *syntaxRecovery) explainError(line int, syntaxErr *syntaxError) {
 		}
 		return
 	}
-	if colonLine := r.findMissingSpace(line); colonLine > 0 {
+	if colonLine := r.findMissingSpaceAfterColon(line); colonLine > 0 {
 		pos.line = colonLine
 		pos.col = 1
 		pos.length = len(r.line(colonLine))
@@ -355,11 +358,11 @@ func (r *syntaxRecovery) explainError(line int, syntaxErr *syntaxError) {
 // missingSpacePattern matches a key whose colon is not followed by a space.
 var missingSpacePattern = regexp.MustCompile(`^ *(?:- +)?([\w-]+):[^\s/\\]`)
 
-// findMissingSpace returns the number of the line with a known key that lacks a space after its colon, or 0 if there is
-// none. It checks the given line and the one above, because the parser may fail one line late.
-func (r *syntaxRecovery) findMissingSpace(line int) int {
+// findMissingSpaceAfterColon returns the number of the line on which a known key has no space after its colon, or 0. It
+// checks only the given line and the one above, because the parser may fail one line late.
+func (r *syntaxRecovery) findMissingSpaceAfterColon(line int) int {
 	for _, n := range []int{line, line - 1} {
-		if found := missingSpacePattern.FindStringSubmatch(r.line(n)); found != nil && allKeys()[found[1]] {
+		if found := missingSpacePattern.FindStringSubmatch(r.line(n)); found != nil && allKnownKeys()[found[1]] {
 			return n
 		}
 	}

@@ -38,8 +38,8 @@ func (r jobReader) readTargets() {
 	r.warnSuspiciousTargets(f)
 }
 
-// checkLocalTargets rejects targets that the local launcher can't evaluate. It does nothing with the Salt launcher,
-// because only Salt knows what it supports.
+// checkLocalTargets rejects targets that the local launcher can't match against its simulated machines. With the Salt
+// launcher it does nothing, because only Salt knows which expressions are supported.
 func (r jobReader) checkLocalTargets(s *settings) {
 	if s.Launcher != saltpeter.LauncherLocal {
 		return
@@ -56,8 +56,8 @@ func (r jobReader) checkLocalTargets(s *settings) {
 	r.fail(f, matchErr.Hint, "%s", matchErr.Message)
 }
 
-// readTargetType reads target_type. It accepts pillar_exact as pillar if the expression has no wildcards, because the
-// two are then equivalent.
+// readTargetType reads "target_type". It treats "pillar_exact" as "pillar" if the target expression has no wildcards,
+// because the two are then equivalent.
 func (r jobReader) readTargetType() string {
 	f, ok := r.get("target_type")
 	targets, _ := r.get("targets")
@@ -74,8 +74,8 @@ func (r jobReader) readTargetType() string {
 // minionIDPattern matches a typical minion ID.
 var minionIDPattern = regexp.MustCompile(`^[\p{L}\p{N}_.-]+$`)
 
-// checkTargetList checks that targets written as a YAML list suit the target type. For the compound type, it joins the
-// items into one expression.
+// checkTargetList validates targets that are written as a YAML list against the job's target type. For the type
+// "compound", it joins the items into one expression.
 func (r jobReader) checkTargetList(f field) {
 	switch {
 	case len(f.val.list) == 0:

@@ -6,11 +6,12 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// runThresholds determines whether a run is ok. unreachable is the share of machines that may be unreachable, and
-// success is the share that must succeed. A success of 0 means all machines.
+// runThresholds holds the limits that decide whether a run counts as ok:
+//   - unreachable is the share of machines that may be unreachable.
+//   - success is the share of machines that must succeed, or 0 for all of them.
 type runThresholds struct{ unreachable, success saltpeter.Share }
 
-// readThresholds reads the keys unreachable and success from a job or from saltpeter_config.
+// readThresholds reads the keys "unreachable" and "success" from a job or from saltpeter_config.
 func (r *mapReader) readThresholds(fallback runThresholds) runThresholds {
 	out := runThresholds{
 		unreachable: r.readPercentage("unreachable", fallback.unreachable,
@@ -28,7 +29,8 @@ func (r *mapReader) readThresholds(fallback runThresholds) runThresholds {
 	return out
 }
 
-// readPercentage returns the value of a key that holds a percentage or one of keywords.
+// readPercentage returns the percentage that key is set to. The value may also be a word from the keywords map, such as
+// "ignore".
 func (r *mapReader) readPercentage(
 	key string, fallback saltpeter.Share, keywords map[string]saltpeter.Share,
 ) saltpeter.Share {

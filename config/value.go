@@ -101,8 +101,8 @@ func (v *value) isEmptyOrFalse() bool {
 	}
 }
 
-// singleQuoter converts the contents of a double-quoted string literal to those of a single-quoted one.
-var singleQuoter = strings.NewReplacer(`\"`, `"`, "'", `\'`)
+// toSingleQuotedEscapes converts the escapes in a double-quoted string literal to those of a single-quoted one.
+var toSingleQuotedEscapes = strings.NewReplacer(`\"`, `"`, "'", `\'`)
 
 // pythonRepr formats v like Python's repr(), which is also what str() returns for a list or mapping. Dates are
 // formatted as strings.
@@ -124,7 +124,7 @@ func (v *value) pythonRepr() string {
 		if strings.Contains(v.text, "'") && !strings.Contains(v.text, `"`) {
 			return quoted
 		}
-		return "'" + singleQuoter.Replace(quoted[1:len(quoted)-1]) + "'"
+		return "'" + toSingleQuotedEscapes.Replace(quoted[1:len(quoted)-1]) + "'"
 	default:
 		s, _ := v.pythonStr()
 		return s

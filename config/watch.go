@@ -19,7 +19,7 @@ const (
 	// pollIntervalPerFile scales the poll interval with the number of files, because polling thousands of files takes
 	// noticeable CPU time.
 	pollIntervalPerFile = 400 * time.Microsecond
-	// minQuietPolls is the number of consecutive polls without a change after which a changed directory is loaded.
+	// minQuietPolls is how many consecutive polls must see no further change before a changed directory is loaded.
 	// Until then, an editor or a deployment may still be writing.
 	minQuietPolls = 2
 )
@@ -27,8 +27,8 @@ const (
 // ErrStopped is returned by [Watcher.Reload] after [Watcher.Run] has returned.
 var ErrStopped = errors.New("configuration watcher has stopped")
 
-// Watcher loads a configuration directory, and reloads it once a change has been stable for two polls. It delivers
-// results with and without errors. The receiver is responsible for keeping the last good configuration active.
+// Watcher loads a configuration directory, and reloads it once a change has been stable for two polls. It delivers a
+// result even if the result has errors, so its user is responsible for keeping the last good configuration active.
 type Watcher struct {
 	dir     string
 	deliver func(*Result)
@@ -102,7 +102,7 @@ func (w *Watcher) Reload(ctx context.Context) (*Result, error) {
 
 // poll checks the directory for changes, and loads it once a change has been stable for minQuietPolls polls.
 func (w *Watcher) poll() {
-	stamp := dirStamp(w.dir)
+	stamp := dirChangeStamp(w.dir)
 	switch {
 	case stamp == w.loadedStamp:
 		w.polledStamp, w.quietPolls = stamp, 0
@@ -117,22 +117,23 @@ func (w *Watcher) poll() {
 	}
 }
 
-// load reads the whole directory and delivers the result if it differs from the last one. If the directory changes
-// during the read, the result may mix old and new files, so load leaves delivery to a later poll. If force is true, the
-// result is always delivered.
-func (w *Watcher) load(force bool) *Result {
-	w.loadedStamp = dirStamp(w.dir)
+// load reads the whole directory and delivers the result. Unless alwaysDeliver is true, it skips the delivery in two
+// cases:
+//   - The result is the same as the last one.
+//   - The directory changed during the read, so the result may mix old and new files. A later poll loads it again.
+func (w *Watcher) load(alwaysDeliver bool) *Result {
+	w.loadedStamp = dirChangeStamp(w.dir)
 	w.polledStamp = w.loadedStamp
 	w.quietPolls = 0
 	result := w.loadDir(w.dir)
 	w.fileCount = len(result.Files)
-	if stampAfter := dirStamp(w.dir); stampAfter != w.loadedStamp && !force {
+	if stampAfter := dirChangeStamp(w.dir); stampAfter != w.loadedStamp && !alwaysDeliver {
 		w.loadedStamp = ""
 		w.polledStamp = stampAfter
 		return result
 	}
-	current := fingerprint(result)
-	if current == w.lastFingerprint && !force {
+	current := resultFingerprint(result)
+	if current == w.lastFingerprint && !alwaysDeliver {
 		return result
 	}
 	w.lastFingerprint = current
@@ -156,9 +157,9 @@ func (w *Watcher) logNewProblems(problems []saltpeter.Problem) {
 	w.logged = current
 }
 
-// fingerprint returns a string that identifies a result. It covers the file contents and the problems, because some
-// problems don't depend on the contents.
-func fingerprint(r *Result) string {
+// resultFingerprint returns a string that identifies a result. It covers the problems as well as the file contents,
+// because the same contents can have different problems.
+func resultFingerprint(r *Result) string {
 	var b strings.Builder
 	b.WriteString(r.Digest)
 	for _, p := range r.Problems {
@@ -167,11 +168,11 @@ func fingerprint(r *Result) string {
 	return b.String()
 }
 
-// dirStamp returns a string that changes whenever a relevant file in dir changes.
-func dirStamp(dir string) string {
+// dirChangeStamp returns a string that changes whenever a relevant file in dir changes.
+func dirChangeStamp(dir string) string {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return "unreadable: " + stripPath(err).Error()
+		return "unreadable: " + stripPathFromError(err).Error()
 	}
 	b := make([]byte, 0, 100*len(entries))
 	for _, e := range entries {
@@ -191,7 +192,7 @@ func appendFileStamp(b []byte, path, name string) []byte {
 	// Follow symlinks, because /etc may link to files in a checkout.
 	info, err := os.Stat(path)
 	if err != nil {
-		return append(b, "/"+stripPath(err).Error()+"\n"...)
+		return append(b, "/"+stripPathFromError(err).Error()+"\n"...)
 	}
 	inode, ctime := fileStamp(info)
 	for _, n := range [...]int64{info.Size(), info.ModTime().UnixNano(), int64(inode), ctime, int64(info.Mode())} {

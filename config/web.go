@@ -56,7 +56,7 @@ func (r settingsReader) readOIDC() {
 	out := &saltpeter.OIDC{
 		Issuer: sub.readWebURL("issuer", true),
 		URL:    sub.readWebURL("url", false),
-		ClientID: sub.readRequiredMatch("client_id", clientIDPattern,
+		ClientID: sub.readRequiredMatchingString("client_id", clientIDPattern,
 			"write the id that the provider gave this client"),
 		SecretFile:  sub.readAbsolutePath("client_secret_file"),
 		CAFile:      sub.readAbsolutePath("ca_file"),
@@ -66,7 +66,7 @@ func (r settingsReader) readOIDC() {
 		Roles:       sub.readRoles(),
 	}
 	if _, ok := sub.get("client_secret_env"); ok {
-		out.SecretEnv = sub.readRequiredMatch("client_secret_env", variableNamePattern,
+		out.SecretEnv = sub.readRequiredMatchingString("client_secret_env", variableNamePattern,
 			"write the name of an environment variable on the nodes")
 	}
 	if out.SecretFile != "" && out.SecretEnv != "" {
@@ -102,9 +102,9 @@ func (r *mapReader) readRoles() map[string]string {
 	return out
 }
 
-// openProviders lists identity providers at which anyone can create an account. An entry with a path applies only to
-// issuers under that path.
-var openProviders = []struct{ host, path, hint string }{
+// openSignUpProviders lists identity providers at which anyone can create an account. An entry with a path applies only
+// to issuer URLs under that path.
+var openSignUpProviders = []struct{ host, path, hint string }{
 	{"accounts.google.com", "",
 		"to allow only your company's accounts, write groups_claim: hd and roles: {YOUR-DOMAIN: viewer}"},
 	{"login.microsoftonline.com", "/common", microsoftHint},
@@ -139,8 +139,9 @@ const (
 	signUpHint    = "give roles to groups, or make sure that sign-up is turned off at the provider"
 )
 
-// warnWildcardRoles warns if the group '*' grants a role to anyone on the internet. It also warns about other group
-// names that contain *, because they are not treated as patterns.
+// warnWildcardRoles warns about risky uses of * in the single sign-on roles:
+//   - The group '*' gives a role to everybody, and anyone on the internet can get an account at the issuer.
+//   - A group name contains *, although names are not treated as patterns.
 func (r *mapReader) warnWildcardRoles(issuer string) {
 	f, ok := r.get("roles")
 	if !ok || f.val.kind != kindMap {
@@ -160,7 +161,7 @@ func (r *mapReader) warnWildcardRoles(issuer string) {
 			}
 			continue
 		}
-		for _, provider := range openProviders {
+		for _, provider := range openSignUpProviders {
 			hostMatches := u.Hostname() == provider.host || strings.HasSuffix(u.Hostname(), "."+provider.host)
 			if hostMatches && strings.HasPrefix(u.Path+"/", provider.path+"/") {
 				r.warnf(role.key.pos(), path, provider.hint,

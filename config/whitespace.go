@@ -16,11 +16,11 @@ var (
 		`*(?::` + unicodeSpaceClass + `|\x{FF1A}|` + unicodeSpaceClass + `:)[ ` + unicodeSpaceClass[1:] + `*`)
 )
 
-// normalizeLine replaces lookalike characters where YAML needs ASCII: in the line's indentation and around the colon
-// after its key.
-func normalizeLine(line string) string {
+// normalizeYAMLLine replaces non-ASCII spaces and colons where YAML needs ASCII: in the line's indentation and around
+// the colon after its key.
+func normalizeYAMLLine(line string) string {
 	if indent := unicodeIndentPattern.FindString(line); indent != "" {
-		line = replaceLookalikes(indent) + line[len(indent):]
+		line = replaceLookalikeChars(indent) + line[len(indent):]
 	}
 	if loc := unicodeColonPattern.FindStringSubmatchIndex(line); loc != nil {
 		line = line[:loc[5]] + ": " + line[loc[1]:]
@@ -28,34 +28,37 @@ func normalizeLine(line string) string {
 	return line
 }
 
-// normalizeWhitespace applies normalizeLine where the fix is certainly right: to lines that begin with a lookalike
-// character, top-level lines, and lines with a known key. tryNormalizeWhitespace tries the other lines after a syntax
-// error. normalizeWhitespace also warns about invisible line separators.
+// normalizeWhitespace replaces non-ASCII spaces and colons that would break the YAML syntax, and warns about invisible
+// line separators.
+//
+// It changes only lines where the fix is certainly right: top-level lines, lines with a known key, and lines that begin
+// with such a character. The other lines are left to tryNormalizeWhitespace, which runs after a syntax error.
 func (s *source) normalizeWhitespace(original *source, rep *report) {
 	for i, line := range s.lines {
 		if strings.Trim(s.lineEnds[i], "\r\n") != "" {
 			rep.warnf(position{src: original, line: i + 1, col: len(line) + 1}, "", "retype the two lines as one",
 				"this line ends with an invisible line separator")
 		}
-		offset, found := findLookalike(line)
+		offset, found := findLookalikeChar(line)
 		affectsSyntax := found.isSpace() || found.ascii == "" || found.ascii == ":"
 		if offset < 0 || !affectsSyntax {
 			continue
 		}
-		normalized := normalizeLine(line)
+		normalized := normalizeYAMLLine(line)
 		if normalized == line {
 			continue
 		}
 		key, _, _ := strings.Cut(strings.TrimLeft(normalized, " -"), ":")
-		if canonical := canonicalKey(key); offset == 0 || line[0] != ' ' || allKeys()[canonical] {
-			s.replaceLine(i, normalized, original, rep)
+		if canonical := canonicalKey(key); offset == 0 || line[0] != ' ' || allKnownKeys()[canonical] {
+			s.applyNormalizedLine(i, normalized, original, rep)
 		}
 	}
 }
 
-// replaceLine replaces lines[i] with its normalized form and warns about the lookalike character.
-func (s *source) replaceLine(i int, normalized string, original *source, rep *report) {
-	offset, found := findLookalike(original.lines[i])
+// applyNormalizedLine replaces lines[i] with its normalized form, and warns about the non-ASCII character that was
+// replaced.
+func (s *source) applyNormalizedLine(i int, normalized string, original *source, rep *report) {
+	offset, found := findLookalikeChar(original.lines[i])
 	pos := position{
 		src:    original,
 		line:   i + 1,
@@ -70,21 +73,22 @@ func (s *source) replaceLine(i int, normalized string, original *source, rep *re
 
 func isLookalike(c rune) bool { _, ok := lookalikes[c]; return ok }
 
-// tryNormalizeWhitespace tries to fix the syntax error on a line by normalizing that line or an earlier one in the
-// entry, nearest first. It undoes changes that don't help, and reports whether one did.
+// tryNormalizeWhitespace tries to fix a syntax error by replacing non-ASCII spaces and colons, and reports whether that
+// helped. It starts at the line with the error and works backward through the entry, undoing each change that doesn't
+// help.
 func (r *syntaxRecovery) tryNormalizeWhitespace(from, to, line int) bool {
 	if r.asciiOnly {
 		return false
 	}
 	for i := line - 1; i >= from && r.budget > 0; i-- {
 		previous := r.lines[i]
-		normalized := normalizeLine(previous)
+		normalized := normalizeYAMLLine(previous)
 		if normalized == previous {
 			continue
 		}
 		r.lines[i] = normalized
 		if _, syntaxErr := r.parseLines(from, to); syntaxErr == nil || r.findErrorLine(from, to, syntaxErr) > line {
-			r.replaceLine(i, normalized, r.original, r.rep)
+			r.applyNormalizedLine(i, normalized, r.original, r.rep)
 			return true
 		}
 		r.lines[i] = previous

@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	// maxCachedSchedules limits the size of scheduleCache. Evicting is harmless, because most entries belong to old
-	// configurations and callers keep their own reference to a schedule that they use.
+	// maxCachedSchedules limits the size of scheduleCache. Eviction is harmless: most entries belong to old
+	// configurations, and callers keep their own references to the schedules in use.
 	maxCachedSchedules = 50_000
 	// maxCachedDates limits the size of datesCache. Each entry takes 6 KB.
 	maxCachedDates = 1000
 )
 
-// These caches hold the schedules that Of has compiled, and their lists of days. Thousands of jobs share a few
-// schedules, and a new leader needs all of them at once.
+// These caches hold the schedules compiled by [Of], and their lists of excluded days. Thousands of jobs share a few
+// schedules, and a new cluster leader needs all of them at once.
 var (
 	scheduleCache = boundedCache[saltpeter.Schedule, Schedule]{maxEntries: maxCachedSchedules}
 	datesCache    = boundedCache[string, Dates]{maxEntries: maxCachedDates}

@@ -9,31 +9,32 @@ import (
 )
 
 // buildBitSets compiles the parsed fields into the schedule's bit sets, and validates the items with gronx.
-func (s *Schedule) buildBitSets(items [7][]item, or bool) Errors {
-	s.sec = valueBits(&fieldSpecs[0], items[0])[0]
-	s.min = valueBits(&fieldSpecs[1], items[1])[0]
-	s.hour = uint32(valueBits(&fieldSpecs[2], items[2])[0])
-	s.mon = uint16(valueBits(&fieldSpecs[4], items[4])[0] << 1)
-	s.years = valueBits(&fieldSpecs[6], items[6])
-	or = s.matchesEitherDay(or)
+func (s *Schedule) buildBitSets(items [7][]fieldItem, eitherDay bool) Errors {
+	s.sec = matchingValueBits(&fieldSpecs[0], items[0])[0]
+	s.min = matchingValueBits(&fieldSpecs[1], items[1])[0]
+	s.hour = uint32(matchingValueBits(&fieldSpecs[2], items[2])[0])
+	s.mon = uint16(matchingValueBits(&fieldSpecs[4], items[4])[0] << 1)
+	s.years = matchingValueBits(&fieldSpecs[6], items[6])
+	eitherDay = s.matchesEitherDay(eitherDay)
 	for i := range s.days {
 		for firstWeekday := range s.days[i] {
-			dom := dayBits(items[posDom], false, 28+i, firstWeekday, 0)
-			dow := dayBits(items[posDow], true, 28+i, firstWeekday, 0)
-			s.days[i][firstWeekday] = combineDays(dom, dow, or)
+			dom := matchingDayBits(items[posDom], false, 28+i, firstWeekday, 0)
+			dow := matchingDayBits(items[posDow], true, 28+i, firstWeekday, 0)
+			s.days[i][firstWeekday] = combineDays(dom, dow, eitherDay)
 		}
 	}
 	return validateWithGronx(items)
 }
 
-// matchesEitherDay reports whether a day needs to match only one of the dom and dow fields. or is Options.Or.
-func (s *Schedule) matchesEitherDay(or bool) bool {
-	return or && !startsWithWildcard(s.fields.Dom) && !startsWithWildcard(s.fields.Dow)
+// matchesEitherDay reports whether a day needs to match only one of the day-of-month and day-of-week fields.
+// orRequested is the value of Options.Or.
+func (s *Schedule) matchesEitherDay(orRequested bool) bool {
+	return orRequested && !startsWithWildcard(s.fields.Dom) && !startsWithWildcard(s.fields.Dow)
 }
 
-// valueBits returns the values that match items as a bit set, in which bit 0 is the field's minimum. It is not used for
-// the dom and dow fields.
-func valueBits(spec *fieldSpec, items []item) (set [3]uint64) {
+// matchingValueBits returns a bit set of the values that a field's items match. Bit 0 stands for the field's minimum.
+// The day-of-month and day-of-week fields use matchingDayBits instead.
+func matchingValueBits(spec *fieldSpec, items []fieldItem) (set [3]uint64) {
 	for _, it := range items {
 		if it.kind == kindAny {
 			it.lo = spec.min
@@ -48,9 +49,10 @@ func valueBits(spec *fieldSpec, items []item) (set [3]uint64) {
 	return set
 }
 
-// dayBits returns the days of a month that match items as a bit set, in which bit d is day d. The month is described by
-// its length and the weekday of its first day. Days in the bit set excluded do not count as working days.
-func dayBits(items []item, isDow bool, monthLength, firstWeekday int, excluded uint32) (set uint32) {
+// matchingDayBits returns a bit set of the days in a month that a day field's items match. Bit d stands for day d.
+// firstWeekday is the weekday on which the month starts. excludedDays is a bit set of days that don't count as working
+// days.
+func matchingDayBits(items []fieldItem, isDow bool, monthLength, firstWeekday int, excludedDays uint32) (set uint32) {
 	monthMask := uint32(1<<(monthLength+1) - 2)
 	for _, it := range items {
 		switch it.kind {
@@ -69,9 +71,9 @@ func dayBits(items []item, isDow bool, monthLength, firstWeekday int, excluded u
 		case kindBeforeLast:
 			set |= (1<<(monthLength-it.lo+1) - 1) &^ (1<<(monthLength-it.hi) - 1)
 		case kindNearestWorkday:
-			set |= 1 << nearestWorkday(it.lo, monthLength, firstWeekday, excluded)
+			set |= 1 << nearestWorkday(it.lo, monthLength, firstWeekday, excludedDays)
 		case kindLastWorkday:
-			set |= 1 << lastWorkday(monthLength, firstWeekday, excluded)
+			set |= 1 << lastWorkday(monthLength, firstWeekday, excludedDays)
 		case kindLastDow:
 			for v := it.lo; v <= it.hi; v++ {
 				day := firstDayOnWeekday(v, firstWeekday)
@@ -84,24 +86,25 @@ func dayBits(items []item, isDow bool, monthLength, firstWeekday int, excluded u
 	return set & monthMask
 }
 
-// everyWeekBits is the bit set of day 0 and the days that are whole weeks after it.
+// everyWeekBits is the bit set of days 0, 7, 14, 21 and 28.
 const everyWeekBits = 1 | 1<<7 | 1<<14 | 1<<21 | 1<<28
 
-// firstDayOnWeekday returns the first day of a month that falls on weekday. The month starts on firstWeekday.
+// firstDayOnWeekday returns the day of the month on which the given weekday first occurs. firstWeekday is the weekday
+// on which the month starts.
 func firstDayOnWeekday(weekday, firstWeekday int) int { return 1 + (weekday-firstWeekday+7)%7 }
 
-// nearestWorkday returns the working day in the same month that is closest to day, preferring the earlier of two. It
-// returns 0 if the month is shorter than day or has no working day.
-func nearestWorkday(day, monthLength, firstWeekday int, excluded uint32) int {
-	if day > monthLength {
+// nearestWorkday returns the working day that is closest to targetDay within the same month, preferring the earlier of
+// two. It returns 0 if the month doesn't contain targetDay or has no working day.
+func nearestWorkday(targetDay, monthLength, firstWeekday int, excluded uint32) int {
+	if targetDay > monthLength {
 		return 0
 	}
 	for distance := range monthLength {
-		if isWorkday(day-distance, monthLength, firstWeekday, excluded) {
-			return day - distance
+		if isWorkday(targetDay-distance, monthLength, firstWeekday, excluded) {
+			return targetDay - distance
 		}
-		if isWorkday(day+distance, monthLength, firstWeekday, excluded) {
-			return day + distance
+		if isWorkday(targetDay+distance, monthLength, firstWeekday, excluded) {
+			return targetDay + distance
 		}
 	}
 	return 0
@@ -116,16 +119,17 @@ func lastWorkday(monthLength, firstWeekday int, excluded uint32) int {
 	return day
 }
 
-// isWorkday reports whether day is in the month, falls on Monday to Friday, and is not in the bit set excluded.
-func isWorkday(day, monthLength, firstWeekday int, excluded uint32) bool {
+// isWorkday reports whether the given day exists in the month, falls on Monday to Friday, and is not in the bit set
+// excludedDays.
+func isWorkday(day, monthLength, firstWeekday int, excludedDays uint32) bool {
 	dow := (firstWeekday + day - 1 + 7) % 7
-	return day >= 1 && day <= monthLength && dow > 0 && dow < 6 && excluded>>day&1 == 0
+	return day >= 1 && day <= monthLength && dow > 0 && dow < 6 && excludedDays>>day&1 == 0
 }
 
-// validateWithGronx checks that gronx also accepts each item, because a schedule that two parsers read differently is
-// not reliable. It skips Zn and LW, which gronx does not support. Items are checked one at a time, because gronx stops
-// parsing a list at the first item that is due.
-func validateWithGronx(items [7][]item) (errs Errors) {
+// validateWithGronx checks that the gronx cron library also accepts each item, because a schedule that two parsers read
+// differently is not reliable. It skips the forms Zn and LW, which gronx does not support. It checks one item at a
+// time, because gronx stops parsing a list at the first item that is due.
+func validateWithGronx(items [7][]fieldItem) (errs Errors) {
 	var checker gronx.SegmentChecker
 	checker.SetRef(time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC))
 	for pos, list := range items {
@@ -148,9 +152,9 @@ func validateWithGronx(items [7][]item) (errs Errors) {
 	return errs
 }
 
-// gronxSyntax formats the item for gronx. A span is always written with both ends, because `N/step` has no upper bound
-// in gronx.
-func (it item) gronxSyntax() string {
+// gronxSyntax formats the item for the gronx cron library. It writes both ends of every range, because `N/step` has no
+// upper bound in gronx.
+func (it fieldItem) gronxSyntax() string {
 	switch {
 	case it.kind == kindAny:
 		return "*"

@@ -27,18 +27,19 @@ type Fields struct{ Sec, Min, Hour, Dom, Mon, Dow, Year string }
 type Options struct {
 	// Location is the time zone in which the fields are evaluated. Nil means UTC.
 	Location *time.Location
-	// Or corresponds to `day_match: or`. If dom and dow are both restricted, a day needs to match only one of them. As
-	// in Vixie cron, a field that starts with `*` (or `?`) does not count as restricted, so `*/2` is still ANDed.
+	// Or corresponds to `day_match: or`: if the day-of-month and day-of-week fields are both restricted, a day needs to
+	// match only one of them. As in Vixie cron, a field that starts with `*` or `?` does not count as restricted. So
+	// with `*/2`, a day must still match both fields.
 	Or bool
-	// And corresponds to an explicit `day_match: and`. The day fields are ANDed by default too, but if both are
-	// restricted, Compile then adds a warning and Parse rejects expressions with five or six fields. Or takes
-	// precedence over And.
+	// And corresponds to an explicit `day_match: and`: a day must match both day fields. That is also the default, so
+	// this option only confirms the intent when both fields are restricted. Without the confirmation, Compile adds a
+	// warning, and Parse rejects an expression with five or six fields. The option is ignored if Options.Or is true.
 	And bool
 	// Every limits the schedule to every nth day, week or month, as in `2 weeks from 2026-01-10`. Weeks start on
 	// Monday.
 	Every string
-	// Except lists the days on which the schedule is not due, in the syntax of Dates. These days also do not count as
-	// working days for W.
+	// Except lists the days on which the schedule is not due, in the syntax of [Dates]. These days also don't count as
+	// working days in forms such as 15W and LW.
 	Except string
 }
 

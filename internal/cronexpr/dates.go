@@ -121,12 +121,12 @@ func (d *Dates) addToAllDays(it dateItem) {
 		return
 	}
 	for year := minYear - 1; year <= maxYear; year++ {
-		d.allDays.addSpan(it.spanIn(year))
+		d.allDays.addSpan(it.spanInYear(year))
 	}
 }
 
 // NameOf returns the name of the first list that contains the given day. If the day matches an item outside any named
-// list, On returns the text of that item. It returns "" if nothing matches.
+// list, it returns the text of that item. It returns "" if nothing matches.
 func (d *Dates) NameOf(year, month, day int) string {
 	epochDay := monthStartDay(year, month) + int64(day) - 1
 	for _, list := range d.lists {
@@ -156,14 +156,14 @@ func (d *Dates) Names() (names []string) {
 	return names
 }
 
-// contains reports whether the item includes day, which counts from 1970-01-01 and falls in year. A yearly span may
-// have started in the previous year.
-func (it dateItem) contains(day int64, year int) bool {
+// contains reports whether the item includes epochDay, a day counted from 1970-01-01. The caller also passes the year
+// of that day. A yearly span may have started in the previous year.
+func (it dateItem) contains(epochDay int64, year int) bool {
 	if !it.yearly {
-		return it.from <= day && day <= it.to
+		return it.from <= epochDay && epochDay <= it.to
 	}
 	for _, y := range [...]int{year - 1, year} {
-		if from, to := it.spanIn(y); from <= day && day <= to {
+		if from, to := it.spanInYear(y); from <= epochDay && epochDay <= to {
 			return true
 		}
 	}
@@ -190,12 +190,12 @@ func (y annualDay) String() string {
 	if y.nth == 0 {
 		return fmt.Sprintf("%d %s", y.day, month)
 	}
-	return fmt.Sprintf("%s %s %s", ordinals[y.nth-1], dayNames[y.day], month)
+	return fmt.Sprintf("%s %s %s", weekdayOrdinals[y.nth-1], dayNames[y.day], month)
 }
 
-// ordinals names the occurrences of a weekday in a month. There is no "5th", because a fifth occurrence is always the
-// last and users write "last" for it.
-var ordinals = []string{"1st", "2nd", "3rd", "4th", "last"}
+// weekdayOrdinals names the occurrences of a weekday in a month. There is no "5th", because a fifth occurrence is
+// always the last one.
+var weekdayOrdinals = []string{"1st", "2nd", "3rd", "4th", "last"}
 
 func formatDate(day int64) string { return time.Unix(day*daySeconds, 0).UTC().Format(time.DateOnly) }
 
@@ -255,11 +255,11 @@ func looksLikeDate(text string) bool {
 // in full.
 func parseAnnualDay(text string) (y annualDay, ok bool) {
 	tokens := strings.Fields(strings.ToLower(text))
-	monthPos := slices.IndexFunc(tokens, func(w string) bool { return indexOfName(monthNames, w) >= 0 })
+	monthPos := slices.IndexFunc(tokens, func(w string) bool { return indexOfMonthOrWeekday(monthNames, w) >= 0 })
 	if monthPos < 0 {
 		return y, false
 	}
-	y.month = indexOfName(monthNames, tokens[monthPos]) + 1
+	y.month = indexOfMonthOrWeekday(monthNames, tokens[monthPos]) + 1
 	tokens = slices.Delete(tokens, monthPos, monthPos+1)
 	switch len(tokens) {
 	case 1:
@@ -267,15 +267,15 @@ func parseAnnualDay(text string) (y annualDay, ok bool) {
 		y.day = n
 		return y, isNumber && n >= 1 && n <= monthLen(2024, y.month)
 	case 2:
-		y.nth, y.day = slices.Index(ordinals, tokens[0])+1, indexOfName(dayNames, tokens[1])
+		y.nth, y.day = slices.Index(weekdayOrdinals, tokens[0])+1, indexOfMonthOrWeekday(dayNames, tokens[1])
 		return y, y.nth > 0 && y.day >= 0
 	}
 	return y, false
 }
 
-// indexOfName returns the index in names of the month or weekday that token names, either by its first three letters or
-// in full. It returns -1 if there is no match.
-func indexOfName(names []string, token string) int {
+// indexOfMonthOrWeekday returns the index of token in a list of month or weekday names, or -1 if there is no match.
+// token may be the full name or its first three letters.
+func indexOfMonthOrWeekday(names []string, token string) int {
 	if len(token) < 3 {
 		return -1
 	}
@@ -294,8 +294,8 @@ type recurrence struct {
 
 const everyHint = `example: 2 weeks from 2026-01-10`
 
-// parseEvery parses text such as `2 weeks from 2026-01-10`.
-func parseEvery(text string) (*recurrence, error) {
+// parseRecurrence parses text such as `2 weeks from 2026-01-10`.
+func parseRecurrence(text string) (*recurrence, error) {
 	tokens := strings.Fields(strings.ToLower(text))
 	if len(tokens) < 2 {
 		return nil, fmt.Errorf("%q is not a valid interval", truncateText(text))
@@ -305,9 +305,9 @@ func parseEvery(text string) (*recurrence, error) {
 	switch {
 	case !ok || n < 1 || !slices.Contains([]string{"days", "weeks", "months"}, unit):
 		return nil, fmt.Errorf("%q is not a valid interval", truncateText(text))
-	case n > maxEvery:
+	case n > maxRecurrenceInterval:
 		return nil, fmt.Errorf("an interval of %s is too long (limit %d)",
-			units.Count(n, strings.TrimSuffix(unit, "s")), maxEvery)
+			units.Count(n, strings.TrimSuffix(unit, "s")), maxRecurrenceInterval)
 	case len(tokens) != 4 || tokens[2] != "from":
 		return nil, fmt.Errorf("%q has no start date", truncateText(text))
 	}
@@ -315,8 +315,8 @@ func parseEvery(text string) (*recurrence, error) {
 	return &recurrence{n: n, unit: unit, from: from}, err
 }
 
-// maxEvery is the maximum number of days, weeks or months in a recurrence.
-const maxEvery = 1000
+// maxRecurrenceInterval is the maximum number of days, weeks or months in a recurrence.
+const maxRecurrenceInterval = 1000
 
 func (r *recurrence) String() string {
 	return "every " + units.Count(r.n, strings.TrimSuffix(r.unit, "s")) + " from " + formatDate(r.from)
@@ -344,48 +344,49 @@ func (r *recurrence) dayMask(d date) (set uint32) {
 	return set
 }
 
-// weekNumber returns a consecutive number for the week that contains day, which counts from 1970-01-01. Weeks start on
-// Monday.
-func weekNumber(day int64) int64 { return (day + 3) / 7 }
+// weekNumber returns the number of the week that contains epochDay. Both days and weeks are counted from 1970-01-01,
+// and weeks start on Monday.
+func weekNumber(epochDay int64) int64 { return (epochDay + 3) / 7 }
 
 // dayFilter restricts a schedule's days according to Options.Every and Options.Except.
 type dayFilter struct {
 	every  *recurrence
 	except *Dates
-	// dayItems holds the dom and dow items if dom uses W or LW, and is nil otherwise. Those items must be evaluated
-	// again for each month, because excluded days are not working days.
-	dayItems    *[2][]item
+	// dayItems holds the items of the day-of-month and day-of-week fields if the schedule refers to working days (W or
+	// LW). Otherwise it is nil. The items must be evaluated again for each month, because excluded days are not working
+	// days.
+	dayItems    *[2][]fieldItem
 	matchEither bool
 }
 
-// apply returns the days of d's month that remain after filtering. set holds the days that match the schedule's fields.
-func (f *dayFilter) apply(d date, set uint32) uint32 {
+// apply filters dayBitSet, the days of d's month that match the schedule's fields, and returns the days that remain.
+func (f *dayFilter) apply(d date, dayBitSet uint32) uint32 {
 	if f.except != nil {
 		excluded := f.except.allDays[(d.year-minYear)*12+d.month-1]
 		if f.dayItems != nil && excluded != 0 {
 			length := monthLen(d.year, d.month)
 			firstWeekday := weekday(d.monthStart)
-			dom := dayBits(f.dayItems[0], false, length, firstWeekday, excluded)
-			dow := dayBits(f.dayItems[1], true, length, firstWeekday, excluded)
-			set = combineDays(dom, dow, f.matchEither)
+			dom := matchingDayBits(f.dayItems[0], false, length, firstWeekday, excluded)
+			dow := matchingDayBits(f.dayItems[1], true, length, firstWeekday, excluded)
+			dayBitSet = combineDays(dom, dow, f.matchEither)
 		}
-		set &^= excluded
+		dayBitSet &^= excluded
 	}
-	if f.every != nil && set != 0 {
-		set &= f.every.dayMask(d)
+	if f.every != nil && dayBitSet != 0 {
+		dayBitSet &= f.every.dayMask(d)
 	}
-	return set
+	return dayBitSet
 }
 
 // compileDayFilter sets s.filter from opts.Every and opts.Except.
-func (s *Schedule) compileDayFilter(items [7][]item, opts Options) (errs Errors) {
+func (s *Schedule) compileDayFilter(items [7][]fieldItem, opts Options) (errs Errors) {
 	if opts.Every == "" && opts.Except == "" {
 		return nil
 	}
 	s.filter = &dayFilter{matchEither: s.matchesEitherDay(opts.Or)}
 	var err error
 	if opts.Every != "" {
-		if s.filter.every, err = parseEvery(opts.Every); err != nil {
+		if s.filter.every, err = parseRecurrence(opts.Every); err != nil {
 			errs = append(errs, FieldError{Field: "every", Len: len(opts.Every), Msg: err.Error(), Hint: everyHint})
 		}
 	}
@@ -394,9 +395,9 @@ func (s *Schedule) compileDayFilter(items [7][]item, opts Options) (errs Errors)
 			errs = append(errs, FieldError{Field: "except", Len: len(opts.Except), Msg: err.Error(), Hint: DateHint})
 		}
 	}
-	usesWorkdays := func(it item) bool { return it.kind == kindNearestWorkday || it.kind == kindLastWorkday }
+	usesWorkdays := func(it fieldItem) bool { return it.kind == kindNearestWorkday || it.kind == kindLastWorkday }
 	if slices.ContainsFunc(items[posDom], usesWorkdays) {
-		s.filter.dayItems = &[2][]item{items[posDom], items[posDow]}
+		s.filter.dayItems = &[2][]fieldItem{items[posDom], items[posDow]}
 	}
 	return errs
 }
@@ -416,15 +417,16 @@ func (s *Schedule) Except() []string {
 	return s.filter.except.Names()
 }
 
-// SkipReason returns the reason why the schedule skips the day of at even though its fields match, such as "holidays"
-// or "every 2 weeks from 2026-01-10". It returns "" if the fields do not match or the day is not skipped.
-func (s *Schedule) SkipReason(at time.Time) string {
+// SkipReason explains why the schedule skips the day that contains t, although the day matches the cron fields.
+// Examples are "holidays" and "every 2 weeks from 2026-01-10". It returns "" if the day doesn't match the fields or is
+// not skipped.
+func (s *Schedule) SkipReason(t time.Time) string {
 	if s.filter == nil {
 		return ""
 	}
-	year, month, day := at.In(s.loc).Date()
+	year, month, day := t.In(s.loc).Date()
 	d := date{year: year, month: int(month), day: day, monthStart: monthStartDay(year, int(month))}
-	if year < minYear || year > maxYear || s.fieldDays(d)>>day&1 == 0 || s.dayMatches(d) {
+	if year < minYear || year > maxYear || s.unfilteredDaysInMonth(d)>>day&1 == 0 || s.dayMatches(d) {
 		return ""
 	}
 	// The recurrence takes precedence, because the day would be skipped even without the calendar.
@@ -437,13 +439,14 @@ func (s *Schedule) SkipReason(at time.Time) string {
 	return ""
 }
 
-// skippedDaysBetween returns up to maxExplained skipped days between the times from and to.
-func (s *Schedule) skippedDaysBetween(from, to time.Time) (skipped []SkippedDay) {
+// skippedDaysBetween returns the days between start and end that Options.Every or Options.Except skips. It returns at
+// most maxExplanationItems days.
+func (s *Schedule) skippedDaysBetween(start, end time.Time) (skipped []SkippedDay) {
 	if s.filter == nil {
 		return nil
 	}
-	last := to.In(s.loc)
-	for day := from.In(s.loc); len(skipped) < maxExplained && !day.After(last); day = day.AddDate(0, 0, 1) {
+	last := end.In(s.loc)
+	for day := start.In(s.loc); len(skipped) < maxExplanationItems && !day.After(last); day = day.AddDate(0, 0, 1) {
 		if reason := s.SkipReason(day); reason != "" {
 			skipped = append(skipped, SkippedDay{day.Format(time.DateOnly), reason})
 		}

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// maxListedSpans is the maximum number of spans that FormatSpans writes as plain dates, which all releases can
-	// read.
+	// maxListedSpans is the maximum number of spans that FormatSpans writes as plain dates. Longer lists are packed.
+	// All Saltpeter releases can read plain dates.
 	maxListedSpans = 1000
 	// packedPrefix starts the text form of a packed daySet. The rest is the set's uint32 values in little-endian order,
 	// compressed with DEFLATE and encoded as URL-safe base64.
@@ -43,8 +43,9 @@ func (s *daySet) contains(day int64) bool {
 	return day >= 0 && d.year <= maxYear && s[(d.year-minYear)*12+d.month-1]>>d.day&1 != 0
 }
 
-// FormatSpans formats spans as the items of a named list in Dates. Each span is a first and a last day, counted from
-// 1970-01-01. Every job stores a copy of its calendars, so a long list is packed into one item of at most 9 KB.
+// FormatSpans formats spans of days as a comma-separated list in the syntax of [Dates]. Each span is a first and a last
+// day, counted from 1970-01-01. A long list is compressed into one "packed:" item of at most 9 KB, because every job
+// stores a copy of its calendars.
 func FormatSpans(spans [][2]int64) string {
 	if len(spans) <= maxListedSpans {
 		items := make([]string, len(spans))
@@ -65,7 +66,7 @@ func FormatSpans(spans [][2]int64) string {
 	return packedPrefix + base64.RawURLEncoding.EncodeToString(packed.Bytes())
 }
 
-// HasPackedDays reports whether text, in the syntax of Dates, contains a packed item.
+// HasPackedDays reports whether text, in the syntax of [Dates], contains a list of days that [FormatSpans] compressed.
 func HasPackedDays(text string) bool { return strings.Contains(text, packedPrefix) }
 
 // unpackDays decodes the text that follows packedPrefix.

@@ -29,7 +29,8 @@ func (s *Schedule) describe() string {
 	return description
 }
 
-// shortestExpr formats the fields as an expression, omitting year and sec where their defaults allow it.
+// shortestExpr formats the fields as a cron expression. Where possible, it omits the year and second fields if they
+// have their default values.
 func (f Fields) shortestExpr() string {
 	texts := f.texts()
 	for i, text := range texts {
@@ -96,15 +97,16 @@ func (s *Schedule) describeInterval() string {
 	return ""
 }
 
-// describeStep describes a field that is `*`, or `*/n` where n divides size so that the spacing stays even when the
-// field wraps around. It returns "" for other fields.
-func describeStep(text string, size int, unit string) string {
+// describeStep describes an evenly spaced field, such as "every 5 min" for `*/5`. The field must be `*`, or `*/n` where
+// n divides valueCount (60 for minutes), so that the spacing stays even when the field wraps around. It returns "" for
+// other fields.
+func describeStep(text string, valueCount int, unit string) string {
 	if text == "*" {
 		return "every 1 " + unit
 	}
 	step, ok := strings.CutPrefix(text, "*/")
 	n, err := strconv.Atoi(step)
-	if !ok || err != nil || n < 1 || size%n != 0 {
+	if !ok || err != nil || n < 1 || valueCount%n != 0 {
 		return ""
 	}
 	return fmt.Sprintf("every %d %s", n, unit)
@@ -127,7 +129,7 @@ func (s *Schedule) describeDays() (string, bool) {
 	case allDow:
 		n, ok := parseDigits(dom)
 		return "day " + strconv.Itoa(n), ok
-	case allDom && !isDowSpecial(strings.ToLower(dow)):
+	case allDom && !isSpecialDayOfWeek(strings.ToLower(dow)):
 		return s.describeWeekdays(), true
 	}
 	return "", false

@@ -21,29 +21,31 @@ type Explanation struct {
 	Errors   Errors       `json:"errors"`
 }
 
-// SkippedDay is a day that matches a schedule's fields but is skipped because of Options.Every or Options.Except.
+// SkippedDay is a day that matches a schedule's cron fields, but is skipped because of [Options.Every] or
+// [Options.Except].
 type SkippedDay struct {
 	Day string `json:"day"` // date in the schedule's time zone
 	// For is the reason: a calendar name, the excluded date, or a recurrence such as "every 2 weeks from 2026-01-10".
 	For string `json:"for"`
 }
 
-// SkippedByEvery reports whether the day is skipped because of `every`, as most skipped days are.
+// SkippedByEvery reports whether the day is skipped because of a recurrence such as "every 2 weeks". That is true of
+// most skipped days.
 func (d SkippedDay) SkippedByEvery() bool { return strings.HasPrefix(d.For, "every ") }
 
-// Definition is a schedule as the user writes it. Zone is an IANA name, or "" for UTC. Match is "or" or "and", and may
-// be empty if the expression is unambiguous.
+// Definition is a schedule as the user writes it. Zone is an IANA time zone name, or "" for UTC. Match is the day_match
+// setting, either "or" or "and". It may be empty if the expression is unambiguous.
 type Definition struct{ Expr, Zone, Match, Every, Except string }
 
-// maxExplained is the maximum number of times, and of skipped days, that an Explanation lists.
-const maxExplained = 1000
+// maxExplanationItems is the maximum length of each list in an Explanation: the scheduled times and the skipped days.
+const maxExplanationItems = 1000
 
-// Explain parses t and lists the next n scheduled times after the given time. It lists at most 1,000 times, and fewer
-// if the schedule ends.
-func Explain(t Definition, after time.Time, n int) Explanation {
-	loc, zoneErr := LoadLocation(t.Zone)
-	_, s, err := Parse(t.Expr, Options{
-		Location: loc, Or: t.Match == "or", And: t.Match == "and", Every: t.Every, Except: t.Except,
+// Explain parses a schedule and lists its next n scheduled times after the given time. It lists at most 1,000 times,
+// and fewer if the schedule ends.
+func Explain(def Definition, after time.Time, n int) Explanation {
+	loc, zoneErr := LoadLocation(def.Zone)
+	_, s, err := Parse(def.Expr, Options{
+		Location: loc, Or: def.Match == "or", And: def.Match == "and", Every: def.Every, Except: def.Except,
 	})
 	if err := errors.Join(err, zoneErr); err != nil {
 		return Explanation{Errors: collectFieldErrors(err)}
@@ -60,7 +62,7 @@ func (s *Schedule) Explain(after time.Time, n int) Explanation {
 		Valid: true, Never: s.Never(after), Next: []time.Time{}, Warnings: append([]string{}, s.Warnings()...),
 	}
 	start := after
-	for range min(n, maxExplained) {
+	for range min(n, maxExplanationItems) {
 		next, ok := s.Next(after)
 		if !ok {
 			break

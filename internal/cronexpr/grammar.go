@@ -54,8 +54,8 @@ const (
 	kindNthDow                         // dow: lo#hi
 )
 
-// item is one element of a field's comma-separated list.
-type item struct {
+// fieldItem is one element of a cron field's comma-separated list.
+type fieldItem struct {
 	kind         itemKind
 	lo, hi, step int
 	offset       int // byte offset of text within the field
@@ -72,7 +72,7 @@ func (f Fields) texts() [7]string {
 	return [7]string{f.Sec, f.Min, f.Hour, f.Dom, f.Mon, f.Dow, f.Year}
 }
 
-func parseFields(f Fields) (items [7][]item, errs Errors) {
+func parseFields(f Fields) (items [7][]fieldItem, errs Errors) {
 	for i, text := range f.texts() {
 		p := fieldParser{fieldSpec: &fieldSpecs[i]}
 		items[i] = p.parse(text)
@@ -81,16 +81,16 @@ func parseFields(f Fields) (items [7][]item, errs Errors) {
 	return items, errs
 }
 
-// isIntervalSchedule reports whether the sec, min or hour field starts with `*`. Such a schedule gets no special
-// handling when the clocks change (see zonePeriod).
+// isIntervalSchedule reports whether the second, minute or hour field starts with `*`. Such a schedule simply follows
+// the wall clock when daylight saving time begins or ends (see zonePeriod).
 func isIntervalSchedule(f Fields) bool {
 	return slices.ContainsFunc([]string{f.Sec, f.Min, f.Hour}, func(text string) bool {
 		return strings.HasPrefix(trimSpace(text), "*")
 	})
 }
 
-// hasAmbiguousDays reports whether dom and dow are both restricted. Vixie cron ORs them in that case, whereas Saltpeter
-// ANDs them by default.
+// hasAmbiguousDays reports whether the day-of-month and day-of-week fields are both restricted. Vixie cron then runs on
+// days that match either field, whereas Saltpeter requires both by default.
 func hasAmbiguousDays(f Fields) bool { return !startsWithWildcard(f.Dom) && !startsWithWildcard(f.Dow) }
 
 func startsWithWildcard(text string) bool {
@@ -106,7 +106,7 @@ func (p *fieldParser) addError(offset int, text, msg, hint string) {
 	})
 }
 
-func (p *fieldParser) parse(text string) []item {
+func (p *fieldParser) parse(text string) []fieldItem {
 	body := trimSpace(text)
 	offset := strings.Index(text, body)
 	switch {
@@ -126,7 +126,7 @@ func (p *fieldParser) parse(text string) []item {
 			fmt.Sprintf("write %q", strings.Join(strings.Fields(truncateText(body)), "")))
 		return nil
 	}
-	var items []item
+	var items []fieldItem
 	for text := range strings.SplitSeq(body, ",") {
 		if it, ok := p.parseItem(text, offset); ok {
 			it.offset, it.text = offset, text
@@ -137,24 +137,24 @@ func (p *fieldParser) parse(text string) []item {
 	return items
 }
 
-func (p *fieldParser) parseItem(text string, offset int) (item, bool) {
+func (p *fieldParser) parseItem(text string, offset int) (fieldItem, bool) {
 	lower := strings.ToLower(text)
 	switch {
 	case text == "":
 		p.addError(offset, text, "an item of the list is missing", "remove the extra comma")
-		return item{}, false
+		return fieldItem{}, false
 	case !isASCII(text):
 		p.addError(offset, text, "only ASCII characters are allowed", "write digits as 0-9 and a hyphen as -")
-		return item{}, false
+		return fieldItem{}, false
 	case text == "*", text == "?" && p.isDayField():
-		return item{kind: kindAny}, true
+		return fieldItem{kind: kindAny}, true
 	case text == "?":
 		p.addError(offset, text, `"?" is for dom and dow only`, `write "*"`)
-		return item{}, false
-	case p.pos == posDom && isDomSpecial(lower):
-		return p.parseDomSpecial(lower, text, offset)
-	case p.pos == posDow && isDowSpecial(lower):
-		return p.parseDowSpecial(lower, text, offset)
+		return fieldItem{}, false
+	case p.pos == posDom && isSpecialDayOfMonth(lower):
+		return p.parseSpecialDayOfMonth(lower, text, offset)
+	case p.pos == posDow && isSpecialDayOfWeek(lower):
+		return p.parseSpecialDayOfWeek(lower, text, offset)
 	}
 	return p.parseSpan(text, offset)
 }
@@ -162,7 +162,7 @@ func (p *fieldParser) parseItem(text string, offset int) (item, bool) {
 func (p *fieldParser) isDayField() bool { return p.pos == posDom || p.pos == posDow }
 
 // parseSpan parses `a`, `a-b`, `a/n`, `a-b/n` or `*/n`.
-func (p *fieldParser) parseSpan(text string, offset int) (item, bool) {
+func (p *fieldParser) parseSpan(text string, offset int) (fieldItem, bool) {
 	body, stepText, hasStep := strings.Cut(text, "/")
 	it, isRange, ok := p.parseBounds(body, offset)
 	if hasStep {
@@ -173,47 +173,47 @@ func (p *fieldParser) parseSpan(text string, offset int) (item, bool) {
 		}
 	}
 	switch {
-	case !ok || (isRange && !p.checkOrder(it, text, offset)):
-		return item{}, false
+	case !ok || (isRange && !p.checkRangeAscending(it, text, offset)):
+		return fieldItem{}, false
 	case hasStep && it.lo+it.step > p.max:
 		p.addError(offset, text,
 			fmt.Sprintf("the step leads beyond the field's maximum %d after the first value", p.max),
 			fmt.Sprintf("write %q for the value that is left", strconv.Itoa(it.lo)))
-		return item{}, false
+		return fieldItem{}, false
 	}
 	return it, true
 }
 
-func (p *fieldParser) parseBounds(body string, offset int) (it item, isRange, ok bool) {
+func (p *fieldParser) parseBounds(body string, offset int) (it fieldItem, isRange, ok bool) {
 	if body == "*" {
-		return item{kind: kindSpan, lo: p.min, hi: p.wildcardMax, step: 1}, true, true
+		return fieldItem{kind: kindSpan, lo: p.min, hi: p.wildcardMax, step: 1}, true, true
 	}
 	from, to, isRange := strings.Cut(body, "-")
 	if !isRange {
 		lo, ok := p.parseValue(from, offset)
-		return item{kind: kindSpan, lo: lo, hi: lo, step: 1}, false, ok
+		return fieldItem{kind: kindSpan, lo: lo, hi: lo, step: 1}, false, ok
 	}
 	if strings.Contains(to, "-") {
 		p.addError(offset, body, "a range can have only one hyphen",
 			fmt.Sprintf("write a range such as %q, several of them with commas", p.exampleRange()))
-		return item{}, true, false
+		return fieldItem{}, true, false
 	}
 	if from == "" || to == "" {
 		p.addError(offset, body, "a range needs a start and an end, and values can't be negative",
 			fmt.Sprintf("write a number from %d to %d", p.min, p.max))
-		return item{}, true, false
+		return fieldItem{}, true, false
 	}
 	lo, ok := p.parseValue(from, offset)
 	hi, hiOK := p.parseValue(to, offset+len(from)+1)
 	if !ok || !hiOK {
-		return item{}, true, false
+		return fieldItem{}, true, false
 	}
-	it = item{kind: kindSpan, lo: lo, hi: hi, step: 1}
+	it = fieldItem{kind: kindSpan, lo: lo, hi: hi, step: 1}
 	return it, true, p.normalizeSunday(&it, body, offset)
 }
 
-// normalizeSunday changes a 0 (Sunday) at the end of a dow range to 7. It rejects the ambiguous range 0-0.
-func (p *fieldParser) normalizeSunday(it *item, text string, offset int) bool {
+// normalizeSunday changes a 0 (Sunday) at the end of a day-of-week range to 7. It rejects the ambiguous range 0-0.
+func (p *fieldParser) normalizeSunday(it *fieldItem, text string, offset int) bool {
 	if p.pos != posDow || it.hi != 0 {
 		return true
 	}
@@ -227,8 +227,8 @@ func (p *fieldParser) normalizeSunday(it *item, text string, offset int) bool {
 	return true
 }
 
-// checkOrder reports whether the range of it is ascending, and adds an error if not.
-func (p *fieldParser) checkOrder(it item, text string, offset int) bool {
+// checkRangeAscending reports whether the item's range is ascending, and adds an error if not.
+func (p *fieldParser) checkRangeAscending(it fieldItem, text string, offset int) bool {
 	if it.lo <= it.hi {
 		return true
 	}
@@ -241,9 +241,9 @@ func (p *fieldParser) checkOrder(it item, text string, offset int) bool {
 	return false
 }
 
-// suggestForBackwardRange returns a valid replacement for a backward range, assuming that the range was meant to wrap
-// around the end of the field. For years, it swaps the two ends.
-func (p *fieldParser) suggestForBackwardRange(it item) string {
+// suggestForBackwardRange returns a valid replacement for a backward range, such as "22-23,0-2" for the hours 22-2. It
+// assumes that the range was meant to wrap around. For years, it swaps the two ends instead.
+func (p *fieldParser) suggestForBackwardRange(it fieldItem) string {
 	switch {
 	case p.wildcardMax == maxYear:
 		return withStep(formatRange(it.hi, it.lo), it.step)
@@ -274,7 +274,7 @@ func withStep(text string, step int) string {
 	return text
 }
 
-// parseStep parses text, which is the part of itemText after the slash.
+// parseStep parses the step of an item, such as the 5 in `*/5`. text is the step, and itemText is the whole item.
 func (p *fieldParser) parseStep(text, itemText string, offset int) (int, bool) {
 	stepOffset := offset + len(itemText) - len(text)
 	n, ok := parseDigits(text)

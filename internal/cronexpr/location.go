@@ -9,7 +9,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/zones"
 )
 
-// zoneField is the FieldError.Field of errors in the time zone.
+// zoneField is the value of [FieldError.Field] for an invalid time zone.
 const zoneField = "timezone"
 
 // hostSpecificZones are names that refer to the host's own time zone or to a test zone. They are rejected because two

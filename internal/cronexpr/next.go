@@ -4,26 +4,28 @@ import "math/bits"
 
 // A wall second is a local date and time, expressed as seconds since 1970-01-01 00:00:00 as if the local time were UTC.
 
-// nextWallSecond returns the first matching wall second at or after wall.
-func (s *Schedule) nextWallSecond(wall int64) (int64, bool) {
-	if wall > s.lastWallSecond {
+// nextWallSecond returns the first matching local time at or after startWall. Both are wall seconds: seconds since
+// 1970-01-01 00:00 on the local clock.
+func (s *Schedule) nextWallSecond(startWall int64) (int64, bool) {
+	if startWall > s.lastWallSecond {
 		return 0, false
 	}
-	wall = max(wall, 0)
-	day := wall / daySeconds
-	timeOfDay := wall % daySeconds
+	startWall = max(startWall, 0)
+	day := startWall / daySeconds
+	timeOfDay := startWall % daySeconds
 	d := dateFromEpochDay(day)
 	if s.dayMatches(d) {
 		if t := s.nextTimeOfDay(int(timeOfDay)); t >= 0 {
 			return day*daySeconds + int64(t), true
 		}
 	}
-	day, ok := s.nextDay(d)
+	day, ok := s.nextMatchingDay(d)
 	return day*daySeconds + s.firstTimeOfDay, ok
 }
 
-// wallMatches reports whether the schedule matches the given wall second.
-func (s *Schedule) wallMatches(wall int64) bool {
+// matchesWallSecond reports whether the schedule matches a local time, given in seconds since 1970-01-01 00:00 on the
+// local clock.
+func (s *Schedule) matchesWallSecond(wall int64) bool {
 	if wall < 0 || wall > s.lastWallSecond {
 		return false
 	}
@@ -35,21 +37,21 @@ func (s *Schedule) wallMatches(wall int64) bool {
 }
 
 func (s *Schedule) dayMatches(d date) bool {
-	return s.monthDays(d)>>d.day&1 != 0
+	return s.dueDaysInMonth(d)>>d.day&1 != 0
 }
 
-// monthDays returns the days of d's month on which the schedule is due, as a bit set.
-func (s *Schedule) monthDays(d date) uint32 {
-	set := s.fieldDays(d)
+// dueDaysInMonth returns the days of d's month on which the schedule is due, as a bit set.
+func (s *Schedule) dueDaysInMonth(d date) uint32 {
+	set := s.unfilteredDaysInMonth(d)
 	if s.filter != nil && set != 0 {
 		return s.filter.apply(d, set)
 	}
 	return set
 }
 
-// fieldDays returns the days of d's month that match the fields, ignoring the day filter. The bit set is empty if the
-// month or the year does not match.
-func (s *Schedule) fieldDays(d date) uint32 {
+// unfilteredDaysInMonth returns the days of d's month that match the cron fields, ignoring Options.Every and
+// Options.Except. The bit set is empty if the month or the year does not match.
+func (s *Schedule) unfilteredDaysInMonth(d date) uint32 {
 	y := d.year - minYear
 	if s.mon>>d.month&1 == 0 || uint(y) >= uint(64*len(s.years)) || s.years[y>>6]>>(y&63)&1 == 0 {
 		return 0
@@ -79,9 +81,9 @@ func (s *Schedule) nextTimeOfDay(timeOfDay int) int {
 	return (h+1+bits.TrailingZeros32(rest))*3600 + bits.TrailingZeros64(s.min)*60 + bits.TrailingZeros64(s.sec)
 }
 
-// nextDay returns the first matching day after d, as days since 1970-01-01.
-func (s *Schedule) nextDay(d date) (int64, bool) {
-	if rest := s.monthDays(d) >> (d.day + 1); rest != 0 {
+// nextMatchingDay returns the first matching day after d, as days since 1970-01-01.
+func (s *Schedule) nextMatchingDay(d date) (int64, bool) {
+	if rest := s.dueDaysInMonth(d) >> (d.day + 1); rest != 0 {
 		return d.monthStart + int64(d.day+bits.TrailingZeros32(rest)), true
 	}
 	for {
@@ -96,7 +98,7 @@ func (s *Schedule) nextDay(d date) (int64, bool) {
 			return 0, false
 		}
 		d.monthStart = monthStartDay(d.year, d.month)
-		if days := s.monthDays(d); days != 0 {
+		if days := s.dueDaysInMonth(d); days != 0 {
 			return d.monthStart + int64(bits.TrailingZeros32(days)) - 1, true
 		}
 	}
@@ -108,7 +110,7 @@ func (s *Schedule) findLastWallSecond() int64 {
 	for y := maxYear; y >= minYear; y-- {
 		for m := 12; m >= 1; m-- {
 			monthStart := monthStartDay(y, m)
-			if days := s.monthDays(date{year: y, month: m, monthStart: monthStart}); days != 0 {
+			if days := s.dueDaysInMonth(date{year: y, month: m, monthStart: monthStart}); days != 0 {
 				return (monthStart+int64(bits.Len32(days))-1)*daySeconds - 1
 			}
 		}
@@ -150,8 +152,8 @@ func monthStartDay(year, month int) int64 {
 	return int64(365*year+year/4-year/100+year/400+(153*(month-3)+2)/5) - 719468
 }
 
-// weekday returns the weekday of day, where 0 is Sunday. day counts from 1970-01-01, which was a Thursday.
-func weekday(day int64) int { return int((day + 4) % 7) }
+// weekday returns the weekday of epochDay, where 0 is Sunday. Days are counted from 1970-01-01, which was a Thursday.
+func weekday(epochDay int64) int { return int((epochDay + 4) % 7) }
 
 func monthLen(year, month int) int {
 	switch month {

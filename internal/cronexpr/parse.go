@@ -26,13 +26,19 @@ const (
 	macroNames = "@yearly, @monthly, @weekly, @daily, @midnight, @hourly, " + Never
 	// maxExprLen is the maximum length of an expression. It allows for seven fields and some space between them.
 	maxExprLen = 8 * maxFieldLen
-	// scheduleField is the FieldError.Field of errors in the expression as a whole.
+	// scheduleField is the value of [FieldError.Field] for an error in the expression as a whole.
 	scheduleField = "schedule"
 )
 
-// Parse compiles a cron expression and also returns its fields. The expression is a macro, or has five fields (min hour
-// dom mon dow), six (with sec first) or seven (sec min hour dom mon dow year). With five or six fields, restricting
-// both dom and dow is an error unless opts.Or or opts.And is set.
+// Parse compiles a cron expression and also returns its fields. The expression is a macro such as @daily, or has one of
+// these forms:
+//
+//	min hour dom mon dow
+//	sec min hour dom mon dow
+//	sec min hour dom mon dow year
+//
+// In the first two forms, restricting both the day of the month (dom) and the day of the week (dow) is an error, unless
+// opts.Or or opts.And is true.
 //
 // The error is of type Errors, and its offsets are relative to the start of expr.
 func Parse(expr string, opts Options) (Fields, *Schedule, error) {

@@ -188,8 +188,8 @@ func TestExplainJSON(t *testing.T) {
 	if e := Explain(Definition{Expr: "0 99 * * *", Zone: "Mars/Olympus"}, after, 1); e.Valid || len(e.Errors) != 2 {
 		t.Errorf("a bad expression in a bad zone: %+v, want both problems", e)
 	}
-	if e := Explain(Definition{Expr: "* * * * * *"}, after, 1e9); len(e.Next) != maxExplained {
-		t.Errorf("%d instants, want %d", len(e.Next), maxExplained)
+	if e := Explain(Definition{Expr: "* * * * * *"}, after, 1e9); len(e.Next) != maxExplanationItems {
+		t.Errorf("%d instants, want %d", len(e.Next), maxExplanationItems)
 	}
 }
 

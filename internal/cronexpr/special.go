@@ -5,13 +5,15 @@ import (
 	"strings"
 )
 
-// isDomSpecial reports whether a lowercase dom item looks like L, LW, Zn, Za-b or nW. Weekday names do not.
-func isDomSpecial(lower string) bool {
+// isSpecialDayOfMonth reports whether a lowercase day-of-month item looks like a special form, such as L, LW, Z3, Z0-3
+// or 15W. It returns false for weekday names.
+func isSpecialDayOfMonth(lower string) bool {
 	return strings.HasPrefix(lower, "l") || strings.HasPrefix(lower, "z") || strings.HasSuffix(lower, "w")
 }
 
-// isDowSpecial reports whether a lowercase dow item looks like Ln, Ln-m, nL or n#k.
-func isDowSpecial(lower string) bool {
+// isSpecialDayOfWeek reports whether a lowercase day-of-week item looks like a special form, such as L5, L1-5, 5L or
+// 5#2.
+func isSpecialDayOfWeek(lower string) bool {
 	hasTrailingL := strings.HasSuffix(lower, "l") && lower != "jul" && lower != "april"
 	return strings.HasPrefix(lower, "l") || hasTrailingL || strings.Contains(lower, "#")
 }
@@ -19,32 +21,32 @@ func isDowSpecial(lower string) bool {
 const domHint = `"L" is the last day, "Z3" three days before it, "Z0-3" the last four, ` +
 	`"15W" the working day nearest to the 15th, "LW" the last working day`
 
-func (p *fieldParser) parseDomSpecial(lower, text string, offset int) (item, bool) {
+func (p *fieldParser) parseSpecialDayOfMonth(lower, text string, offset int) (fieldItem, bool) {
 	switch {
 	case lower == "l":
-		return item{kind: kindLast}, true
+		return fieldItem{kind: kindLast}, true
 	case lower == "lw":
-		return item{kind: kindLastWorkday}, true
+		return fieldItem{kind: kindLastWorkday}, true
 	case lower[0] == 'z':
-		return p.parseBeforeLast(lower, text, offset)
+		return p.parseDaysBeforeMonthEnd(lower, text, offset)
 	case strings.HasPrefix(lower, "l-") && !strings.HasSuffix(lower, "w"):
 		p.addError(offset, text, "days before the last are written with Z", fmt.Sprintf("write %q", "Z"+lower[2:]))
-		return item{}, false
+		return fieldItem{}, false
 	case lower[0] == 'l':
 		p.addError(offset, text, "only W may follow the L",
 			`write "LW" for the last working day, "Z1" for the day before the last`)
-		return item{}, false
+		return fieldItem{}, false
 	}
 	n, ok := parseDigits(lower[:len(lower)-1])
 	if !ok || lower == "w" {
 		p.addError(offset, text, "nW needs one day of the month before the W", domHint)
-		return item{}, false
+		return fieldItem{}, false
 	}
-	return item{kind: kindNearestWorkday, lo: n}, p.checkRange(n, text[:len(text)-1], offset)
+	return fieldItem{kind: kindNearestWorkday, lo: n}, p.checkRange(n, text[:len(text)-1], offset)
 }
 
-// parseBeforeLast parses Zn and Za-b, which count days before the last day of the month.
-func (p *fieldParser) parseBeforeLast(lower, text string, offset int) (item, bool) {
+// parseDaysBeforeMonthEnd parses forms such as Z3 and Z0-3, which count days before the last day of the month.
+func (p *fieldParser) parseDaysBeforeMonthEnd(lower, text string, offset int) (fieldItem, bool) {
 	from, to, isRange := strings.Cut(lower[1:], "-")
 	lo, ok := parseDigits(from)
 	hi, hiOK := lo, ok
@@ -59,17 +61,17 @@ func (p *fieldParser) parseBeforeLast(lower, text string, offset int) (item, boo
 	case lo > hi:
 		p.addError(offset, text, "the range runs backwards", fmt.Sprintf("write %q", "Z"+formatRange(hi, lo)))
 	default:
-		return item{kind: kindBeforeLast, lo: lo, hi: hi}, true
+		return fieldItem{kind: kindBeforeLast, lo: lo, hi: hi}, true
 	}
-	return item{}, false
+	return fieldItem{}, false
 }
 
 const dowHint = `"L5" or "5L" is the last Friday, "L1-5" the last of each day from Monday to Friday, ` +
 	`"5#2" the second Friday`
 
-func (p *fieldParser) parseDowSpecial(lower, text string, offset int) (item, bool) {
+func (p *fieldParser) parseSpecialDayOfWeek(lower, text string, offset int) (fieldItem, bool) {
 	if strings.Contains(lower, "#") {
-		return p.parseNthDow(lower, text, offset)
+		return p.parseNthWeekday(lower, text, offset)
 	}
 	body := text[1:]
 	bodyOffset := offset + 1
@@ -82,32 +84,32 @@ func (p *fieldParser) parseDowSpecial(lower, text string, offset int) (item, boo
 	switch {
 	case body == "" || strings.ContainsAny(body, "/*"):
 		p.addError(offset, text, "L needs a weekday, or a range of them, in dow", dowHint)
-		return item{}, false
+		return fieldItem{}, false
 	case hasLeadingL && strings.ContainsAny(lower[1:], "abcdefghijklmnopqrstuvwxyz"):
 		p.addError(offset, text, "days after the L are numbers", dowHint)
-		return item{}, false
+		return fieldItem{}, false
 	}
 	it, isRange, ok := p.parseBounds(body, bodyOffset)
 	it.kind = kindLastDow
-	if !ok || !p.checkOrder(it, body, bodyOffset) {
-		return item{}, false
+	if !ok || !p.checkRangeAscending(it, body, bodyOffset) {
+		return fieldItem{}, false
 	}
 	if isRange && !hasLeadingL {
 		p.addError(offset, text, "a range of last weekdays begins with the L",
 			fmt.Sprintf("write %q", "L"+formatRange(it.lo, it.hi)))
-		return item{}, false
+		return fieldItem{}, false
 	}
 	return it, true
 }
 
-// parseNthDow parses n#k, which is the kth occurrence of weekday n in the month.
-func (p *fieldParser) parseNthDow(lower, text string, offset int) (item, bool) {
+// parseNthWeekday parses a form such as 5#2, which is the second Friday (weekday 5) of the month.
+func (p *fieldParser) parseNthWeekday(lower, text string, offset int) (fieldItem, bool) {
 	day, count, _ := strings.Cut(lower, "#")
 	k, ok := parseDigits(count)
 	if day == "" || !ok || k < 1 || k > 5 {
 		p.addError(offset, text, "n#k needs a weekday and a count from 1 to 5", dowHint)
-		return item{}, false
+		return fieldItem{}, false
 	}
 	n, ok := p.parseValue(text[:len(day)], offset)
-	return item{kind: kindNthDow, lo: n, hi: k}, ok
+	return fieldItem{kind: kindNthDow, lo: n, hi: k}, ok
 }

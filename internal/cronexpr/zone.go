@@ -7,9 +7,9 @@ import (
 
 // zonePeriod is a range [start, end) of Unix seconds during which a time zone's UTC offset does not change.
 //
-// Schedules handle a change of offset in one of two ways. An interval schedule, whose sec, min or hour field starts
-// with `*`, is due whenever the wall clock matches. Any other schedule is a fixed-time schedule, which runs once where
-// an interval schedule would run never or twice:
+// Schedules handle a change of offset, such as daylight saving time, in one of two ways. An interval schedule has a
+// second, minute or hour field that starts with `*`, and is due whenever the wall clock matches. Any other schedule is
+// a fixed-time schedule, and follows two rules:
 //   - If the change skips matching wall times, the schedule is due once, at the moment of the change.
 //   - If the change repeats wall times, they do not match a second time.
 //
@@ -21,10 +21,11 @@ type zonePeriod struct {
 }
 
 const (
-	// maxClockShift is the largest change of offset, in seconds, for which fixed-time schedules are adjusted.
+	// maxClockShift is the largest clock change, in seconds, for which a schedule with fixed times of day is adjusted
+	// (see zonePeriod).
 	maxClockShift = 3 * 60 * 60
-	// maxOffsetDiff exceeds the difference between any two UTC offsets, in seconds. All offsets are within 16 hours of
-	// UTC.
+	// maxOffsetDiff is an upper bound on the difference between any two UTC offsets, in seconds. All offsets are within
+	// 16 hours of UTC.
 	maxOffsetDiff = 32 * 60 * 60
 )
 
@@ -41,7 +42,7 @@ func (s *Schedule) NextUnix(after int64) (int64, bool) {
 	}
 	for period := s.cachedZonePeriodAt(candidate); ; period = zonePeriodAt(s.loc, candidate) {
 		if s.fixedTime {
-			if candidate == period.start && s.skippedTimeMatches(period) {
+			if candidate == period.start && s.matchesTimeSkippedByClockChange(period) {
 				return candidate, true
 			}
 			candidate = max(candidate, period.start+period.repeatedSeconds())
@@ -72,22 +73,23 @@ func (s *Schedule) Due(unix int64) bool {
 		return false
 	}
 	if s.constantOffset {
-		return s.wallMatches(unix + s.offset)
+		return s.matchesWallSecond(unix + s.offset)
 	}
 	period := s.cachedZonePeriodAt(unix)
 	if s.fixedTime {
-		if unix == period.start && s.skippedTimeMatches(period) {
+		if unix == period.start && s.matchesTimeSkippedByClockChange(period) {
 			return true
 		}
 		if unix < period.start+period.repeatedSeconds() {
 			return false
 		}
 	}
-	return s.wallMatches(unix + period.offset)
+	return s.matchesWallSecond(unix + period.offset)
 }
 
-// skippedTimeMatches reports whether the schedule matches a wall time that the clock skipped at the start of period.
-func (s *Schedule) skippedTimeMatches(period zonePeriod) bool {
+// matchesTimeSkippedByClockChange reports whether the schedule matches a local time that was skipped when clocks went
+// forward at the start of the period.
+func (s *Schedule) matchesTimeSkippedByClockChange(period zonePeriod) bool {
 	if shift := period.offset - period.prevOffset; shift <= 0 || shift > maxClockShift {
 		return false
 	}
@@ -95,8 +97,8 @@ func (s *Schedule) skippedTimeMatches(period zonePeriod) bool {
 	return ok && wall < period.start+period.offset
 }
 
-// repeatedSeconds returns for how many seconds after z.start the clock repeats earlier wall times. It returns 0 if the
-// clock went back by more than maxClockShift.
+// repeatedSeconds returns how many seconds of local time repeat because clocks went back at the start of the period. It
+// returns 0 if they went back by more than maxClockShift.
 func (z zonePeriod) repeatedSeconds() int64 {
 	if shift := z.prevOffset - z.offset; shift > 0 && shift <= maxClockShift {
 		return shift
@@ -114,8 +116,9 @@ func (s *Schedule) cachedZonePeriodAt(unix int64) zonePeriod {
 	return period
 }
 
-// zonePeriodAt returns a period that contains the given time. The offset does not necessarily change at its ends,
-// because the time package also ends a period at the end of a year and when only the zone's name changes.
+// zonePeriodAt returns a period with a constant UTC offset that contains the given time. The neighboring periods may
+// have the same offset, because the time package also ends a period at the end of a year, or when only the zone's name
+// changes.
 func zonePeriodAt(loc *time.Location, unix int64) zonePeriod {
 	t := time.Unix(unix, 0).In(loc)
 	start, end := t.ZoneBounds()

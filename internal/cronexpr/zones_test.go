@@ -139,11 +139,11 @@ func referenceDue(s *Schedule, period zonePeriod, unix, offset int64) bool {
 	interval := texts[0][0] == '*' || texts[1][0] == '*' || texts[2][0] == '*'
 	shift := period.offset - period.prevOffset
 	if interval || max(shift, -shift) > 3*3600 {
-		return s.wallMatches(unix + offset)
+		return s.matchesWallSecond(unix + offset)
 	}
 	if unix == period.start {
 		for wall := unix + period.prevOffset; wall < unix+period.offset; wall++ {
-			if s.wallMatches(wall) {
+			if s.matchesWallSecond(wall) {
 				return true
 			}
 		}
@@ -151,7 +151,7 @@ func referenceDue(s *Schedule, period zonePeriod, unix, offset int64) bool {
 	if wall := unix + offset; unix >= period.start && wall < period.start+period.prevOffset {
 		return false
 	}
-	return s.wallMatches(unix + offset)
+	return s.matchesWallSecond(unix + offset)
 }
 
 // TestNextBeyondZoneTable covers the last day of leap years beyond the zone's transition table, for which the time

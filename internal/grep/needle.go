@@ -9,7 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// maxNeedles limits the number of alternatives in the prefilter, which searches for them one at a time.
+// maxNeedles limits the number of literal strings that [Pattern.May] looks for, because it searches for them one at a
+// time.
 const maxNeedles = 32
 
 // needle is a byte string to search for. To ignore case, it masks the bits in which upper and lower case differ.
@@ -18,8 +19,8 @@ type needle struct {
 	exact      bool   // the needle matches its source literal and nothing else
 }
 
-// requiredNeedles returns needles such that every match of re contains at least one of them. It returns nil if it can't
-// find such a set.
+// requiredNeedles returns a set of literal strings (needles) for ruling out text quickly: every match of re contains at
+// least one of them. It returns nil if it can't find such a set.
 func requiredNeedles(re *syntax.Regexp) (best []needle) {
 	switch re.Op {
 	case syntax.OpLiteral:
@@ -57,20 +58,21 @@ func minNeedleLength(needles []needle) int {
 	return len(slices.MinFunc(needles, func(a, b needle) int { return len(a.text) - len(b.text) }).text)
 }
 
-// newNeedle returns a needle for the longest part of literal whose characters have the same byte length in every case
-// variant.
-func newNeedle(literal []rune, fold bool) needle {
+// newNeedle returns a needle (a byte string to search for) for a literal. When case is ignored, a needle can't hold
+// characters whose upper and lower case differ in byte length. It then covers the longest part of the literal without
+// such characters.
+func newNeedle(literal []rune, ignoreCase bool) needle {
 	var best needle
 	part := needle{exact: true}
 	for _, r := range literal {
-		text, mask, ok := caseMask(r, fold)
+		text, mask, ok := encodeWithCaseMask(r, ignoreCase)
 		if !ok {
 			part, best.exact = needle{}, false
 			continue
 		}
 		part.text = append(part.text, text...)
 		part.mask = append(part.mask, mask...)
-		part.exact = part.exact && (!fold || r < utf8.RuneSelf)
+		part.exact = part.exact && (!ignoreCase || r < utf8.RuneSelf)
 		if len(part.text) > len(best.text) {
 			best = part
 		}
@@ -78,13 +80,14 @@ func newNeedle(literal []rune, fold bool) needle {
 	return best
 }
 
-// caseMask returns the UTF-8 bytes of r, and a mask of the bits in which its case variants differ. The masked bits are
-// set in text. ok is false if a mask can't represent r. The Kelvin sign and the long s are not treated as variants of k
-// and s.
-func caseMask(r rune, fold bool) (text, mask []byte, ok bool) {
+// encodeWithCaseMask prepares r for a case-insensitive comparison of bytes. mask has the bits in which the case
+// variants of r differ, and text is r in UTF-8 with those bits set. ok is false if a mask can't represent r.
+//
+// The Kelvin sign and the long s are not treated as variants of k and s.
+func encodeWithCaseMask(r rune, ignoreCase bool) (text, mask []byte, ok bool) {
 	text = utf8.AppendRune(nil, r)
 	mask = make([]byte, len(text))
-	for other := unicode.SimpleFold(r); fold && other != r; other = unicode.SimpleFold(other) {
+	for other := unicode.SimpleFold(r); ignoreCase && other != r; other = unicode.SimpleFold(other) {
 		encoded := utf8.AppendRune(nil, other)
 		if len(encoded) == len(text) {
 			for i := range text {
@@ -111,7 +114,7 @@ func (n *needle) index(s []byte) int {
 	last := len(n.text) - 1
 	i := 0
 	for ; i+last+16 <= len(s); i++ {
-		skipped, found := findCandidate(s[i:len(s)-last], s[i+last:], n.text[0], n.mask[0], n.text[last], n.mask[last])
+		skipped, found := findCandidateOffset(s[i:len(s)-last], s[i+last:], n.text[0], n.mask[0], n.text[last], n.mask[last])
 		i += skipped
 		if !found {
 			break
@@ -128,19 +131,21 @@ func (n *needle) index(s []byte) int {
 	return -1
 }
 
-// findCandidate returns the first offset at which firsts matches the needle's first byte and lasts matches its last
-// byte. It compares 16 offsets at a time. If it finds no candidate, it returns the offset of the remaining bytes, which
-// the caller must check.
-func findCandidate(firsts, lasts []byte, first, firstMask, last, lastMask byte) (offset int, found bool) {
+// findCandidateOffset quickly finds the first offset at which a search string might match, by comparing only its first
+// and last byte. For each offset i, startBytes[i] and endBytes[i] are the two input bytes to compare.
+//
+// It tests 16 offsets at a time. If it finds no candidate, it returns the first untested offset, and the caller must
+// check the rest.
+func findCandidateOffset(startBytes, endBytes []byte, first, firstMask, last, lastMask byte) (offset int, found bool) {
 	firstWord := lowBits * uint64(first)
 	firstMaskWord := lowBits * uint64(firstMask)
 	lastWord := lowBits * uint64(last)
 	lastMaskWord := lowBits * uint64(lastMask)
-	lasts = lasts[:len(firsts)]
+	endBytes = endBytes[:len(startBytes)]
 	i := 0
-	for ; i <= len(firsts)-16; i += 16 {
-		a := (*[16]byte)(firsts[i : i+16])
-		b := (*[16]byte)(lasts[i : i+16])
+	for ; i <= len(startBytes)-16; i += 16 {
+		a := (*[16]byte)(startBytes[i : i+16])
+		b := (*[16]byte)(endBytes[i : i+16])
 		x := (binary.LittleEndian.Uint64(a[:8]) | firstMaskWord ^ firstWord) |
 			(binary.LittleEndian.Uint64(b[:8]) | lastMaskWord ^ lastWord)
 		y := (binary.LittleEndian.Uint64(a[8:]) | firstMaskWord ^ firstWord) |

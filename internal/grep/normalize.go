@@ -31,17 +31,17 @@ func AppendNormalized(dst []byte, line, machine string) []byte {
 		case !isAlnum(c):
 			dst = append(dst, c)
 		default:
-			n = addressLength(rest)
+			n = leadingAddressLength(rest)
 			if n > 0 {
-				dst = appendNumber(dst, start)
+				dst = appendNumberPlaceholder(dst, start)
 				break
 			}
 			n = wordLength(rest)
 			isTempSuffix := strings.HasSuffix(line[:i], "/tmp.") // mktemp appends random characters to this prefix
-			if isID(rest[:n]) || isDate(rest) || isTempSuffix {
-				dst = appendNumber(dst, start)
+			if looksLikeNumberOrID(rest[:n]) || startsWithDate(rest) || isTempSuffix {
+				dst = appendNumberPlaceholder(dst, start)
 			} else {
-				dst = appendWord(dst, rest[:n])
+				dst = appendWordMaskingDigits(dst, rest[:n])
 			}
 		}
 		i += n
@@ -53,12 +53,12 @@ func isDigit(c byte) bool { return c-'0' < 10 }
 func isHex(c byte) bool   { return isDigit(c) || c|0x20-'a' < 6 }
 func isAlnum(c byte) bool { return isDigit(c) || c|0x20-'a' < 26 }
 
-// hasWordPrefix reports whether s starts with name, and name is not just the start of a longer word.
-func hasWordPrefix(s, name string) bool {
-	if name == "" || s[0] != name[0] || !strings.HasPrefix(s, name) {
+// hasWordPrefix reports whether s starts with the given word, and no letter or digit follows it.
+func hasWordPrefix(s, word string) bool {
+	if word == "" || s[0] != word[0] || !strings.HasPrefix(s, word) {
 		return false
 	}
-	return len(s) == len(name) || !isAlnum(s[len(name)])
+	return len(s) == len(word) || !isAlnum(s[len(word)])
 }
 
 func wordLength(s string) (n int) {
@@ -68,8 +68,9 @@ func wordLength(s string) (n int) {
 	return n
 }
 
-// addressLength returns the length of the UUID, MAC address or IPv6 address at the start of s, or 0 if there is none.
-func addressLength(s string) (length int) {
+// leadingAddressLength returns the length of the UUID, MAC address or IPv6 address at the start of s, or 0 if there is
+// none.
+func leadingAddressLength(s string) (length int) {
 	const maxLength = 64
 	separators, hasDigit := 0, false
 	for i := 0; i < min(len(s), maxLength); i++ {
@@ -90,8 +91,9 @@ func addressLength(s string) (length int) {
 	return length
 }
 
-// isID reports whether word is a number with an optional unit, a hash, or a random mix of letters and digits.
-func isID(word string) bool {
+// looksLikeNumberOrID reports whether word is a number with an optional unit, a hash, or a random mix of letters and
+// digits.
+func looksLikeNumberOrID(word string) bool {
 	if isDigit(word[0]) {
 		return true
 	}
@@ -107,9 +109,9 @@ func isID(word string) bool {
 	return isHash || isRandom
 }
 
-// isDate reports whether s starts with an abbreviated day or month name that is followed by a number, as in
+// startsWithDate reports whether s starts with an abbreviated day or month name that is followed by a number, as in
 // "Mon Jan 2".
-func isDate(s string) bool {
+func startsWithDate(s string) bool {
 	const names = "Mon Tue Wed Thu Fri Sat Sun Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec "
 	for range 2 {
 		if s == "" || s[0]-'A' >= 26 || wordLength(s) != 3 || !strings.Contains(names, s[:3]) {
@@ -123,17 +125,17 @@ func isDate(s string) bool {
 	return false
 }
 
-// appendNumber appends "#" to the line that starts at dst[start]. Numbers that are separated only by punctuation are
-// merged, so 5, 5.25, 1,024 and 10.0.0.1:443 all become a single "#".
-func appendNumber(dst []byte, start int) []byte {
+// appendNumberPlaceholder appends "#" in place of a number to the line that begins at dst[start]. Numbers that are
+// separated only by punctuation share one placeholder, so "5.25", "1,024" and "10.0.0.1:443" each become a single "#".
+func appendNumberPlaceholder(dst []byte, start int) []byte {
 	if before := bytes.TrimRight(dst[start:], ".,:/+- "); bytes.HasSuffix(before, []byte{'#'}) {
 		return dst[:start+len(before)]
 	}
 	return append(dst, '#')
 }
 
-// appendWord appends a word that starts with a letter, replacing each number in it with "#".
-func appendWord(dst []byte, word string) []byte {
+// appendWordMaskingDigits appends a word, replacing each number in it with "#". The word must start with a letter.
+func appendWordMaskingDigits(dst []byte, word string) []byte {
 	for i := range len(word) {
 		if !isDigit(word[i]) {
 			dst = append(dst, word[i])

@@ -16,8 +16,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// MaxPatternBytes is the maximum length of a search text, in bytes. When a very long line is searched in parts, the
-// parts overlap by more than this.
+// MaxPatternBytes is the maximum length of a search text, in bytes. A very long line is searched in parts that overlap
+// by more than this length.
 const MaxPatternBytes = 1000
 
 // Pattern is a compiled search that matches lines. It is safe for concurrent use.
@@ -90,8 +90,9 @@ func (p *Pattern) matchOffset(line []byte) int {
 	return 0
 }
 
-// Excerpt returns the part of a matching line to show to the user, without escape sequences or control characters. For
-// a progress bar, that is the update that matched. For a long line, it is about maxBytes around the match.
+// Excerpt returns the part of a matching line to show to the user, without escape sequences or control characters. If
+// the line is a progress bar redrawn with carriage returns, the excerpt is the update that matched. If the line is
+// long, the excerpt is about maxBytes around the match.
 func (p *Pattern) Excerpt(line []byte, maxBytes int) string {
 	line = bytes.TrimSuffix(line, []byte{'\r'})
 	if bytes.IndexByte(line, '\r') >= 0 {

@@ -17,9 +17,10 @@ type Scan struct {
 	WantsRun func(run uint64) bool
 	// OnMatch is called for each matching line, in no particular order.
 	OnMatch func(Line)
-	// OnProgress is called once all lines of the runs with numbers above run have been found, and reports whether to
-	// continue. The first call happens when the scan is ready to start, and the last call has run 0.
-	OnProgress func(run uint64) bool
+	// OnProgress is told how far the scan has come, and reports whether to continue. At each call, all matches in the
+	// runs numbered above runNum have been found. The first call happens when the scan is ready to start, and the last
+	// call passes 0.
+	OnProgress func(runNum uint64) bool
 }
 
 // Line is a line of output that matched.

@@ -13,25 +13,27 @@ import (
 // TargetTypes lists the target types that this package supports.
 var TargetTypes = []string{"glob", "list", "pcre"}
 
-// Machines returns the machines that a target expression selects, following Salt's rules. A glob must match the whole
-// ID of a simulated machine, and a pcre must match the beginning. A list may name any machine, simulated or not.
+// Machines returns the machines that a target expression selects, following Salt's rules:
+//   - A glob must match the whole ID of a simulated machine.
+//   - A pcre (regular expression) must match the beginning of the ID.
+//   - A list may name any machine, simulated or not.
 //
-// The error does not depend on simulated, so callers can pass nil to validate an expression.
-func Machines(simulated []string, targetType string, targets []string) ([]string, error) {
+// To only validate an expression, pass nil for simulatedMachines. The error is the same.
+func Machines(simulatedMachines []string, targetType string, targets []string) ([]string, error) {
 	expr := strings.Join(targets, ",")
 	switch targetType {
 	case "list":
 		return parseList(expr), nil
 	case "glob", "":
 		if !strings.ContainsAny(expr, "*?[") { // most globs name a single machine
-			if slices.Contains(simulated, expr) {
+			if slices.Contains(simulatedMachines, expr) {
 				return []string{expr}, nil
 			}
 			return nil, nil
 		}
-		return filterByPattern(simulated, targetType, expr, globToRegexp(expr)+`$`)
+		return filterByPattern(simulatedMachines, targetType, expr, globToRegexp(expr)+`$`)
 	case "pcre":
-		return filterByPattern(simulated, targetType, expr, expr)
+		return filterByPattern(simulatedMachines, targetType, expr, expr)
 	default:
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid,
 			"the local launcher can't match target_type %s", targetType).
@@ -52,7 +54,7 @@ func parseList(expr string) []string {
 	return slices.Compact(names)
 }
 
-// filterByPattern returns the machines whose ID begins with a match of the regular expression pattern. targetType and
+// filterByPattern returns the machines whose ID matches the regular expression pattern at its beginning. targetType and
 // expr are used only in the error message.
 func filterByPattern(machines []string, targetType, expr, pattern string) ([]string, error) {
 	re, err := regexp.Compile(pattern)

@@ -50,7 +50,8 @@ var prefixCommands = map[string]prefixCommand{
 
 var sshCommand = prefixCommand{"BbcDEeFIiJLlmOopQRSWw", 1}
 
-// stripOwnArgs removes the prefix command's own arguments from args, and returns the command that it runs.
+// stripOwnArgs removes the arguments that belong to a program such as sudo or nice itself, and returns the command that
+// the program runs.
 func (c prefixCommand) stripOwnArgs(args []string) []string {
 	for remaining := c.positionalArgs; len(args) > 0; args = args[1:] {
 		arg := args[0]
@@ -70,8 +71,8 @@ func (c prefixCommand) stripOwnArgs(args []string) []string {
 	return nil
 }
 
-// effectiveCommand strips all prefix commands from args. It returns the base name of the program that finally runs,
-// followed by its arguments.
+// effectiveCommand returns the command that args finally runs, after removing prefixes such as sudo and nice. The
+// result is the program's base name followed by its arguments.
 func effectiveCommand(args []string) []string {
 	for len(args) > 0 {
 		name := path.Base(args[0])
@@ -87,9 +88,9 @@ func effectiveCommand(args []string) []string {
 // shells lists the programs that run a script passed with -c.
 var shells = []string{"sh", "bash", "dash", "ash", "ksh", "zsh", "su", "runuser", "flock"}
 
-// innerScript returns the script that a command passes to another shell, either with -c or through ssh. ok is false if
-// there is no such script, or if that shell is started with pipefail.
-func innerScript(args []string) (script string, ok bool) {
+// nestedShellScript returns the script that a command passes to another shell, either with -c or through ssh. ok is
+// false if there is no such script, or if the other shell is started with the pipefail option.
+func nestedShellScript(args []string) (script string, ok bool) {
 	if command := effectiveCommand(args); len(command) > 0 && command[0] == "ssh" {
 		script = strings.Join(sshCommand.stripOwnArgs(command[1:]), " ")
 		return script, strings.Contains(script, "|")

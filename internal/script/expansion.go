@@ -27,12 +27,12 @@ var (
 		`^(?:(?:~|%h|\$\{?(?:HOME|PATH|USER|LOGNAME|PWD|TMPDIR)\}?)?(?:/[\w.+-]+)*/?(?::|$))+$`)
 )
 
-// FindUnexpanded looks for shell syntax in the value of an environment variable that no shell will expand. A $ may be a
-// literal, as in a password, so it reports only clear cases. isDefined reports whether a name is another variable of
-// the same job.
+// FindUnexpanded detects shell syntax, such as $HOME or ~, in an environment variable's value, where no shell will
+// expand it. It reports only clear cases, because a $ may be meant literally, as in a password. isDefined reports
+// whether the job defines a variable with a given name.
 //
-// found describes the syntax, and fix is a command prefix that sets the variable as intended. Both are empty if the
-// value has no such syntax.
+// The first result describes the syntax. The second is shell code to put before the command, which sets the variable as
+// intended. Both are empty if the value has no such syntax.
 func FindUnexpanded(name, value string, isDefined func(name string) bool) (found, fix string) {
 	for _, m := range variablePattern.FindAllStringSubmatch(value, -1) {
 		referenced := cmp.Or(m[1], m[2])
@@ -62,7 +62,8 @@ func FindUnexpanded(name, value string, isDefined func(name string) bool) (found
 	return found, "export " + name + `="` + shown + `"; …`
 }
 
-// isKnownVariable reports whether name is a variable of the job, of Saltpeter, or one of wellKnownVariables.
+// isKnownVariable reports whether the named environment variable is defined by the job, has Saltpeter's SP_ prefix, or
+// is listed in wellKnownVariables.
 func isKnownVariable(name string, isDefined func(name string) bool) bool {
 	return isDefined(name) || strings.HasPrefix(name, "SP_") || slices.Contains(wellKnownVariables, name)
 }

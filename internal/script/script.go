@@ -32,7 +32,7 @@ func FindHiddenFailure(command string) (HiddenFailure, bool) {
 	if !strings.Contains(command, "|") {
 		return HiddenFailure{}, false
 	}
-	var finder pipeFinder
+	var finder hiddenFailureFinder
 	if stmts := parseScript(command); !handlesPipeFailures(stmts) {
 		finder.visitStmts(stmts, false)
 	}
@@ -71,17 +71,17 @@ func handlesPipeFailures(stmts []*syntax.Stmt) (handles bool) {
 	return handles
 }
 
-// pipeFinder walks a script until it finds a pipeline that hides a failure.
-type pipeFinder struct{ found HiddenFailure }
+// hiddenFailureFinder walks a script until it finds a pipeline that hides a failure.
+type hiddenFailureFinder struct{ found HiddenFailure }
 
 // visitStmts searches a sequence of statements. hasLaterCommands is true if more commands run after the sequence.
-func (f *pipeFinder) visitStmts(stmts []*syntax.Stmt, hasLaterCommands bool) {
+func (f *hiddenFailureFinder) visitStmts(stmts []*syntax.Stmt, hasLaterCommands bool) {
 	for i, stmt := range stmts {
 		f.visitStmt(stmt, hasLaterCommands || i < len(stmts)-1)
 	}
 }
 
-func (f *pipeFinder) visitStmt(stmt *syntax.Stmt, hasLaterCommands bool) {
+func (f *hiddenFailureFinder) visitStmt(stmt *syntax.Stmt, hasLaterCommands bool) {
 	if f.found.Program != "" || stmt == nil || stmt.Background {
 		return
 	}
@@ -91,7 +91,7 @@ func (f *pipeFinder) visitStmt(stmt *syntax.Stmt, hasLaterCommands bool) {
 	case *syntax.CallExpr:
 		if len(cmd.Args) == 0 {
 			f.visitAssignment(cmd, hasLaterCommands)
-		} else if inner, ok := innerScript(callArgs(cmd)); ok {
+		} else if inner, ok := nestedShellScript(callArgs(cmd)); ok {
 			f.found, _ = FindHiddenFailure(inner)
 			f.found.HasLaterCommands = f.found.HasLaterCommands || hasLaterCommands
 		}
@@ -120,9 +120,9 @@ func (f *pipeFinder) visitStmt(stmt *syntax.Stmt, hasLaterCommands bool) {
 	}
 }
 
-// visitAssignment searches the command substitutions in a variable assignment, because x=$(a | b) has the exit code of
-// b.
-func (f *pipeFinder) visitAssignment(call *syntax.CallExpr, hasLaterCommands bool) {
+// visitAssignment searches the command substitutions in a variable assignment for hidden failures. For example,
+// x=$(dump | gzip) has only the exit code of gzip.
+func (f *hiddenFailureFinder) visitAssignment(call *syntax.CallExpr, hasLaterCommands bool) {
 	syntax.Walk(call, func(n syntax.Node) bool {
 		inner, ok := n.(*syntax.CmdSubst)
 		if ok {
@@ -132,12 +132,12 @@ func (f *pipeFinder) visitAssignment(call *syntax.CallExpr, hasLaterCommands boo
 	})
 }
 
-func (f *pipeFinder) visitBinary(cmd *syntax.BinaryCmd, hasLaterCommands bool) {
+func (f *hiddenFailureFinder) visitBinary(cmd *syntax.BinaryCmd, hasLaterCommands bool) {
 	isPipe := cmd.Op == syntax.Pipe || cmd.Op == syntax.PipeAll
 	// With "|| true", the script ignores a failure on purpose.
 	ignoresFailure := cmd.Op == syntax.OrStmt && isCallTo(cmd.Y, "true", ":")
-	if isPipe && !mayStopReading(cmd.Y) {
-		f.found = HiddenFailure{firstFallibleProgram(cmd.X), hasLaterCommands}
+	if isPipe && !mayStopReadingEarly(cmd.Y) {
+		f.found = HiddenFailure{firstImportantProgram(cmd.X), hasLaterCommands}
 		if f.found.Program != "" {
 			return
 		}
@@ -147,9 +147,9 @@ func (f *pipeFinder) visitBinary(cmd *syntax.BinaryCmd, hasLaterCommands bool) {
 	f.visitStmt(cmd.Y, hasLaterCommands)
 }
 
-// mayStopReading reports whether the last command of a pipeline may exit before reading all its input, as head does.
-// That kills the preceding command, which is not a real failure.
-func mayStopReading(last *syntax.Stmt) bool {
+// mayStopReadingEarly reports whether the last command of a pipeline may exit before reading all its input, as head
+// does. The preceding command is then killed, but has not really failed.
+func mayStopReadingEarly(last *syntax.Stmt) bool {
 	call, ok := last.Cmd.(*syntax.CallExpr)
 	if !ok {
 		return false
@@ -166,9 +166,10 @@ func mayStopReading(last *syntax.Stmt) bool {
 	})
 }
 
-// firstFallibleProgram returns the first program in part of a pipeline whose failure matters, or "" if there is none.
-func firstFallibleProgram(part *syntax.Stmt) (name string) {
-	syntax.Walk(part, func(n syntax.Node) bool {
+// firstImportantProgram returns the first program in pipelineStage whose failure would matter, unlike that of echo or
+// grep. It returns "" if there is none.
+func firstImportantProgram(pipelineStage *syntax.Stmt) (name string) {
+	syntax.Walk(pipelineStage, func(n syntax.Node) bool {
 		if name != "" {
 			return false
 		}
@@ -178,15 +179,15 @@ func firstFallibleProgram(part *syntax.Stmt) (name string) {
 		case *syntax.BinaryCmd:
 			// The right side handles a failure of the left side.
 			if n.Op == syntax.OrStmt && !isCallTo(n.Y, "exit", "return", "false") {
-				name = firstFallibleProgram(n.Y)
+				name = firstImportantProgram(n.Y)
 				return false
 			}
 		case *syntax.CallExpr:
 			args := callArgs(n)
-			if inner, ok := innerScript(args); ok {
+			if inner, ok := nestedShellScript(args); ok {
 				for _, stmt := range parseScript(inner) {
 					if name == "" {
-						name = firstFallibleProgram(stmt)
+						name = firstImportantProgram(stmt)
 					}
 				}
 				return false

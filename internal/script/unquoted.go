@@ -2,9 +2,9 @@ package script
 
 import "mvdan.cc/sh/v3/syntax"
 
-// FindUnquotedVariable returns the first variable that command uses outside quotes, where the shell splits its value
-// into words. It considers only variables for which include returns true, and returns "" if there is none.
-func FindUnquotedVariable(command string, include func(name string) bool) (found string) {
+// FindUnquotedVariable returns the first variable that a shell command uses outside quotes, or "" if there is none. The
+// shell would split such a variable's value into words. Only variables that shouldCheck accepts are considered.
+func FindUnquotedVariable(command string, shouldCheck func(name string) bool) (found string) {
 	for _, stmt := range parseScript(command) {
 		syntax.Walk(stmt, func(n syntax.Node) bool {
 			call, ok := n.(*syntax.CallExpr)
@@ -14,7 +14,7 @@ func FindUnquotedVariable(command string, include func(name string) bool) (found
 			for _, word := range call.Args {
 				for _, part := range word.Parts {
 					p, ok := part.(*syntax.ParamExp)
-					if ok && found == "" && p.Param != nil && !p.Length && include(p.Param.Value) {
+					if ok && found == "" && p.Param != nil && !p.Length && shouldCheck(p.Param.Value) {
 						found = p.Param.Value
 					}
 				}

@@ -11,19 +11,20 @@ const (
 	maxWordBytes   = 64 // longer words get no suggestions
 )
 
-// Nearest returns the names that are most similar to word, ignoring case, or none if no name is close enough. A name is
-// always close enough if it starts with word, or if word is that name followed by a domain.
-func Nearest(word string, names []string) (best []string) {
-	if word == "" || len(word) > maxWordBytes {
+// Nearest returns the names that are most similar to the user's input, ignoring case, or none if no name is close
+// enough. Two kinds of name are always close enough: one that starts with the input ("web1" for "we"), and one that is
+// the input without its domain ("web1" for "web1.example.org").
+func Nearest(input string, names []string) (best []string) {
+	if input == "" || len(input) > maxWordBytes {
 		return nil
 	}
-	word = strings.ToLower(word)
-	maxDistance := max(1, len([]rune(word))/3)
+	input = strings.ToLower(input)
+	maxDistance := max(1, len([]rune(input))/3)
 	bestDistance := maxDistance
 	for _, name := range names {
 		lowerName := strings.ToLower(name)
-		dist := editDistance(word, lowerName, bestDistance)
-		if strings.HasPrefix(lowerName, word) || strings.HasPrefix(word, lowerName+".") {
+		dist := editDistance(input, lowerName, bestDistance)
+		if strings.HasPrefix(lowerName, input) || strings.HasPrefix(input, lowerName+".") {
 			dist = min(dist, maxDistance)
 		}
 		if dist < bestDistance {
@@ -46,9 +47,9 @@ func DidYouMean(word string, names []string) string {
 	return "did you mean " + strings.Join(suggestions, ", ") + "?"
 }
 
-// editDistance returns the number of insertions, deletions, substitutions and swaps of adjacent characters that turn a
-// into b (the optimal string alignment distance). If the distance exceeds maxDistance, it may stop early and return any
-// number above maxDistance.
+// editDistance returns the number of edits needed to turn one string into the other (the optimal string alignment
+// distance). An edit inserts, deletes or replaces a character, or swaps two adjacent ones. If the distance exceeds
+// maxDistance, the result may be any number above maxDistance.
 func editDistance(a, b string, maxDistance int) int {
 	from, to := []rune(a), []rune(b)
 	if lengthDiff := max(len(from)-len(to), len(to)-len(from)); lengthDiff > maxDistance {

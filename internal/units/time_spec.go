@@ -22,8 +22,8 @@ type TimeSpec struct {
 	zone       *time.Location
 }
 
-// ParseTimeSpec parses a time in one of the forms that TimeSpecHint lists. The time is in zone, unless text names
-// another zone.
+// ParseTimeSpec parses a time in one of the forms that TimeSpecHint lists. It uses the given time zone unless the text
+// names another one.
 func ParseTimeSpec(text string, now time.Time, zone *time.Location) (TimeSpec, error) {
 	text = strings.Join(strings.Fields(text), " ")
 	invalidErr := fmt.Errorf("%q is not a time", text)
@@ -42,7 +42,7 @@ func ParseTimeSpec(text string, now time.Time, zone *time.Location) (TimeSpec, e
 		"2006-01-02 15:04", "2006-01-02 15:04:05", "2006-01-02T15:04", "2006-01-02T15:04:05", "2006-01-02",
 	} {
 		if wall, err := time.Parse(layout, text); err == nil {
-			at, err := wallTimeIn(wall, zone)
+			at, err := wallTimeInZone(wall, zone)
 			return TimeSpec{fixedTime: at, zone: zone}, err
 		}
 	}
@@ -65,7 +65,7 @@ func ParseTimeSpec(text string, now time.Time, zone *time.Location) (TimeSpec, e
 	case dayName == "":
 		return m, nil
 	case isRelativeDay:
-		at, err := wallTimeIn(calendarDate(now.In(zone)).AddDate(0, 0, dayOffset).Add(m.timeOfDay), zone)
+		at, err := wallTimeInZone(calendarDate(now.In(zone)).AddDate(0, 0, dayOffset).Add(m.timeOfDay), zone)
 		return TimeSpec{fixedTime: at, zone: zone}, err
 	}
 	for day := time.Sunday; day <= time.Saturday; day++ {
@@ -77,14 +77,14 @@ func ParseTimeSpec(text string, now time.Time, zone *time.Location) (TimeSpec, e
 	return m, invalidErr
 }
 
-// calendarDate returns t's local date as midnight UTC, where date arithmetic is not affected by daylight saving time.
+// calendarDate returns midnight UTC on t's local date. In UTC, date arithmetic is not affected by daylight saving time.
 func calendarDate(t time.Time) time.Time {
 	return time.Date(t.Year(), t.Month(), t.Day(), 0, 0, 0, 0, time.UTC)
 }
 
-// wallTimeIn returns the time at which clocks in zone show the date and time of wall. It also returns an error if
-// clocks skip that time when daylight saving time begins.
-func wallTimeIn(wall time.Time, zone *time.Location) (time.Time, error) {
+// wallTimeInZone interprets a clock reading (date and time of day) as local time in the given zone. It also returns an
+// error if that local time is skipped when daylight saving time begins.
+func wallTimeInZone(wall time.Time, zone *time.Location) (time.Time, error) {
 	at := time.Date(wall.Year(), wall.Month(), wall.Day(), wall.Hour(), wall.Minute(), wall.Second(), 0, zone)
 	if at.Hour() != wall.Hour() || at.Minute() != wall.Minute() {
 		return at, fmt.Errorf("clocks in %s never show %s: they are put forward then",
@@ -113,23 +113,23 @@ func (m TimeSpec) findOccurrence(t time.Time, direction int) time.Time {
 		if m.periodDays == 7 && day.Weekday() != m.weekday {
 			continue
 		}
-		at, _ := wallTimeIn(day.Add(m.timeOfDay), m.zone) // if clocks skip this time, the result is off by an hour
+		at, _ := wallTimeInZone(day.Add(m.timeOfDay), m.zone) // if clocks skip this time, the result is off by an hour
 		if at.After(t) == (direction > 0) {
 			return at
 		}
 	}
 }
 
-// ResolveRange resolves from and until to a time range. For recurring times, it returns the first range that has not
-// ended yet. For example, 22:00 to 06:00 is the current night, even after midnight.
-func ResolveRange(from, until TimeSpec, now time.Time) (start, end time.Time) {
-	if from.IsFixed() {
-		start = from.After(now)
+// ResolveRange converts two TimeSpecs to a concrete time range. For recurring times, it returns the first range that
+// has not ended yet. For example, 22:00 to 06:00 is the current night, even after midnight.
+func ResolveRange(startSpec, endSpec TimeSpec, now time.Time) (start, end time.Time) {
+	if startSpec.IsFixed() {
+		start = startSpec.After(now)
 		if now.After(start) {
-			return start, until.After(now)
+			return start, endSpec.After(now)
 		}
-		return start, until.After(start)
+		return start, endSpec.After(start)
 	}
-	end = until.After(now)
-	return from.Before(end.Add(-1)), end
+	end = endSpec.After(now)
+	return startSpec.Before(end.Add(-1)), end
 }

@@ -27,7 +27,7 @@ func ParseDuration(text string) (time.Duration, error) {
 	}
 	total := 0.0
 	for rest != "" {
-		n, unit, after := cutNumber(rest)
+		n, unit, after := cutNumberWithUnit(rest)
 		scale, ok := unitSeconds(unit)
 		value, err := strconv.ParseFloat(n, 64)
 		if !ok || err != nil {
@@ -77,8 +77,9 @@ func secondsToDuration(s float64) (time.Duration, error) {
 	return time.Duration(math.Round(s*1e3)) * time.Millisecond, nil
 }
 
-// cutNumber splits off the leading number and unit of s. For example, it splits "5m30s" into "5", "m" and "30s".
-func cutNumber(s string) (number, unit, rest string) {
+// cutNumberWithUnit splits off the leading number and unit of s. For example, it splits "5m30s" into "5", "m" and
+// "30s".
+func cutNumberWithUnit(s string) (number, unit, rest string) {
 	i := strings.IndexFunc(s, func(r rune) bool { return (r < '0' || r > '9') && r != '.' })
 	if i < 0 {
 		return s, "", ""
@@ -113,7 +114,7 @@ var sizeUnits = map[string]float64{
 
 // ParseSize parses a number of bytes ("1048576") or a number with a unit ("1MiB", "500 kB").
 func ParseSize(text string) (int64, error) {
-	n, unit, rest := cutNumber(strings.TrimSpace(text))
+	n, unit, rest := cutNumberWithUnit(strings.TrimSpace(text))
 	scale, ok := sizeUnits[strings.ToLower(unit)]
 	value, err := strconv.ParseFloat(n, 64)
 	if !ok || err != nil || rest != "" {

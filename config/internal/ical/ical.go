@@ -27,7 +27,7 @@ type Calendar struct {
 	Warnings []Warning
 }
 
-// Warning reports the events that were ignored or may have been misread for one particular reason.
+// Warning describes a group of events that were ignored, or may have been misread, for the same reason.
 type Warning struct {
 	Line    int // line of the first such event
 	Message string
@@ -54,8 +54,8 @@ type Reader struct {
 	steps int64
 }
 
-// spend charges n steps to the budget. It returns errTooMuchWork if the budget is exceeded.
-func (r *Reader) spend(n int64) error {
+// spendSteps charges n steps to the Reader's work budget. It returns errTooMuchWork if the budget is exceeded.
+func (r *Reader) spendSteps(n int64) error {
 	r.steps += n
 	if r.steps > maxSteps {
 		return errTooMuchWork
@@ -65,15 +65,15 @@ func (r *Reader) spend(n int64) error {
 
 // Read returns the days off in text, which holds one or more calendars. Its errors are of type *Error.
 func (r *Reader) Read(text string) (*Calendar, error) {
-	c := &collector{reader: r, deltas: make([]int32, maxDay+2)}
+	c := &daysOffCollector{reader: r, deltas: make([]int32, maxDay+2)}
 	if err := parse(text, c.addCalendar); err != nil {
 		return nil, err
 	}
 	return &Calendar{Spans: c.buildSpans(), Warnings: c.warnings.toWarnings()}, nil
 }
 
-// collector accumulates the days off and the warnings of one file.
-type collector struct {
+// daysOffCollector accumulates the days off and the warnings of one file.
+type daysOffCollector struct {
 	reader *Reader
 	// deltas holds, for each day, the number of occurrences that begin on it minus those that ended the day before.
 	deltas   []int32
@@ -81,8 +81,8 @@ type collector struct {
 }
 
 // addCalendar adds the events of one VCALENDAR.
-func (c *collector) addCalendar(cal *component) error {
-	cal.events = c.removeMoved(removeSuperseded(cal.events))
+func (c *daysOffCollector) addCalendar(cal *component) error {
+	cal.events = c.removeMovedEvents(removeSupersededEvents(cal.events))
 	allCanceled := strings.EqualFold(cal.value("METHOD"), "CANCEL")
 	zone := loadZone(cal.value("X-WR-TIMEZONE"))
 	replaced := make(map[string][]dateTime) // RECURRENCE-IDs, by UID
@@ -139,7 +139,7 @@ func eventError(e *component, err error) error {
 }
 
 // addEvent adds all occurrences of e, except those that other events replace.
-func (c *collector) addEvent(e *component, zone *time.Location, replaced []dateTime, calendarMarksDaysOff bool) error {
+func (c *daysOffCollector) addEvent(e *component, zone *time.Location, replaced []dateTime, calendarMarksDaysOff bool) error {
 	t, err := readTiming(e, zone)
 	if err != nil {
 		return err
@@ -151,7 +151,7 @@ func (c *collector) addEvent(e *component, zone *time.Location, replaced []dateT
 	if t.days > 0 && (looksLikeWorkingDay(e) || lacksDayOffMark) {
 		c.warnings.add(warnLikelyWorkingDay, e)
 	}
-	removed, err := c.removedDays(e, t, replaced)
+	removed, err := c.excludedStartDays(e, t, replaced)
 	if err != nil {
 		return err
 	}
@@ -160,8 +160,8 @@ func (c *collector) addEvent(e *component, zone *time.Location, replaced []dateT
 			c.addSpan(day+t.offset, t.days)
 		}
 	}
-	for item := range listItems(e.properties["RDATE"]) {
-		extra, err := t.occurrence(item)
+	for item := range splitListProperties(e.properties["RDATE"]) {
+		extra, err := t.rdateTiming(item)
 		if err != nil {
 			return fmt.Errorf("RDATE: %w", err)
 		}
@@ -183,39 +183,41 @@ func (c *collector) addEvent(e *component, zone *time.Location, replaced []dateT
 	return err
 }
 
-// removedDays returns the start days that are excluded from e's occurrences by EXDATE, EXRULE or a replacement.
-func (c *collector) removedDays(e *component, t timing, replaced []dateTime) (map[int64]bool, error) {
+// excludedStartDays returns the days on which an occurrence of e must not start, because an EXDATE or EXRULE excludes
+// it or another event replaces it.
+func (c *daysOffCollector) excludedStartDays(e *component, t eventTiming, replaced []dateTime) (map[int64]bool, error) {
 	removed := make(map[int64]bool)
 	for _, at := range replaced {
-		removed[t.dayOf(at)] = true
+		removed[t.occurrenceStartDay(at)] = true
 	}
-	for item := range listItems(e.properties["EXDATE"]) {
+	for item := range splitListProperties(e.properties["EXDATE"]) {
 		at, err := parseDateTime(item)
 		if err != nil {
 			return nil, fmt.Errorf("EXDATE: %w", err)
 		}
-		removed[t.dayOf(at)] = true
+		removed[t.occurrenceStartDay(at)] = true
 	}
 	if _, err := c.expandRules(e, "EXRULE", t, func(day int64) { removed[day] = true }); err != nil {
 		return nil, err
 	}
 	// Charge for this work, because many events may share a UID and thus one long list of replacements.
-	return removed, c.reader.spend(int64(len(replaced) + 3*len(removed)))
+	return removed, c.reader.spendSteps(int64(len(replaced) + 3*len(removed)))
 }
 
-// expandRules calls visit with each day that matches one of e's rules of the given name, RRULE or EXRULE. It reports
-// whether a rule ends before the event starts, which is how some applications delete a series.
-func (c *collector) expandRules(e *component, name string, t timing, visit func(day int64)) (ended bool, _ error) {
+// expandRules calls visit with each day that matches one of the event's recurrence rules. propertyName is RRULE or
+// EXRULE. The ended result is true if a rule ends before the event starts, which is how some applications delete a
+// recurring event.
+func (c *daysOffCollector) expandRules(e *component, propertyName string, t eventTiming, visit func(day int64)) (ended bool, _ error) {
 	if t.days == 0 {
 		return false, nil
 	}
-	for _, p := range e.properties[name] {
+	for _, p := range e.properties[propertyName] {
 		if p.value == "" {
 			continue
 		}
 		r, err := parseRule(p.value, t)
 		if err != nil {
-			return false, fmt.Errorf("%s: %w", name, err)
+			return false, fmt.Errorf("%s: %w", propertyName, err)
 		}
 		matches, err := r.expand(c.reader, visit)
 		if err != nil {
@@ -234,7 +236,7 @@ func (c *collector) expandRules(e *component, name string, t timing, visit func(
 	return ended, nil
 }
 
-func (c *collector) addSpan(first, days int64) {
+func (c *daysOffCollector) addSpan(first, days int64) {
 	from := max(first, 0)
 	end := min(first+days, maxDay+1)
 	if from < end {
@@ -243,7 +245,7 @@ func (c *collector) addSpan(first, days int64) {
 	}
 }
 
-func (c *collector) buildSpans() (spans [][2]int64) {
+func (c *daysOffCollector) buildSpans() (spans [][2]int64) {
 	var active int32
 	for day, delta := range c.deltas {
 		if active == 0 && delta > 0 {

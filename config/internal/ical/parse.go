@@ -10,10 +10,11 @@ import (
 
 const downloadHint = "download or export the calendar again"
 
-// dateProperties are the properties that determine an event's days. A malformed one is an error.
+// dateProperties lists the iCalendar properties that determine an event's days. A malformed one is an error.
 var dateProperties = []string{"DTSTART", "DTEND", "DURATION", "RRULE", "RDATE", "EXRULE", "EXDATE", "RECURRENCE-ID"}
 
-// otherProperties are the remaining properties that the package reads. Only the first of each name is kept.
+// otherProperties lists the properties that the package reads in addition to dateProperties. If one is repeated, only
+// its first value is kept.
 var otherProperties = append([]string{
 	"UID", "SEQUENCE", "SUMMARY", "DESCRIPTION", "CATEGORIES", "STATUS", "METHOD", "X-WR-TIMEZONE", appleSpecialDay,
 }, allDayFlags...)
@@ -51,12 +52,12 @@ func (c *component) value(name string) string {
 
 var unescaper = strings.NewReplacer(`\\`, `\`, `\n`, "\n", `\N`, "\n", `\,`, ",", `\;`, ";")
 
-// text is like value, but also resolves escape sequences.
-func (c *component) text(name string) string { return unescaper.Replace(c.value(name)) }
+// unescapedValue returns the value of the first property with the given name, with its escape sequences resolved.
+func (c *component) unescapedValue(name string) string { return unescaper.Replace(c.value(name)) }
 
 // displayName returns the text that identifies an event in messages: its quoted summary, or else its line number.
 func (c *component) displayName() string {
-	if summary := c.text("SUMMARY"); summary != "" {
+	if summary := c.unescapedValue("SUMMARY"); summary != "" {
 		return fmt.Sprintf("%.60q", summary)
 	}
 	return fmt.Sprintf("in line %d", c.line)
@@ -72,9 +73,9 @@ func (p property) param(name string) string {
 	return ""
 }
 
-// listItems yields one property for each item in the comma-separated values of properties. It drops all parameters
-// except TZID.
-func listItems(properties []property) iter.Seq[property] {
+// splitListProperties splits comma-separated property values, and yields each item as a property of its own. It drops
+// all parameters except TZID.
+func splitListProperties(properties []property) iter.Seq[property] {
 	return func(yield func(property) bool) {
 		for _, p := range properties {
 			params := fmt.Sprintf(";TZID=%.100s", p.param("TZID"))
@@ -89,17 +90,18 @@ func listItems(properties []property) iter.Seq[property] {
 
 func removeSpaces(text string) string { return strings.Join(strings.Fields(text), "") }
 
-// normalizer converts all line breaks to \n, and restores the line break between files that were joined with cat.
-var normalizer = strings.NewReplacer("\r\r\n", "\n", "\r\n", "\n", "\r", "\n",
+// lineBreakNormalizer converts all line breaks to \n, and restores the line break between files that were concatenated.
+var lineBreakNormalizer = strings.NewReplacer("\r\r\n", "\n", "\r\n", "\n", "\r", "\n",
 	"END:VCALENDARBEGIN:", "END:VCALENDAR\nBEGIN:", "\uFEFFBEGIN:", "\nBEGIN:")
 
-// unfoldedLines yields the content lines of text with their line numbers. It skips blank lines.
+// unfoldedLines yields the lines of text with their line numbers. It joins continuation lines to the line that they
+// continue, and skips blank lines.
 func unfoldedLines(text string) iter.Seq2[int, string] {
 	isBlank := func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }
 	return func(yield func(int, string) bool) {
 		var unfolded []byte
 		lineNumber, firstLine := 0, 0
-		for line := range strings.SplitSeq(normalizer.Replace(text), "\n") {
+		for line := range strings.SplitSeq(lineBreakNormalizer.Replace(text), "\n") {
 			lineNumber++
 			if strings.TrimFunc(line, isBlank) == "" {
 				continue
@@ -120,8 +122,8 @@ func unfoldedLines(text string) iter.Seq2[int, string] {
 	}
 }
 
-// parseProperty splits a content line at the first colon outside quotes. If there is no such colon, it returns false
-// and a property whose name is the line's first word.
+// parseProperty parses an iCalendar line by splitting it at the first colon outside quotes. If there is no such colon,
+// it returns false, and a property named after the line's first word.
 func parseProperty(line string) (property, bool) {
 	nameEnd := strings.IndexAny(line+":", ";: \t")
 	p := property{name: strings.ToUpper(line[:nameEnd])}

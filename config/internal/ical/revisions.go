@@ -24,8 +24,9 @@ func sequenceOf(e *component) int {
 	return n
 }
 
-// removeSuperseded removes the events that a revision with a higher SEQUENCE replaces, or deletes with an EXDATE.
-func removeSuperseded(events []*component) []*component {
+// removeSupersededEvents removes each event that a later revision replaces, or deletes with an EXDATE. A later revision
+// is one with a higher SEQUENCE.
+func removeSupersededEvents(events []*component) []*component {
 	newest := make(map[revisionKey]int)
 	for _, e := range events {
 		key := revisionKeyOf(e)
@@ -34,7 +35,7 @@ func removeSuperseded(events []*component) []*component {
 			continue
 		}
 		newest[key] = max(newest[key], sequence)
-		for item := range listItems(e.properties["EXDATE"]) {
+		for item := range splitListProperties(e.properties["EXDATE"]) {
 			deleted := revisionKey{key.uid, item.value, true}
 			newest[deleted] = max(newest[deleted], sequence)
 		}
@@ -45,9 +46,10 @@ func removeSuperseded(events []*component) []*component {
 	})
 }
 
-// removeMoved removes the events that a revision with a higher SEQUENCE moved to another date, and warns about each. A
-// shared UID alone is weak evidence, so the summaries must be equal too.
-func (c *collector) removeMoved(events []*component) []*component {
+// removeMovedEvents removes each event that a later revision (one with a higher SEQUENCE) moved to another date, and
+// warns about it. Two events count as revisions only if both UID and summary are equal, because a shared UID alone is
+// weak evidence.
+func (c *daysOffCollector) removeMovedEvents(events []*component) []*component {
 	keyOf := func(e *component) (key [2]string, ok bool) {
 		_, isReplacement := e.property("RECURRENCE-ID")
 		return [2]string{e.value("UID"), e.value("SUMMARY")}, e.value("UID") != "" && !isReplacement
@@ -68,5 +70,6 @@ func (c *collector) removeMoved(events []*component) []*component {
 	})
 }
 
-// maxUIDLength bounds the cost of hashing a UID once for each EXDATE.
+// maxUIDLength is the length in bytes above which removeSupersededEvents ignores a UID. The limit bounds the cost of
+// hashing the UID once for each EXDATE.
 const maxUIDLength = 1000

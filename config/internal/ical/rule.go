@@ -10,8 +10,8 @@ import (
 	"github.com/teambition/rrule-go"
 )
 
-// rule is a recurrence rule, reduced to whole days. A nil set does not restrict the days. Negative values in a set
-// count from the end of the period.
+// rule is a recurrence rule, reduced to whole days. Its intSet fields are filters, and a nil filter allows every day.
+// Negative values in a filter count from the end of the month, year or other period.
 type rule struct {
 	freq         rrule.Frequency
 	interval     int64
@@ -53,13 +53,14 @@ func newIntSet(members ...int) intSet {
 // allows reports whether s is nil or contains n.
 func (s intSet) allows(n int) bool { return s == nil || s[n+maxSetValue] }
 
-// allowsPosition reports whether s allows the nth of total items, counted from either end.
+// allowsPosition reports whether s allows position n in a sequence of the given total length. s may list the position
+// counted from the start, or as a negative number counted from the end.
 func (s intSet) allowsPosition(n, total int) bool { return s.allows(n) || s.allows(n-total-1) }
 
 var badLimitPattern = regexp.MustCompile(`^(COUNT=(0*|-\d+)|INTERVAL=0*|UNTIL=)$`)
 
 // parseRule parses an RRULE or EXRULE value of an event with the given timing.
-func parseRule(text string, t timing) (*rule, error) {
+func parseRule(text string, t eventTiming) (*rule, error) {
 	r := &rule{first: t.day, last: maxDay}
 	var parts []string
 	for part := range strings.SplitSeq(strings.ToUpper(removeSpaces(unescaper.Replace(text))), ";") {
@@ -70,7 +71,7 @@ func parseRule(text string, t timing) (*rule, error) {
 			if err != nil {
 				return nil, fmt.Errorf("UNTIL: %w", err)
 			}
-			r.last = min(t.lastDayOf(until), maxDay)
+			r.last = min(t.lastStartDay(until), maxDay)
 			continue
 		}
 		isTimeOfDay := key == "BYHOUR" || key == "BYMINUTE" || key == "BYSECOND" // these don't select days
@@ -102,7 +103,8 @@ func parseRule(text string, t timing) (*rule, error) {
 	return r, nil
 }
 
-// setFilters copies the filters from opts into r. Filters that opts omits are derived from the rule's first day.
+// setFilters copies the day filters, such as BYMONTH and BYDAY, from opts into r. It derives omitted filters from the
+// rule's first day.
 func (r *rule) setFilters(opts *rrule.ROption) error {
 	r.freq = opts.Freq
 	r.interval = int64(max(opts.Interval, 1))
@@ -145,16 +147,17 @@ func (r *rule) setFilters(opts *rrule.ROption) error {
 	return nil
 }
 
-// weekdayPositionIsInMonth reports whether a weekday's position, as in 2MO, refers to the month instead of the year.
+// weekdayPositionIsInMonth reports whether a numbered weekday, such as 2MO for the second Monday, is counted within the
+// month instead of the year.
 func (r *rule) weekdayPositionIsInMonth() bool { return r.freq == rrule.MONTHLY || r.months != nil }
 
 // stepsPerRule is the number of steps charged to the budget for parsing a rule.
 const stepsPerRule = 200
 
-// expand calls visit with each matching day in order, and returns the number of matches. It avoids the rrule library's
-// iterator, which can't be interrupted while it searches for a match and which panics on some rules.
+// expand calls visit with each matching day in order, and returns the number of matches. It doesn't use the rrule
+// library's iterator, because that iterator panics on some rules and can't be interrupted during a search.
 func (r *rule) expand(budget *Reader, visit func(day int64)) (int, error) {
-	if err := budget.spend(stepsPerRule); err != nil {
+	if err := budget.spendSteps(stepsPerRule); err != nil {
 		return 0, err
 	}
 	found := 0
@@ -162,13 +165,13 @@ func (r *rule) expand(budget *Reader, visit func(day int64)) (int, error) {
 	// The cap avoids an overflow. Any longer interval selects the same days.
 	interval := min(r.interval, 10_000_000)
 	for n := int64(0); ; n += interval {
-		from, to := r.period(n)
+		from, to := r.periodBounds(n)
 		if from > r.last {
 			return found, nil
 		}
 		var steps int64
 		days, steps = r.appendMatches(days[:0], from, to)
-		if err := budget.spend(steps); err != nil {
+		if err := budget.spendSteps(steps); err != nil {
 			return found, err
 		}
 		for i, day := range days {
@@ -184,8 +187,9 @@ func (r *rule) expand(budget *Reader, visit func(day int64)) (int, error) {
 	}
 }
 
-// period returns the first and last day of the nth year, month, week or day after the one that contains r.first.
-func (r *rule) period(n int64) (from, to int64) {
+// periodBounds returns the first and last day of the rule's nth period. A period is a year, month, week or day,
+// depending on the rule's frequency. Period 0 contains r.first.
+func (r *rule) periodBounds(n int64) (from, to int64) {
 	switch r.freq {
 	case rrule.YEARLY:
 		year := dateOf(r.first).Year() + int(n)
@@ -202,9 +206,10 @@ func (r *rule) period(n int64) (from, to int64) {
 	}
 }
 
-// appendMatches appends the matching days between from and to. It also returns the number of steps that this took.
-func (r *rule) appendMatches(days []int64, from, to int64) (_ []int64, steps int64) {
-	for day := from; day <= to; day++ {
+// appendMatches appends the matching days from firstDay to lastDay. It also returns the number of steps to charge to
+// the work budget.
+func (r *rule) appendMatches(days []int64, firstDay, lastDay int64) (_ []int64, steps int64) {
+	for day := firstDay; day <= lastDay; day++ {
 		steps++
 		if r.months != nil {
 			if year, month, _ := dateOf(day).Date(); !r.months.allows(int(month)) {
@@ -252,11 +257,11 @@ func (r *rule) matches(day int64) bool {
 
 func (r *rule) startOfWeek(day int64) int64 { return day - (weekdayOf(day)-r.weekStart+7)%7 }
 
-// weekdayPosition takes the nth day of a period that is length days long. It returns the day's position among the days
-// with the same weekday, such as 2 for the second Monday, and the total number of those days.
-func weekdayPosition(n, length int) (position, total int) {
-	position = (n + 6) / 7
-	return position, position + (length-n)/7
+// weekdayPosition returns which occurrence of its weekday a day is within a month or year, such as 2 for the second
+// Monday. It also returns how often that weekday occurs in the period. dayInPeriod counts from 1.
+func weekdayPosition(dayInPeriod, periodLength int) (position, total int) {
+	position = (dayInPeriod + 6) / 7
+	return position, position + (periodLength-dayInPeriod)/7
 }
 
 func positionInYear(day int64) (yearDay, yearLength int) {

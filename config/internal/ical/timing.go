@@ -24,8 +24,8 @@ type dateTime struct {
 	isDate bool
 }
 
-// timing describes which days an occurrence of an event covers.
-type timing struct {
+// eventTiming describes which days one occurrence of an event covers.
+type eventTiming struct {
 	day     int64          // the start day; rules and exceptions refer to this day
 	offset  int64          // 1 if the start day is only partly covered, else 0
 	days    int64          // the number of whole days
@@ -37,16 +37,16 @@ type timing struct {
 }
 
 // readTiming reads the start and end of e. calendarZone is the zone of the whole calendar, and may be nil.
-func readTiming(e *component, calendarZone *time.Location) (timing, error) {
+func readTiming(e *component, calendarZone *time.Location) (eventTiming, error) {
 	p, ok := e.property("DTSTART")
 	if !ok {
-		return timing{}, errors.New("has no DTSTART")
+		return eventTiming{}, errors.New("has no DTSTART")
 	}
 	start, err := parseDateTime(p)
 	if err != nil {
-		return timing{}, fmt.Errorf("DTSTART: %w", err)
+		return eventTiming{}, fmt.Errorf("DTSTART: %w", err)
 	}
-	t := timing{start: start, zone: start.zone}
+	t := eventTiming{start: start, zone: start.zone}
 	t.allDay = start.isDate || slices.ContainsFunc(allDayFlags, func(flag string) bool {
 		return strings.EqualFold(e.value(flag), "TRUE") || e.value(flag) == "1"
 	})
@@ -63,12 +63,12 @@ func readTiming(e *component, calendarZone *time.Location) (timing, error) {
 			return t, err
 		}
 	}
-	t.setDays(start, end)
+	t.setCoveredDays(start, end)
 	return t, nil
 }
 
-// setDays computes the days that an occurrence from start to end covers.
-func (t *timing) setDays(start, end dateTime) {
+// setCoveredDays computes the days that an occurrence covers, given its start and end.
+func (t *eventTiming) setCoveredDays(start, end dateTime) {
 	from := t.wallTime(start)
 	to := t.wallTime(end)
 	t.day = dayAt(from)
@@ -81,7 +81,7 @@ func (t *timing) setDays(start, end dateTime) {
 		t.days = dayAt(length + secondsPerDay/2)
 		deviation := max(length-t.days*secondsPerDay, t.days*secondsPerDay-length)
 		if length == 0 || (t.days > 0 && deviation <= secondsPerHour+60) {
-			t.day = nearestDay(from)
+			t.day = dayOfLocalMidnight(from)
 		} else {
 			t.days = dayAt(to-1) - t.day + 1
 		}
@@ -108,7 +108,7 @@ func (t *timing) setDays(start, end dateTime) {
 }
 
 // wallTime returns s as a wall time in the event's zone.
-func (t *timing) wallTime(s dateTime) int64 {
+func (t *eventTiming) wallTime(s dateTime) int64 {
 	if s.zone == nil || t.zone == nil || s.zone == t.zone {
 		return s.wall
 	}
@@ -118,8 +118,8 @@ func (t *timing) wallTime(s dateTime) int64 {
 	return at.Unix() + int64(offset)
 }
 
-// dayOf returns the start day of the occurrence that s refers to.
-func (t *timing) dayOf(s dateTime) int64 {
+// occurrenceStartDay returns the start day of the occurrence that the date or time s identifies.
+func (t *eventTiming) occurrenceStartDay(s dateTime) int64 {
 	wall := t.wallTime(s)
 	if s.isDate {
 		return dayAt(wall)
@@ -132,22 +132,23 @@ func (t *timing) dayOf(s dateTime) int64 {
 	clock := wall - dayAt(wall)*secondsPerDay
 	mayBeMidnight := s.zone == time.UTC && clock%(secondsPerHour/4) == 0 && clock != secondsPerDay/2
 	if t.zone == nil && t.start.wall%secondsPerDay == 0 && mayBeMidnight {
-		return nearestDay(wall)
+		return dayOfLocalMidnight(wall)
 	}
 	return dayAt(wall)
 }
 
-// lastDayOf returns the start day of the last occurrence that a rule's UNTIL allows.
-func (t *timing) lastDayOf(until dateTime) int64 {
+// lastStartDay returns the last day on which an occurrence may start, given the UNTIL value of its recurrence rule.
+func (t *eventTiming) lastStartDay(until dateTime) int64 {
 	// Apple ends an all-day series one second before the author's midnight, written in UTC.
 	if t.start.isDate && until.zone == time.UTC && (until.wall+1)%(secondsPerHour/4) == 0 {
-		return nearestDay(until.wall+1) - 1
+		return dayOfLocalMidnight(until.wall+1) - 1
 	}
-	return t.dayOf(until)
+	return t.occurrenceStartDay(until)
 }
 
-// occurrence returns the timing of one RDATE item, which is either a start time or a period.
-func (t timing) occurrence(item property) (timing, error) {
+// rdateTiming returns the timing of the extra occurrence that an RDATE item adds. The item is either a start time or a
+// period.
+func (t eventTiming) rdateTiming(item property) (eventTiming, error) {
 	var rest string
 	item.value, rest, _ = strings.Cut(item.value, "/")
 	start, err := parseDateTime(item)
@@ -155,7 +156,7 @@ func (t timing) occurrence(item property) (timing, error) {
 		return t, err
 	}
 	if rest == "" {
-		t.day, t.warning = t.dayOf(start), nil
+		t.day, t.warning = t.occurrenceStartDay(start), nil
 		return t, nil
 	}
 	item.value = rest
@@ -163,7 +164,7 @@ func (t timing) occurrence(item property) (timing, error) {
 	if strings.Contains(rest, "P") {
 		end, err = addDuration(start, rest)
 	}
-	t.setDays(start, end)
+	t.setCoveredDays(start, end)
 	return t, err
 }
 
@@ -175,9 +176,9 @@ func dayAt(wall int64) int64 {
 	return wall / secondsPerDay
 }
 
-// nearestDay returns the day whose local midnight is at the given UTC time. It assumes a zone between Hawaii (UTC-10)
-// and New Zealand (UTC+13).
-func nearestDay(wall int64) int64 { return dayAt(wall + 13*secondsPerHour) }
+// dayOfLocalMidnight takes a local midnight that was written in UTC, and returns the day that begins then. It assumes a
+// time zone between Hawaii (UTC-10) and New Zealand (UTC+13).
+func dayOfLocalMidnight(wall int64) int64 { return dayAt(wall + 13*secondsPerHour) }
 
 var separatorRemover = strings.NewReplacer("-", "", ":", "", " ", "", "\t", "")
 

@@ -14,17 +14,17 @@ var (
 	// observanceLabel matches the labels with which Google and Thunderbird begin a description.
 	observanceLabel = regexp.MustCompile(
 		`(?i)^((local|state|worldwide|united nations|annual monthly) )?observances?( in .*| - .*)?(\n|$)`)
-	// googleHidingHint matches the second line in the description of Google's observances, in any language. That line
-	// names the setting that hides them.
-	googleHidingHint = regexp.MustCompile(`^.+\n.*Google.*>`)
+	// googleObservancePattern matches the description of an observance in Google's calendars, in any language. It looks
+	// for the second line, which names the setting that hides observances.
+	googleObservancePattern = regexp.MustCompile(`^.+\n.*Google.*>`)
 	// commonObservance matches the names of observances that are a day off almost nowhere.
 	commonObservance = regexp.MustCompile(`(?i)valentin(e|stag)|halloween|groundhog|april fool|daylight saving`)
 )
 
 // isMarkedWorkingDay reports whether the publisher marked e as not being a day off.
 func isMarkedWorkingDay(e *component) bool {
-	description := e.text("DESCRIPTION")
-	isGoogleObservance := strings.HasSuffix(e.value("UID"), "@google.com") && googleHidingHint.MatchString(description)
+	description := e.unescapedValue("DESCRIPTION")
+	isGoogleObservance := strings.HasSuffix(e.value("UID"), "@google.com") && googleObservancePattern.MatchString(description)
 	category := strings.ToLower(e.value("CATEGORIES"))
 	return isGoogleObservance || observanceLabel.MatchString(description) ||
 		category == "observance" || category == "observances" ||
@@ -36,5 +36,6 @@ func isMarkedDayOff(e *component) bool {
 	return strings.EqualFold(e.value(appleSpecialDay), "WORK-HOLIDAY")
 }
 
-// looksLikeWorkingDay reports whether e's name suggests a calendar that lists observances without marking them.
+// looksLikeWorkingDay reports whether e is named after a well-known observance that is not a day off, such as
+// Halloween. Such an event suggests that the calendar lists observances without marking them.
 func looksLikeWorkingDay(e *component) bool { return commonObservance.MatchString(e.value("SUMMARY")) }
