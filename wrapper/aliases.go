@@ -13,7 +13,8 @@ type Executor = spawn.Executor
 // Process is a command's process, as returned by an [Executor]. It does not run the command until Exec is called.
 type Process = spawn.Process
 
-// ErrTooLate is returned by a [Process]'s Exec method if too much time has passed since the start request.
+// ErrTooLate is returned by a [Process]'s Exec method if too much time has passed since the wrapper requested
+// permission to start the command.
 var ErrTooLate = spawn.ErrTooLate
 
 // Journal records on disk which commands may be running.

@@ -21,7 +21,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// checkDialTimeout is how long `sp_wrapper check` waits for a gateway's challenge.
+// checkDialTimeout is how long `sp_wrapper check` waits for a gateway's first message, the challenge.
 const checkDialTimeout = 6 * time.Second
 
 // errCheckFailed is returned by runCheck after it has printed the problems that it found.
@@ -49,7 +49,7 @@ func runCheck(args []string, version string, streams Streams) error {
 		return err
 	}
 	program, _ := os.Executable() // only for display
-	checkup := wire.CheckReport{
+	report := wire.CheckReport{
 		Version:  version,
 		Program:  program,
 		Protocol: wire.Version,
@@ -57,43 +57,43 @@ func runCheck(args []string, version string, streams Streams) error {
 		Gateways: checkGateways(context.Background(), newDialer(pin), urls, f.opts.Cluster),
 	}
 	if f.key != "" {
-		checkup.Key = checkKey(f.key)
+		report.Key = checkMinionKey(f.key)
 	}
 	if f.state != "" {
-		checkup.State = checkState(f.state)
+		report.State = checkStateDir(f.state)
 	}
 	if dir := os.Getenv(wire.LogDirEnv); dir != "" {
-		checkup.Logs = &wire.DirCheck{Path: dir}
+		report.Logs = &wire.DirCheck{Path: dir}
 		// A real run also creates the directory.
-		if err := errors.Join(os.MkdirAll(dir, 0o755), checkWritable(dir)); err != nil {
-			checkup.Logs.Error = err.Error()
+		if err := errors.Join(os.MkdirAll(dir, 0o755), checkDirWritable(dir)); err != nil {
+			report.Logs.Error = err.Error()
 		}
 	}
-	if err := printCheckup(&checkup, *asJSON, streams.Out); err != nil {
+	if err := printCheckReport(&report, *asJSON, streams.Out); err != nil {
 		return err
 	}
-	if !checkup.OK() {
+	if !report.OK() {
 		return errCheckFailed
 	}
 	return nil
 }
 
-// printCheckup writes the results to out, either one per line or as JSON.
-func printCheckup(checkup *wire.CheckReport, asJSON bool, out io.Writer) error {
+// printCheckReport writes the results of `sp_wrapper check` to out, either one per line or as JSON.
+func printCheckReport(report *wire.CheckReport, asJSON bool, out io.Writer) error {
 	if asJSON {
-		return json.NewEncoder(out).Encode(checkup)
+		return json.NewEncoder(out).Encode(report)
 	}
-	lines := [][3]string{{"sp_wrapper", checkup.Version, ""}}
-	if key := checkup.Key; key != nil {
+	lines := [][3]string{{"sp_wrapper", report.Version, ""}}
+	if key := report.Key; key != nil {
 		lines = append(lines, [3]string{"key", key.Path, cmp.Or(key.Error, "ok")})
 	}
-	if state := checkup.State; state != nil {
+	if state := report.State; state != nil {
 		lines = append(lines, [3]string{"state", state.Path, cmp.Or(state.Error, "ok")})
 	}
-	if logs := checkup.Logs; logs != nil {
+	if logs := report.Logs; logs != nil {
 		lines = append(lines, [3]string{"logs", logs.Path, cmp.Or(logs.Error, "ok")})
 	}
-	for _, gateway := range checkup.Gateways {
+	for _, gateway := range report.Gateways {
 		text := fmt.Sprintf("%s after %d ms", gateway.Result, gateway.Millis)
 		if gateway.Detail != "" {
 			text += ": " + gateway.Detail
@@ -108,9 +108,9 @@ func printCheckup(checkup *wire.CheckReport, asJSON bool, out io.Writer) error {
 	return nil
 }
 
-// checkKey reads the minion's private key as a launch does. It returns the hash of the public key, which can be
-// compared with the key that the Salt master has accepted.
-func checkKey(path string) *wire.KeyCheck {
+// checkMinionKey checks that the Salt minion's private key can be read and parsed. The result includes the hash of the
+// public key, for comparison with the key that the Salt master has accepted.
+func checkMinionKey(path string) *wire.KeyCheck {
 	result := &wire.KeyCheck{Path: path}
 	block, err := readKeyFile(path)
 	if err != nil {
@@ -131,21 +131,21 @@ func checkKey(path string) *wire.KeyCheck {
 	return result
 }
 
-// checkState creates the state directory as a launch does, and checks that it is writable.
-func checkState(dir string) *wire.DirCheck {
+// checkStateDir creates the wrapper's state directory if necessary, and checks that the directory is writable.
+func checkStateDir(dir string) *wire.DirCheck {
 	result := &wire.DirCheck{Path: dir}
 	if err := fileutil.MakeStateDir(fileutil.WrapperProgram, dir); err != nil {
 		result.Error = err.Error()
 		return result
 	}
-	if err := checkWritable(dir); err != nil {
+	if err := checkDirWritable(dir); err != nil {
 		result.Error = err.Error()
 	}
 	return result
 }
 
-// checkWritable writes a temporary file in dir. It leaves no file behind.
-func checkWritable(dir string) error {
+// checkDirWritable returns an error if a temporary file can't be written in dir. It leaves no file behind.
+func checkDirWritable(dir string) error {
 	f, err := createUnlinkedTemp(dir)
 	if err != nil {
 		return err
@@ -165,13 +165,13 @@ func checkGateways(ctx context.Context, dialer Dialer, urls []string, cluster st
 	return results
 }
 
-// checkGateway dials one gateway and waits for its challenge, as a session does.
+// checkGateway tests whether one gateway is reachable, by dialing it and waiting for its challenge message.
 func checkGateway(ctx context.Context, dialer Dialer, gateway, cluster string) wire.DialCheck {
 	start := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, checkDialTimeout)
 	defer cancel()
 	otherCluster := false
-	attempt := dialOne(ctx, dialer, gateway, func(msg *wire.Message) error {
+	attempt := dialGateway(ctx, dialer, gateway, func(msg *wire.Message) error {
 		want := cmp.Or(cluster, msg.Cluster)
 		otherCluster = msg.Cluster != want
 		return validateChallenge(msg, want)

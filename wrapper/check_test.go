@@ -172,7 +172,7 @@ func TestCheckRejectsBadArguments(t *testing.T) {
 
 func TestPrintCheckupAsText(t *testing.T) {
 	var out bytes.Buffer
-	err := printCheckup(&wire.CheckReport{
+	err := printCheckReport(&wire.CheckReport{
 		Version: "1.2.3", Key: &wire.KeyCheck{Path: "/k"}, State: &wire.DirCheck{Path: "/s", Error: "no space"},
 		Gateways: []wire.DialCheck{
 			{URL: "wss://a", Result: wire.DialOK, Millis: 12},

@@ -54,8 +54,8 @@ const usage = `usage: sp_wrapper launch --id ID --machine MACHINE --cluster UUID
 `
 
 // Main runs sp_wrapper and returns its exit code, 0 or 1. The code does not reflect a command's result, which is
-// reported only to the cluster. Test builds can pass compose to wrap the session's dependencies; otherwise it is nil.
-func Main(args []string, version string, streams Streams, compose func(Dependencies) Dependencies) int {
+// reported only to the cluster. wrapDeps lets test builds wrap the session's dependencies, and is nil in other builds.
+func Main(args []string, version string, streams Streams, wrapDeps func(Dependencies) Dependencies) int {
 	if len(args) < 2 {
 		fmt.Fprint(streams.Err, usage)
 		return exitFailed
@@ -63,13 +63,13 @@ func Main(args []string, version string, streams Streams, compose func(Dependenc
 	var err error
 	switch args[1] {
 	case modeLaunch:
-		err = runLaunch(args[2:], version, streams)
+		err = runLaunchMode(args[2:], version, streams)
 	case modeWait:
-		err = runWait(args, version, streams)
+		err = runWaitMode(args, version, streams)
 	case modeRun:
-		err = runDetached(args[2:], version, ParseOptions, compose)
+		err = runDetached(args[2:], version, ParseOptions, wrapDeps)
 	case modeWaiting:
-		err = runDetached(args[2:], version, parseWaitArgs, compose)
+		err = runDetached(args[2:], version, parseWaitArgs, wrapDeps)
 	case modeChild:
 		return spawn.RunChild(procfs.BootTime)
 	case modeCheck:
@@ -91,17 +91,17 @@ func Main(args []string, version string, streams Streams, compose func(Dependenc
 	return exitOK
 }
 
-// runLaunch implements `sp_wrapper launch`. It validates the arguments and starts the detached wrapper.
-func runLaunch(args []string, version string, streams Streams) error {
-	opts, err := parseLaunchArgs(args, precheckIdentity)
+// runLaunchMode implements `sp_wrapper launch`. It validates the arguments and starts the detached wrapper.
+func runLaunchMode(args []string, version string, streams Streams) error {
+	opts, err := parseLaunchArgs(args, precheckKeyFile)
 	if err != nil {
 		return err
 	}
-	return detach(opts, append([]string{"sp_wrapper", modeRun}, args...), version, streams)
+	return startDetachedWrapper(opts, append([]string{"sp_wrapper", modeRun}, args...), version, streams)
 }
 
-// runWait implements `sp_wrapper wait`. It validates the arguments and starts a detached standby wrapper.
-func runWait(args []string, version string, streams Streams) error {
+// runWaitMode implements `sp_wrapper wait`. It validates the arguments and starts a detached standby wrapper.
+func runWaitMode(args []string, version string, streams Streams) error {
 	opts, err := parseWaitArgs(args[2:])
 	if err != nil {
 		return err
@@ -113,16 +113,17 @@ func runWait(args []string, version string, streams Streams) error {
 		}
 	}
 	detachedArgs := slices.Concat([]string{"sp_wrapper", modeWaiting}, args[2:], []string{"--program", path})
-	return detach(opts, detachedArgs, version, streams)
+	return startDetachedWrapper(opts, detachedArgs, version, streams)
 }
 
-// detach starts this binary again with args, in a new process session and without the caller's open files.
-func detach(opts *Options, args []string, version string, streams Streams) error {
+// startDetachedWrapper starts this binary again in the background, with the given arguments. The new process has its
+// own process session and does not inherit the caller's open files.
+func startDetachedWrapper(opts *Options, args []string, version string, streams Streams) error {
 	if err := fileutil.MakeStateDir(fileutil.WrapperProgram, opts.State); err != nil {
 		return fmt.Errorf("make state directory: %w", err)
 	}
 	if opts.SaltKey != "" {
-		opts.minionFiles().recordName(opts.readyFD == 0)
+		opts.minionFiles().recordMinionName(opts.readyFD == 0)
 	}
 	logFile, err := openWrapperLog(opts.State)
 	if err != nil {
@@ -150,7 +151,7 @@ func detach(opts *Options, args []string, version string, streams Streams) error
 
 // runDetached is the main function of the detached process. It runs a Session with the real dependencies.
 func runDetached(
-	args []string, version string, parse func([]string) (*Options, error), compose func(Dependencies) Dependencies,
+	args []string, version string, parse func([]string) (*Options, error), wrapDeps func(Dependencies) Dependencies,
 ) error {
 	// Parse before changing the directory, because paths may be relative.
 	opts, err := parse(args)
@@ -196,10 +197,10 @@ func runDetached(
 		Stop:       stop,
 		Gateways:   newGatewaysFile(opts.State),
 		Succession: handover,
-		Minion:     newMinion(opts),
+		Minion:     newMinionTracker(opts),
 	}
-	if compose != nil {
-		parts = compose(parts)
+	if wrapDeps != nil {
+		parts = wrapDeps(parts)
 	}
 	session := NewSession(opts, parts, HostInfo{BootID: currentBootID, Host: host, Build: version}, log)
 	if err := session.Run(ctx); err != nil {
@@ -208,7 +209,7 @@ func runDetached(
 	return nil
 }
 
-// createUnlinkedTemp creates a temporary file in dir and unlinks it, so that other processes can't open it and it
+// createUnlinkedTemp creates a temporary file in dir and unlinks it. Other processes can't open the file, and it
 // disappears when the wrapper exits.
 func createUnlinkedTemp(dir string) (*os.File, error) {
 	f, err := os.CreateTemp(dir, ".spool-*")
@@ -225,8 +226,8 @@ func createUnlinkedTemp(dir string) (*os.File, error) {
 // maxWrapperLogSize is the size in bytes above which wrapper.log is rotated. One old file is kept.
 const maxWrapperLogSize = 1 << 20
 
-// openWrapperLog opens wrapper.log, which all wrappers with the same state directory share. It records what they could
-// not report to a gateway.
+// openWrapperLog opens wrapper.log, where wrappers record what they could not report to a gateway. All wrappers with
+// the same state directory share the file.
 func openWrapperLog(stateDir string) (*os.File, error) {
 	path := filepath.Join(stateDir, "wrapper.log")
 	if info, err := os.Stat(path); err == nil && info.Size() > maxWrapperLogSize {

@@ -10,12 +10,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// stableAfter is how long a connection must have worked for its loss to reset the dial backoff.
-const stableAfter = 5 * time.Second
+// minStableConnAge is how long a connection must last to count as stable. When a stable connection is lost, the dial
+// backoff starts over.
+const minStableConnAge = 5 * time.Second
 
-// maxLeaderlessDialDelay is the longest delay between searches for a node that is in contact with the leader, while the
-// current node responds but has no such contact. Once a leader is elected, most wrappers learn that from their current
-// node. The others find another node before their targets are assumed lost.
+// maxLeaderlessDialDelay is the longest delay between attempts to find a better node, while the connected node responds
+// but has lost contact with the leader.
+//
+// Once a leader is elected, most wrappers hear of it from the node that they are connected to. The remaining wrappers
+// find another node before the cluster assumes that their targets are lost.
 const maxLeaderlessDialDelay = 40 * time.Second
 
 // link is a session's state for one gateway connection: the items waiting to be sent, and what the node has reported.
@@ -24,8 +27,8 @@ type link struct {
 	url          string
 	challenge    *wire.Message
 	cancel       context.CancelFunc
-	outgoing     chan outbound // unbuffered; read by the writer goroutine
-	nextItem     *outbound     // built, but not yet passed to the writer
+	outgoing     chan outboundItem // unbuffered; read by the writer goroutine
+	nextItem     *outboundItem     // built, but not yet passed to the writer
 	controlQueue []*wire.Message
 
 	helloPending     bool // hello was sent and has no response yet
@@ -37,7 +40,7 @@ type link struct {
 	lastHeartbeat    time.Time
 	heartbeatCount   uint64
 	targets          []*targetConn // sorted by ordinal
-	nextOrdinal      int           // also the number of ordinals assigned so far
+	nextOrdinal      int           // number for the next attached target; also the count of those so far
 	standbyLinkState               // used only by a standby wrapper
 }
 
@@ -56,14 +59,14 @@ type targetConn struct {
 	startedSent, softTimeoutSent, warningSent, finalSent bool
 }
 
-// outbound is an item for a link's writer: a control message, or an output frame if msg is nil.
-type outbound struct {
+// outboundItem is a control message or an output frame that waits to be sent to a gateway. It is a frame if msg is nil.
+type outboundItem struct {
 	msg   *wire.Message
 	frame wire.Frame
 }
 
-// inbound is a message that was received on a link, or the error that ended the link.
-type inbound struct {
+// inboundItem is a message that was received on a gateway connection, or the error that ended the connection.
+type inboundItem struct {
 	link *link
 	msg  *wire.Message
 	err  error
@@ -72,7 +75,7 @@ type inbound struct {
 // start starts the link's reader and writer goroutines. They exit when ctx is done or the connection fails.
 func (l *link) start(ctx context.Context, s *Session) {
 	ctx, l.cancel = context.WithCancel(ctx)
-	deliver := func(in inbound) bool {
+	deliver := func(in inboundItem) bool {
 		select {
 		case s.inbound <- in:
 			return in.err == nil
@@ -83,7 +86,7 @@ func (l *link) start(ctx context.Context, s *Session) {
 	s.wg.Go(func() {
 		for {
 			msg, err := l.Recv(ctx)
-			if !deliver(inbound{l, msg, err}) {
+			if !deliver(inboundItem{l, msg, err}) {
 				return
 			}
 		}
@@ -102,34 +105,35 @@ func (l *link) start(ctx context.Context, s *Session) {
 				return
 			}
 			if err != nil {
-				deliver(inbound{l, nil, err})
+				deliver(inboundItem{l, nil, err})
 				return
 			}
 		}
 	})
 }
 
-// nextSend returns the writer's channel and the next item to send on it. The channel is nil if there is nothing to
-// send. Control messages go first. Target updates are included only if session is not nil.
-func (l *link) nextSend(session *Session) (chan<- outbound, outbound) {
+// nextItemToSend returns the channel of the link's writer goroutine, and the next item to send on that channel. The
+// channel is nil if there is nothing to send. Control messages go first. Target updates are included only if session is
+// not nil.
+func (l *link) nextItemToSend(session *Session) (chan<- outboundItem, outboundItem) {
 	if l == nil {
-		return nil, outbound{}
+		return nil, outboundItem{}
 	}
 	if l.nextItem == nil && len(l.controlQueue) > 0 {
-		l.nextItem = &outbound{msg: l.controlQueue[0]}
+		l.nextItem = &outboundItem{msg: l.controlQueue[0]}
 		l.controlQueue = l.controlQueue[1:]
 	}
 	if l.nextItem == nil && session != nil {
 		l.nextItem = session.nextUpdate(l)
 	}
 	if l.nextItem == nil {
-		return nil, outbound{}
+		return nil, outboundItem{}
 	}
 	return l.outgoing, *l.nextItem
 }
 
-// enqueue queues a control message to which the gateway must respond.
-func (l *link) enqueue(msg *wire.Message, now time.Time) {
+// enqueueRequest queues a control message to which the gateway must respond.
+func (l *link) enqueueRequest(msg *wire.Message, now time.Time) {
 	l.controlQueue = append(l.controlQueue, msg)
 	if l.awaitingSince.IsZero() {
 		l.awaitingSince = now
@@ -159,7 +163,8 @@ func (l *link) connByTarget(t *target) *targetConn {
 	return nil
 }
 
-// connByOrdinal returns the state of the target with the given ordinal, or nil if that target is no longer attached.
+// connByOrdinal returns the state of the target that has the given number (ordinal) on this connection, or nil if that
+// target is no longer attached.
 func (l *link) connByOrdinal(ordinal int) *targetConn {
 	i, ok := slices.BinarySearchFunc(l.targets, ordinal, func(conn *targetConn, ordinal int) int {
 		return cmp.Compare(conn.ordinal, ordinal)
@@ -170,8 +175,9 @@ func (l *link) connByOrdinal(ordinal int) *targetConn {
 	return l.targets[i]
 }
 
-// addConn attaches a target to the connection, and assigns it the next ordinal.
-func (l *link) addConn(conn *targetConn) {
+// attachTarget adds a target to the connection and assigns it the next ordinal, the number that identifies it in
+// messages.
+func (l *link) attachTarget(conn *targetConn) {
 	conn.ordinal = l.nextOrdinal
 	l.nextOrdinal++
 	l.targets = append(l.targets, conn)
@@ -189,20 +195,20 @@ func (s *Session) maybeDial(ctx context.Context) {
 	case s.current != nil && !s.current.unhealthy(s.now):
 		if !s.current.awaitingSince.IsZero() {
 			// Check again when the pending response becomes overdue.
-			s.wakeBy(s.current.awaitingSince.Add(unhealthyAfter + time.Millisecond))
+			s.wakeNoLaterThan(s.current.awaitingSince.Add(unhealthyAfter + time.Millisecond))
 		}
 		return
 	case s.now.Before(s.nextDialAt):
-		s.wakeBy(s.nextDialAt)
+		s.wakeNoLaterThan(s.nextDialAt)
 		return
 	}
 	if s.current == nil && s.dialAttempts > 0 {
-		s.loadSharedURLs()
+		s.loadCachedGatewayURLs()
 	}
-	urls, validate := s.dialOrder()
+	urls, validate := s.planDial()
 	s.dialing = true
 	s.wg.Go(func() {
-		winner, err := dialFirst(ctx, s.deps.Dialer, urls, validate)
+		winner, err := dialFirstUsable(ctx, s.deps.Dialer, urls, validate)
 		select {
 		case s.dialResults <- dialResult{winner, err}:
 		case <-ctx.Done():
@@ -219,12 +225,14 @@ func (s *Session) nothingToReport() bool {
 	return s.gotRuns && !s.standby.acceptsLaunches() && !slices.ContainsFunc(s.targets, (*target).needsReporting)
 }
 
-// dialOrder returns the gateway URLs in the order in which to dial them, and a function that validates a challenge.
+// planDial returns the gateway URLs in the order in which to dial them, and a function that validates a gateway's
+// challenge message.
 //
-// The URLs are shuffled, so that the wrappers of a large launch don't all connect to one node. The launch's preferred
-// URLs come first, nodes that turned this wrapper away come later, and the current node comes last. If there is a
-// current connection, a new node is accepted only if it is in contact with the leader.
-func (s *Session) dialOrder() ([]string, func(*wire.Message) error) {
+// The launch's preferred URLs come first, nodes that turned this wrapper away come later, and the current node comes
+// last. The order is otherwise random, so that the wrappers of a large launch don't all connect to one node.
+//
+// If the session already has a connection, the function accepts only a node that is in contact with the leader.
+func (s *Session) planDial() ([]string, func(*wire.Message) error) {
 	urls := shuffled(s.urls)
 	rank := func(url string) int {
 		if slices.Contains(s.opts.First, url) {
@@ -252,20 +260,21 @@ func (s *Session) dialOrder() ([]string, func(*wire.Message) error) {
 	return urls, func(msg *wire.Message) error { return cmp.Or(validate(msg), requireLeaderContact(msg)) }
 }
 
-// updateURLs replaces the previously reported gateways with the comma-separated list that a node has just sent. The
-// launch's URLs are always kept, because one of them may be a stable address that always leads to some node.
-func (s *Session) updateURLs(list string) {
+// updateGatewayURLs replaces the previously reported gateway URLs with the comma-separated list that a node has just
+// sent. The URLs from the command line are always kept, because one of them may be a stable address that always leads
+// to some node.
+func (s *Session) updateGatewayURLs(list string) {
 	reported, err := parseURLs(list)
 	if err != nil {
 		s.log.Warn("ignoring a node's list of gateways", "err", err)
 		return
 	}
-	s.shareURLs(reported)
+	s.cacheGatewayURLs(reported)
 	s.urls, _ = dedupURLs(slices.Concat(s.opts.URLs, reported))
 }
 
-// onDialed handles the result of maybeDial. A new connection becomes the current one, or the candidate if there is a
-// current one already.
+// onDialed handles the result of maybeDial. If the session has no connection, the new one is used. Otherwise the new
+// connection becomes s.candidate, a possible replacement for the one in use.
 func (s *Session) onDialed(ctx context.Context, result dialResult) {
 	s.dialing = false
 	if result.err != nil {
@@ -283,7 +292,7 @@ func (s *Session) onDialed(ctx context.Context, result dialResult) {
 		Link:      result.link,
 		url:       result.url,
 		challenge: result.challenge,
-		outgoing:  make(chan outbound),
+		outgoing:  make(chan outboundItem),
 		openedAt:  s.now,
 		leaderAge: parseLeaderAge(result.challenge),
 	}
@@ -307,13 +316,13 @@ func (s *Session) scheduleRedial() {
 	s.dialAttempts++
 }
 
-// beginHandshake starts the protocol on a new connection. It sends hello if the wrapper may still need to request a
-// start. Otherwise it resumes all targets.
+// beginHandshake starts the protocol on a new connection. It sends a hello message if the wrapper may still need to
+// request a start. Otherwise it schedules a resume message for each target.
 func (s *Session) beginHandshake(l *link) {
 	nodeSupportsMode := s.standby == nil || l.challenge.Waits
 	if !s.helloRejected && s.needsHello() && nodeSupportsMode {
 		l.helloPending = true
-		l.enqueue(s.helloMessage(l), s.now)
+		l.enqueueRequest(s.helloMessage(l), s.now)
 		return
 	}
 	for _, t := range s.targets {
@@ -338,21 +347,21 @@ func (s *Session) attachForResume(l *link, t *target) {
 	if !t.needsReporting() {
 		return
 	}
-	l.addConn(&targetConn{target: t, resumeAt: s.now})
+	l.attachTarget(&targetConn{target: t, resumeAt: s.now})
 }
 
-// sendDue queues the messages that are due on l: a retried hello, resumes, a standby wrapper's drain notice, and the
-// heartbeat.
-func (s *Session) sendDue(l *link) {
+// sendDueMessages queues the messages that are due on a connection: a repeated hello, resume messages, a standby
+// wrapper's notice that it accepts no more launches, and the heartbeat.
+func (s *Session) sendDueMessages(l *link) {
 	if l == nil {
 		return
 	}
 	if !l.helloRetryAt.IsZero() {
 		if s.now.Before(l.helloRetryAt) {
-			s.wakeBy(l.helloRetryAt)
+			s.wakeNoLaterThan(l.helloRetryAt)
 		} else {
 			l.helloRetryAt = time.Time{}
-			l.enqueue(s.helloMessage(l), s.now)
+			l.enqueueRequest(s.helloMessage(l), s.now)
 		}
 	}
 	for _, conn := range l.targets {
@@ -360,7 +369,7 @@ func (s *Session) sendDue(l *link) {
 			continue
 		}
 		if s.now.Before(conn.resumeAt) {
-			s.wakeBy(conn.resumeAt)
+			s.wakeNoLaterThan(conn.resumeAt)
 			continue
 		}
 		conn.resumeAt = time.Time{}
@@ -371,12 +380,12 @@ func (s *Session) sendDue(l *link) {
 		msg.Launch = conn.target.launch
 		msg.RunNum = conn.target.entry.RunNum
 		msg.Target = conn.target.entry.Target
-		l.enqueue(msg, s.now)
+		l.enqueueRequest(msg, s.now)
 	}
-	s.maybeSendDrain(l)
+	s.maybeSendDrainNotice(l)
 	// Heartbeats start as soon as the connection opens, because the response shows whether the node is still in contact
 	// with the leader.
-	s.maybeHeartbeat(l)
+	s.sendHeartbeatIfDue(l)
 }
 
 // setHeartbeatInterval changes the time between heartbeats. A change triggers an immediate heartbeat, which announces
@@ -398,9 +407,9 @@ func (s *Session) setHeartbeatInterval(interval time.Duration) {
 	}
 }
 
-func (s *Session) maybeHeartbeat(l *link) {
+func (s *Session) sendHeartbeatIfDue(l *link) {
 	if due := l.lastHeartbeat.Add(s.heartbeatInterval); s.now.Before(due) {
-		s.wakeBy(due)
+		s.wakeNoLaterThan(due)
 		return
 	}
 	l.lastHeartbeat = s.now
@@ -408,14 +417,14 @@ func (s *Session) maybeHeartbeat(l *link) {
 	// Don't pile up heartbeats on a stalled connection.
 	if len(l.controlQueue) < 16 {
 		msg := &wire.Message{Type: wire.TypeBeat, N: l.heartbeatCount, AfterMS: s.heartbeatInterval.Milliseconds()}
-		l.enqueue(msg, s.now)
+		l.enqueueRequest(msg, s.now)
 	}
-	s.wakeBy(s.now.Add(s.heartbeatInterval))
+	s.wakeNoLaterThan(s.now.Add(s.heartbeatInterval))
 }
 
-// markAccepted records that the node has accepted this wrapper. If l is the candidate, it replaces the current
-// connection.
-func (s *Session) markAccepted(l *link) {
+// markLinkAccepted records that the node on connection l has accepted this wrapper. If l was opened as a replacement
+// (s.candidate), the session switches to l and closes the old connection.
+func (s *Session) markLinkAccepted(l *link) {
 	l.accepted = true
 	if l == s.candidate {
 		old := s.current
@@ -425,8 +434,9 @@ func (s *Session) markAccepted(l *link) {
 	}
 }
 
-// dropLink closes a connection, which may be nil. If it was the current one, the candidate replaces it. dropLink
-// schedules the next dial if it has closed the candidate, or if no connection is left.
+// dropLink closes a gateway connection, which may be nil. If that connection was in use, the session switches to its
+// replacement, s.candidate. Another dial is scheduled if no connection is left, or if the replacement itself was
+// closed.
 func (s *Session) dropLink(l *link, reason string) {
 	if l == nil {
 		return
@@ -436,7 +446,7 @@ func (s *Session) dropLink(l *link, reason string) {
 		l.cancel()
 	}
 	l.Close()
-	if l.accepted && s.now.Sub(l.openedAt) > stableAfter {
+	if l.accepted && s.now.Sub(l.openedAt) > minStableConnAge {
 		s.dialAttempts = 0
 	}
 	switch l {
@@ -452,8 +462,8 @@ func (s *Session) dropLink(l *link, reason string) {
 	}
 }
 
-// parseLeaderAge returns how long ago the sender of msg last had contact with the leader. The result is negative if it
-// never had any.
+// parseLeaderAge returns how long ago the node that sent msg last had contact with the leader. The result is negative
+// if the node never had contact.
 func parseLeaderAge(msg *wire.Message) time.Duration {
 	if msg.LeaderAge == nil || *msg.LeaderAge < 0 {
 		return -1

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	dialStagger = 250 * time.Millisecond // between the starts of two dials in dialFirst
+	dialStagger = 250 * time.Millisecond // between the starts of two dials in dialFirstUsable
 	dialTimeout = 10 * time.Second       // for one dial, from connecting to the challenge
 )
 
@@ -32,11 +32,12 @@ type gatewayConn struct {
 	challenge *wire.Message
 }
 
-// dialFirst returns the first connection whose challenge passes validate. It starts dialing the URLs in order,
-// dialStagger apart, or immediately after a dial fails. A connection counts only once its challenge arrives, because a
-// paused node still accepts TCP connections. All other connections are closed, and their goroutines have exited, before
-// dialFirst returns.
-func dialFirst(
+// dialFirstUsable dials the gateways and returns the first connection on which a valid challenge message arrives. It
+// waits for the challenge because a paused node still accepts TCP connections.
+//
+// The dials start in the order of urls, dialStagger apart. After a failed dial, the next one starts immediately. By the
+// time dialFirstUsable returns, all other connections are closed and their goroutines have exited.
+func dialFirstUsable(
 	ctx context.Context, dialer Dialer, urls []string, validate func(*wire.Message) error,
 ) (gatewayConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout+time.Duration(len(urls))*dialStagger)
@@ -53,7 +54,7 @@ func dialFirst(
 		select {
 		case <-nextDial.C:
 			if canDialMore() {
-				go func(url string) { results <- dialOne(ctx, dialer, url, validate) }(urls[started])
+				go func(url string) { results <- dialGateway(ctx, dialer, url, validate) }(urls[started])
 				started++
 				nextDial.Reset(dialStagger)
 			}
@@ -83,8 +84,8 @@ type dialResult struct {
 	err error
 }
 
-// dialOne dials one URL, waits for the challenge, and validates it.
-func dialOne(ctx context.Context, dialer Dialer, url string, validate func(*wire.Message) error) dialResult {
+// dialGateway connects to one gateway, waits for its challenge message, and validates that message.
+func dialGateway(ctx context.Context, dialer Dialer, url string, validate func(*wire.Message) error) dialResult {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	result := dialResult{gatewayConn: gatewayConn{url: url}}
@@ -115,9 +116,10 @@ func validateChallenge(msg *wire.Message, cluster string) error {
 	return nil
 }
 
-// dialBackoff returns the random delay before a dial. attempt counts from 0 after a lost connection. The first delay is
-// up to 200 ms, so that a node's wrappers don't all reconnect at once. Later delays grow to at most 5 s, and to at most
-// 30 s after about an hour.
+// dialBackoff returns a random delay before the next dial. attempt is 0 for the first dial after a connection was lost.
+//
+// The first delay is up to 200 ms, so that a node's wrappers don't all reconnect at once. Later delays grow to at most
+// 5 s. After about an hour of failures, they are at most 30 s.
 func dialBackoff(attempt int) time.Duration {
 	if attempt == 0 {
 		return rand.N(200 * time.Millisecond)

@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	execKillDelay    = time.Second           // extra time for a child that hangs before the exec, until SIGKILL
-	exitPollInterval = 50 * time.Millisecond // between checks for surviving processes during termination
-	drainTimeout     = 2 * time.Second       // wait for processes that survive SIGKILL or escape with the output pipe
-	chunkSize        = 64 << 10              // bytes per read of the command's output
-	maxDrainBytes    = 1 << 20               // read after the command exits, if its children are not waited for
-	defaultKillGrace = 10 * time.Second      // between SIGTERM and SIGKILL
+	execKillDelay      = time.Second           // extra time for a child that hangs before the exec, until SIGKILL
+	exitPollInterval   = 50 * time.Millisecond // between checks for surviving processes during termination
+	outputDrainTimeout = 2 * time.Second       // wait for processes that survive SIGKILL or escape with the output pipe
+	outputChunkSize    = 64 << 10              // bytes per read of the command's output
+	maxDrainBytes      = 1 << 20               // read after the command exits, if its children are not waited for
+	defaultKillGrace   = 10 * time.Second      // between SIGTERM and SIGKILL
 )
 
 // Exit codes that are reported for targets whose command did not start.
@@ -30,7 +30,7 @@ var (
 	codeKilled     = saltpeter.Killed.Code()
 )
 
-// eventKind identifies the type of an event.
+// eventKind identifies the type of a sessionEvent.
 type eventKind int
 
 const (
@@ -42,9 +42,9 @@ const (
 	eventHandover                     // a handover ended; if err is nil, a new standby wrapper is ready
 )
 
-// event is a notification from a background goroutine to the session's loop. Every kind except eventHandover concerns
-// one target.
-type event struct {
+// sessionEvent is a notification from a background goroutine to the session's loop. Every kind except eventHandover
+// concerns one target.
+type sessionEvent struct {
 	kind      eventKind
 	target    *target
 	err       error
@@ -61,26 +61,28 @@ type event struct {
 	elapsedMS      uint64 // since the command started
 }
 
-// chunk is a chunk of command output on its way to the session's loop. The loop must return the buffer through recycle.
-type chunk struct {
+// outputChunk is a piece of command output on its way to the session's loop. The loop must send the buffer back on the
+// recycle channel.
+type outputChunk struct {
 	target    *target
 	data      []byte
 	elapsedMS uint64
 	recycle   chan<- []byte
 }
 
-// execution runs one target's command, from the grant until the command ends. It has its own goroutine, which exits on
-// its own. If its context is canceled, it kills the command. Only tests cancel a session while a command is running.
-type execution struct {
+// commandRunner runs one target's command, from the permission to start (the grant) until the command ends. It has its
+// own goroutine, which nobody needs to stop. Canceling the goroutine's context kills the command, but only tests cancel
+// a session while a command is running.
+type commandRunner struct {
 	target   *target
 	spec     *saltpeter.CommandSpec
-	entry    Entry         // start fills in PID and Start
+	entry    Entry         // startCommand fills in PID and Start
 	deadline time.Duration // latest CLOCK_BOOTTIME at which the command may start
 	journal  Journal
 	executor Executor
 	minion   MinionTracker // nil if unknown
-	events   chan<- event
-	chunks   chan<- chunk
+	events   chan<- sessionEvent
+	chunks   chan<- outputChunk
 	kills    chan time.Duration // the grace period of a kill request; capacity 1
 
 	startedAt        time.Time
@@ -93,8 +95,9 @@ type execution struct {
 	cancelPrepare atomic.Pointer[context.CancelFunc]
 }
 
-// kill requests that the command be terminated, with grace between SIGTERM and SIGKILL. Repeated calls have no effect.
-func (e *execution) kill(grace time.Duration) {
+// kill requests that the command be terminated, first with SIGTERM and after the grace period with SIGKILL. Repeated
+// calls have no effect.
+func (e *commandRunner) kill(grace time.Duration) {
 	select {
 	case e.kills <- grace:
 	default:
@@ -104,13 +107,14 @@ func (e *execution) kill(grace time.Duration) {
 	}
 }
 
-// killedBeforeStart returns the event for a kill that prevented the start.
-func killedBeforeStart() event {
-	return event{kind: eventDeclined, text: "killed before it started", code: codeKilled, cause: wire.CauseKill}
+// newKilledBeforeStartEvent returns the event for a kill request that prevented the command from starting.
+func newKilledBeforeStartEvent() sessionEvent {
+	return sessionEvent{kind: eventDeclined, text: "killed before it started", code: codeKilled, cause: wire.CauseKill}
 }
 
-// prepare calls Executor.Prepare with a context that a kill cancels.
-func (e *execution) prepare(ctx context.Context) (Process, error) {
+// prepareProcess creates the process that will run the command, by calling Executor.Prepare. A kill request interrupts
+// the call.
+func (e *commandRunner) prepareProcess(ctx context.Context) (Process, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	e.cancelPrepare.Store(&cancel)
@@ -120,7 +124,7 @@ func (e *execution) prepare(ctx context.Context) (Process, error) {
 	return e.executor.Prepare(ctx, e.spec)
 }
 
-func (e *execution) sendEvent(ctx context.Context, ev event) {
+func (e *commandRunner) sendEvent(ctx context.Context, ev sessionEvent) {
 	ev.target = e.target
 	select {
 	case e.events <- ev:
@@ -129,18 +133,18 @@ func (e *execution) sendEvent(ctx context.Context, ev event) {
 }
 
 // run prepares, starts and supervises the command. Its last event is eventDeclined or eventEnded.
-func (e *execution) run(ctx context.Context) {
-	proc, err := e.prepare(ctx)
+func (e *commandRunner) run(ctx context.Context) {
+	proc, err := e.prepareProcess(ctx)
 	if err != nil {
-		ev := event{kind: eventDeclined, text: err.Error(), code: codeNotStarted}
+		ev := sessionEvent{kind: eventDeclined, text: err.Error(), code: codeNotStarted}
 		if len(e.kills) > 0 {
-			ev = killedBeforeStart()
+			ev = newKilledBeforeStartEvent()
 		}
 		e.sendEvent(ctx, ev)
 		return
 	}
 	defer proc.Close()
-	if ev := e.start(ctx, proc); ev.kind == eventDeclined {
+	if ev := e.startCommand(ctx, proc); ev.kind == eventDeclined {
 		proc.Close() // makes a child that is still waiting exit
 		proc.Wait()
 		proc.Reap()
@@ -149,12 +153,12 @@ func (e *execution) run(ctx context.Context) {
 		return
 	}
 	e.startedAt = time.Now()
-	e.sendEvent(ctx, event{kind: eventStarted, pid: proc.PID(), startedAt: e.startedAt})
+	e.sendEvent(ctx, sessionEvent{kind: eventStarted, pid: proc.PID(), startedAt: e.startedAt})
 	cause := e.supervise(ctx, proc)
 	elapsedMS := e.elapsedMS()
 	cpuTime := e.cpuTime(proc)
 	status := proc.Reap()
-	ev := event{
+	ev := sessionEvent{
 		kind:           eventEnded,
 		code:           status.ExitStatus(),
 		cause:          cause,
@@ -172,8 +176,9 @@ func (e *execution) run(ctx context.Context) {
 	e.sendEvent(ctx, ev)
 }
 
-// cpuTime returns the CPU time of a process that has ended but is not yet reaped, if the job limits it.
-func (e *execution) cpuTime(proc Process) time.Duration {
+// cpuTime returns the CPU time used by a process that has ended but is not yet reaped. It returns 0 if the job has no
+// CPU time limit.
+func (e *commandRunner) cpuTime(proc Process) time.Duration {
 	if _, limited := e.spec.Limits["cpu"]; !limited {
 		return 0
 	}
@@ -182,20 +187,20 @@ func (e *execution) cpuTime(proc Process) time.Duration {
 }
 
 // removeJournalEntry removes the command from the journal. It stores any error in ev, for logging.
-func (e *execution) removeJournalEntry(ev *event) {
+func (e *commandRunner) removeJournalEntry(ev *sessionEvent) {
 	if err := e.journal.Remove(e.entry); err != nil {
 		ev.err = err
 	}
 }
 
-// start writes the journal entry and lets the prepared process run the command. It returns an eventStarted or
-// eventDeclined.
-func (e *execution) start(ctx context.Context, proc Process) event {
+// startCommand writes the journal entry and lets the prepared process run the command. It returns an event of kind
+// eventStarted or eventDeclined.
+func (e *commandRunner) startCommand(ctx context.Context, proc Process) sessionEvent {
 	e.entry.PID, e.entry.Start = proc.PID(), proc.Start()
 	if err := e.journal.Write(e.entry); err != nil {
-		return event{kind: eventDeclined, text: err.Error(), code: codeNotStarted}
+		return sessionEvent{kind: eventDeclined, text: err.Error(), code: codeNotStarted}
 	}
-	killed := killedBeforeStart()
+	killed := newKilledBeforeStartEvent()
 	select {
 	case <-e.kills:
 		return killed
@@ -212,16 +217,16 @@ func (e *execution) start(ctx context.Context, proc Process) event {
 			}
 			text := fmt.Sprintf("%s and %s are one machine, which runs the command as %s: "+
 				"the minion was renamed, so delete its old key: salt-key -d %s", oldName, newName, otherName, oldName)
-			return event{kind: eventDeclined, unmatched: true, code: codeNotStarted, text: text}
+			return sessionEvent{kind: eventDeclined, unmatched: true, code: codeNotStarted, text: text}
 		}
 	}
 	done := make(chan error, 1)
 	go func() { done <- proc.Exec(e.deadline) }()
 	err := e.awaitExec(ctx, proc, done)
 	if err == nil {
-		return event{kind: eventStarted}
+		return sessionEvent{kind: eventStarted}
 	}
-	declined := event{kind: eventDeclined, text: err.Error(), code: codeNotStarted}
+	declined := sessionEvent{kind: eventDeclined, text: err.Error(), code: codeNotStarted}
 	select {
 	case <-e.kills:
 		return killed
@@ -233,12 +238,13 @@ func (e *execution) start(ctx context.Context, proc Process) event {
 // errStartHung reports that the child hung before it could execute the command, and had to be killed.
 var errStartHung = errors.New("its directory or shell can't be reached: their file system doesn't answer")
 
-// awaitExec waits for the result of Process.Exec on done.
+// awaitExec waits until the result of Process.Exec arrives on the done channel, and kills the child process if it
+// hangs, for example on a dead file system.
 //
-// The child may hang, for example on a dead file system. It is killed if a kill request arrives or the grant expires,
-// but only after a further execKillDelay. The delay lets a healthy child finish the exec, so that the kill request
-// applies to the command. It also lets a wrapper that was paused read the child's result first.
-func (e *execution) awaitExec(ctx context.Context, proc Process, done <-chan error) error {
+// The child is killed execKillDelay after a kill request arrives or the permission to start expires. The delay lets a
+// healthy child finish the exec, so that the kill request applies to the command. The delay also lets a wrapper that
+// was paused read the child's result first.
+func (e *commandRunner) awaitExec(ctx context.Context, proc Process, done <-chan error) error {
 	var kills chan time.Duration = e.kills
 	var forceKill <-chan time.Time
 	canceled := ctx.Done()
@@ -252,7 +258,7 @@ func (e *execution) awaitExec(ctx context.Context, proc Process, done <-chan err
 			}
 			return err
 		case grace := <-kills:
-			e.kill(grace) // put the request back for start or supervise
+			e.kill(grace) // put the request back for startCommand or supervise
 			kills = nil
 			forceKill = time.After(execKillDelay)
 		case <-canceled:
@@ -267,10 +273,12 @@ func (e *execution) awaitExec(ctx context.Context, proc Process, done <-chan err
 	}
 }
 
-func (e *execution) elapsedMS() uint64 { return uint64(max(0, time.Since(e.startedAt).Milliseconds())) }
+func (e *commandRunner) elapsedMS() uint64 {
+	return uint64(max(0, time.Since(e.startedAt).Milliseconds()))
+}
 
-// termination is the state of terminating a command after a timeout or kill request.
-type termination struct {
+// terminationState tracks the progress of terminating a command after a timeout or kill request.
+type terminationState struct {
 	cause         string
 	lateCause     string      // the timeout or kill that came after all of the command's processes had exited
 	killTimer     *time.Timer // fires when SIGKILL is due
@@ -285,17 +293,17 @@ type termination struct {
 // The command has ended when its process has exited and its output has been read. If the job waits for children, the
 // output must also be closed. If the wrapper terminated the command, all processes that the command started must have
 // exited too.
-func (e *execution) supervise(ctx context.Context, proc Process) string {
+func (e *commandRunner) supervise(ctx context.Context, proc Process) string {
 	readDone := make(chan struct{})
 	exited := make(chan struct{})
 	e.freeBuffers = make(chan []byte, 2)
-	e.freeBuffers <- make([]byte, chunkSize)
-	e.freeBuffers <- make([]byte, chunkSize)
+	e.freeBuffers <- make([]byte, outputChunkSize)
+	e.freeBuffers <- make([]byte, outputChunkSize)
 	go func() { defer close(readDone); e.readOutput(ctx, proc) }()
 	go func() { defer close(exited); proc.Wait() }()
 	timeout := newOptionalTimer(e.spec.Timeout)
 	softTimeout := newOptionalTimer(e.spec.SoftTimeout)
-	term := termination{
+	term := terminationState{
 		cause:      wire.CauseExit,
 		killTimer:  newOptionalTimer(0),
 		drainTimer: newOptionalTimer(0),
@@ -326,7 +334,7 @@ func (e *execution) supervise(ctx context.Context, proc Process) string {
 				proc.StopReading()
 			}
 		case <-softTimeout.C:
-			e.sendEvent(ctx, event{kind: eventSoftTimeout})
+			e.sendEvent(ctx, sessionEvent{kind: eventSoftTimeout})
 		case <-timeout.C:
 			e.terminate(proc, &term, wire.CauseTimeout, e.spec.KillGrace)
 		case grace := <-e.kills:
@@ -336,16 +344,16 @@ func (e *execution) supervise(ctx context.Context, proc Process) string {
 			e.terminate(proc, &term, wire.CauseKill, time.Nanosecond)
 		case <-term.killTimer.C:
 			proc.SignalAll(syscall.SIGKILL)
-			term.drainTimer.Reset(drainTimeout)
+			term.drainTimer.Reset(outputDrainTimeout)
 		case <-term.pollTicker.C:
 			if term.cause != wire.CauseExit && procEnded && !allEnded && !proc.AnyAlive() {
 				allEnded = true
 				term.killTimer.Stop()
-				term.drainTimer.Reset(drainTimeout)
+				term.drainTimer.Reset(outputDrainTimeout)
 			}
 		case <-term.drainTimer.C:
 			if term.cause == wire.CauseExit {
-				if !readEnded && e.shouldKeepDraining(proc, &term) {
+				if !readEnded && e.shouldKeepReadingOutput(proc, &term) {
 					term.resetDrainTimer()
 					continue
 				}
@@ -362,7 +370,7 @@ func (e *execution) supervise(ctx context.Context, proc Process) string {
 
 // terminate sends SIGTERM and schedules SIGKILL. Only the first call has an effect, so a kill request does not change
 // the grace period of a timeout.
-func (e *execution) terminate(proc Process, term *termination, cause string, grace time.Duration) {
+func (e *commandRunner) terminate(proc Process, term *terminationState, cause string, grace time.Duration) {
 	grace = cmp.Or(max(grace, 0), max(e.spec.KillGrace, 0), defaultKillGrace)
 	if term.cause != wire.CauseExit || term.lateCause != "" {
 		return
@@ -381,16 +389,21 @@ func (e *execution) terminate(proc Process, term *termination, cause string, gra
 	term.killTimer.Reset(grace)
 }
 
-// resetDrainTimer allows another drainTimeout for reading the output of a command that ended on its own.
-func (t *termination) resetDrainTimer() {
-	t.drainDeadline = time.Now().Add(drainTimeout)
-	t.drainTimer.Reset(drainTimeout)
+// resetDrainTimer allows another outputDrainTimeout for reading the output of a command that ended on its own.
+func (t *terminationState) resetDrainTimer() {
+	t.drainDeadline = time.Now().Add(outputDrainTimeout)
+	t.drainTimer.Reset(outputDrainTimeout)
 }
 
-// shouldKeepDraining reports whether the output may still be unfinished for a harmless reason: the session has not
-// consumed the last chunk or has only just done so, one of the command's processes is alive, or the wrapper was paused
-// past the drain deadline. Otherwise, a process outside the command's session is keeping the output open.
-func (e *execution) shouldKeepDraining(proc Process, term *termination) bool {
+// shouldKeepReadingOutput reports whether to allow more time for reading a command's remaining output. It returns true
+// if the delay may have a harmless cause:
+//
+//   - The wrapper has not consumed the last chunk of output, or has only just done so.
+//   - One of the command's processes is still alive.
+//   - The wrapper was paused past the deadline for reading.
+//
+// Otherwise, a process that left the command's process session is keeping the output open.
+func (e *commandRunner) shouldKeepReadingOutput(proc Process, term *terminationState) bool {
 	since := e.readingSince.Load()
 	return since == nil || time.Since(*since) < exitPollInterval || proc.AnyAlive() ||
 		time.Since(term.drainDeadline) > exitPollInterval
@@ -398,7 +411,7 @@ func (e *execution) shouldKeepDraining(proc Process, term *termination) bool {
 
 // readOutput sends the command's output to the session's loop until EOF or StopReading. It then drains the data that is
 // already in the pipe, up to maxDrainBytes.
-func (e *execution) readOutput(ctx context.Context, proc Process) {
+func (e *commandRunner) readOutput(ctx context.Context, proc Process) {
 	draining := false
 	drained := 0
 	read := proc.Read
@@ -415,7 +428,7 @@ func (e *execution) readOutput(ctx context.Context, proc Process) {
 		e.readingSince.Store(nil)
 		if n > 0 {
 			select {
-			case e.chunks <- chunk{e.target, buf[:n], e.elapsedMS(), e.freeBuffers}:
+			case e.chunks <- outputChunk{e.target, buf[:n], e.elapsedMS(), e.freeBuffers}:
 			case <-ctx.Done():
 				return
 			}

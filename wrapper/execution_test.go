@@ -22,14 +22,14 @@ import (
 
 // executionResult collects the events and output of an execution.
 type executionResult struct {
-	declined, started, softTimeout, ended *event
+	declined, started, softTimeout, ended *sessionEvent
 	out                                   bytes.Buffer
 	totalBytes                            int
 }
 
 // executionHarness runs one execution without a session, usually with real processes.
 type executionHarness struct {
-	execution *execution
+	execution *commandRunner
 	stateDir  string
 	result    chan *executionResult
 	started   chan struct{}
@@ -62,9 +62,9 @@ func newTestExecutor(extraArgs ...string) *spawn.LocalExecutor {
 func startTestExecution(t *testing.T, spec *saltpeter.CommandSpec, executor Executor) *executionHarness {
 	t.Helper()
 	stateDir := t.TempDir()
-	events, chunks := make(chan event), make(chan chunk)
+	events, chunks := make(chan sessionEvent), make(chan outputChunk)
 	h := &executionHarness{stateDir: stateDir, result: make(chan *executionResult, 1), started: make(chan struct{})}
-	h.execution = &execution{
+	h.execution = &commandRunner{
 		target:   &target{},
 		spec:     spec,
 		deadline: procfs.BootTime() + saltpeter.MaxExecWithin,
@@ -98,7 +98,7 @@ func startTestExecution(t *testing.T, spec *saltpeter.CommandSpec, executor Exec
 	return h
 }
 
-func (r *executionResult) recordEvent(ev event, h *executionHarness) {
+func (r *executionResult) recordEvent(ev sessionEvent, h *executionHarness) {
 	switch ev.kind {
 	case eventDeclined:
 		r.declined = &ev
@@ -347,10 +347,10 @@ func TestTimeoutDetectsOutputHeldOpen(t *testing.T) {
 			t.Errorf("%s: cause %s, held %t: %s", command, result.ended.cause, result.ended.outputHeldOpen, text)
 		}
 	}
-	if text := describeTermination(event{cause: wire.CauseKill}, 0); text != "" {
+	if text := describeTermination(sessionEvent{cause: wire.CauseKill}, 0); text != "" {
 		t.Errorf("a kill says %q", text)
 	}
-	text := describeTermination(event{cause: wire.CauseKill, outputHeldOpen: true}, 0)
+	text := describeTermination(sessionEvent{cause: wire.CauseKill, outputHeldOpen: true}, 0)
 	if !strings.HasPrefix(text, "Job terminated by user request; the command itself had ended with code 0") {
 		t.Errorf("a kill says %q", text)
 	}

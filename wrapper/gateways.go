@@ -10,9 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-// GatewayCache is a list of gateway URLs that the wrappers on one machine share. All nodes may get new addresses while
-// a command is running. Its wrapper then can't reach any node, but it can learn the new addresses from a wrapper that
-// was launched later.
+// GatewayCache is a list of gateway URLs that the wrappers on one machine share. If all nodes get new addresses while a
+// command is running, the command's wrapper can learn them from a wrapper that was launched later.
 type GatewayCache interface {
 	// Note stores the URLs of all gateways, as reported by a node or a new launch.
 	Note(urls []string)
@@ -20,8 +19,8 @@ type GatewayCache interface {
 	Known() []string
 }
 
-// gatewaysFile implements GatewayCache with the path of a file that has one URL per line. Read and write errors are
-// ignored, because a wrapper also works without the list.
+// gatewaysFile is a GatewayCache that is stored in a file, one URL per line. The string is the file's path. Read and
+// write errors are ignored, because a wrapper also works without the list.
 type gatewaysFile string
 
 func newGatewaysFile(stateDir string) gatewaysFile {
@@ -49,31 +48,31 @@ func (f gatewaysFile) Known() []string {
 	return urls
 }
 
-// shareLaunchURLs shares the launch's URLs with the other wrappers on this machine. It is called once a node has
-// accepted the launch. It omits the preferred URLs, which may be load balancers for a single job.
-func (s *Session) shareLaunchURLs() {
+// cacheLaunchURLs stores this launch's gateway URLs for the other wrappers on this machine, once a node has accepted
+// the launch. The preferred URLs (Options.First) are omitted, because they may be load balancers for a single job.
+func (s *Session) cacheLaunchURLs() {
 	if s.standby == nil {
 		isPreferred := func(url string) bool { return slices.Contains(s.opts.First, url) }
-		s.shareURLs(slices.DeleteFunc(slices.Clone(s.opts.URLs), isPreferred))
+		s.cacheGatewayURLs(slices.DeleteFunc(slices.Clone(s.opts.URLs), isPreferred))
 	}
 }
 
-// shareURLs stores gateway URLs for the other wrappers on this machine. It writes in the background, so that a slow
-// disk can't block the session.
-func (s *Session) shareURLs(urls []string) {
+// cacheGatewayURLs stores gateway URLs for the other wrappers on this machine. It writes in the background, so that a
+// slow disk can't block the session.
+func (s *Session) cacheGatewayURLs(urls []string) {
 	if cache := s.deps.Gateways; cache != nil && len(urls) > 0 {
 		s.wg.Go(func() { cache.Note(urls) })
 	}
 }
 
-// loadSharedURLs adds the gateway URLs that other wrappers on this machine have stored. It is called when none of the
-// known gateways responds.
-func (s *Session) loadSharedURLs() {
+// loadCachedGatewayURLs extends the session's list of gateways with the URLs that other wrappers on this machine have
+// stored. It is called when none of the known gateways responds.
+func (s *Session) loadCachedGatewayURLs() {
 	if s.deps.Gateways == nil {
 		return
 	}
 	for _, url := range s.deps.Gateways.Known() {
-		if !slices.Contains(s.urls, url) && len(s.urls) < maxURLs {
+		if !slices.Contains(s.urls, url) && len(s.urls) < maxGatewayURLs {
 			s.urls = append(slices.Clip(s.urls), url)
 		}
 	}

@@ -24,43 +24,46 @@ const (
 	identityFile  = wire.ProofFileKey         // a key that the launcher created for a simulated machine
 )
 
-var errEncrypted = errors.New("is encrypted with a passphrase, which is not supported")
+var errKeyEncrypted = errors.New("is encrypted with a passphrase, which is not supported")
 
 // maxKeyFileSize is the size limit of a key file, in bytes. A 16,384-bit key takes 13 KB.
 const maxKeyFileSize = 64 << 10
 
-// prover signs a handshake transcript, to prove the machine's identity to a gateway. A nil prover means that no proof
-// is sent.
-type prover func(transcript []byte) (*wire.Proof, error)
+// identityProver signs a handshake transcript, to prove the machine's identity to a gateway. If it is nil, no proof is
+// sent.
+type identityProver func(transcript []byte) (*wire.Proof, error)
 
-// loadIdentity reads the private key at path and returns a prover for it. It returns nil if kind is identityToken.
-func loadIdentity(kind, path string) (prover, error) {
-	return loadIdentityWith(kind, path, loadFileKey, loadSaltKey)
+// loadProver reads the private key at path and returns a function that proves the machine's identity with that key. It
+// returns nil if kind is identityToken.
+func loadProver(kind, path string) (identityProver, error) {
+	return loadProverWith(kind, path, newFileKeyProver, newSaltKeyProver)
 }
 
-// precheckIdentity is like loadIdentity, but only checks for the most common problems with the key, and returns no
-// prover. Fully parsing an RSA key would take a quarter of the launching process's time, so that is left to the
-// detached process.
-func precheckIdentity(kind, path string) (prover, error) {
-	return loadIdentityWith(kind, path, precheckKey, precheckKey)
+// precheckKeyFile checks the private key at path for the most common problems. It is a cheap substitute for loadProver,
+// and always returns a nil prover. Fully parsing an RSA key would take a quarter of the launching process's time, so
+// that is left to the detached process.
+func precheckKeyFile(kind, path string) (identityProver, error) {
+	return loadProverWith(kind, path, precheckKeyPEM, precheckKeyPEM)
 }
 
-// precheckKey checks that block holds a complete, unencrypted private key of any type. The prover is always nil.
-func precheckKey(block *pem.Block) (prover, error) {
+// precheckKeyPEM checks that a PEM block holds a complete, unencrypted private key of any type. The returned prover is
+// always nil.
+func precheckKeyPEM(block *pem.Block) (identityProver, error) {
 	var key asn1.RawValue
 	switch {
 	case !strings.HasSuffix(block.Type, "PRIVATE KEY"):
 		return nil, fmt.Errorf("holds a %q, not a private key", block.Type)
 	case block.Headers["DEK-Info"] != "" || strings.HasPrefix(block.Type, "ENCRYPTED"):
-		return nil, errEncrypted
+		return nil, errKeyEncrypted
 	}
 	_, err := asn1.Unmarshal(block.Bytes, &key)
 	return nil, err
 }
 
-// loadIdentityWith reads the key file at path, and passes its PEM block to the loader for the given kind of identity.
-func loadIdentityWith(kind, path string, loadFile, loadSalt func(*pem.Block) (prover, error)) (prover, error) {
-	var load func(*pem.Block) (prover, error)
+// loadProverWith reads the key file at path and builds a prover from its PEM block. Depending on the kind of identity,
+// it calls loadFile (a simulated machine's key) or loadSalt (a Salt minion's key).
+func loadProverWith(kind, path string, loadFile, loadSalt func(*pem.Block) (identityProver, error)) (identityProver, error) {
+	var load func(*pem.Block) (identityProver, error)
 	switch kind {
 	case identityToken:
 		return nil, nil
@@ -118,7 +121,7 @@ func unreadableKeyError(path string, err error) error {
 	return fmt.Errorf("%s can't be read by user %s: %w", path, name, err)
 }
 
-func loadFileKey(block *pem.Block) (prover, error) {
+func newFileKeyProver(block *pem.Block) (identityProver, error) {
 	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
 		return nil, err
@@ -130,7 +133,7 @@ func loadFileKey(block *pem.Block) (prover, error) {
 	return func(transcript []byte) (*wire.Proof, error) { return wire.SignWithFileKey(private, transcript), nil }, nil
 }
 
-func loadSaltKey(block *pem.Block) (prover, error) {
+func newSaltKeyProver(block *pem.Block) (identityProver, error) {
 	private, err := parseSaltKey(block)
 	if err != nil {
 		return nil, err
@@ -144,7 +147,7 @@ func parseSaltKey(block *pem.Block) (*rsa.PrivateKey, error) {
 	var err error
 	switch {
 	case block.Type == "ENCRYPTED PRIVATE KEY" || block.Headers["DEK-Info"] != "":
-		return nil, errEncrypted
+		return nil, errKeyEncrypted
 	case block.Type == "RSA PRIVATE KEY":
 		key, err = x509.ParsePKCS1PrivateKey(block.Bytes)
 	case block.Type == "PRIVATE KEY":

@@ -12,8 +12,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// silentLevels lists the log levels at which a wrapper writes no job log.
-var silentLevels = map[string]bool{"off": true, "none": true, "quiet": true}
+// silentLogLevels lists the log levels at which a wrapper writes no job log.
+var silentLogLevels = map[string]bool{"off": true, "none": true, "quiet": true}
 
 // logWriteTimeout is how long the session waits for a write to a job log. A log directory on a hung network file system
 // must not delay heartbeats or the command.
@@ -22,13 +22,13 @@ const logWriteTimeout = time.Second
 // errLogWriteTimeout reports that a write to a job log did not finish in time.
 var errLogWriteTimeout = errors.New("the file system doesn't answer")
 
-// jobLogWriter writes the job logs of a session. After a write times out, all further writes fail until that write has
-// finished. stalled receives its result.
+// jobLogWriter writes the job logs of a session. After a write times out, all further writes fail until the hung write
+// has finished and sent its result on the stalled channel.
 type jobLogWriter struct{ stalled <-chan error }
 
-// jobLog is the wrapper's log of one job, {logdir}/{job}.log. It has the Python Saltpeter's format, except that it
-// omits commands, which may contain secrets. The file is opened for each record, so it can be rotated at any time. A
-// nil *jobLog writes nothing.
+// jobLog is the wrapper's log of one job, {logdir}/{job}.log. The format is that of the Python Saltpeter, but without
+// the commands, which may contain secrets. The file is opened for each record, so it can be rotated at any time. A nil
+// *jobLog writes nothing.
 type jobLog struct {
 	writer        *jobLogWriter
 	path          string
@@ -38,7 +38,7 @@ type jobLog struct {
 
 // newJobLog returns the log that spec configures, or nil if logging is off.
 func newJobLog(writer *jobLogWriter, spec *saltpeter.CommandSpec) *jobLog {
-	if spec.LogDir == "" || silentLevels[spec.LogLevel] {
+	if spec.LogDir == "" || silentLogLevels[spec.LogLevel] {
 		return nil
 	}
 	return &jobLog{writer: writer, path: filepath.Join(spec.LogDir, fileutil.SafeName(spec.Job)+".log"), run: spec.Run}
@@ -90,7 +90,7 @@ func appendToJobLog(path string, b []byte) error {
 }
 
 // writeResult logs how the command ended.
-func (l *jobLog) writeResult(ev event, timeout time.Duration) error {
+func (l *jobLog) writeResult(ev sessionEvent, timeout time.Duration) error {
 	switch {
 	case ev.cause == wire.CauseTimeout:
 		return l.writeRecord(fmt.Sprintf("Job completed: TIMEOUT (killed after %ds, exit code: %d)",
@@ -130,9 +130,9 @@ func (l *jobLog) endOutput() error {
 	return l.writeRaw([]byte("\n--- OUTPUT END ---\n"))
 }
 
-// flushToJobLog moves the target's unacknowledged output to its job log. It is used for runs that are not in the
-// replicated state.
-func (s *Session) flushToJobLog(t *target) {
+// moveOutputToJobLog moves the target's unacknowledged output to its job log. It is used for runs that the cluster does
+// not know.
+func (s *Session) moveOutputToJobLog(t *target) {
 	for t.output.AckedSeq() < t.output.NextSeq() {
 		frame, nextSeq, err := t.output.ReadFrame(t.output.AckedSeq())
 		if err != nil {
@@ -147,7 +147,7 @@ func (s *Session) flushToJobLog(t *target) {
 
 // finishJobLog flushes the target's remaining output to its job log, and marks the end of the output.
 func (s *Session) finishJobLog(t *target) {
-	s.flushToJobLog(t)
+	s.moveOutputToJobLog(t)
 	if err := t.log.endOutput(); err != nil {
 		s.log.Warn("end of output is not in the log", "run", t.entry.Run, "err", err)
 	}

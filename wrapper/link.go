@@ -35,8 +35,8 @@ type Dialer interface {
 	Dial(ctx context.Context, url string) (Link, error)
 }
 
-// exporterSize is the number of bytes of TLS keying material that an identity proof signs.
-const exporterSize = 32
+// tlsExporterSize is the number of bytes of TLS keying material that an identity proof signs.
+const tlsExporterSize = 32
 
 // webSocketDialer is a Dialer that accepts only gateways with a certificate from the pinned certificate authority.
 type webSocketDialer struct {
@@ -62,7 +62,7 @@ func (d *webSocketDialer) Dial(ctx context.Context, url string) (Link, error) {
 		DisableKeepAlives:      true,
 		MaxResponseHeaderBytes: bounded.MaxHeaderBytes,
 		DialTLSContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
-			conn, keyingMaterial, err := d.handshake(ctx, network, addr)
+			conn, keyingMaterial, err := d.dialTLS(ctx, network, addr)
 			exporter = keyingMaterial
 			return conn, err
 		},
@@ -78,9 +78,9 @@ func (d *webSocketDialer) Dial(ctx context.Context, url string) (Link, error) {
 	return &webSocketLink{conn: conn, exporter: exporter}, nil
 }
 
-// handshake opens a TLS connection, and returns it with its exported keying material. Dial uses it instead of
-// net/http's own handshake in order to get that material.
-func (d *webSocketDialer) handshake(ctx context.Context, network, addr string) (net.Conn, []byte, error) {
+// dialTLS opens a TLS connection and also returns its exported keying material. Dial can't leave the handshake to
+// net/http, because it needs that material.
+func (d *webSocketDialer) dialTLS(ctx context.Context, network, addr string) (net.Conn, []byte, error) {
 	raw, err := d.dial(ctx, network, addr)
 	if err != nil {
 		return nil, nil, err
@@ -91,7 +91,7 @@ func (d *webSocketDialer) handshake(ctx context.Context, network, addr string) (
 		return nil, nil, err
 	}
 	state := conn.ConnectionState()
-	exporter, err := state.ExportKeyingMaterial(wire.ExporterLabel, nil, exporterSize)
+	exporter, err := state.ExportKeyingMaterial(wire.ExporterLabel, nil, tlsExporterSize)
 	if err != nil {
 		raw.Close()
 		return nil, nil, fmt.Errorf("export keying material: %w", err)

@@ -62,7 +62,7 @@ func (g *testGateway) serve(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
-	exporter, err := r.TLS.ExportKeyingMaterial(wire.ExporterLabel, nil, exporterSize)
+	exporter, err := r.TLS.ExportKeyingMaterial(wire.ExporterLabel, nil, tlsExporterSize)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
@@ -120,7 +120,7 @@ func TestWebSocketLink(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	if got, want := string(l.Exporter()), string(<-gateway.exporters); got != want || len(got) != exporterSize {
+	if got, want := string(l.Exporter()), string(<-gateway.exporters); got != want || len(got) != tlsExporterSize {
 		t.Errorf("both ends export different bytes: %x, %x", got, want)
 	}
 	msg, err := l.Recv(t.Context())
@@ -146,7 +146,7 @@ func TestDialRejectsWrongPin(t *testing.T) {
 func TestLinkOutlivesDialContext(t *testing.T) {
 	gateway := newTestGateway(t, newFakeState(defaultSpec()))
 	ctx, cancel := context.WithCancel(t.Context())
-	conn, err := dialFirst(ctx, newDialer(gateway.keyring.Pin()), []string{gateway.url + wire.Path},
+	conn, err := dialFirstUsable(ctx, newDialer(gateway.keyring.Pin()), []string{gateway.url + wire.Path},
 		func(msg *wire.Message) error { return validateChallenge(msg, testCluster) })
 	if err != nil {
 		t.Fatal(err)
@@ -196,7 +196,7 @@ func TestDialFirst(t *testing.T) {
 		}
 		for _, tt := range tests {
 			start := time.Now()
-			conn, err := dialFirst(t.Context(), net, strings.Fields(tt.urls), tt.validate)
+			conn, err := dialFirstUsable(t.Context(), net, strings.Fields(tt.urls), tt.validate)
 			if conn.url != tt.winner || (err != nil) != (tt.winner == "") ||
 				(err != nil && !errors.Is(err, errNoUsableGateway)) {
 				t.Errorf("%s: %q won, %v", tt.urls, conn.url, err)

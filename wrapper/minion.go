@@ -19,9 +19,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-// MinionTracker detects that a Salt minion was renamed, using state that all of its wrappers share. An operator may
-// rename a minion while its wrappers are on standby or running commands. The nodes then know one machine under two
-// names, and Salt reaches only the new one.
+// MinionTracker detects that a Salt minion was renamed, using state that all of the minion's wrappers share. An
+// operator may rename a minion while its wrappers are on standby or running commands. The nodes then know one machine
+// under two names, and Salt reaches only the new name.
 type MinionTracker interface {
 	// Renamed returns the minion's new name, or "" if the minion last started a wrapper under this wrapper's name.
 	Renamed() string
@@ -38,9 +38,9 @@ const (
 	maxRenames   = 6
 	renameWindow = 24 * time.Hour
 
-	// runSlotCount is the number of started commands that are remembered. It is more than one machine starts while a
-	// launch can still arrive.
-	runSlotCount = 1024
+	// maxRememberedRuns is the number of started commands that are remembered. A machine starts fewer commands than
+	// this in the time during which a launch can still arrive.
+	maxRememberedRuns = 1024
 )
 
 // minionFiles implements MinionTracker with files that the minion's wrappers share.
@@ -53,17 +53,17 @@ type minionFiles struct {
 	name    string
 }
 
-// newMinion returns the MinionTracker for a wrapper, or nil if the wrapper has no Salt key.
-func newMinion(o *Options) MinionTracker {
+// newMinionTracker returns the MinionTracker for a wrapper, or nil if the wrapper has no Salt key.
+func newMinionTracker(o *Options) MinionTracker {
 	if o.SaltKey == "" {
 		return nil
 	}
 	return o.minionFiles()
 }
 
-// minionFiles returns the files for this wrapper's minion. They are in a fixed directory on the host, because the state
-// directory may have been renamed along with the minion. The state directory is used only if the fixed directory can't
-// be created.
+// minionFiles returns the files that track the name of this wrapper's minion. The files are in a fixed directory on the
+// host, because the state directory may have been renamed along with the minion. If the fixed directory can't be
+// created, the state directory is used instead.
 func (o *Options) minionFiles() *minionFiles {
 	dir := filepath.Dir(defaultStateDir(o.Cluster, o.Machine))
 	if fileutil.MakeStateDir(fileutil.WrapperProgram, dir) != nil {
@@ -72,9 +72,9 @@ func (o *Options) minionFiles() *minionFiles {
 	return &minionFiles{dir: dir, keyPath: o.SaltKey, name: o.Machine}
 }
 
-// path returns the path of the minion's file with the given suffix. It is computed on each call, because the minion may
-// have been reinstalled with a new key.
-func (m *minionFiles) path(suffix string) (string, error) {
+// pathWithSuffix returns the path of the minion's file with the given suffix. The path depends on the minion's key file
+// and is not cached, because the minion may have been reinstalled with a new key.
+func (m *minionFiles) pathWithSuffix(suffix string) (string, error) {
 	info, err := os.Stat(m.keyPath)
 	if err != nil {
 		return "", err
@@ -101,7 +101,7 @@ type nameRecord struct {
 // readNameHistory returns the minion's name history and the path of its file. The history is empty if the file can't be
 // read. The path is empty if the key file can't be found.
 func (m *minionFiles) readNameHistory() (history nameHistory, path string) {
-	path, err := m.path("names")
+	path, err := m.pathWithSuffix("names")
 	if err != nil {
 		return history, ""
 	}
@@ -119,19 +119,19 @@ func (h *nameHistory) currentName() string {
 	return h.Records[len(h.Records)-1].Name
 }
 
-// recordName adds this wrapper's name to the history. byMinion is false if another wrapper started this one. The name
-// may then be outdated, so it is recorded as the oldest.
-func (m *minionFiles) recordName(byMinion bool) {
+// recordMinionName adds this wrapper's machine name to the minion's name history. If the wrapper was started by another
+// wrapper rather than by the minion, the name may be outdated, so it is recorded as the oldest.
+func (m *minionFiles) recordMinionName(startedByMinion bool) {
 	history, path := m.readNameHistory()
 	known := slices.ContainsFunc(history.Records, func(r nameRecord) bool { return r.Name == m.name })
 	if path == "" || history.Shared || history.currentName() == m.name {
 		return
 	}
-	if known && !byMinion {
+	if known && !startedByMinion {
 		return
 	}
 	record := nameRecord{m.name, time.Now()}
-	if byMinion {
+	if startedByMinion {
 		history.Records = append(history.Records, record)
 	} else {
 		history.Records = slices.Insert(history.Records, 0, record)
@@ -155,17 +155,18 @@ func (m *minionFiles) Renamed() string {
 }
 
 // Begin implements MinionTracker.
-func (m *minionFiles) Begin(run string) string { return m.lookupRun(run, true) }
+func (m *minionFiles) Begin(run string) string { return m.findOtherNameForRun(run, true) }
 
 // Began implements MinionTracker.
-func (m *minionFiles) Began(run string) string { return m.lookupRun(run, false) }
+func (m *minionFiles) Began(run string) string { return m.findOtherNameForRun(run, false) }
 
-// lookupRun returns the minion's other name under which run was started, or "" if there is none. In that case it
-// records the run under this wrapper's name if recordStart is set. The file has fixed-size slots that are indexed by
-// the run's hash, so it needs no searching or cleanup.
-func (m *minionFiles) lookupRun(run string, recordStart bool) (other string) {
+// findOtherNameForRun returns the other name under which the minion has already started a run, or "" if there is none.
+// If there is none and recordStart is true, it records the run under this wrapper's name.
+//
+// The runs are stored in a file of fixed-size records, indexed by the run's hash, so no searching or cleanup is needed.
+func (m *minionFiles) findOtherNameForRun(run string, recordStart bool) (other string) {
 	history, _ := m.readNameHistory()
-	path, err := m.path("runs")
+	path, err := m.pathWithSuffix("runs")
 	if err != nil || history.Shared {
 		return ""
 	}
@@ -180,7 +181,7 @@ func (m *minionFiles) lookupRun(run string, recordStart bool) (other string) {
 	runHash := hashString(run)
 	formatSlot := func(name string) string { return fmt.Sprintf("%016x %016x\n", runHash, hashString(name)) }
 	ownSlot := formatSlot(m.name)
-	offset := int64(runHash%runSlotCount) * int64(len(ownSlot))
+	offset := int64(runHash%maxRememberedRuns) * int64(len(ownSlot))
 	buf := make([]byte, len(ownSlot))
 	if _, err := f.ReadAt(buf, offset); err != nil && !errors.Is(err, io.EOF) {
 		return ""

@@ -31,15 +31,15 @@ func TestMinionDetectsRename(t *testing.T) {
 	if old.Renamed() != "" || old.Begin("run 0") != "" {
 		t.Error("a minion that never started a wrapper is renamed")
 	}
-	old.recordName(true)
-	other.recordName(true)
+	old.recordMinionName(true)
+	other.recordMinionName(true)
 	if old.Renamed() != "" || other.Renamed() != "" {
 		t.Error("two minions of one host are taken for one")
 	}
 	if got := []string{old.Begin("run 1"), old.Begin("run 1"), other.Begin("run 1")}; got[0]+got[1]+got[2] != "" {
 		t.Errorf("run 1 is taken for started: %q", got)
 	}
-	renamed.recordName(true)
+	renamed.recordMinionName(true)
 	if got := old.Renamed(); got != "web-9" || renamed.Renamed() != "" {
 		t.Errorf("renamed to %q", got)
 	}
@@ -50,14 +50,14 @@ func TestMinionDetectsRename(t *testing.T) {
 	if fmt.Sprint(got) != "[web-2 web-2   web-9]" {
 		t.Errorf("started under another name: %q", got)
 	}
-	old.recordName(true) // renamed back
+	old.recordMinionName(true) // renamed back
 	if old.Renamed() != "" || renamed.Renamed() != "web-2" {
 		t.Error("the first name is not the minion's again")
 	}
 	if err := os.Rename(other.keyPath, renamed.keyPath); err != nil { // reinstalled with a new key
 		t.Fatal(err)
 	}
-	renamed.recordName(true)
+	renamed.recordMinionName(true)
 	if old.Renamed() != "web-9" {
 		t.Error("a new key hides the new name")
 	}
@@ -68,8 +68,8 @@ func TestMinionDetectsSharedKey(t *testing.T) {
 	dir := t.TempDir()
 	a, b := newTestMinion(t, dir, "key", "a"), newTestMinion(t, dir, "key", "b")
 	for range maxRenames {
-		a.recordName(true)
-		b.recordName(true)
+		a.recordMinionName(true)
+		b.recordMinionName(true)
 	}
 	if a.Renamed()+b.Renamed()+a.Begin("run")+b.Begin("run") != "" {
 		t.Error("two minions with one key are taken for one that was renamed")
@@ -83,14 +83,14 @@ func TestStandbyDrainsAfterRename(t *testing.T) {
 		f, _ := newStandbyFixture(t, 1, printThenExit("hello", 20*time.Second, 7))
 		f.deps.Succession = nil
 		minion := newTestMinion(t, dir, "key", "m1")
-		minion.recordName(false)
+		minion.recordMinionName(false)
 		f.deps.Minion = minion
 		f.start(t)
 		time.Sleep(time.Second)
 		f.launch(f.node("a"), 1)
 		time.Sleep(time.Second)
 		renamed := newTestMinion(t, dir, "key", "m9")
-		renamed.recordName(true)
+		renamed.recordMinionName(true)
 		f.launch(f.node("a"), 2)
 		time.Sleep(time.Second)
 		f.withLock(func() {
@@ -114,7 +114,7 @@ func TestStandbyReleasesLockAfterRename(t *testing.T) {
 		dir := t.TempDir()
 		f, _ := newStandbyFixture(t, 1, printThenExit("", 0, 0))
 		f.deps.Minion = newTestMinion(t, dir, "key", "m1")
-		newTestMinion(t, dir, "key", "m1").recordName(true)
+		newTestMinion(t, dir, "key", "m1").recordMinionName(true)
 		node := f.node("a")
 		f.launch(node, 1)
 		f.targetByRun(1).entry.AllowOverlap = false
@@ -132,7 +132,7 @@ func TestStandbyReleasesLockAfterRename(t *testing.T) {
 		}
 		time.Sleep(30 * time.Second)
 		before := heldLocks()
-		newTestMinion(t, dir, "key", "m9").recordName(true)
+		newTestMinion(t, dir, "key", "m9").recordMinionName(true)
 		time.Sleep(2 * time.Second)
 		if after := heldLocks(); before != 1 || after != 0 {
 			t.Errorf("%d locks are held before it is renamed, and %d afterwards", before, after)

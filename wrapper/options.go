@@ -19,8 +19,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// maxURLs limits the number of gateway URLs in a list.
-const maxURLs = 64
+// maxGatewayURLs limits the number of gateway URLs in a list.
+const maxGatewayURLs = 64
 
 // Options holds the validated arguments of `sp_wrapper launch` or `sp_wrapper wait`.
 type Options struct {
@@ -55,13 +55,13 @@ type optionFlags struct {
 	*flag.FlagSet
 	opts                            *Options
 	urls, pin, identity, key, state string
-	loadIdentity                    func(kind, path string) (prover, error)
+	loadProver                      func(kind, path string) (identityProver, error)
 }
 
 // newOptionFlags returns the flags that the launch, wait and check modes have in common.
 func newOptionFlags(mode string) *optionFlags {
 	f := &optionFlags{
-		FlagSet: flag.NewFlagSet(mode, flag.ContinueOnError), opts: new(Options), loadIdentity: loadIdentity,
+		FlagSet: flag.NewFlagSet(mode, flag.ContinueOnError), opts: new(Options), loadProver: loadProver,
 	}
 	f.SetOutput(io.Discard)
 	f.StringVar(&f.opts.Machine, "machine", "", "this machine's id")
@@ -75,17 +75,17 @@ func newOptionFlags(mode string) *optionFlags {
 
 // ParseOptions parses and validates the arguments after "launch". It prints nothing, and describes any misuse in the
 // error.
-func ParseOptions(args []string) (*Options, error) { return parseLaunchArgs(args, loadIdentity) }
+func ParseOptions(args []string) (*Options, error) { return parseLaunchArgs(args, loadProver) }
 
-// parseLaunchArgs is like ParseOptions, but reads the machine's key with load, which is loadIdentity or the cheaper
-// precheckIdentity.
-func parseLaunchArgs(args []string, load func(kind, path string) (prover, error)) (*Options, error) {
+// parseLaunchArgs parses and validates the arguments after "launch". The machine's key is read by loadKey, which is
+// either loadProver or the cheaper precheckKeyFile.
+func parseLaunchArgs(args []string, loadKey func(kind, path string) (identityProver, error)) (*Options, error) {
 	f := newOptionFlags(modeLaunch)
-	f.loadIdentity = load
+	f.loadProver = loadKey
 	f.StringVar(&f.opts.Launch, "id", "", "launch id")
 	f.StringVar(&f.opts.Token, "token", "", "start token")
 	f.DurationVar(&f.opts.Window, "window", time.Minute, "start window")
-	return f.parseOptions(args, (*Options).validateLaunch)
+	return f.parseOptions(args, (*Options).validateLaunchOptions)
 }
 
 // parseWaitArgs parses and validates the arguments after "wait".
@@ -97,7 +97,7 @@ func parseWaitArgs(args []string) (*Options, error) {
 	f.DurationVar(&f.opts.Spread, "spread", 0, "dial within this time")
 	f.StringVar(&f.opts.programPath, "program", "", "path of this program")
 	f.IntVar(&f.opts.readyFD, "ready", 0, "descriptor to notify once it is waiting")
-	opts, err := f.parseOptions(args, (*Options).validateWait)
+	opts, err := f.parseOptions(args, (*Options).validateWaitOptions)
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +121,7 @@ func parseWaitArgs(args []string) (*Options, error) {
 	})
 	// Reload the key for each proof, because it may be replaced while the wrapper is on standby.
 	opts.Prove = func(transcript []byte) (*wire.Proof, error) {
-		prove, err := loadIdentity(f.identity, f.key)
+		prove, err := loadProver(f.identity, f.key)
 		if err != nil {
 			return nil, err
 		}
@@ -141,8 +141,8 @@ func (f *optionFlags) parseArgs(args []string) error {
 	return nil
 }
 
-// parseOptions parses and validates the arguments of launch or wait, and fills in the default directories. validate
-// checks the options that are specific to the mode.
+// parseOptions parses and validates the arguments of `sp_wrapper launch` or `sp_wrapper wait`, and fills in the default
+// directories. The validate function checks the options that are specific to the mode.
 func (f *optionFlags) parseOptions(args []string, validate func(*Options) error) (*Options, error) {
 	f.StringVar(&f.identity, "identity", identityToken, "salt-key, ed25519-file or token")
 	if err := f.parseArgs(args); err != nil {
@@ -151,11 +151,11 @@ func (f *optionFlags) parseOptions(args []string, validate func(*Options) error)
 	opts := f.opts
 	var errs [5]error
 	errs[0] = validate(opts)
-	errs[1] = cmp.Or(validateRequired("machine", opts.Machine), validateRequired("cluster", opts.Cluster))
+	errs[1] = cmp.Or(validateRequiredFlag("machine", opts.Machine), validateRequiredFlag("cluster", opts.Cluster))
 	opts.URLs, errs[2] = parseURLs(f.urls)
 	opts.URLs, opts.First = dedupURLs(opts.URLs)
 	opts.Pin, errs[3] = keys.ParsePin(f.pin)
-	opts.Prove, errs[4] = f.loadIdentity(f.identity, f.key)
+	opts.Prove, errs[4] = f.loadProver(f.identity, f.key)
 	if err := errors.Join(errs[:]...); err != nil {
 		return nil, err
 	}
@@ -182,25 +182,25 @@ func (f *optionFlags) parseOptions(args []string, validate func(*Options) error)
 	return opts, nil
 }
 
-// validateLaunch validates the options that only the launch mode has.
-func (o *Options) validateLaunch() error {
+// validateLaunchOptions validates the options that only `sp_wrapper launch` has.
+func (o *Options) validateLaunchOptions() error {
 	if _, err := saltpeter.ParseLaunchID(o.Launch); err != nil {
 		return fmt.Errorf("--id: %w", err)
 	}
 	if o.Window <= 0 {
 		return fmt.Errorf("--window: %v is not a positive duration", o.Window)
 	}
-	return validateRequired("token", o.Token)
+	return validateRequiredFlag("token", o.Token)
 }
 
-// maxSpread limits how long a standby wrapper may delay its first dial.
-const maxSpread = time.Minute
+// maxFirstDialDelay limits --spread, the time by which a standby wrapper may delay its first dial.
+const maxFirstDialDelay = time.Minute
 
-// validateWait validates the options that only the wait mode has.
-func (o *Options) validateWait() error {
+// validateWaitOptions validates the options that only `sp_wrapper wait` has.
+func (o *Options) validateWaitOptions() error {
 	switch {
-	case o.Spread < 0 || o.Spread > maxSpread:
-		return fmt.Errorf("--spread: %v (allowed: 0s to %v)", o.Spread, maxSpread)
+	case o.Spread < 0 || o.Spread > maxFirstDialDelay:
+		return fmt.Errorf("--spread: %v (allowed: 0s to %v)", o.Spread, maxFirstDialDelay)
 	case o.readyFD != 0 && o.readyFD != handoverReadyFD:
 		return fmt.Errorf("--ready: %d (allowed: %d)", o.readyFD, handoverReadyFD)
 	case len(o.Place) > maxPlaceLength:
@@ -212,8 +212,8 @@ func (o *Options) validateWait() error {
 // maxPlaceLength is the longest --place value that a gateway accepts, in bytes.
 const maxPlaceLength = 4096
 
-// validateRequired returns an error if a required flag is empty, too long, or contains a NUL.
-func validateRequired(name, value string) error {
+// validateRequiredFlag returns an error if a required flag is empty, too long, or contains a NUL.
+func validateRequiredFlag(name, value string) error {
 	if value == "" || len(value) > 4096 || strings.ContainsRune(value, 0) {
 		return fmt.Errorf("--%s: missing or malformed", name)
 	}
@@ -236,14 +236,14 @@ func parseURLs(list string) ([]string, error) {
 		}
 		urls = append(urls, u.String())
 	}
-	if len(urls) > maxURLs {
-		return nil, fmt.Errorf("--urls: %d of them (at most %d)", len(urls), maxURLs)
+	if len(urls) > maxGatewayURLs {
+		return nil, fmt.Errorf("--urls: %d of them (at most %d)", len(urls), maxGatewayURLs)
 	}
 	return urls, nil
 }
 
-// dedupURLs returns each URL once, and separately the URLs that were listed more than once. Repeating a URL marks it as
-// preferred, in a way that older wrappers ignore.
+// dedupURLs removes duplicates from urls, and also returns the preferred URLs, which are those listed more than once.
+// Preference is marked by repetition because older wrappers ignore that.
 func dedupURLs(urls []string) (unique, preferred []string) {
 	for _, u := range urls {
 		switch {

@@ -59,7 +59,7 @@ func TestSuperviseKeepsExitBeforeLateTimeout(t *testing.T) {
 					neverEOF:    tt.neverEOF,
 					stopped:     make(chan struct{}),
 				}
-				e := &execution{
+				e := &commandRunner{
 					spec: &saltpeter.CommandSpec{
 						Timeout: 2 * time.Second, KillGrace: time.Second, WaitForChildren: true,
 					},
@@ -122,8 +122,8 @@ func TestSuperviseKeepsExitWithSlowReader(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				p := tt.process
 				p.fakeProcess = &fakeProcess{exited: make(chan struct{})}
-				chunks := make(chan chunk)
-				e := &execution{
+				chunks := make(chan outputChunk)
+				e := &commandRunner{
 					spec: &saltpeter.CommandSpec{
 						Timeout: 2 * time.Second, KillGrace: time.Second, WaitForChildren: true,
 					},

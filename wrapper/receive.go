@@ -7,8 +7,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// receive handles a message or error from a connection. It ignores connections that were already dropped.
-func (s *Session) receive(in inbound) {
+// onInboundItem handles a message or error from a gateway connection. It ignores connections that were already dropped.
+func (s *Session) onInboundItem(in inboundItem) {
 	l := in.link
 	if l != s.current && l != s.candidate {
 		return
@@ -23,11 +23,11 @@ func (s *Session) receive(in inbound) {
 	case wire.TypeBeat:
 		l.leaderAge = parseLeaderAge(msg)
 		if msg.URLs != "" {
-			s.updateURLs(msg.URLs)
+			s.updateGatewayURLs(msg.URLs)
 		}
-		s.standby.extendStay(msg.Stay, s.now)
+		s.standby.postponeIdleExit(msg.Stay, s.now)
 	case wire.TypeRuns:
-		s.onRuns(l, msg)
+		s.onRunsMessage(l, msg)
 	case wire.TypeRefused:
 		s.onRefused(l, msg)
 	case wire.TypeRetry:
@@ -54,25 +54,25 @@ func (s *Session) onTargetMessage(l *link, conn *targetConn, msg *wire.Message) 
 		conn.mayRequest = true
 		conn.resumePending = false
 		conn.nextSeq = max(conn.nextSeq, 1)
-		s.markAccepted(l) // a grant may also be the response to a resume
+		s.markLinkAccepted(l) // a grant may also be the response to a resume
 		s.onGrant(t, msg)
 	case wire.TypeResumed:
 		conn.resumePending = false
-		s.markAccepted(l)
+		s.markLinkAccepted(l)
 		s.onResumed(conn, msg)
 	case wire.TypeAck:
 		s.onAck(conn, msg)
 	case wire.TypeExpect:
-		s.onExpect(l, conn, msg)
+		s.onResendRequest(l, conn, msg)
 	case wire.TypeKill:
 		conn.acceptsUpdates = true // only the grant holder receives a kill
 		s.onKill(t, time.Duration(msg.GraceMS)*time.Millisecond)
 	}
 }
 
-// onRuns handles the response to hello. The listed runs may request a start. Targets that are past that stage, or are
-// not listed, are resumed.
-func (s *Session) onRuns(l *link, msg *wire.Message) {
+// onRunsMessage handles the gateway's response to hello, which lists the wrapper's runs. A listed run may now send
+// start requests. A resume message is sent instead for targets that are past that stage or are not listed.
+func (s *Session) onRunsMessage(l *link, msg *wire.Message) {
 	if !l.helloPending {
 		// A node also responds to a standby wrapper's drain notice with a runs message.
 		if l.drainSent {
@@ -82,14 +82,14 @@ func (s *Session) onRuns(l *link, msg *wire.Message) {
 	}
 	l.helloPending = false
 	s.gotRuns = true
-	s.markAccepted(l)
-	s.shareLaunchURLs()
+	s.markLinkAccepted(l)
+	s.cacheLaunchURLs()
 	if s.standby != nil {
 		s.onStandbyAccepted(l)
 		return
 	}
 	for _, entry := range msg.Runs {
-		s.attachForRequest(l, s.findOrAddTarget(entry, s.opts.Launch))
+		s.attachForStartRequest(l, s.findOrAddTarget(entry, s.opts.Launch))
 	}
 	for _, t := range s.targets {
 		if l.connByTarget(t) == nil {
@@ -98,9 +98,9 @@ func (s *Session) onRuns(l *link, msg *wire.Message) {
 	}
 }
 
-// attachForRequest attaches t to the connection and allows it to send start requests. If t is past that stage, it is
-// resumed instead.
-func (s *Session) attachForRequest(l *link, t *target) {
+// attachForStartRequest attaches a target to the connection and allows it to send start requests. If the target is past
+// that stage, a resume message is scheduled instead.
+func (s *Session) attachForStartRequest(l *link, t *target) {
 	conn := &targetConn{target: t, mayRequest: true}
 	if t.phase >= phaseGrantUnknown && t.needsReporting() {
 		conn.resumeAt = s.now
@@ -108,10 +108,11 @@ func (s *Session) attachForRequest(l *link, t *target) {
 		t.requestPending = false
 		t.nextRequestAt = s.now
 	}
-	l.addConn(conn)
+	l.attachTarget(conn)
 }
 
-// onRefused handles a rejection. The rejection applies to hello if that is pending, and otherwise to one target.
+// onRefused handles a rejection from the gateway. If a hello message is awaiting its response, the rejection applies to
+// the hello. Otherwise it applies to one target.
 func (s *Session) onRefused(l *link, msg *wire.Message) {
 	if l.helloPending {
 		s.onHelloRefused(l, msg)
@@ -126,7 +127,7 @@ func (s *Session) onRefused(l *link, msg *wire.Message) {
 	case t.phase == phaseLockFailed || t.phase == phaseGrantUnknown:
 		t.finish()
 	case t.phase >= phaseGranted:
-		s.markOrphaned(t, msg.Text)
+		s.stopReportingRun(t, msg.Text)
 	case !msg.Final:
 		t.requestPending = false
 		t.nextRequestAt = s.now.Add(retryDelay(msg))
@@ -134,7 +135,7 @@ func (s *Session) onRefused(l *link, msg *wire.Message) {
 		// The command was granted but never executed. Decline it explicitly, because otherwise the cluster can only
 		// assume a result from the wrapper's silence.
 		conn.acceptsUpdates = true
-		s.decline(t, "refused when asked again: "+msg.Text, codeNotStarted, "")
+		s.declineToStart(t, "refused when asked again: "+msg.Text, codeNotStarted, "")
 	case len(t.requestTimes) > 1:
 		s.markGrantUnknown(t)
 	default:
@@ -143,8 +144,10 @@ func (s *Session) onRefused(l *link, msg *wire.Message) {
 	}
 }
 
-// onHelloRefused handles a rejected hello. If the rejection is not final, the session tries another node. Otherwise all
-// targets end, except those with an earlier start request, which may have been granted and are therefore resumed.
+// onHelloRefused handles the rejection of a hello message. After a temporary rejection, the session tries another node.
+//
+// After a final rejection, targets that never requested a start end. The other targets send a resume message, because
+// their earlier start request may have been granted.
 func (s *Session) onHelloRefused(l *link, msg *wire.Message) {
 	s.log.Warn("hello refused", "url", l.url, "why", msg.Text, "final", msg.Final)
 	if !msg.Final {
@@ -166,11 +169,11 @@ func (s *Session) onHelloRefused(l *link, msg *wire.Message) {
 	}
 	s.gotRuns = true
 	if anyResumed {
-		s.markAccepted(l)
+		s.markLinkAccepted(l)
 	}
 }
 
-// onRetry schedules the message that the node could not process to be sent again later.
+// onRetry handles a node's response that it could not process a message, by scheduling that message to be sent again.
 func (s *Session) onRetry(l *link, msg *wire.Message) {
 	retryAt := s.now.Add(retryDelay(msg))
 	if l.helloPending {
@@ -194,19 +197,20 @@ func (s *Session) onRetry(l *link, msg *wire.Message) {
 	}
 }
 
-// onResumed handles the leader's response to a resume, for a run whose grant this wrapper may hold.
+// onResumed handles the leader's response to a resume message. The response tells the wrapper whether and how to
+// continue a run that it may have been allowed to start.
 func (s *Session) onResumed(conn *targetConn, msg *wire.Message) {
 	t := conn.target
 	state, known := saltpeter.ParseTargetState(msg.State)
 	switch {
 	case t.phase < phaseGranted:
-		s.onResumedUnstarted(conn, msg, state, known)
+		s.onResumedBeforeStart(conn, msg, state, known)
 	case msg.State == wire.StateUnknown:
-		s.markOrphaned(t, "unknown run")
+		s.stopReportingRun(t, "unknown run")
 	case msg.Done && t.phase == phaseFinal:
 		t.finish()
 	case msg.Done:
-		s.markOrphaned(t, "the cluster already has a final update from another wrapper")
+		s.stopReportingRun(t, "the cluster already has a final update from another wrapper")
 	default:
 		conn.acceptsUpdates = true
 		conn.nextSeq = max(msg.Next, 1)
@@ -220,9 +224,9 @@ func (s *Session) onResumed(conn *targetConn, msg *wire.Message) {
 	}
 }
 
-// onResumedUnstarted handles the leader's response to a resume, for a run whose command has not started on this
-// machine.
-func (s *Session) onResumedUnstarted(conn *targetConn, msg *wire.Message, state saltpeter.TargetState, known bool) {
+// onResumedBeforeStart handles the leader's response to a resume message, for a run whose command has not started on
+// this machine.
+func (s *Session) onResumedBeforeStart(conn *targetConn, msg *wire.Message, state saltpeter.TargetState, known bool) {
 	t := conn.target
 	holdsGrant := t.granted || msg.Next > 0 // only the grant holder is sent a sequence number
 	switch {
@@ -230,12 +234,12 @@ func (s *Session) onResumedUnstarted(conn *targetConn, msg *wire.Message, state 
 		t.finish()
 	case state.Final() && holdsGrant:
 		conn.acceptsUpdates = true
-		s.decline(t, "the run was over before it started", codeNotStarted, "")
+		s.declineToStart(t, "the run was over before it started", codeNotStarted, "")
 	case state.Final():
 		t.finish()
 	case msg.Kill:
 		conn.acceptsUpdates = true
-		s.decline(t, "killed before it started", codeKilled, wire.CauseKill)
+		s.declineToStart(t, "killed before it started", codeKilled, wire.CauseKill)
 	case t.phase == phaseGrantUnknown:
 		t.finish()
 	case state == saltpeter.Granted:
@@ -271,9 +275,9 @@ func (s *Session) onAck(conn *targetConn, msg *wire.Message) {
 	}
 }
 
-// onExpect rewinds the output to the sequence number that the gateway expects, unless the gateway has already
-// acknowledged that frame.
-func (s *Session) onExpect(l *link, conn *targetConn, msg *wire.Message) {
+// onResendRequest handles an expect message, by sending the output again from the sequence number that the gateway
+// expects. It does nothing if the gateway has already acknowledged that frame.
+func (s *Session) onResendRequest(l *link, conn *targetConn, msg *wire.Message) {
 	out := conn.target.output
 	if out == nil || msg.Next == 0 || msg.Next < conn.ackedSeq || msg.Next > out.NextSeq() {
 		return
@@ -291,7 +295,7 @@ func (s *Session) onKill(t *target, grace time.Duration) {
 	case phaseNew, phaseAwaitLock, phaseLockFailed:
 		t.finish()
 	case phaseRequesting, phaseGrantUnknown, phaseGranted:
-		s.decline(t, "killed before it started", codeKilled, wire.CauseKill)
+		s.declineToStart(t, "killed before it started", codeKilled, wire.CauseKill)
 	case phasePreparing, phaseRunning:
 		t.execution.kill(grace)
 	}

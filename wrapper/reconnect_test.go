@@ -212,12 +212,12 @@ func TestExpectRewindsOnlyOneRun(t *testing.T) {
 		}
 		out.Write([]byte("x"), 0)
 		out.Flush(0)
-		l.addConn(&targetConn{target: &target{phase: phaseRunning, output: out}, nextSeq: 2})
+		l.attachTarget(&targetConn{target: &target{phase: phaseRunning, output: out}, nextSeq: 2})
 	}
 	s := &Session{current: l}
 	for run, kept := range []bool{true, false} {
-		l.nextItem = &outbound{frame: wire.Frame{Run: 1, Seq: 1}}
-		s.receive(inbound{l, &wire.Message{Type: wire.TypeExpect, Run: run, Next: 1}, nil})
+		l.nextItem = &outboundItem{frame: wire.Frame{Run: 1, Seq: 1}}
+		s.onInboundItem(inboundItem{l, &wire.Message{Type: wire.TypeExpect, Run: run, Next: 1}, nil})
 		if (l.nextItem != nil) != kept || l.targets[run].nextSeq != 1 {
 			t.Errorf("run %d is to go back: run 1 still sends %v; position %d",
 				run, l.nextItem != nil, l.targets[run].nextSeq)

@@ -17,17 +17,19 @@ import (
 )
 
 const (
-	// maxRequestPeriod is how long a wrapper sends start requests, even if the start window is still open.
-	maxRequestPeriod = 15 * time.Minute
-	// requestTimeout is how long to wait for a response before a start request is repeated with a new number.
-	requestTimeout = 5 * time.Second
-	// minRequestInterval is the minimum time between a start request whose grant was unusable and the next request.
+	// maxStartRequestPeriod is the longest time for which a wrapper keeps sending start requests, even if the job's
+	// start window allows more.
+	maxStartRequestPeriod = 15 * time.Minute
+	// startRequestTimeout is how long to wait for a response before a start request is repeated with a new number.
+	startRequestTimeout = 5 * time.Second
+	// minRequestInterval is the minimum time from one start request to the next, if the first was granted but the grant
+	// could not be used.
 	minRequestInterval = time.Second
 	// unhealthyAfter is how long a node may be silent, or out of contact with the leader, before others are tried.
 	unhealthyAfter = 10 * time.Second
 	// finalUpdateTimeout is how long a wrapper keeps trying to deliver a target's final update.
 	finalUpdateTimeout = 30 * 24 * time.Hour
-	// lockedAckTimeout is how long to wait for the response to a "locked" message.
+	// lockedAckTimeout is how long to wait for the gateway to acknowledge a report that the job's lock is held.
 	lockedAckTimeout = 5 * time.Second
 	// maxUnackedFrames is the number of a target's sequence numbers that may be in flight.
 	maxUnackedFrames = 32
@@ -38,7 +40,8 @@ const (
 	defaultRetryDelay        = 500 * time.Millisecond
 )
 
-// Dependencies holds the dependencies of a Session.
+// Dependencies holds everything through which a Session reaches the outside: gateways, locks, files, processes, signals
+// and the boot clock.
 type Dependencies struct {
 	Dialer   Dialer
 	Locker   Locker
@@ -103,10 +106,10 @@ type Session struct {
 	nextTargetIndex      int // round-robin position for sending updates
 	logWriter            jobLogWriter
 
-	inbound     chan inbound
+	inbound     chan inboundItem
 	dialResults chan dialResult
-	events      chan event
-	chunks      chan chunk
+	events      chan sessionEvent
+	chunks      chan outputChunk
 	wg          sync.WaitGroup
 }
 
@@ -120,10 +123,10 @@ func NewSession(opts *Options, deps Dependencies, hostInfo HostInfo, log *slog.L
 		heartbeatInterval: defaultHeartbeatInterval,
 		urls:              opts.URLs,
 		rejectionCounts:   make(map[string]int),
-		inbound:           make(chan inbound),
+		inbound:           make(chan inboundItem),
 		dialResults:       make(chan dialResult),
-		events:            make(chan event),
-		chunks:            make(chan chunk),
+		events:            make(chan sessionEvent),
+		chunks:            make(chan outputChunk),
 	}
 	if opts.Waits {
 		s.standby = new(standbyState)
@@ -133,7 +136,7 @@ func NewSession(opts *Options, deps Dependencies, hostInfo HostInfo, log *slog.L
 	return s
 }
 
-// Run runs the session until every run has its final update in the replicated state, or needs none. If ctx is canceled
+// Run runs the session until the cluster has committed the final update of every run that needs one. If ctx is canceled
 // first, Run kills the running commands and returns the context's error.
 func (s *Session) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
@@ -142,20 +145,20 @@ func (s *Session) Run(ctx context.Context) error {
 	defer cancel()
 	s.startedAt = time.Now()
 	s.healthyTimeUpdatedAt = s.startedAt
-	s.orphanWarning = s.describeOrphans()
+	s.orphanWarning = s.describeOrphanedCommands()
 	s.initStandby()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
 		s.now = time.Now()
 		s.wakeAt = s.now.Add(time.Hour)
-		s.step(ctx)
+		s.doDueWork(ctx)
 		if s.finished() {
 			return nil
 		}
 		timer.Reset(s.wakeAt.Sub(s.now))
-		currentOut, currentItem := s.current.nextSend(s)
-		candidateOut, candidateItem := s.candidate.nextSend(nil)
+		currentOut, currentItem := s.current.nextItemToSend(s)
+		candidateOut, candidateItem := s.candidate.nextItemToSend(nil)
 		var handle func()
 		select {
 		case <-ctx.Done():
@@ -166,13 +169,13 @@ func (s *Session) Run(ctx context.Context) error {
 		case candidateOut <- candidateItem:
 			s.candidate.nextItem = nil
 		case in := <-s.inbound:
-			handle = func() { s.receive(in) }
+			handle = func() { s.onInboundItem(in) }
 		case result := <-s.dialResults:
 			handle = func() { s.onDialed(ctx, result) }
 		case ev := <-s.events:
 			handle = func() { s.onEvent(ev) }
 		case c := <-s.chunks:
-			handle = func() { s.onChunk(c) }
+			handle = func() { s.onOutputChunk(c) }
 		case sig := <-s.deps.Stop:
 			handle = func() { s.onStopSignal(sig) }
 		}
@@ -195,22 +198,22 @@ func (s *Session) close() {
 	}
 }
 
-// step does all work that is due now, and lowers s.wakeAt to the next deadline.
-func (s *Session) step(ctx context.Context) {
+// doDueWork does all work that is due now, and schedules the loop's next wake-up for the earliest remaining deadline.
+func (s *Session) doDueWork(ctx context.Context) {
 	s.now = time.Now()
 	s.updateStartWindows()
-	s.stepStandby(ctx)
+	s.doDueStandbyWork(ctx)
 	s.maybeDial(ctx)
-	s.sendDue(s.current)
-	s.sendDue(s.candidate)
+	s.sendDueMessages(s.current)
+	s.sendDueMessages(s.candidate)
 	for _, t := range s.targets {
 		if t.phase == phaseNew {
-			s.beginLocking(ctx, t)
+			s.startAcquiringJobLock(ctx, t)
 		}
 		if t.phase == phaseGranted {
 			s.startExecution(ctx, t)
 		}
-		s.stepTarget(t)
+		s.doDueTargetWork(t)
 	}
 }
 
@@ -218,14 +221,15 @@ func (s *Session) step(ctx context.Context) {
 func (s *Session) finished() bool {
 	switch {
 	case s.standby != nil:
-		return len(s.targets) == 0 && s.drained()
+		return len(s.targets) == 0 && s.noMoreLaunchesExpected()
 	case !s.gotRuns:
 		return s.windowExpired
 	}
 	return !slices.ContainsFunc(s.targets, func(t *target) bool { return t.phase != phaseDone })
 }
 
-// onStopSignal abandons the targets that have no grant, as if their start window had expired.
+// onStopSignal handles a signal to stop, by abandoning the targets that have no permission to start yet. They end as if
+// their time for starting had run out.
 func (s *Session) onStopSignal(sig os.Signal) {
 	s.log.Info("asked to stop", "signal", sig.String())
 	s.stopRequested = true
@@ -236,74 +240,75 @@ func (s *Session) onStopSignal(sig os.Signal) {
 	}
 }
 
-// wakeBy makes the loop run again no later than at.
-func (s *Session) wakeBy(at time.Time) {
-	if at.Before(s.wakeAt) {
-		s.wakeAt = at
+// wakeNoLaterThan makes the session's loop run again at the given deadline, or earlier.
+func (s *Session) wakeNoLaterThan(deadline time.Time) {
+	if deadline.Before(s.wakeAt) {
+		s.wakeAt = deadline
 	}
 }
 
-// updateStartWindows advances the start windows, and stops the start requests of targets whose window has expired. A
-// window advances only while the current gateway has recent contact with the leader.
+// updateStartWindows stops the start requests of targets that have used up their start window, the time allowed for
+// starting. Time counts toward a window only while the connected node has recent contact with the leader.
 func (s *Session) updateStartWindows() {
 	if s.current != nil && !s.current.unhealthy(s.now) {
 		s.healthyTime += s.now.Sub(s.healthyTimeUpdatedAt)
 	}
 	s.healthyTimeUpdatedAt = s.now
 	if !s.gotRuns && s.standby == nil {
-		if s.stopRequested || s.now.Sub(s.startedAt) >= maxRequestPeriod || s.healthyTime >= s.opts.Window {
+		if s.stopRequested || s.now.Sub(s.startedAt) >= maxStartRequestPeriod || s.healthyTime >= s.opts.Window {
 			s.windowExpired = true
 		}
-		s.wakeBy(s.now.Add(s.opts.Window - s.healthyTime))
-		s.wakeBy(s.startedAt.Add(maxRequestPeriod))
+		s.wakeNoLaterThan(s.now.Add(s.opts.Window - s.healthyTime))
+		s.wakeNoLaterThan(s.startedAt.Add(maxStartRequestPeriod))
 	}
 	for _, t := range s.targets {
 		if t.phase > phaseRequesting {
 			continue
 		}
 		remaining := t.window - (s.healthyTime - t.healthyTimeAtOpen)
-		if s.stopRequested || s.now.Sub(t.windowOpenedAt) >= maxRequestPeriod || remaining <= 0 {
+		if s.stopRequested || s.now.Sub(t.windowOpenedAt) >= maxStartRequestPeriod || remaining <= 0 {
 			s.expireStartWindow(t)
 			continue
 		}
 		if s.current == nil && s.deps.Minion != nil {
 			// The nodes may never accept the old name again, and the wrappers under the new name need the job's lock.
-			if s.newMinionName() != "" {
+			if s.changedMinionName() != "" {
 				t.requestPending = false
 				s.expireStartWindow(t)
 				continue
 			}
-			s.wakeBy(s.now.Add(time.Second))
+			s.wakeNoLaterThan(s.now.Add(time.Second))
 		}
-		s.wakeBy(s.now.Add(remaining))
-		s.wakeBy(t.windowOpenedAt.Add(maxRequestPeriod))
+		s.wakeNoLaterThan(s.now.Add(remaining))
+		s.wakeNoLaterThan(t.windowOpenedAt.Add(maxStartRequestPeriod))
 	}
 }
 
-// expireStartWindow stops a target's start requests.
+// expireStartWindow stops a target's start requests, because the time allowed for starting has run out.
 //
-// A pending request may still be granted, so the target first waits for the response as long as a grant would be
-// usable, and at least requestTimeout. The minimum is for a wrapper that was paused, which sees the window expire
-// before it has read the messages that arrived meanwhile. A grant must be declined, or the replicated state keeps
-// showing a command that may be running.
+// A pending request may still be granted. The wrapper must decline that grant, or the replicated state keeps showing a
+// command that may be running. So the target first waits for the response, for as long as a grant would be usable.
+//
+// The wait lasts at least startRequestTimeout, because a wrapper that was paused sees the time run out before it has
+// read the messages that arrived meanwhile.
 func (s *Session) expireStartWindow(t *target) {
 	if !t.windowExpired {
 		t.windowExpired = true
 		t.windowExpiredAt = s.now
 	}
 	deadline := t.lastRequestAt.Add(saltpeter.MaxExecWithin)
-	if minDeadline := t.windowExpiredAt.Add(requestTimeout); deadline.Before(minDeadline) {
+	if minDeadline := t.windowExpiredAt.Add(startRequestTimeout); deadline.Before(minDeadline) {
 		deadline = minDeadline
 	}
 	if t.requestPending && s.now.Before(deadline) {
-		s.wakeBy(deadline)
+		s.wakeNoLaterThan(deadline)
 		return
 	}
 	s.log.Info("not started: the start window has expired", "run", t.entry.Run)
 	switch {
 	case t.granted:
 		// Decline explicitly, because otherwise the cluster can only assume a result from the wrapper's silence.
-		s.decline(t, ErrTooLate.Error(), codeNotStarted, "")
+		s.declineToStart(t, ErrTooLate.Error(), codeNotStarted, "")
 		s.scheduleResume(t)
 	case len(t.requestTimes) > 0:
 		s.markGrantUnknown(t)
@@ -312,28 +317,30 @@ func (s *Session) expireStartWindow(t *target) {
 	}
 }
 
-// markGrantUnknown releases the target's lock and resumes it, to find out whether one of its start requests was
-// granted. The grant may have been lost, or may be committed hours later when the cluster regains its majority. Unless
-// the wrapper declines it, the replicated state would show a command that may be running.
+// markGrantUnknown releases the job's lock and schedules a resume message, to find out whether one of the target's
+// start requests was granted.
+//
+// The grant may have been lost, or may be committed hours later when the cluster regains its majority. Unless the
+// wrapper declines the grant, the replicated state would show a command that may be running.
 func (s *Session) markGrantUnknown(t *target) {
-	t.unlock()
+	t.releaseJobLock()
 	t.phase = phaseGrantUnknown
 	t.finalAt = s.now
 	s.scheduleResume(t)
 }
 
-// scheduleResume resumes t on the current connection, unless the node already accepts its updates. Any later connection
-// resumes it anyway.
+// scheduleResume schedules a resume message for t on the current connection, unless the node already accepts the
+// target's updates. Later connections send a resume message anyway.
 func (s *Session) scheduleResume(t *target) {
 	if conn := s.current.connByTarget(t); conn != nil && !conn.acceptsUpdates {
 		conn.resumeAt = s.now
-		s.wakeBy(s.now)
+		s.wakeNoLaterThan(s.now)
 	}
 }
 
-// describeOrphans returns a warning that lists up to ten commands that have outlived their wrappers, or "" if there are
-// none.
-func (s *Session) describeOrphans() string {
+// describeOrphanedCommands returns a warning that lists up to ten commands that have outlived their wrappers, or "" if
+// there are none.
+func (s *Session) describeOrphanedCommands() string {
 	entries, err := s.deps.Journal.Orphans()
 	if err != nil {
 		s.log.Warn("journal is not readable", "err", err)
@@ -353,7 +360,7 @@ func (s *Session) describeOrphans() string {
 // is a wait message.
 func (s *Session) helloMessage(l *link) *wire.Message {
 	if s.standby != nil {
-		return s.waitMessage(l)
+		return s.standbyHelloMessage(l)
 	}
 	msg := s.newIdentifiedMessage(wire.TypeHello)
 	msg.Launch = s.opts.Launch
@@ -362,12 +369,12 @@ func (s *Session) helloMessage(l *link) *wire.Message {
 	msg.Text = s.orphanWarning
 	transcript := wire.Transcript(
 		s.opts.Cluster, s.opts.Launch, s.opts.Machine, s.nonce[:], l.challenge.Challenge, l.Exporter())
-	s.addProof(msg, transcript)
+	s.addIdentityProof(msg, transcript)
 	return msg
 }
 
-// addProof signs transcript and adds the proof to msg, if the machine has a key.
-func (s *Session) addProof(msg *wire.Message, transcript []byte) {
+// addIdentityProof signs the handshake transcript and adds the signature to msg, if the machine has a key.
+func (s *Session) addIdentityProof(msg *wire.Message, transcript []byte) {
 	if s.opts.Prove == nil {
 		return
 	}

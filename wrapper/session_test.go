@@ -380,7 +380,7 @@ func TestSessionRepeatsUnansweredRequest(t *testing.T) {
 		f.start(t)
 		time.Sleep(12 * time.Second)
 		f.withLock(func() { f.node("a").ignoreStarts = false })
-		time.Sleep(requestTimeout)
+		time.Sleep(startRequestTimeout)
 		if f.executor.executedCount() != 1 {
 			t.Error("an ask without an answer is not repeated")
 		}
@@ -980,7 +980,7 @@ func TestHelloMessage(t *testing.T) {
 		f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
 		f.journal.orphans = []Entry{{Run: "old_1", Job: "old", PID: 9}}
 		msg := func() *wire.Message {
-			f.Session.orphanWarning = f.Session.describeOrphans()
+			f.Session.orphanWarning = f.Session.describeOrphanedCommands()
 			return f.Session.helloMessage(&link{Link: &fakeLink{}, challenge: &wire.Message{Challenge: []byte("c")}})
 		}()
 		if msg.Proof != nil || msg.Text != "command may still run: old_1 (PID 9)" || msg.Token != "token" ||

@@ -15,14 +15,14 @@ const (
 	standbyIdleTimeout = 5 * time.Minute // a standby wrapper exits after this long without a launch
 	standbyStayTimeout = time.Hour       // how long a node's request to stay overrides standbyIdleTimeout
 	maxStandbyRuns     = 200             // hand over after this many runs, because memory use grows
-	// longCommandThreshold is the run time of a command after which its standby wrapper hands over, so that killing
-	// that wrapper does not affect later launches.
+	// longCommandThreshold is how long a command may run before its standby wrapper hands over to a successor. Killing
+	// the old wrapper then does not affect later launches.
 	longCommandThreshold = 10 * time.Second
 	binaryCheckInterval  = 5 * time.Second // between checks whether the binary was replaced
 	handoverRetryDelay   = time.Minute     // after a successor failed to start
 	drainAckTimeout      = 5 * time.Second // for a node to confirm that it sends no more launches
 	orphanCheckInterval  = time.Second     // launches within this time share one read of the journal
-	maxOrdinals          = 1 << 15         // per connection; frames can encode twice as many
+	maxTargetsPerConn    = 1 << 15         // counted since the connection opened; frames can encode twice as many
 )
 
 // Handover lets a standby wrapper start a successor that receives its machine's launches instead.
@@ -62,13 +62,14 @@ type standbyLinkState struct {
 	drainAcked bool // the node has confirmed the withdrawal, so no launch is in flight
 }
 
-// acceptsLaunches reports whether the session is a standby wrapper that is not draining. s may be nil.
+// acceptsLaunches reports whether the session is a standby wrapper that has not yet stopped accepting launches. s may
+// be nil.
 func (s *standbyState) acceptsLaunches() bool { return s != nil && !s.draining }
 
-// extendStay postpones the idle timeout if stay is set, which means that a node has asked the wrapper to stay even
-// without launches. s may be nil.
-func (s *standbyState) extendStay(stay bool, now time.Time) {
-	if s != nil && stay {
+// postponeIdleExit keeps a standby wrapper from exiting for lack of launches, for standbyStayTimeout. It does nothing
+// unless a node has requested that. s may be nil.
+func (s *standbyState) postponeIdleExit(stayRequested bool, now time.Time) {
+	if s != nil && stayRequested {
 		s.stayUntil = now.Add(standbyStayTimeout)
 	}
 }
@@ -86,27 +87,27 @@ func (s *Session) initStandby() {
 	}
 }
 
-// waitMessage returns the first message that a standby wrapper sends on each connection, and records on l whether it
-// offers to accept launches.
-func (s *Session) waitMessage(l *link) *wire.Message {
+// standbyHelloMessage returns the first message that a standby wrapper sends on each connection (wire.TypeWait). It
+// also records in l.registered whether the message offers to accept launches.
+func (s *Session) standbyHelloMessage(l *link) *wire.Message {
 	msg := s.newIdentifiedMessage(wire.TypeWait)
 	l.registered = s.standby.acceptsLaunches()
 	msg.Place = s.opts.Place
 	msg.SinceMS = s.standby.startBootTime.Milliseconds()
 	msg.Done = !l.registered
-	s.addProof(msg, wire.StandbyTranscript(s.opts.Cluster, s.opts.Machine, l.challenge.Challenge, l.Exporter()))
+	s.addIdentityProof(msg, wire.StandbyTranscript(s.opts.Cluster, s.opts.Machine, l.challenge.Challenge, l.Exporter()))
 	return msg
 }
 
-// onStandbyAccepted handles a node's acceptance of the wait message. It notifies the predecessor, and attaches the open
-// targets to the connection, where those without a grant can request a start.
+// onStandbyAccepted handles a node's acceptance of this standby wrapper. It notifies the wrapper that this one
+// replaces, and attaches the unfinished targets to the connection so that they can request a start or resume.
 func (s *Session) onStandbyAccepted(l *link) {
 	if s.deps.Succession != nil {
 		s.deps.Succession.Ready()
 	}
 	for _, t := range s.targets {
 		if l.connByTarget(t) == nil && t.needsReporting() {
-			s.attachForRequest(l, t)
+			s.attachForStartRequest(l, t)
 		}
 	}
 }
@@ -118,14 +119,14 @@ func (s *Session) onLaunch(l *link, msg *wire.Message) {
 		return
 	}
 	// The wrappers that run under the minion's new name handle its launches.
-	if newName := s.newMinionName(); newName != "" {
+	if newName := s.changedMinionName(); newName != "" {
 		if !standby.draining {
-			s.startDraining("the minion is called " + newName + " now")
+			s.stopAcceptingLaunches("the minion is called " + newName + " now")
 		}
 		return
 	}
 	if s.now.Sub(standby.orphansCheckedAt) >= orphanCheckInterval {
-		s.orphanWarning = s.describeOrphans()
+		s.orphanWarning = s.describeOrphanedCommands()
 		standby.orphansCheckedAt = s.now
 	}
 	standby.lastLaunchAt = s.now
@@ -133,25 +134,27 @@ func (s *Session) onLaunch(l *link, msg *wire.Message) {
 		t := s.findOrAddTarget(entry, msg.Launch)
 		if l.connByTarget(t) == nil {
 			standby.runCount++
-			s.attachForRequest(l, t)
+			s.attachForStartRequest(l, t)
 		}
 	}
-	if l.nextOrdinal >= maxOrdinals {
+	if l.nextOrdinal >= maxTargetsPerConn {
 		s.dropLink(l, "the connection has run out of run numbers")
 	}
 }
 
-// newMinionName returns the minion's new name if it was renamed after this wrapper started. Otherwise it returns "".
-func (s *Session) newMinionName() string {
+// changedMinionName returns the minion's new name if the minion was renamed after this wrapper started. Otherwise it
+// returns "".
+func (s *Session) changedMinionName() string {
 	if s.deps.Minion == nil {
 		return ""
 	}
 	return s.deps.Minion.Renamed()
 }
 
-// claimMessage addresses a message about a target that has no grant yet. A standby wrapper also adds the launch, run,
-// target and nonce, because its wait message identifies none of them.
-func (s *Session) claimMessage(conn *targetConn, msg wire.Message) *wire.Message {
+// newPreGrantMessage returns a copy of msg with the fields that identify a target that has no permission to start yet.
+// A standby wrapper also adds the launch, run, target and nonce, because its first message on the connection named none
+// of them.
+func (s *Session) newPreGrantMessage(conn *targetConn, msg wire.Message) *wire.Message {
 	msg.Run = conn.ordinal
 	if s.standby == nil {
 		return &msg
@@ -168,8 +171,9 @@ func (s *Session) claimMessage(conn *targetConn, msg wire.Message) *wire.Message
 	return &msg
 }
 
-// stepStandby removes finished targets, and starts draining or a handover when that is due.
-func (s *Session) stepStandby(ctx context.Context) {
+// doDueStandbyWork does a standby wrapper's housekeeping. It removes finished targets, and stops accepting launches or
+// starts a successor when that is due.
+func (s *Session) doDueStandbyWork(ctx context.Context) {
 	standby := s.standby
 	if standby == nil {
 		return
@@ -184,11 +188,11 @@ func (s *Session) stepStandby(ctx context.Context) {
 	}
 	switch {
 	case s.stopRequested, s.helloRejected:
-		s.startDraining("stop requested, or rejected by the gateway")
+		s.stopAcceptingLaunches("stop requested, or rejected by the gateway")
 	case !s.now.Before(idleDeadline):
-		s.startDraining("nothing was launched for a while")
+		s.stopAcceptingLaunches("nothing was launched for a while")
 	default:
-		s.wakeBy(idleDeadline)
+		s.wakeNoLaterThan(idleDeadline)
 		s.maybeHandOver(ctx)
 	}
 }
@@ -219,7 +223,7 @@ func (s *Session) maybeHandOver(ctx context.Context) {
 		return
 	}
 	if s.now.Before(standby.nextHandoverAt) {
-		s.wakeBy(standby.nextHandoverAt)
+		s.wakeNoLaterThan(standby.nextHandoverAt)
 		return
 	}
 	reason := s.handoverReason()
@@ -231,7 +235,7 @@ func (s *Session) maybeHandOver(ctx context.Context) {
 	s.wg.Go(func() {
 		err := s.deps.Succession.Start(ctx)
 		select {
-		case s.events <- event{kind: eventHandover, err: err}:
+		case s.events <- sessionEvent{kind: eventHandover, err: err}:
 		case <-ctx.Done():
 		}
 	})
@@ -251,14 +255,14 @@ func (s *Session) handoverReason() string {
 		if !s.now.Before(longAt) {
 			return "a command runs for long"
 		}
-		s.wakeBy(longAt)
+		s.wakeNoLaterThan(longAt)
 	}
 	if nextCheck := standby.binaryCheckedAt.Add(binaryCheckInterval); s.now.Before(nextCheck) {
-		s.wakeBy(nextCheck)
+		s.wakeNoLaterThan(nextCheck)
 		return ""
 	}
 	standby.binaryCheckedAt = s.now
-	s.wakeBy(s.now.Add(binaryCheckInterval))
+	s.wakeNoLaterThan(s.now.Add(binaryCheckInterval))
 	if s.deps.Succession.Replaced() {
 		return "the program was replaced"
 	}
@@ -276,32 +280,34 @@ func (s *Session) onHandover(err error) {
 	}
 	switch {
 	case err == nil:
-		s.startDraining("another wrapper waits in this one's place")
+		s.stopAcceptingLaunches("another wrapper waits in this one's place")
 	case errors.Is(err, ErrNoSuccessor):
-		s.startDraining(err.Error())
+		s.stopAcceptingLaunches(err.Error())
 	default:
 		s.log.Warn("no other wrapper came", "err", err)
 	}
 }
 
-// startDraining stops accepting launches. The runs that were already accepted continue to their end.
-func (s *Session) startDraining(reason string) {
+// stopAcceptingLaunches makes a standby wrapper start draining: it takes no new launches, but the runs that it has
+// already accepted continue to their end.
+func (s *Session) stopAcceptingLaunches(reason string) {
 	s.log.Info("no longer accepting launches", "why", reason)
 	s.standby.draining = true
 	s.standby.drainingSince = s.now
 }
 
-// maybeSendDrain notifies the node, once per connection, that a draining wrapper accepts no more launches.
-func (s *Session) maybeSendDrain(l *link) {
+// maybeSendDrainNotice notifies the node, once per connection, if this standby wrapper has stopped accepting launches.
+func (s *Session) maybeSendDrainNotice(l *link) {
 	if s.standby != nil && s.standby.draining && l.registered && !l.drainSent {
 		l.drainSent = true
-		l.enqueue(&wire.Message{Type: wire.TypeWait, Done: true}, s.now)
+		l.enqueueRequest(&wire.Message{Type: wire.TypeWait, Done: true}, s.now)
 	}
 }
 
-// drained reports whether a draining standby wrapper can receive no more launches. If the wrapper is registered on the
-// current connection, that takes the node's confirmation, for which it waits at most drainAckTimeout.
-func (s *Session) drained() bool {
+// noMoreLaunchesExpected reports whether a standby wrapper has stopped accepting launches, and none can still arrive.
+// If the wrapper is registered with the connected node, that node must first confirm the stop, or drainAckTimeout must
+// pass.
+func (s *Session) noMoreLaunchesExpected() bool {
 	standby := s.standby
 	switch {
 	case !standby.draining:
@@ -310,6 +316,6 @@ func (s *Session) drained() bool {
 		return true
 	}
 	deadline := standby.drainingSince.Add(drainAckTimeout)
-	s.wakeBy(deadline)
+	s.wakeNoLaterThan(deadline)
 	return !s.now.Before(deadline)
 }

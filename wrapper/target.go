@@ -15,28 +15,28 @@ import (
 	"github.com/syscollective/saltpeter/wrapper/internal/output"
 )
 
-// phase is a target's stage on this machine. The order of the constants matters, because phases are compared.
-type phase int
+// targetPhase is a target's stage on this machine. The order of the constants matters, because phases are compared.
+type targetPhase int
 
 const (
-	phaseNew          phase = iota // announced by a gateway
-	phaseAwaitLock                 // waiting for the job's lock
-	phaseRequesting                // requesting a start
-	phaseLockFailed                // the lock is unavailable, which must be reported
-	phaseGrantUnknown              // requests have ended, and a resume must show whether one was granted
-	phaseGranted                   // granted; execution starts in this loop iteration
-	phasePreparing                 // the process is being prepared
-	phaseRunning                   // the command is running
-	phaseFinal                     // ended or declined; waiting for the final update to be acknowledged
-	phaseDone                      // nothing is left to do
+	phaseNew          targetPhase = iota // announced by a gateway
+	phaseAwaitLock                       // waiting for the job's lock
+	phaseRequesting                      // requesting a start
+	phaseLockFailed                      // the lock is unavailable, which must be reported
+	phaseGrantUnknown                    // requests have ended, and a resume must show whether one was granted
+	phaseGranted                         // granted; execution starts in this loop iteration
+	phasePreparing                       // the process is being prepared
+	phaseRunning                         // the command is running
+	phaseFinal                           // ended or declined; waiting for the final update to be acknowledged
+	phaseDone                            // nothing is left to do
 )
 
-// target is the state of one run on this machine. It belongs to the session's loop.
+// target is the state of one run on this machine. Only the goroutine that runs the session's loop may access it.
 type target struct {
 	entry  wire.RunEntry
 	launch string
 	secret [sha256.Size]byte // proves to the cluster that this wrapper may report for the run
-	phase  phase
+	phase  targetPhase
 	window time.Duration // length of the start window
 
 	windowOpenedAt    time.Time     // when start requests could begin
@@ -53,7 +53,7 @@ type target struct {
 
 	spec         *saltpeter.CommandSpec // from the grant
 	deadline     time.Duration          // latest CLOCK_BOOTTIME at which the command may start
-	execution    *execution
+	execution    *commandRunner
 	log          *jobLog
 	startedAt    time.Time
 	pid          int
@@ -80,13 +80,13 @@ func (t *target) finish() {
 }
 
 func (t *target) releaseResources() {
-	t.unlock()
+	t.releaseJobLock()
 	if t.output != nil {
 		t.output.Close()
 	}
 }
 
-func (t *target) unlock() {
+func (t *target) releaseJobLock() {
 	if t.releaseLock != nil {
 		t.releaseLock()
 		t.releaseLock = nil
@@ -133,12 +133,12 @@ func (s *Session) findOrAddTarget(entry wire.RunEntry, launch string) *target {
 	return t
 }
 
-// beginLocking starts acquiring the job's lock in the background, once the target's start delay has passed. If the job
-// allows overlap, it skips the lock.
-func (s *Session) beginLocking(ctx context.Context, t *target) {
+// startAcquiringJobLock starts acquiring the job's lock in the background, once the target's start delay has passed. If
+// the job allows overlapping runs, the target goes straight on to request a start.
+func (s *Session) startAcquiringJobLock(ctx context.Context, t *target) {
 	// The start delay (splay) has not passed yet.
 	if s.now.Before(t.nextRequestAt) {
-		s.wakeBy(t.nextRequestAt)
+		s.wakeNoLaterThan(t.nextRequestAt)
 		return
 	}
 	if t.entry.AllowOverlap {
@@ -149,9 +149,9 @@ func (s *Session) beginLocking(ctx context.Context, t *target) {
 	t.phase = phaseAwaitLock
 	req := LockRequest{Path: t.entry.Lockfile, Job: t.entry.Job, Run: t.entry.Run, Machine: s.opts.Machine}
 	s.wg.Go(func() {
-		release, err := s.acquireLock(ctx, req)
+		release, err := s.acquireJobLock(ctx, req)
 		select {
-		case s.events <- event{kind: eventLock, target: t, err: err, release: release}:
+		case s.events <- sessionEvent{kind: eventLock, target: t, err: err, release: release}:
 		case <-ctx.Done():
 			if err == nil {
 				release()
@@ -160,9 +160,9 @@ func (s *Session) beginLocking(ctx context.Context, t *target) {
 	})
 }
 
-// acquireLock acquires a job's lock, but fails if one of the job's commands has outlived its wrapper. It checks the
-// journal only after it has the lock, because the lock may have been released by a wrapper's death just now.
-func (s *Session) acquireLock(ctx context.Context, req LockRequest) (func(), error) {
+// acquireJobLock acquires a job's lock, but fails if one of the job's commands has outlived its wrapper. The journal is
+// checked for such a command only once the lock is held, because the previous holder may have died just now.
+func (s *Session) acquireJobLock(ctx context.Context, req LockRequest) (func(), error) {
 	release, err := s.deps.Locker.Acquire(ctx, req)
 	if err != nil {
 		return nil, err
@@ -180,8 +180,9 @@ func (s *Session) acquireLock(ctx context.Context, req LockRequest) (func(), err
 	return release, nil
 }
 
-// onLock handles the result of acquireLock. If the target has ended in the meantime, it releases the lock again.
-func (s *Session) onLock(t *target, ev event) {
+// onLockResult handles the result of acquireJobLock. If the target has ended in the meantime, the lock is released
+// again.
+func (s *Session) onLockResult(t *target, ev sessionEvent) {
 	switch {
 	case t.phase != phaseAwaitLock:
 		if ev.release != nil {
@@ -207,8 +208,8 @@ func (s *Session) onLock(t *target, ev event) {
 	}
 }
 
-// stepTarget does the work that is due for t in its current phase.
-func (s *Session) stepTarget(t *target) {
+// doDueTargetWork does the work that is due for a target in its current phase.
+func (s *Session) doDueTargetWork(t *target) {
 	switch t.phase {
 	case phaseRequesting:
 		s.maybeRequestStart(t)
@@ -217,21 +218,21 @@ func (s *Session) stepTarget(t *target) {
 			t.finish()
 			return
 		}
-		s.wakeBy(t.lockedAckDeadline)
+		s.wakeNoLaterThan(t.lockedAckDeadline)
 	case phaseRunning:
 		if nextMS, ok := t.output.Flush(t.elapsedMS(s.now)); ok {
-			s.wakeBy(t.startedAt.Add(time.Duration(nextMS) * time.Millisecond))
+			s.wakeNoLaterThan(t.startedAt.Add(time.Duration(nextMS) * time.Millisecond))
 		}
 		if t.orphaned {
-			s.flushToJobLog(t)
+			s.moveOutputToJobLog(t)
 		}
 	case phaseGrantUnknown, phaseFinal:
 		deadline := t.finalAt.Add(finalUpdateTimeout)
 		if s.now.Before(deadline) {
-			s.wakeBy(deadline)
+			s.wakeNoLaterThan(deadline)
 			return
 		}
-		s.markOrphaned(t, "no node took its last update for 30 days")
+		s.stopReportingRun(t, "no node took its last update for 30 days")
 	}
 }
 
@@ -243,39 +244,40 @@ func (s *Session) maybeRequestStart(t *target) {
 	}
 	due := t.nextRequestAt
 	if t.requestPending {
-		due = t.lastRequestAt.Add(requestTimeout)
+		due = t.lastRequestAt.Add(startRequestTimeout)
 	}
 	if s.now.Before(due) {
-		s.wakeBy(due)
+		s.wakeNoLaterThan(due)
 		return
 	}
 	t.requestTimes = append(t.requestTimes, s.deps.Boot())
 	t.requestPending = true
 	t.lastRequestAt = s.now
-	s.current.enqueue(s.claimMessage(conn, wire.Message{Type: wire.TypeStart, Ask: uint32(len(t.requestTimes))}), s.now)
-	s.wakeBy(s.now.Add(requestTimeout))
+	s.current.enqueueRequest(s.newPreGrantMessage(conn, wire.Message{Type: wire.TypeStart, Ask: uint32(len(t.requestTimes))}), s.now)
+	s.wakeNoLaterThan(s.now.Add(startRequestTimeout))
 }
 
-// onGrant handles a grant. The command may start only if the grant answers a start request that is recent enough. A
-// grant for an older or unknown request only shows that a new request will succeed.
+// onGrant handles a grant, the leader's permission to start the command. The command may start only if the grant
+// answers a recent enough start request. A grant for an older or unknown request only shows that a new request will
+// succeed.
 func (s *Session) onGrant(t *target, msg *wire.Message) {
 	t.granted = true
 	if t.phase != phaseRequesting && t.phase != phaseGrantUnknown {
 		return
 	}
 	if msg.Kill {
-		s.decline(t, "killed before it started", codeKilled, wire.CauseKill)
+		s.declineToStart(t, "killed before it started", codeKilled, wire.CauseKill)
 		return
 	}
 	if s.stopRequested {
-		s.decline(t, "the wrapper was asked to stop before it started", codeNotStarted, "")
+		s.declineToStart(t, "the wrapper was asked to stop before it started", codeNotStarted, "")
 		return
 	}
 	requestNum := int(msg.Ask)
 	knownRequest := requestNum >= 1 && requestNum <= len(t.requestTimes)
 	switch {
 	case t.phase == phaseGrantUnknown:
-		s.decline(t, ErrTooLate.Error(), codeNotStarted, "")
+		s.declineToStart(t, ErrTooLate.Error(), codeNotStarted, "")
 	case msg.Spec != nil && knownRequest && s.deps.Boot()-t.requestTimes[requestNum-1] <= msg.Spec.ExecLimit():
 		t.spec = msg.Spec
 		t.deadline = t.requestTimes[requestNum-1] + msg.Spec.ExecLimit()
@@ -284,7 +286,7 @@ func (s *Session) onGrant(t *target, msg *wire.Message) {
 	case knownRequest && requestNum < len(t.requestTimes) && t.requestPending:
 		return // a newer request is still pending, so wait for its grant
 	case t.windowExpired:
-		s.decline(t, ErrTooLate.Error(), codeNotStarted, "")
+		s.declineToStart(t, ErrTooLate.Error(), codeNotStarted, "")
 	default:
 		t.requestPending = false
 		t.nextRequestAt = t.lastRequestAt.Add(minRequestInterval)
@@ -303,7 +305,7 @@ func (s *Session) startExecution(ctx context.Context, t *target) {
 	}
 	t.output = out
 	t.log = newJobLog(&s.logWriter, t.spec)
-	t.execution = &execution{
+	t.execution = &commandRunner{
 		target: t, spec: t.spec, deadline: t.deadline, journal: s.deps.Journal, executor: s.deps.Executor,
 		minion: s.deps.Minion, events: s.events, chunks: s.chunks, kills: make(chan time.Duration, 1),
 		entry: Entry{
@@ -314,9 +316,9 @@ func (s *Session) startExecution(ctx context.Context, t *target) {
 	s.wg.Go(func() { t.execution.run(ctx) })
 }
 
-// decline sets the target's final update to report that the command was not executed, and won't be.
-func (s *Session) decline(t *target, text string, code int, cause string) {
-	t.unlock()
+// declineToStart sets the target's final update to report that the command was not executed, and won't be.
+func (s *Session) declineToStart(t *target, text string, code int, cause string) {
+	t.releaseJobLock()
 	s.log.Info("declined", "run", t.entry.Run, "why", text)
 	if t.orphaned {
 		t.finish()
@@ -328,14 +330,14 @@ func (s *Session) decline(t *target, text string, code int, cause string) {
 }
 
 // onEvent handles an event from a background goroutine.
-func (s *Session) onEvent(ev event) {
+func (s *Session) onEvent(ev sessionEvent) {
 	t := ev.target
 	switch ev.kind {
 	case eventLock:
-		s.onLock(t, ev)
+		s.onLockResult(t, ev)
 	case eventDeclined:
-		s.recordLogError(t, t.log.writeRecord("Job not started: "+ev.text))
-		s.decline(t, ev.text, ev.code, ev.cause)
+		s.recordJobLogError(t, t.log.writeRecord("Job not started: "+ev.text))
+		s.declineToStart(t, ev.text, ev.code, ev.cause)
 		if t.final != nil {
 			t.final.Unmatched = ev.unmatched
 		}
@@ -343,28 +345,28 @@ func (s *Session) onEvent(ev event) {
 		t.phase = phaseRunning
 		t.startedAt = ev.startedAt
 		t.pid = ev.pid
-		s.recordLogError(t, t.log.writeRecord("Starting job"))
+		s.recordJobLogError(t, t.log.writeRecord("Starting job"))
 	case eventSoftTimeout:
 		t.softTimedOut = true
 	case eventEnded:
-		s.onEnded(t, ev)
+		s.onCommandEnded(t, ev)
 	case eventHandover:
 		s.onHandover(ev.err)
 	}
 }
 
-// onEnded turns the end of a command into the target's final update. It releases the lock first, because the next run
-// may start as soon as the cluster has the result.
-func (s *Session) onEnded(t *target, ev event) {
+// onCommandEnded turns the end of a command into the target's final update. It releases the job's lock first, because
+// the next run may start as soon as the cluster has the result.
+func (s *Session) onCommandEnded(t *target, ev sessionEvent) {
 	if ev.err != nil {
 		s.log.Warn("can't remove a finished command from the journal", "run", t.entry.Run, "err", ev.err)
 	}
-	t.unlock()
+	t.releaseJobLock()
 	t.output.Finish(ev.elapsedMS)
 	if t.orphaned {
 		s.finishJobLog(t)
 	}
-	s.recordLogError(t, t.log.writeResult(ev, t.spec.Timeout))
+	s.recordJobLogError(t, t.log.writeResult(ev, t.spec.Timeout))
 	t.phase = phaseFinal
 	t.finalAt = s.now
 	t.final = &wire.Message{
@@ -381,10 +383,12 @@ func (s *Session) onEnded(t *target, ev event) {
 	}
 }
 
-// describeTermination returns the message for a command that timed out or was killed, or "" if none is needed. It uses
-// the Python Saltpeter's wording, because job logs show it. Users often start daemons from jobs, so if only a child
-// process kept the run going, the message also explains how to avoid that.
-func describeTermination(ev event, timeout time.Duration) (text string) {
+// describeTermination returns the message for a command that timed out or was killed, or "" if none is needed. The
+// wording is that of the Python Saltpeter, because job logs show the message.
+//
+// If the command had exited and only a child process kept the run going, the message explains how to avoid that. This
+// is common, because users often start daemons from jobs.
+func describeTermination(ev sessionEvent, timeout time.Duration) (text string) {
 	if ev.cause == wire.CauseTimeout {
 		text = fmt.Sprintf("Job exceeded timeout of %v seconds", timeout.Seconds())
 	}
@@ -396,7 +400,7 @@ func describeTermination(ev event, timeout time.Duration) (text string) {
 		cmp.Or(text, "Job terminated by user request"), ev.code)
 }
 
-// maxTextLength keeps messages for users below the length that a gateway accepts. It is in bytes.
+// maxTextLength is the length in bytes at which messages for users are cut, so that a gateway accepts them.
 const maxTextLength = 2000
 
 func truncateText(text string) string {
@@ -406,28 +410,28 @@ func truncateText(text string) string {
 	return strings.ToValidUTF8(text[:maxTextLength], "") + "…"
 }
 
-// recordLogError keeps the first job log error as a warning for the gateway. Such an error must not fail the job, but
-// operators should see it.
-func (s *Session) recordLogError(t *target, err error) {
+// recordJobLogError keeps the first error from writing a target's job log, to be sent to the gateway as a warning. The
+// error must not fail the job, but operators should see it.
+func (s *Session) recordJobLogError(t *target, err error) {
 	if err != nil && t.logWarning == "" {
 		t.logWarning = truncateText(err.Error())
 	}
 }
 
-func (s *Session) onChunk(c chunk) {
+func (s *Session) onOutputChunk(c outputChunk) {
 	c.target.output.Write(c.data, c.elapsedMS)
 	c.recycle <- c.data[:cap(c.data)]
 }
 
-// markOrphaned stops reporting a run that is not in the replicated state. A running command continues, and its output
-// goes to the job log on this machine from now on.
-func (s *Session) markOrphaned(t *target, reason string) {
+// stopReportingRun stops sending updates about a run that the cluster does not know. A running command continues, and
+// its output goes to the job log on this machine from now on.
+func (s *Session) stopReportingRun(t *target, reason string) {
 	s.log.Warn("the cluster rejects this run's updates", "run", t.entry.Run, "why", reason)
 	switch t.phase {
 	case phasePreparing, phaseRunning:
 		if !t.orphaned {
 			t.orphaned = true
-			s.recordLogError(t, t.log.writeRecord("The cluster does not know this run: "+reason))
+			s.recordJobLogError(t, t.log.writeRecord("The cluster does not know this run: "+reason))
 		}
 	case phaseFinal:
 		t.orphaned = true

@@ -6,7 +6,7 @@ import (
 
 // nextUpdate returns the next message or frame that any target may send on l, or nil if there is none. Targets take
 // turns, so that one with a lot of output doesn't delay the others.
-func (s *Session) nextUpdate(l *link) *outbound {
+func (s *Session) nextUpdate(l *link) *outboundItem {
 	for i := range l.targets {
 		index := (s.nextTargetIndex + i) % len(l.targets)
 		if item := s.nextTargetUpdate(l.targets[index]); item != nil {
@@ -19,12 +19,12 @@ func (s *Session) nextUpdate(l *link) *outbound {
 
 // nextTargetUpdate returns the next item that one target may send, or nil. Status updates go first, then output, and
 // the final update goes last.
-func (s *Session) nextTargetUpdate(conn *targetConn) *outbound {
+func (s *Session) nextTargetUpdate(conn *targetConn) *outboundItem {
 	t := conn.target
 	if t.phase == phaseLockFailed && conn.mayRequest && !conn.finalSent {
 		conn.finalSent = true
 		t.lockedAckDeadline = s.now.Add(lockedAckTimeout)
-		return &outbound{msg: s.claimMessage(conn, *t.final)}
+		return &outboundItem{msg: s.newPreGrantMessage(conn, *t.final)}
 	}
 	hasUpdates := t.phase == phaseRunning || t.phase == phaseFinal
 	if !conn.acceptsUpdates || t.orphaned || !hasUpdates {
@@ -41,33 +41,33 @@ func (s *Session) nextTargetUpdate(conn *targetConn) *outbound {
 	allOutputSent := t.output == nil || t.pid == 0 || conn.nextSeq == t.output.NextSeq()
 	if t.phase == phaseFinal && !conn.finalSent && allOutputSent {
 		conn.finalSent = true
-		return targetMessage(conn, *t.final)
+		return newTargetMessage(conn, *t.final)
 	}
 	return nil
 }
 
-// nextStatusUpdate returns the next started, remark or soft timeout message, or nil. These updates have no sequence
-// number, so each is sent once per connection.
-func (s *Session) nextStatusUpdate(conn *targetConn) *outbound {
+// nextStatusUpdate returns the target's next unsent status message, or nil. These messages report the command's start,
+// a job log warning, or the soft timeout. They have no sequence number, so each is sent once per connection.
+func (s *Session) nextStatusUpdate(conn *targetConn) *outboundItem {
 	t := conn.target
 	switch {
 	case !t.startedAcked && !conn.startedSent:
 		conn.startedSent = true
-		return targetMessage(conn, wire.Message{Type: wire.TypeStarted, PID: t.pid})
+		return newTargetMessage(conn, wire.Message{Type: wire.TypeStarted, PID: t.pid})
 	case t.logWarning != "" && !conn.warningSent:
 		conn.warningSent = true
-		return targetMessage(conn, wire.Message{Type: wire.TypeRemark, Text: t.logWarning})
+		return newTargetMessage(conn, wire.Message{Type: wire.TypeRemark, Text: t.logWarning})
 	case t.softTimedOut && !conn.softTimeoutSent:
 		conn.softTimeoutSent = true
 		atMS := uint64(t.spec.SoftTimeout.Milliseconds())
-		return targetMessage(conn, wire.Message{Type: wire.TypeSoftTimeout, AtMillis: atMS})
+		return newTargetMessage(conn, wire.Message{Type: wire.TypeSoftTimeout, AtMillis: atMS})
 	}
 	return nil
 }
 
-// nextOutputFrame returns the target's next output frame. It returns nil if there is none, or if maxUnackedFrames are
-// already in flight.
-func (s *Session) nextOutputFrame(conn *targetConn) *outbound {
+// nextOutputFrame returns the target's next output frame. It returns nil if there is none, or if the number of
+// unacknowledged frames has reached maxUnackedFrames.
+func (s *Session) nextOutputFrame(conn *targetConn) *outboundItem {
 	out := conn.target.output
 	conn.nextSeq = max(conn.nextSeq, 1)
 	windowFull := conn.nextSeq > out.AckedSeq() && conn.nextSeq-out.AckedSeq() >= maxUnackedFrames
@@ -80,10 +80,10 @@ func (s *Session) nextOutputFrame(conn *targetConn) *outbound {
 	}
 	frame.Run = conn.ordinal
 	conn.nextSeq = nextSeq
-	return &outbound{frame: frame}
+	return &outboundItem{frame: frame}
 }
 
-func targetMessage(conn *targetConn, msg wire.Message) *outbound {
+func newTargetMessage(conn *targetConn, msg wire.Message) *outboundItem {
 	msg.Run = conn.ordinal
-	return &outbound{msg: &msg}
+	return &outboundItem{msg: &msg}
 }

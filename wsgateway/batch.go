@@ -20,7 +20,8 @@ import (
 // next is being collected.
 const maxConcurrentReports = 2
 
-// Limits on one target's share of a Report call, so that a target with a lot of output cannot crowd out the others.
+// Limits on how much of a Report call a single target may use, so that a target with a lot of output cannot crowd out
+// the others.
 const (
 	maxUpdatesPerTarget = 64
 	maxBytesPerTarget   = wire.MaxOutput + 4<<10
@@ -35,9 +36,9 @@ const (
 
 var errResponseMismatch = errors.New("answers don't fit the reports")
 
-// batcher combines the updates of all sessions into Report calls. A target is in the queue or in one call, but never in
-// both.
-type batcher struct {
+// updateBatcher combines the updates of all sessions into batches, and sends each batch to the leader in one Report
+// call. At any time, a target is either waiting in the queue or part of one call, never both.
+type updateBatcher struct {
 	leader        Leader
 	limits        Limits
 	log           *slog.Logger
@@ -53,15 +54,15 @@ type batcher struct {
 	collecting chan struct{}
 	// wake (capacity 1) signals that the queue is not empty.
 	wake chan struct{}
-	// batchFull (capacity 1) signals that there are enough updates for a full batch, which ends the linger.
+	// batchFull (capacity 1) signals that there are enough updates for a full batch, which ends the wait for more.
 	batchFull chan struct{}
 
 	mu    sync.Mutex // guards queue
 	queue list.List  // holds *targetSession values
 }
 
-func newBatcher(leader Leader, limits Limits, log *slog.Logger, metrics *metrics, releaseBudget func(int64)) *batcher {
-	return &batcher{
+func newUpdateBatcher(leader Leader, limits Limits, log *slog.Logger, metrics *metrics, releaseBudget func(int64)) *updateBatcher {
+	return &updateBatcher{
 		leader: leader, limits: limits, log: log, metrics: metrics, releaseBudget: releaseBudget,
 		collecting: make(chan struct{}, 1), wake: make(chan struct{}, 1), batchFull: make(chan struct{}, 1),
 	}
@@ -69,7 +70,7 @@ func newBatcher(leader Leader, limits Limits, log *slog.Logger, metrics *metrics
 
 // enqueue appends a target that has pending updates to the queue. The caller must hold the session's mu, and
 // target.queued must be false.
-func (b *batcher) enqueue(target *targetSession) {
+func (b *updateBatcher) enqueue(target *targetSession) {
 	target.queued = true
 	b.mu.Lock()
 	b.queue.PushBack(target)
@@ -77,22 +78,23 @@ func (b *batcher) enqueue(target *targetSession) {
 	sleep.Wake(b.wake)
 }
 
-// trackUpdate adds a newly accepted update of the given size to the totals.
-func (b *batcher) trackUpdate(size int64) {
+// countQueuedUpdate adds a newly accepted update of the given size to the totals of uncommitted updates.
+func (b *updateBatcher) countQueuedUpdate(size int64) {
 	b.queuedUpdates.Add(1)
 	b.queuedBytes.Add(size)
 }
 
-// releaseUpdates subtracts committed or dropped updates from the totals, and returns their bytes to the budget.
-func (b *batcher) releaseUpdates(updates int, size int64) {
+// releaseUpdates subtracts committed or dropped updates from the totals of uncommitted updates, and returns their bytes
+// to the memory budget that all sessions share.
+func (b *updateBatcher) releaseUpdates(updates int, size int64) {
 	b.queuedUpdates.Add(int64(-updates))
 	b.queuedBytes.Add(-size)
 	b.releaseBudget(size)
 }
 
-// adjustReady changes the count of updates that are ready for the next batch, and signals when there are enough for a
-// full one. The arguments are negative when updates leave the queue.
-func (b *batcher) adjustReady(updates int, size int64) {
+// adjustReadyTotals adds to the number and size of the updates that are ready for the next batch, and signals when
+// there are enough for a full batch. The arguments are negative when updates leave the queue.
+func (b *updateBatcher) adjustReadyTotals(updates int, size int64) {
 	totalUpdates := b.readyUpdates.Add(int64(updates))
 	totalBytes := b.readyBytes.Add(size)
 	if totalUpdates >= int64(b.limits.BatchUpdates) || totalBytes >= b.limits.BatchBytes {
@@ -100,7 +102,7 @@ func (b *batcher) adjustReady(updates int, size int64) {
 	}
 }
 
-func (b *batcher) dequeue() *targetSession {
+func (b *updateBatcher) dequeue() *targetSession {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.queue.Len() == 0 {
@@ -111,7 +113,7 @@ func (b *batcher) dequeue() *targetSession {
 }
 
 // requeueFront puts a dequeued target back at the front of the queue.
-func (b *batcher) requeueFront(target *targetSession) {
+func (b *updateBatcher) requeueFront(target *targetSession) {
 	b.mu.Lock()
 	b.queue.PushFront(target)
 	b.mu.Unlock()
@@ -128,7 +130,7 @@ type reportBatch struct {
 
 // run collects batches and sends them to the leader until ctx is canceled, backing off after failures. Serve runs it in
 // maxConcurrentReports goroutines.
-func (b *batcher) run(ctx context.Context) {
+func (b *updateBatcher) run(ctx context.Context) {
 	backoff := minReportBackoff
 	for {
 		batch, ok := b.nextBatch(ctx)
@@ -150,9 +152,9 @@ func (b *batcher) run(ctx context.Context) {
 	}
 }
 
-// nextBatch waits for updates, lingers for more, and returns as many as fit in one Report call. It returns false if ctx
-// is canceled.
-func (b *batcher) nextBatch(ctx context.Context) (*reportBatch, bool) {
+// nextBatch waits for an update, waits briefly for more, and returns as many as fit in one Report call. It returns
+// false if ctx is canceled.
+func (b *updateBatcher) nextBatch(ctx context.Context) (*reportBatch, bool) {
 	select {
 	case b.collecting <- struct{}{}:
 	case <-ctx.Done():
@@ -165,7 +167,7 @@ func (b *batcher) nextBatch(ctx context.Context) (*reportBatch, bool) {
 		case <-ctx.Done():
 			return nil, false
 		}
-		if !b.linger(ctx) {
+		if !b.waitForMoreUpdates(ctx) {
 			return nil, false
 		}
 		if batch := b.fillBatch(); len(batch.reports) > 0 {
@@ -174,9 +176,9 @@ func (b *batcher) nextBatch(ctx context.Context) (*reportBatch, bool) {
 	}
 }
 
-// linger waits up to Limits.BatchLinger for more updates, unless a full batch is ready. It returns false if ctx is
+// waitForMoreUpdates waits until a full batch is ready or Limits.BatchLinger has passed. It returns false if ctx is
 // canceled.
-func (b *batcher) linger(ctx context.Context) bool {
+func (b *updateBatcher) waitForMoreUpdates(ctx context.Context) bool {
 	select {
 	case <-b.batchFull: // discard a stale signal from an earlier batch
 	default:
@@ -194,7 +196,7 @@ func (b *batcher) linger(ctx context.Context) bool {
 }
 
 // fillBatch takes updates from the queued targets until the batch is full or the queue is empty.
-func (b *batcher) fillBatch() *reportBatch {
+func (b *updateBatcher) fillBatch() *reportBatch {
 	batch := &reportBatch{}
 	for batch.updates < b.limits.BatchUpdates {
 		target := b.dequeue()
@@ -219,10 +221,10 @@ func (b *batcher) fillBatch() *reportBatch {
 	return batch
 }
 
-// takeTargetUpdates moves as many of the target's pending updates as fit within the limits to inFlight, and returns
-// them as a report. fits is false if not even the first update fits. If firstInBatch is true, the first update is taken
-// whatever its size.
-func (b *batcher) takeTargetUpdates(
+// takeTargetUpdates builds a report from as many of the target's pending updates as the limits allow, and marks those
+// updates as in flight. The last result is false if there is no room for even one update. The first update of a batch
+// is always taken, whatever its size.
+func (b *updateBatcher) takeTargetUpdates(
 	target *targetSession, maxUpdates int, maxBytes int64, firstInBatch bool,
 ) (report saltpeter.Report, size int64, fits bool) {
 	target.session.mu.Lock()
@@ -248,7 +250,7 @@ func (b *batcher) takeTargetUpdates(
 		return report, 0, false
 	}
 	// Updates that stay pending are not ready again until this Report call returns.
-	b.adjustReady(-pendingCount, -pendingBytes)
+	b.adjustReadyTotals(-pendingCount, -pendingBytes)
 	target.pendingBytes -= size - reportOverhead
 	target.inFlight = target.pending[:n:n]
 	target.pending = target.pending[n:]
@@ -259,9 +261,9 @@ func (b *batcher) takeTargetUpdates(
 }
 
 // sendBatch reports a batch to the leader and passes each response, or the failure, to the target's session.
-func (b *batcher) sendBatch(ctx context.Context, batch *reportBatch) error {
+func (b *updateBatcher) sendBatch(ctx context.Context, batch *reportBatch) error {
 	start := time.Now()
-	responses, err := b.callLeader(ctx, batch.reports)
+	responses, err := b.reportToLeader(ctx, batch.reports)
 	b.metrics.observeReport(start, batch, err)
 	if err != nil {
 		for _, target := range batch.targets {
@@ -275,8 +277,8 @@ func (b *batcher) sendBatch(ctx context.Context, batch *reportBatch) error {
 	return nil
 }
 
-// callLeader makes one Report call and checks that the responses match the reports.
-func (b *batcher) callLeader(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
+// reportToLeader makes one Report call and checks that the responses match the reports.
+func (b *updateBatcher) reportToLeader(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.limits.Report)
 	defer cancel()
 	responses, err := b.leader.Report(ctx, reports)

@@ -60,7 +60,7 @@ func (l *benchLeader) Report(_ context.Context, reports []saltpeter.Report) ([]s
 		r := &reports[i]
 		next := max(l.next[r.Ref], 1)
 		for j := range r.Updates {
-			if isNumbered(r.Updates[j].Kind) && r.Updates[j].Seq == next {
+			if hasSequenceNumber(r.Updates[j].Kind) && r.Updates[j].Seq == next {
 				next = seqAfter(&r.Updates[j])
 			}
 		}

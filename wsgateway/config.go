@@ -17,12 +17,13 @@ import (
 // Leader is the gateway's interface to the cluster's leader, which may be this node or another.
 type Leader interface {
 	// Hello returns the runs of a launch that are meant for a machine. An error with code not-found is definitive: the
-	// leader found no such launch, even after a barrier. Any other error means that there was no response.
+	// leader found no such launch, even after waiting for its state to be current (a barrier). Any other error means
+	// that there was no response.
 	Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error)
 	// Start requests a grant. An error means that there was no response; the request may still have been committed.
 	Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error)
-	// Resume returns the state of a target for a wrapper that presents its secret. The leader waits for a barrier
-	// first.
+	// Resume returns the state of a target to a wrapper that presents its secret. The leader first waits for its state
+	// to be current (a barrier).
 	Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error)
 	// Report commits updates and returns one response per report, in the same order. An error means that the updates
 	// may or may not have been committed, so the gateway sends them again. A problem with a single report is described
@@ -34,8 +35,8 @@ type Leader interface {
 	Heard(ctx context.Context, refs []saltpeter.TargetRef) error
 }
 
-// LeaderContactFunc returns the time since this node last had contact with the leader. known is false if it never had
-// any.
+// LeaderContactFunc returns the time since this node last had contact with the leader. The second result is false if
+// the node never had contact.
 type LeaderContactFunc func() (age time.Duration, known bool)
 
 // TokenVerifier checks start tokens. Verify returns nil if the token is valid for the launch, and an error that wraps
@@ -61,8 +62,8 @@ var (
 	ErrIdentityRefused = errors.New("identity refused")
 	// ErrIdentityUnavailable means that this node cannot get the machine's key. Another node may be able to.
 	ErrIdentityUnavailable = errors.New("identity unavailable")
-	// ErrNoKey is a cause of ErrIdentityUnavailable: none of the Salt masters that this node queries has accepted a key
-	// for the machine.
+	// ErrNoKey means that none of the Salt masters queried by this node has accepted a key for the machine. It is one
+	// cause of ErrIdentityUnavailable.
 	ErrNoKey = errors.New("no accepted key")
 )
 

@@ -237,7 +237,7 @@ func (l *fakeLeader) applyReport(report *saltpeter.Report) saltpeter.ReportRespo
 
 func (l *fakeLeader) applyUpdate(target *fakeTarget, update *saltpeter.Update) {
 	l.updates++
-	if isNumbered(update.Kind) {
+	if hasSequenceNumber(update.Kind) {
 		if update.Seq > target.next && !l.allowGaps {
 			l.t.Errorf("a gap was passed on: word %d, the record wants %d", update.Seq, target.next)
 		}
@@ -246,7 +246,7 @@ func (l *fakeLeader) applyUpdate(target *fakeTarget, update *saltpeter.Update) {
 		}
 		target.next = seqAfter(update)
 	}
-	if target.state == saltpeter.Granted && (update.Kind == saltpeter.UpdateStarted || isNumbered(update.Kind)) {
+	if target.state == saltpeter.Granted && (update.Kind == saltpeter.UpdateStarted || hasSequenceNumber(update.Kind)) {
 		target.state, target.started = saltpeter.Started, true
 	}
 	switch update.Kind {

@@ -65,9 +65,9 @@ type AnyMachine struct{}
 // Verify always returns nil.
 func (AnyMachine) Verify(context.Context, string, *wire.Proof, []byte) error { return nil }
 
-// LocalMachineKeys verifies proofs of kind wire.ProofFileKey from machines that are simulated on any node's host. It
-// tries the Derived keys first, which every node can compute. It falls back to the keys in Made, which this host
-// generated for launches by older versions.
+// LocalMachineKeys verifies the identity of simulated machines (proofs of kind wire.ProofFileKey), whichever node's
+// host they run on. It first tries the keys that the Derived function returns, which every node can compute. It then
+// tries the key files in the Made field, which this host generated for launches by older versions.
 type LocalMachineKeys struct {
 	Derived func(machine string) []ed25519.PublicKey
 	Made    FileKeys

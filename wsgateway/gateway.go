@@ -34,11 +34,11 @@ type Gateway struct {
 	log     *slog.Logger
 	metrics *metrics
 
-	batcher    *batcher
+	batcher    *updateBatcher
 	heartbeats *heartbeatForwarder
 	// writers tracks the writer goroutines. No writer starts after its session has ended.
 	writers sync.WaitGroup
-	legacy  *legacyHandler
+	legacy  *legacyWrapperHandler
 	// queueBudget limits the total size of the unacknowledged updates of all sessions.
 	queueBudget *semaphore.Weighted
 	// readBuffers holds *bytes.Buffer values for reading messages.
@@ -80,9 +80,9 @@ func New(cfg Config) *Gateway {
 	}
 	g.readBuffers.New = newReadBuffer
 	g.logLimiter = ratelimit.NewLogLimiter(machineLogInterval, machineLogBurst)
-	g.batcher = newBatcher(cfg.Leader, limits, g.log, g.metrics, g.queueBudget.Release)
+	g.batcher = newUpdateBatcher(cfg.Leader, limits, g.log, g.metrics, g.queueBudget.Release)
 	g.heartbeats = newHeartbeatForwarder(cfg.Leader, limits, g.log)
-	g.legacy = newLegacyHandler()
+	g.legacy = newLegacyWrapperHandler()
 	g.stopping, g.stop = context.WithCancel(context.Background())
 	g.urls.Store(new(string))
 	return g
@@ -131,7 +131,7 @@ func (g *Gateway) serveSessions(ctx context.Context, ln net.Listener) error {
 	for accepting := true; accepting; {
 		select {
 		case s := <-g.newSessions:
-			g.register(s)
+			g.registerSession(s)
 			readers.Go(func() { s.run(ctx, readCtx) })
 		case err = <-serveErr:
 			err = fmt.Errorf("serve wrappers: %w", err)
@@ -149,16 +149,16 @@ func (g *Gateway) serveSessions(ctx context.Context, ln net.Listener) error {
 	}
 	g.handshakeWG.Wait()
 	g.legacyWG.Wait()
-	g.closeAll(errShuttingDown)
+	g.closeAllSessions(errShuttingDown)
 	readers.Wait()
 	return err
 }
 
 // Reset closes all sessions, so that every wrapper reconnects and presents its secret again. Call it when the
 // information that wrappers have about their runs may no longer be valid.
-func (g *Gateway) Reset() { g.closeAll(errStateReset) }
+func (g *Gateway) Reset() { g.closeAllSessions(errStateReset) }
 
-func (g *Gateway) closeAll(reason *closeError) {
+func (g *Gateway) closeAllSessions(reason *closeError) {
 	g.mu.Lock()
 	sessions := slices.Collect(maps.Keys(g.sessions))
 	g.mu.Unlock()
@@ -167,22 +167,24 @@ func (g *Gateway) closeAll(reason *closeError) {
 	}
 }
 
-// SetURLs sets the current gateway URLs of all nodes. Wrappers receive them in heartbeat responses, so a command can
-// outlive every node that its launch listed.
+// SetURLs sets the current gateway URLs of all nodes. Wrappers receive the URLs in heartbeat responses, so they can
+// still reach the cluster after all the nodes that they were launched with are gone.
 func (g *Gateway) SetURLs(urls []string) {
 	list := strings.Join(urls, ",")
 	g.urls.Store(&list)
 }
 
-// Kill sends a committed kill to the wrapper that holds the grant for ref, if it is connected to this node. grace is
-// the time between TERM and KILL, or 0 to use the value from the grant. A wrapper whose grant request is still in
-// flight receives the kill with the grant.
+// Kill forwards a committed kill request to the wrapper that runs the given target, if that wrapper is connected to
+// this node. A wrapper that is still waiting for its permission to start (the grant) receives the kill request with the
+// grant.
+//
+// grace is the time between TERM and KILL, or 0 to use the value from the grant.
 func (g *Gateway) Kill(ref saltpeter.TargetRef, grace time.Duration) {
 	g.mu.Lock()
 	targets := slices.Clone(g.targets[ref])
 	g.mu.Unlock()
 	for _, target := range targets {
-		target.session.kill(target, grace)
+		target.session.forwardKill(target, grace)
 	}
 }
 
@@ -204,15 +206,16 @@ func (g *Gateway) Stats() Stats {
 		QueuedUpdates: int(g.batcher.queuedUpdates.Load()), QueuedBytes: g.batcher.queuedBytes.Load()}
 }
 
-// register records s so that closeAll can close it. It must be called before the session's reader starts.
-func (g *Gateway) register(s *session) {
+// registerSession records s so that closeAllSessions can close it. It must be called before the session's reader
+// starts.
+func (g *Gateway) registerSession(s *session) {
 	g.mu.Lock()
 	g.sessions[s] = struct{}{}
 	g.mu.Unlock()
 }
 
-// unregister removes s and its targets from the gateway, and decrements the machine's session count.
-func (g *Gateway) unregister(s *session, machine string, targets []*targetSession) {
+// unregisterSession removes s and its targets from the gateway, and decrements the machine's session count.
+func (g *Gateway) unregisterSession(s *session, machine string, targets []*targetSession) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.sessions, s)
@@ -223,7 +226,7 @@ func (g *Gateway) unregister(s *session, machine string, targets []*targetSessio
 		}
 	}
 	for _, target := range targets {
-		g.detachLocked(target)
+		g.unregisterTargetLocked(target)
 	}
 }
 
@@ -238,8 +241,9 @@ func (g *Gateway) reserveMachineSession(machine string) bool {
 	return true
 }
 
-// attach registers target so that Kill can find it, and returns the entries of other sessions for the same target.
-func (g *Gateway) attach(target *targetSession) (others []*targetSession) {
+// registerTarget records a session's state for a target, so that Kill can find it. It returns the states that other
+// sessions have registered for the same target.
+func (g *Gateway) registerTarget(target *targetSession) (others []*targetSession) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	others = slices.DeleteFunc(slices.Clone(g.targets[target.ref]),
@@ -250,14 +254,14 @@ func (g *Gateway) attach(target *targetSession) (others []*targetSession) {
 	return others
 }
 
-func (g *Gateway) detach(target *targetSession) {
+func (g *Gateway) unregisterTarget(target *targetSession) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.detachLocked(target)
+	g.unregisterTargetLocked(target)
 }
 
-// detachLocked removes target from g.targets. The caller must hold g.mu.
-func (g *Gateway) detachLocked(target *targetSession) {
+// unregisterTargetLocked removes target from g.targets. The caller must hold g.mu.
+func (g *Gateway) unregisterTargetLocked(target *targetSession) {
 	g.targets[target.ref] = slices.DeleteFunc(g.targets[target.ref],
 		func(other *targetSession) bool { return other == target })
 	if len(g.targets[target.ref]) == 0 {

@@ -11,12 +11,13 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// maxHeartbeatsPerCall limits the size of one Leader.Heard call. 4,096 refs are about 64 KiB.
+// maxHeartbeatsPerCall limits how many heartbeats are forwarded in one Leader.Heard call. 4,096 of them are about 64
+// KiB.
 const maxHeartbeatsPerCall = 4096
 
-// heartbeatForwarder collects heartbeats and forwards them to the leader in batches. It drops a batch that the leader
-// does not accept, because a late heartbeat would make a target look more recently alive than it was. The next
-// heartbeat arrives within seconds anyway.
+// heartbeatForwarder collects heartbeats and forwards them to the leader in batches. A batch that the leader does not
+// accept is dropped, because a late heartbeat would overstate how recently its target was alive. The next heartbeat
+// arrives within seconds anyway.
 type heartbeatForwarder struct {
 	leader Leader
 	limits Limits

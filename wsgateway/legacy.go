@@ -18,23 +18,24 @@ const (
 	legacyIdleTimeout     = 2 * time.Minute // these wrappers send a heartbeat every 5 s
 )
 
-// legacyHandler serves the wrappers that the Python Saltpeter started before the migration. They connect without TLS.
+// legacyWrapperHandler serves the wrappers that the Python Saltpeter started before the migration. They connect without
+// TLS.
 //
 // Without a server, a command that writes a lot of output would block while it holds the job's lock. So the handler
 // acknowledges the messages and discards them. When the command completes, the handler responds that the job is
 // unknown, which makes the wrapper write the output to its own log and release the lock.
-type legacyHandler struct {
+type legacyWrapperHandler struct {
 	connSlots chan struct{}
 	readSlots chan struct{}
 }
 
-func newLegacyHandler() *legacyHandler {
-	return &legacyHandler{
+func newLegacyWrapperHandler() *legacyWrapperHandler {
+	return &legacyWrapperHandler{
 		connSlots: make(chan struct{}, maxLegacyConns), readSlots: make(chan struct{}, maxLegacyReads),
 	}
 }
 
-// legacyMessage holds the fields that legacyHandler needs from a message of the Python Saltpeter's wrapper.
+// legacyMessage is a message from the Python Saltpeter's wrapper, reduced to the fields that are needed to respond.
 type legacyMessage struct {
 	Type string          `json:"type"`
 	Seq  json.RawMessage `json:"seq"`
@@ -43,7 +44,7 @@ type legacyMessage struct {
 
 // serve handles one legacy wrapper until it disconnects or ctx is canceled. It calls onUpgrade once the connection is a
 // WebSocket.
-func (h *legacyHandler) serve(ctx context.Context, w http.ResponseWriter, r *http.Request, onUpgrade func()) {
+func (h *legacyWrapperHandler) serve(ctx context.Context, w http.ResponseWriter, r *http.Request, onUpgrade func()) {
 	select {
 	case h.connSlots <- struct{}{}:
 		defer func() { <-h.connSlots }()
@@ -83,7 +84,7 @@ func (h *legacyHandler) serve(ctx context.Context, w http.ResponseWriter, r *htt
 }
 
 // readMessage reads one message and returns the response to send, or nil if the message needs none.
-func (h *legacyHandler) readMessage(ctx context.Context, ws *websocket.Conn) (map[string]any, error) {
+func (h *legacyWrapperHandler) readMessage(ctx context.Context, ws *websocket.Conn) (map[string]any, error) {
 	ctx, cancel := context.WithTimeout(ctx, legacyIdleTimeout)
 	defer cancel()
 	_, body, err := ws.Reader(ctx)

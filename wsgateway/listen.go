@@ -15,7 +15,7 @@ import (
 // maxHeaderBytes limits the size of the upgrade request. A wrapper sends only a few hundred bytes.
 const maxHeaderBytes = 8 << 10
 
-type connKey struct{}
+type connContextKey struct{}
 
 // newHTTPServer returns the server that upgrades connections to WebSockets. net/http applies its timeouts separately to
 // the TLS handshake, the request and the response, and clears them when the connection is upgraded.
@@ -26,31 +26,31 @@ func (g *Gateway) newHTTPServer() *http.Server {
 		Handler: http.HandlerFunc(g.handleUpgrade), MaxHeaderBytes: maxHeaderBytes, Protocols: &protocols,
 		ReadTimeout: g.limits.Handshake, WriteTimeout: g.limits.Handshake,
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
-			return context.WithValue(ctx, connKey{}, c)
+			return context.WithValue(ctx, connContextKey{}, c)
 		},
-		ConnState: g.trackConnState,
+		ConnState: g.countHandshakes,
 		ErrorLog:  slog.NewLogLogger(g.log.Handler(), slog.LevelDebug),
 	}
 }
 
 // wrapListener adds the limit on concurrent handshakes to ln, and TLS if it is configured.
 func (g *Gateway) wrapListener(ln net.Listener) net.Listener {
-	limited := &slotListener{Listener: ln, slots: g.handshakeSlots, stopping: g.stopping.Done()}
+	limited := &handshakeLimitListener{Listener: ln, slots: g.handshakeSlots, stopping: g.stopping.Done()}
 	if g.cfg.TLS == nil {
 		return limited
 	}
-	return &sniffListener{limited, g.cfg.TLS}
+	return &optionalTLSListener{limited, g.cfg.TLS}
 }
 
-// slotListener accepts a connection only when a handshake slot is free. When many wrappers reconnect at once, they wait
-// in the kernel's backlog and use none of the node's memory.
-type slotListener struct {
+// handshakeLimitListener accepts a connection only while the number of handshakes in progress is below the limit. When
+// many wrappers reconnect at once, they wait in the kernel's backlog and use none of the node's memory.
+type handshakeLimitListener struct {
 	net.Listener
 	slots    chan struct{}
 	stopping <-chan struct{}
 }
 
-func (l *slotListener) Accept() (net.Conn, error) {
+func (l *handshakeLimitListener) Accept() (net.Conn, error) {
 	select {
 	case l.slots <- struct{}{}:
 	case <-l.stopping:
@@ -63,10 +63,12 @@ func (l *slotListener) Accept() (net.Conn, error) {
 	return c, err
 }
 
-// trackConnState counts the connections that net/http owns. StateNew is reported from the accept loop, before
-// http.Server.Serve can return, so handshakeWG never grows while serveSessions waits for it. For a hijacked connection,
-// the handler calls endHandshake.
-func (g *Gateway) trackConnState(_ net.Conn, state http.ConnState) {
+// countHandshakes is the HTTP server's ConnState hook. It counts a connection as a handshake in progress until the
+// connection is closed. If the connection is upgraded instead, the handler calls endHandshake.
+//
+// net/http reports StateNew before http.Server.Serve can return, so handshakeWG never grows while serveSessions waits
+// for it.
+func (g *Gateway) countHandshakes(_ net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew:
 		g.handshakeWG.Add(1)
@@ -76,7 +78,8 @@ func (g *Gateway) trackConnState(_ net.Conn, state http.ConnState) {
 	}
 }
 
-// endHandshake frees the handshake slot of a connection that was closed or upgraded.
+// endHandshake stops counting a closed or upgraded connection as a handshake in progress, so that another connection
+// can be accepted.
 func (g *Gateway) endHandshake() {
 	<-g.handshakeSlots
 	g.numHandshakes.Add(-1)
@@ -88,11 +91,11 @@ func (g *Gateway) endHandshake() {
 func (g *Gateway) handleUpgrade(w http.ResponseWriter, r *http.Request) {
 	// Close the connection after any response other than an upgrade, to free its handshake slot for a wrapper.
 	w.Header().Set("Connection", "close")
-	conn, _ := r.Context().Value(connKey{}).(net.Conn) // set by newHTTPServer for every connection
-	if sniffed, ok := conn.(*sniffConn); ok {
+	conn, _ := r.Context().Value(connContextKey{}).(net.Conn) // set by newHTTPServer for every connection
+	if sniffed, ok := conn.(*optionalTLSConn); ok {
 		tlsConn := sniffed.tlsConn.Load()
 		if tlsConn == nil {
-			g.serveLegacy(w, r)
+			g.serveLegacyWrapper(w, r)
 			return
 		}
 		conn = tlsConn
@@ -110,7 +113,7 @@ func (g *Gateway) handleUpgrade(w http.ResponseWriter, r *http.Request) {
 	}
 	s := newSession(g, conn)
 	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{
-		CompressionMode: websocket.CompressionDisabled, OnPingReceived: s.allowPong,
+		CompressionMode: websocket.CompressionDisabled, OnPingReceived: s.shouldAnswerPing,
 	})
 	if err != nil { // Accept has already written the error response
 		g.numSessions.Add(-1)
@@ -126,8 +129,8 @@ func (g *Gateway) handleUpgrade(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serveLegacy serves a wrapper of the Python Saltpeter until the wrapper disconnects or the gateway stops.
-func (g *Gateway) serveLegacy(w http.ResponseWriter, r *http.Request) {
+// serveLegacyWrapper serves a wrapper of the Python Saltpeter until the wrapper disconnects or the gateway stops.
+func (g *Gateway) serveLegacyWrapper(w http.ResponseWriter, r *http.Request) {
 	// This must happen before endHandshake, because Serve waits for handshakeWG first and then for legacyWG.
 	g.legacyWG.Add(1)
 	defer g.legacyWG.Done()

@@ -64,6 +64,6 @@ func (m *metrics) observeReport(start time.Time, batch *reportBatch, err error) 
 	m.reportDuration.Observe(time.Since(start).Seconds())
 }
 
-func (m *metrics) countClose(code websocket.StatusCode) {
+func (m *metrics) countClosedSession(code websocket.StatusCode) {
 	m.closedSessions.WithLabelValues(strconv.Itoa(int(code))).Inc()
 }

@@ -19,9 +19,9 @@ import (
 //
 // The session's reader goroutine makes these calls itself. A wrapper has nothing else to send until it gets the
 // response, the grant is in the outbox before the first update is read, and the requests of one session stay in order.
-// Standby wrappers are the exception: their start requests run concurrently (see standbySession.runAsync) and may
-// complete in any order. Each request times out after Limits.Ask, so the heartbeats queued behind it are still answered
-// in time.
+// Standby wrappers are the exception: their start requests run concurrently (see standbySession.runRequestAsync) and
+// may complete in any order. Each request times out after Limits.Ask, so the heartbeats queued behind it are still
+// answered in time.
 
 // Limits on the fields of a wrapper's requests, and the pacing of those requests. Lengths are in bytes.
 const (
@@ -34,9 +34,9 @@ const (
 	// minRetryDelay is the shortest time that a wrapper waits before it repeats a request. Random jitter of up to the
 	// same amount is added, so that a fleet does not retry all at once.
 	minRetryDelay = 300 * time.Millisecond
-	// requestCost is the number of Limits.Rate units that a request to the leader costs, on top of the cost of its
-	// message. A request is expensive because it becomes a high-priority log entry or a barrier. The requests of a
-	// launch with the maximum number of runs still fit in Limits.Burst.
+	// requestCost is the extra charge against a session's rate limit (Limits.Rate) for a message that causes a request
+	// to the leader. Requests are expensive, because each becomes a high-priority log entry or a barrier. The requests
+	// of a launch with the maximum number of runs still fit in Limits.Burst.
 	requestCost = 50
 )
 
@@ -54,34 +54,34 @@ func (s *session) handleMessage(ctx context.Context, msg *wire.Message) error {
 	case wire.TypeHello:
 		handler = s.handleHello
 	case wire.TypeStart:
-		handler = s.handleStart
+		handler = s.handleStartRequest
 	case wire.TypeResume:
 		handler = s.handleResume
 	case wire.TypeLocked:
-		handler = s.handleLocked
+		handler = s.handleJobLockHeld
 	case wire.TypeWait:
-		handler = s.handleWait
+		handler = s.handleStandbyMessage
 	default:
-		return newViolationError("unexpected message")
+		return newProtocolViolation("unexpected message")
 	}
-	if err := s.throttle(s.standby.costOf(msg)); err != nil {
+	if err := s.throttle(s.standby.rateLimitCost(msg)); err != nil {
 		return err
 	}
 	return handler(ctx, msg)
 }
 
 // handleHello verifies the start token and the machine's identity, and then asks the leader for the runs of the launch.
-// After a retry response the wrapper may repeat the hello, with the same launch, machine and nonce.
+// A wrapper that was told to retry may send its hello again, with the same launch, machine and nonce.
 func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
 	if s.runsSent || s.helloRejected || s.standby != nil {
-		return newViolationError("second hello")
+		return newProtocolViolation("second hello")
 	}
 	wrapper, err := parseHello(msg)
 	if err != nil {
 		return err
 	}
 	if s.wrapper != nil && !s.wrapper.matches(wrapper) {
-		return newViolationError("hello changed")
+		return newProtocolViolation("hello changed")
 	}
 	if err := s.verifyToken(ctx, wrapper.info.Launch, msg.Token); err != nil {
 		if errors.Is(err, ErrTokenUnchecked) {
@@ -116,14 +116,14 @@ func (s *session) verifyToken(ctx context.Context, launch saltpeter.LaunchID, to
 // parseHello validates a hello message and returns the identity that the wrapper claims in it.
 func parseHello(msg *wire.Message) (*wrapperIdentity, error) {
 	if msg.Version != wire.Version {
-		return nil, newViolationError("unsupported protocol version")
+		return nil, newProtocolViolation("unsupported protocol version")
 	}
 	info := parseWrapperInfo(msg)
 	if info == nil || len(msg.Nonce) != len(saltpeter.Nonce{}) {
-		return nil, newMalformedError("hello without launch, machine or nonce")
+		return nil, newMalformedMessageError("hello without launch, machine or nonce")
 	}
 	if len(msg.Token) > maxTokenLen || len(msg.Text) > maxTextLen {
-		return nil, newMalformedError("hello is too long")
+		return nil, newMalformedMessageError("hello is too long")
 	}
 	info.Remark = msg.Text
 	return &wrapperIdentity{info: *info, nonce: saltpeter.Nonce(msg.Nonce)}, nil
@@ -141,15 +141,15 @@ func parseWrapperInfo(msg *wire.Message) *saltpeter.WrapperInfo {
 	}
 }
 
-// verifyIdentity checks the machine's proof of identity. If it returns false and no error, the wrapper has already been
-// rejected or sent to another node. The wrapper then needs a new connection to try again, so an unavailable key is
-// looked up only once per connection.
+// verifyIdentity checks the machine's proof of identity. A result of false without an error means that the wrapper has
+// already been rejected or told to try another node. The wrapper then needs a new connection to try again, so an
+// unavailable key is looked up only once per connection.
 func (s *session) verifyIdentity(
 	ctx context.Context, msg *wire.Message, transcript func(exporter []byte) []byte,
 ) (ok bool, err error) {
-	exporter, err := s.tlsExporter()
+	exporter, err := s.tlsKeyingMaterial()
 	if err != nil {
-		return false, newViolationError("connection can't be bound to a proof")
+		return false, newProtocolViolation("connection can't be bound to a proof")
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()
@@ -170,8 +170,9 @@ func (s *session) verifyIdentity(
 	})
 }
 
-// tlsExporter returns the keying material that binds a proof to this TLS connection, or nil without TLS.
-func (s *session) tlsExporter() ([]byte, error) {
+// tlsKeyingMaterial returns the exported keying material that binds an identity proof to this TLS connection, or nil
+// without TLS.
+func (s *session) tlsKeyingMaterial() ([]byte, error) {
 	tlsConn, ok := s.conn.(*tls.Conn)
 	if !ok {
 		return nil, nil
@@ -192,11 +193,11 @@ func (s *session) forwardHello(ctx context.Context) error {
 		s.gateway.log.Debug("hello not answered", "launch", s.wrapper.info.Launch.String(), "err", err)
 		return s.sendRetry(0, "no answer from the leader")
 	case len(runs) > s.gateway.limits.Runs:
-		return newViolationError("too many runs in one launch")
+		return newProtocolViolation("too many runs in one launch")
 	}
 	s.runsSent = true
 	for i := range runs {
-		if _, err := s.bindOrdinal(i, runs[i].Ref); err != nil {
+		if _, err := s.findOrAddTarget(i, runs[i].Ref); err != nil {
 			return err
 		}
 	}
@@ -223,14 +224,15 @@ func toRunEntries(runs []saltpeter.LaunchedRun) []wire.RunEntry {
 	return entries
 }
 
-// bindOrdinal returns the target that has the given ordinal on this session, and creates it if necessary. It fails if
-// the ordinal or ref is already bound differently, because an ordinal means one target for the whole session.
-func (s *session) bindOrdinal(ordinal int, ref saltpeter.TargetRef) (*targetSession, error) {
+// findOrAddTarget returns the session's state for a target, and creates it if necessary. The ordinal is the number that
+// identifies the target in this session's messages. An ordinal means one target for the whole session, so it is an
+// error if either ordinal or ref is already paired with something else.
+func (s *session) findOrAddTarget(ordinal int, ref saltpeter.TargetRef) (*targetSession, error) {
 	s.mu.Lock()
 	pruned := s.pruneTargets(ordinal, ref)
 	s.mu.Unlock()
 	for _, target := range pruned {
-		s.gateway.detach(target)
+		s.gateway.unregisterTarget(target)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -240,59 +242,61 @@ func (s *session) bindOrdinal(ordinal int, ref saltpeter.TargetRef) (*targetSess
 		tooManyRuns = len(s.targets) >= 2*s.gateway.limits.Waiting
 	}
 	if tooManyRuns {
-		return nil, newViolationError("too many runs on one session")
+		return nil, newProtocolViolation("too many runs on one session")
 	}
 	for _, target := range s.targets {
 		if (target.ordinal == ordinal) != (target.ref == ref) {
-			return nil, newViolationError("run number is already in use")
+			return nil, newProtocolViolation("run number is already in use")
 		}
 	}
-	index, found := s.searchOrdinal(ordinal)
+	index, found := s.searchTargetsByOrdinal(ordinal)
 	if !found {
 		s.targets = slices.Insert(s.targets, index, &targetSession{session: s, ordinal: ordinal, ref: ref})
 	}
 	return s.targets[index], nil
 }
 
-// searchOrdinal returns the index in s.targets where the ordinal is or would be inserted, and whether it is there.
-func (s *session) searchOrdinal(ordinal int) (index int, found bool) {
+// searchTargetsByOrdinal looks up a target by its number on this session (its ordinal). It returns the index in
+// s.targets where the target is or would be inserted, and whether the target is there.
+func (s *session) searchTargetsByOrdinal(ordinal int) (index int, found bool) {
 	return slices.BinarySearchFunc(s.targets, ordinal, func(target *targetSession, ordinal int) int {
 		return cmp.Compare(target.ordinal, ordinal)
 	})
 }
 
-// targetByOrdinal returns the target that is bound to the ordinal, or nil. The reader goroutine can call it without
-// s.mu, because no other goroutine modifies s.targets.
+// targetByOrdinal returns the target that has the given number on this session, or nil. The reader goroutine can call
+// it without s.mu, because no other goroutine modifies s.targets.
 func (s *session) targetByOrdinal(ordinal int) *targetSession {
-	if index, found := s.searchOrdinal(ordinal); found {
+	if index, found := s.searchTargetsByOrdinal(ordinal); found {
 		return s.targets[index]
 	}
 	return nil
 }
 
-// handleStart validates a wrapper's request for a grant and forwards it to the leader.
-func (s *session) handleStart(ctx context.Context, msg *wire.Message) error {
+// handleStartRequest validates a wrapper's request for permission to start a command, and forwards it to the leader.
+func (s *session) handleStartRequest(ctx context.Context, msg *wire.Message) error {
 	target, err := s.resolveTarget(msg)
 	if err != nil {
 		return err
 	}
-	wrapper := s.requesterFor(target)
+	wrapper := s.wrapperIdentityFor(target)
 	if target == nil || wrapper == nil {
-		return newViolationError("start without hello")
+		return newProtocolViolation("start without hello")
 	}
 	if msg.Ask == 0 {
-		return newMalformedError("start without a number")
+		return newMalformedMessageError("start without a number")
 	}
 	// Attach before calling the leader, so that a kill that arrives in the meantime finds the target.
-	s.gateway.attach(target)
-	return s.standby.runAsync(ctx, func(ctx context.Context) error { return s.requestGrant(ctx, target, wrapper, msg) })
+	s.gateway.registerTarget(target)
+	return s.standby.runRequestAsync(ctx, func(ctx context.Context) error { return s.requestGrant(ctx, target, wrapper, msg) })
 }
 
-// requestGrant asks the leader for a grant, and responds to the wrapper with grant, refused or retry.
+// requestGrant asks the leader for permission to start a command, and sends the outcome to the wrapper as a "grant",
+// "refused" or "retry" message.
 func (s *session) requestGrant(
 	ctx context.Context, target *targetSession, wrapper *wrapperIdentity, msg *wire.Message,
 ) error {
-	allowed, err := s.standby.mayStart(ctx)
+	allowed, err := s.standby.isKeyStillAccepted(ctx)
 	if err != nil {
 		return err
 	}
@@ -305,7 +309,7 @@ func (s *session) requestGrant(
 		Sight: wrapper.info, Ref: target.ref, Nonce: wrapper.nonce, Ask: msg.Ask,
 	})
 	if err == nil && resp.Granted && resp.Spec == nil {
-		err = errNoSpec
+		err = errGrantWithoutSpec
 	}
 	if err != nil {
 		s.gateway.log.Debug("start not answered", "run", target.ref.Run, "target", target.ref.Target, "err", err)
@@ -336,10 +340,10 @@ func (s *session) requestGrant(
 	})
 }
 
-// requesterFor returns the identity to use in requests about target. It prefers the target's own requester (a standby
-// wrapper or a resumed grant holder), and falls back to the wrapper that sent hello. It returns nil if there is
-// neither.
-func (s *session) requesterFor(target *targetSession) *wrapperIdentity {
+// wrapperIdentityFor returns the wrapper identity to send to the leader in requests about target, or nil if there is
+// none. Standby wrappers and wrappers that have resumed a run have a separate identity for each target. Other wrappers
+// use the identity from their hello message.
+func (s *session) wrapperIdentityFor(target *targetSession) *wrapperIdentity {
 	switch {
 	case target == nil:
 		return nil
@@ -351,15 +355,15 @@ func (s *session) requesterFor(target *targetSession) *wrapperIdentity {
 	return nil
 }
 
-var errNoSpec = errors.New("grant without a spec")
+var errGrantWithoutSpec = errors.New("grant without a spec")
 
-// handleResume responds to a wrapper that presents its secret after reconnecting. No hello is needed, because only the
-// grant holder knows the secret.
+// handleResume responds to a wrapper that has reconnected and wants to continue a run. No hello message is needed,
+// because the wrapper presents its secret, which only the wrapper that was granted the start knows.
 func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 	if msg.RunNum == 0 || len(msg.Secret) < minSecretLen || len(msg.Secret) > maxSecretLen {
-		return newMalformedError("resume without run or secret")
+		return newMalformedMessageError("resume without run or secret")
 	}
-	target, err := s.bindOrdinal(msg.Run, saltpeter.TargetRef{Run: msg.RunNum, Target: msg.Target})
+	target, err := s.findOrAddTarget(msg.Run, saltpeter.TargetRef{Run: msg.RunNum, Target: msg.Target})
 	if err != nil {
 		return err
 	}
@@ -385,7 +389,7 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 	}
 	s.failedResumes++
 	if s.failedResumes > s.gateway.limits.Runs {
-		return newViolationError("too many failed resume requests")
+		return newProtocolViolation("too many failed resume requests")
 	}
 	switch {
 	case resp.Unknown:
@@ -400,14 +404,16 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 	return s.rejectRun(target, "another wrapper holds this target, or it can no longer start: "+resp.State.String())
 }
 
-// acceptGrantHolder makes this session the grant holder's session for target and notifies the wrapper. It sends the
-// grant if the target is still in the Granted state, and otherwise the sequence number to continue from. It updates the
-// target and queues the message under one lock, so that a kill message always follows this message.
+// acceptGrantHolder records that the wrapper on this session has permission to run target (holds its grant), and tells
+// the wrapper so. If the target is still in the Granted state, the message is the grant itself. Otherwise it gives the
+// sequence number to continue from.
+//
+// The target is updated and the message queued under one lock, so that a kill message can't overtake the message.
 func (s *session) acceptGrantHolder(
 	target *targetSession, nonce saltpeter.Nonce, requestNum uint32, resp *saltpeter.ResumeResponse,
 ) error {
-	for _, other := range s.gateway.attach(target) {
-		other.session.supersede(other, nonce)
+	for _, other := range s.gateway.registerTarget(target) {
+		other.session.releaseSupersededTarget(other, nonce)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -415,7 +421,7 @@ func (s *session) acceptGrantHolder(
 	size := target.pendingBytes
 	dropped := target.setGrantHolder(nonce, resp.Next)
 	if wasReady && len(dropped) > 0 {
-		s.gateway.batcher.adjustReady(-len(dropped), -size)
+		s.gateway.batcher.adjustReadyTotals(-len(dropped), -size)
 	}
 	s.releaseUpdates(dropped)
 	kill := resp.Kill || target.killCommitted
@@ -443,19 +449,19 @@ func (s *session) acceptGrantHolder(
 	return nil
 }
 
-// handleLocked forwards a wrapper's report that another run holds the job's lock. The machine must already have proved
-// its identity.
-func (s *session) handleLocked(ctx context.Context, msg *wire.Message) error {
+// handleJobLockHeld forwards a wrapper's report that another run holds the job's lock. The machine must already have
+// proved its identity.
+func (s *session) handleJobLockHeld(ctx context.Context, msg *wire.Message) error {
 	target, err := s.resolveTarget(msg)
 	if err != nil {
 		return err
 	}
-	wrapper := s.requesterFor(target)
+	wrapper := s.wrapperIdentityFor(target)
 	if !s.runsSent || target == nil || wrapper == nil || target.holdsGrant {
-		return newViolationError("locked without hello, or after a grant")
+		return newProtocolViolation("locked without hello, or after a grant")
 	}
 	if len(msg.Text) > maxTextLen {
-		return newMalformedError("text is too long")
+		return newMalformedMessageError("text is too long")
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()
@@ -475,16 +481,17 @@ func (s *session) sendRetry(ordinal int, text string) error {
 
 // rejectRun sends a final rejection for target, which means that this wrapper must not run the command.
 func (s *session) rejectRun(target *targetSession, text string) error {
-	s.gateway.detach(target)
+	s.gateway.unregisterTarget(target)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	target.rejectedAt = time.Now()
 	return s.sendLocked(&wire.Message{Type: wire.TypeRefused, Run: target.ordinal, Final: true, Text: text})
 }
 
-// rejectHello sends a final rejection of a hello. The connection stays open for a resume, because the wrapper may have
-// been granted a start before it was disconnected, and its secret needs neither token nor proof. The limits for
-// unauthenticated peers still apply.
+// rejectHello sends a final rejection of a hello message.
+//
+// The connection stays open, subject to the limits for unauthenticated peers. The wrapper may have been granted a start
+// on an earlier connection, and can resume that run with its secret alone, without a token or identity proof.
 func (s *session) rejectHello(text string) error {
 	s.gateway.metrics.requests.WithLabelValues("turned down").Inc()
 	s.helloRejected = true

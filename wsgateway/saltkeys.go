@@ -21,12 +21,13 @@ const (
 
 // SaltKeySource returns an iterator over the PEM public keys that Salt masters have accepted for a minion. Keys are
 // read only as the caller consumes them. Cached keys may come first, provided that the currently accepted keys follow.
-// An error in the sequence represents a key that this node cannot get but another node might, because no master has
-// accepted a key or a master does not respond.
+//
+// The iterator yields an error if a master does not respond, or if no master has accepted a key. Another node might
+// still be able to get the key.
 type SaltKeySource func(ctx context.Context, machine string) iter.Seq2[[]byte, error]
 
 const (
-	// keyCacheTTL is how long a key that verified a machine's proof stays valid while no master responds.
+	// keyCacheTTL is how long a machine's last verified key may be used as a fallback while no Salt master responds.
 	keyCacheTTL   = time.Hour
 	maxCachedKeys = 50_000
 )

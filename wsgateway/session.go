@@ -21,8 +21,8 @@ import (
 // is about 2 KiB.
 const maxUnauthenticatedBytes = 16 << 10
 
-// session is one wrapper's connection. The reader goroutine owns the fields above mu, and mu guards the fields below
-// it. At most one writer goroutine runs at a time (see writer.go).
+// session is one wrapper's connection. Fields declared before mu belong to the reader goroutine, and fields declared
+// after it are guarded by mu. At most one writer goroutine runs at a time (see writer.go).
 type session struct {
 	gateway *Gateway
 	ws      *websocket.Conn
@@ -59,7 +59,8 @@ type session struct {
 	unackedBytes   int64
 }
 
-// wrapperIdentity describes a wrapper and holds the nonce under which it requests grants.
+// wrapperIdentity describes a wrapper to the leader. Its nonce, the hash of the wrapper's secret, identifies the
+// wrapper in start requests.
 type wrapperIdentity struct {
 	info  saltpeter.WrapperInfo
 	nonce saltpeter.Nonce
@@ -117,12 +118,12 @@ var (
 	}
 )
 
-// newViolationError returns an error that closes the session for violating the protocol. reason must be a constant.
-func newViolationError(reason string) *closeError {
+// newProtocolViolation returns an error that closes the session for violating the protocol. reason must be a constant.
+func newProtocolViolation(reason string) *closeError {
 	return &closeError{code: websocket.StatusPolicyViolation, reason: reason}
 }
 
-func newMalformedError(reason string) *closeError {
+func newMalformedMessageError(reason string) *closeError {
 	return &closeError{code: websocket.StatusInvalidFramePayloadData, reason: reason}
 }
 
@@ -130,15 +131,16 @@ func newSession(g *Gateway, conn net.Conn) *session {
 	return &session{gateway: g, conn: conn, done: make(chan struct{}), updatesReleased: make(chan struct{}, 1)}
 }
 
-// run reads and handles messages until the session ends. ctx is used for requests to the leader. readCtx is used for
-// reads and is never canceled. Reads end through deadlines or by closing the connection, which costs nothing per
-// message.
+// run reads and handles messages until the session ends. ctx is used for requests to the leader.
+//
+// readCtx is used for reads and is never canceled. A read is interrupted by a deadline or by closing the connection
+// instead, because those cost nothing per message.
 func (s *session) run(ctx, readCtx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	err := s.sendChallenge()
 	for err == nil {
-		if err = s.prepareRead(); err == nil {
+		if err = s.waitUntilReadyToRead(); err == nil {
 			err = s.readMessage(ctx, readCtx)
 		}
 	}
@@ -173,11 +175,11 @@ func (s *session) unregister() {
 		target.sessionEnded = true
 	}
 	s.mu.Unlock()
-	s.gateway.unregister(s, s.machine(), targets)
+	s.gateway.unregisterSession(s, s.verifiedMachineName(), targets)
 }
 
-// machine returns the machine name that the peer has proved, or "" if it has not proved one.
-func (s *session) machine() string {
+// verifiedMachineName returns the machine name that the peer has proved, or "" if it has not proved one.
+func (s *session) verifiedMachineName() string {
 	switch {
 	case s.wrapper != nil:
 		return s.wrapper.info.Machine
@@ -225,10 +227,10 @@ func (s *session) markAuthenticated() {
 	s.ws.SetReadLimit(wire.MaxBytesToGateway)
 }
 
-// prepareRead blocks while the session has too many uncommitted updates, and then extends the read deadline.
-func (s *session) prepareRead() error {
-	if s.overUpdateLimit() {
-		if err := s.waitForCapacity(); err != nil {
+// waitUntilReadyToRead blocks while the session has too many uncommitted updates, and then extends the read deadline.
+func (s *session) waitUntilReadyToRead() error {
+	if s.hasTooManyUnackedUpdates() {
+		if err := s.waitForFewerUnackedUpdates(); err != nil {
 			return err
 		}
 	}
@@ -244,17 +246,17 @@ func (s *session) prepareRead() error {
 	return nil
 }
 
-func (s *session) overUpdateLimit() bool {
+func (s *session) hasTooManyUnackedUpdates() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.unackedUpdates > s.gateway.limits.SessionUpdates || s.unackedBytes > s.gateway.limits.SessionBytes
 }
 
-func (s *session) waitForCapacity() error {
+func (s *session) waitForFewerUnackedUpdates() error {
 	s.gateway.metrics.backpressureWaits.Inc()
 	timeout := time.NewTimer(s.gateway.limits.Idle)
 	defer timeout.Stop()
-	for s.overUpdateLimit() {
+	for s.hasTooManyUnackedUpdates() {
 		select {
 		case <-s.updatesReleased:
 		case <-s.done:
@@ -278,7 +280,7 @@ func (s *session) readMessage(ctx, readCtx context.Context) error {
 	if _, err = buf.ReadFrom(r); err != nil {
 		return err
 	}
-	s.standby.markSeen()
+	s.standby.recordMessageArrival()
 	if err := s.throttle(1 + float64(buf.Len())/1024); err != nil {
 		return err
 	}
@@ -287,15 +289,15 @@ func (s *session) readMessage(ctx, readCtx context.Context) error {
 	}
 	msg, err := wire.Decode(buf.Bytes())
 	if err != nil {
-		return newMalformedError("message is not understood")
+		return newMalformedMessageError("message is not understood")
 	}
 	return s.handleMessage(ctx, msg)
 }
 
-// throttle charges units to the session's rate limit, and sleeps if the limit is exceeded. The peer experiences this as
-// backpressure.
-func (s *session) throttle(units float64) error {
-	wait := s.limiter.reserve(time.Now(), units, s.gateway.limits.Rate, s.gateway.limits.Burst)
+// throttle charges the given cost to the session's rate limit, and sleeps if the limit is exceeded. The peer
+// experiences the sleep as backpressure.
+func (s *session) throttle(cost float64) error {
+	wait := s.limiter.reserve(time.Now(), cost, s.gateway.limits.Rate, s.gateway.limits.Burst)
 	if wait <= 0 {
 		return nil
 	}
@@ -308,10 +310,12 @@ func (s *session) throttle(units float64) error {
 	}
 }
 
-// allowPong reports whether to respond to a WebSocket ping. The WebSocket library calls it on the goroutine that is
-// reading. Wrappers send beat messages instead of pings. Pings above the rate limit are ignored, so that a peer that
-// does not read cannot force the gateway to write.
-func (s *session) allowPong(context.Context, []byte) bool {
+// shouldAnswerPing reports whether to respond to a WebSocket ping. Pings above the rate limit are ignored, so that a
+// peer that does not read cannot force the gateway to write. Wrappers themselves send heartbeat messages instead of
+// pings.
+//
+// The WebSocket library calls this method on the goroutine that is reading.
+func (s *session) shouldAnswerPing(context.Context, []byte) bool {
 	select {
 	case <-s.done:
 		// During the closing handshake the writer goroutine reads, and it must not touch the reader's limiter.
@@ -327,9 +331,9 @@ type tokenBucket struct {
 	updatedAt time.Time
 }
 
-// reserve subtracts units from the balance and returns how long it takes until the balance is no longer negative.
-func (b *tokenBucket) reserve(now time.Time, units, rate, burst float64) time.Duration {
-	b.tokens = min(burst, b.tokens+now.Sub(b.updatedAt).Seconds()*rate) - units
+// reserve subtracts cost from the bucket's balance, and returns the time until the balance is no longer negative.
+func (b *tokenBucket) reserve(now time.Time, cost, rate, burst float64) time.Duration {
+	b.tokens = min(burst, b.tokens+now.Sub(b.updatedAt).Seconds()*rate) - cost
 	b.updatedAt = now
 	if b.tokens >= 0 {
 		return 0

@@ -43,7 +43,7 @@ const (
 	// rejectedRunTTL is how long a session remembers a rejected run, so that the wrapper can still report that it did
 	// not start the command.
 	rejectedRunTTL = time.Minute
-	// keyRetryDelay is the time until the next check of a machine's key after a check has failed.
+	// keyRetryDelay is the time until a machine's key is checked again after a failed check.
 	keyRetryDelay = time.Minute
 )
 
@@ -71,20 +71,20 @@ type standbySession struct {
 
 func (g *Gateway) standbyEnabled() bool { return g.cfg.Waiters != nil && g.cfg.Waiters.Wanted() }
 
-// handleWait handles a wait message. The first one authenticates and registers a standby wrapper. A later one, with
-// Done set, means that the wrapper accepts no more launches.
-func (s *session) handleWait(ctx context.Context, msg *wire.Message) error {
+// handleStandbyMessage handles a standby wrapper's "wait" message. The first such message authenticates and registers
+// the wrapper. A later one must have msg.Done set, and announces that the wrapper accepts no more launches.
+func (s *session) handleStandbyMessage(ctx context.Context, msg *wire.Message) error {
 	if s.standby != nil {
 		if !msg.Done {
-			return newViolationError("second wait")
+			return newProtocolViolation("second wait")
 		}
 		s.standby.stopLaunches()
 		return s.send(&wire.Message{Type: wire.TypeRuns})
 	}
 	if s.wrapper != nil || s.runsSent || s.helloRejected {
-		return newViolationError("wait after hello")
+		return newProtocolViolation("wait after hello")
 	}
-	info, err := parseWait(msg)
+	info, err := parseStandbyInfo(msg)
 	if err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func (s *session) handleWait(ctx context.Context, msg *wire.Message) error {
 		startedAt:    time.Now(),
 		requestSlots: make(chan struct{}, maxStandbyRequests),
 	}
-	standby.keyFingerprint.Store(standby.currentFingerprint())
+	standby.keyFingerprint.Store(standby.currentKeyFingerprint())
 	if ok, err := s.verifyIdentity(ctx, msg, func(exporter []byte) []byte {
 		standby.transcript = wire.StandbyTranscript(s.gateway.cfg.Cluster, msg.Machine, s.challenge[:], exporter)
 		return standby.transcript
@@ -122,13 +122,13 @@ func (s *session) handleWait(ctx context.Context, msg *wire.Message) error {
 	return nil
 }
 
-func parseWait(msg *wire.Message) (*saltpeter.StandbyInfo, error) {
+func parseStandbyInfo(msg *wire.Message) (*saltpeter.StandbyInfo, error) {
 	switch {
 	case msg.Version != wire.Version:
-		return nil, newViolationError("unsupported protocol version")
+		return nil, newProtocolViolation("unsupported protocol version")
 	case msg.Machine == "" || max(len(msg.Machine), len(msg.BootID), len(msg.Host), len(msg.Build)) > maxNameLen ||
 		len(msg.Place) > maxPlaceLen || msg.SinceMS < 0:
-		return nil, newMalformedError("wait without machine, or too long")
+		return nil, newMalformedMessageError("wait without machine, or too long")
 	}
 	return &saltpeter.StandbyInfo{
 		Machine: msg.Machine,
@@ -166,8 +166,8 @@ func (sb *standbySession) Launch(id saltpeter.LaunchID, runs []saltpeter.Launche
 	return err == nil
 }
 
-// stopLaunches unregisters the wrapper, so that it receives no more launches. Launches that were already sent reach the
-// wrapper before the response to its wait message.
+// stopLaunches unregisters the standby wrapper, so that it receives no more launches. Launches that were already sent
+// reach the wrapper before the gateway's confirmation does.
 func (sb *standbySession) stopLaunches() {
 	if sb.acceptsLaunches {
 		sb.acceptsLaunches = false
@@ -181,16 +181,16 @@ func (sb *standbySession) stop() {
 	sb.requests.Wait()
 }
 
-// markSeen records that a message has just arrived. It does nothing if sb is nil.
-func (sb *standbySession) markSeen() {
+// recordMessageArrival records that a message from the standby wrapper has just arrived. It does nothing if sb is nil.
+func (sb *standbySession) recordMessageArrival() {
 	if sb != nil {
 		sb.lastSeen.Store(int64(time.Since(sb.startedAt)))
 	}
 }
 
-// costOf returns the rate limit cost of a request. A start request for a run that was sent to a standby wrapper is
-// expected, so it costs only one unit. sb may be nil.
-func (sb *standbySession) costOf(msg *wire.Message) float64 {
+// rateLimitCost returns how much a request counts against the session's rate limit. After the gateway has sent a run to
+// a standby wrapper, it expects a start request, so that request costs only one unit. sb may be nil.
+func (sb *standbySession) rateLimitCost(msg *wire.Message) float64 {
 	if sb == nil || msg.Type != wire.TypeStart || sb.unrequestedRuns.Load() <= 0 {
 		return requestCost
 	}
@@ -198,11 +198,11 @@ func (sb *standbySession) costOf(msg *wire.Message) float64 {
 	return 1
 }
 
-// runAsync runs request in a new goroutine, so that runs that are launched together can request their grants
-// concurrently. If sb is nil, it calls request directly and returns its error.
-func (sb *standbySession) runAsync(ctx context.Context, request func(context.Context) error) error {
+// runRequestAsync calls doRequest in a new goroutine, so that a standby wrapper's requests to the leader can run
+// concurrently. For other wrappers sb is nil, and it calls doRequest directly and returns the error.
+func (sb *standbySession) runRequestAsync(ctx context.Context, doRequest func(context.Context) error) error {
 	if sb == nil {
-		return request(ctx)
+		return doRequest(ctx)
 	}
 	select {
 	case sb.requestSlots <- struct{}{}:
@@ -211,7 +211,7 @@ func (sb *standbySession) runAsync(ctx context.Context, request func(context.Con
 	}
 	sb.requests.Go(func() {
 		defer func() { <-sb.requestSlots }()
-		if err := request(ctx); err != nil {
+		if err := doRequest(ctx); err != nil {
 			sb.session.mu.Lock()
 			defer sb.session.mu.Unlock()
 			sb.session.shutdownOnError(err)
@@ -220,8 +220,8 @@ func (sb *standbySession) runAsync(ctx context.Context, request func(context.Con
 	return nil
 }
 
-// resolveTarget returns the target that a start or locked message refers to, or nil if there is none. The target is
-// either a run from the response to hello, or a run that a standby wrapper names in the message itself.
+// resolveTarget returns the target that a "start" or "locked" message refers to, or nil if there is none. An ordinary
+// wrapper refers to a run listed in the response to its hello. A standby wrapper names the run in the message itself.
 func (s *session) resolveTarget(msg *wire.Message) (*targetSession, error) {
 	standby := s.standby
 	if standby == nil || msg.RunNum == 0 {
@@ -229,9 +229,9 @@ func (s *session) resolveTarget(msg *wire.Message) (*targetSession, error) {
 	}
 	launch, err := saltpeter.ParseLaunchID(msg.Launch)
 	if err != nil || len(msg.Nonce) != len(saltpeter.Nonce{}) || len(msg.Text) > maxTextLen {
-		return nil, newMalformedError("ask message has no valid launch or nonce")
+		return nil, newMalformedMessageError("ask message has no valid launch or nonce")
 	}
-	target, err := s.bindOrdinal(msg.Run, saltpeter.TargetRef{Run: msg.RunNum, Target: msg.Target})
+	target, err := s.findOrAddTarget(msg.Run, saltpeter.TargetRef{Run: msg.RunNum, Target: msg.Target})
 	if err != nil {
 		return nil, err
 	}
@@ -252,12 +252,15 @@ func (s *session) resolveTarget(msg *wire.Message) (*targetSession, error) {
 	return target, nil
 }
 
-// usedOrdinal reports whether a standby wrapper has already used the ordinal. If such an ordinal has no target, its run
-// is finished and was pruned. sb may be nil.
-func (sb *standbySession) usedOrdinal(ordinal int) bool { return sb != nil && ordinal < sb.nextOrdinal }
+// hasUsedOrdinal reports whether a standby wrapper has already used the given target number (ordinal) on this session.
+// If a used number has no target, its run has finished and was removed. sb may be nil.
+func (sb *standbySession) hasUsedOrdinal(ordinal int) bool {
+	return sb != nil && ordinal < sb.nextOrdinal
+}
 
-// pruneTargets removes and returns the targets that a standby session no longer needs: those that are finished, were
-// rejected long ago, or are being bound to a new ordinal. The caller must hold s.mu.
+// pruneTargets removes and returns the targets that a standby wrapper's session no longer needs: those that are
+// finished or were rejected long ago. It also removes an earlier entry for ref that holds no grant, because that target
+// is being added again under a new number (ordinal). The caller must hold s.mu.
 func (s *session) pruneTargets(ordinal int, ref saltpeter.TargetRef) (pruned []*targetSession) {
 	if s.standby == nil {
 		return nil
@@ -292,40 +295,41 @@ func (sb *standbySession) recheckKeyIfDue(ctx context.Context) error {
 	}
 	sb.keyCheckedAt = time.Now()
 	sb.checkingKey.Store(true)
-	return sb.runAsync(ctx, func(ctx context.Context) error {
+	return sb.runRequestAsync(ctx, func(ctx context.Context) error {
 		defer sb.checkingKey.Store(false)
 		return sb.recheckKey(ctx)
 	})
 }
 
-// currentFingerprint returns the fingerprint of the machine's accepted key, or "" if fingerprints are not available.
-func (sb *standbySession) currentFingerprint() string {
+// currentKeyFingerprint returns the fingerprint of the machine's accepted key, or "" if fingerprints are not available.
+func (sb *standbySession) currentKeyFingerprint() string {
 	if sb.session.gateway.cfg.KeyMark == nil {
 		return ""
 	}
 	return sb.session.gateway.cfg.KeyMark(sb.info.Machine)
 }
 
-// mayStart reports whether the machine's key is still accepted. It verifies the key again if its fingerprint has
-// changed or it was revoked. It returns true if sb is nil.
-func (sb *standbySession) mayStart(ctx context.Context) (bool, error) {
+// isKeyStillAccepted reports whether the key of a standby wrapper's machine is still accepted, so that commands may
+// start. The key is verified again if its fingerprint has changed or the last check found it revoked. The result is
+// true if sb is nil.
+func (sb *standbySession) isKeyStillAccepted(ctx context.Context) (bool, error) {
 	if sb == nil {
 		return true, nil
 	}
-	if !sb.keyRevoked.Load() && sb.keyFingerprint.Load() == sb.currentFingerprint() {
+	if !sb.keyRevoked.Load() && sb.keyFingerprint.Load() == sb.currentKeyFingerprint() {
 		return true, nil
 	}
 	err := sb.recheckKey(ctx)
 	return !sb.keyRevoked.Load(), err
 }
 
-// recheckKey verifies the wrapper's proof against the machine's current key. If the key is no longer accepted, the
-// wrapper may start no more commands. Once none of its commands is running, recheckKey also returns an error that
-// closes the session.
+// recheckKey verifies the wrapper's identity proof against the machine's current key. If the key is no longer accepted,
+// the wrapper may start no more commands. If in addition no command is running, recheckKey returns an error that closes
+// the session.
 func (sb *standbySession) recheckKey(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, sb.session.gateway.limits.Ask)
 	defer cancel()
-	fingerprint := sb.currentFingerprint()
+	fingerprint := sb.currentKeyFingerprint()
 	err := sb.session.gateway.cfg.Identity.Verify(ctx, sb.info.Machine, sb.proof, sb.transcript)
 	sb.keyCheckFailed.Store(err != nil)
 	switch {
@@ -338,14 +342,15 @@ func (sb *standbySession) recheckKey(ctx context.Context) error {
 				"machine", sb.info.Machine, "err", err)
 		}
 		if !sb.session.hasRunningCommand() {
-			return newViolationError("the machine's key is not accepted any more")
+			return newProtocolViolation("the machine's key is not accepted any more")
 		}
 	}
 	// An unreachable master does not mean that the key was revoked.
 	return nil
 }
 
-// hasRunningCommand reports whether the session holds a grant whose final result is not yet in the replicated state.
+// hasRunningCommand reports whether the session's wrapper was allowed to start a command whose final result is not yet
+// committed.
 func (s *session) hasRunningCommand() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

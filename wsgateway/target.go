@@ -7,14 +7,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// targetSession is the state of one target on one session. It holds the grant holder's uncommitted updates and tracks
-// how many have been committed. The session's mu guards all fields after ref.
+// targetSession is the state of one target on one session. It holds the wrapper's uncommitted updates and tracks how
+// many have been committed. The session's mu guards all fields declared after ref.
 type targetSession struct {
 	session *session
 	ordinal int // the run's number on this session; see wire.Message.Run
 	ref     saltpeter.TargetRef
 
-	// requester is set when the wrapper identifies itself per target, as standby wrappers and resumed grant holders do.
+	// requester is the wrapper's identity for this target. It is set only for standby wrappers and wrappers that have
+	// resumed the run.
 	requester *wrapperIdentity
 
 	nonce        saltpeter.Nonce
@@ -51,8 +52,8 @@ type targetSession struct {
 	killGrace     time.Duration
 }
 
-// deferredOutputDelay is how long the gateway forwards no numbered updates of a target after the leader deferred them,
-// however quickly the wrapper resends them.
+// deferredOutputDelay is how long the gateway stops forwarding a target's output and result after the leader has asked
+// for them to be sent later. The pause applies however quickly the wrapper resends them.
 const deferredOutputDelay = time.Second
 
 func (t *targetSession) isPaused() bool {
@@ -62,7 +63,7 @@ func (t *targetSession) isPaused() bool {
 // maxUpdateSize is the largest value that updateSize can return.
 const maxUpdateSize = wire.MaxOutput + maxTextLen + updateOverhead
 
-// The bytes that each update and each report add to a log entry in addition to their data, for numbers and keys.
+// The bytes that each update and each report add to a log entry for numbers and keys, on top of their data.
 const (
 	updateOverhead = 24
 	reportOverhead = 64
@@ -72,15 +73,16 @@ func updateSize(update *saltpeter.Update) int64 {
 	return int64(len(update.Data) + len(update.Text) + updateOverhead)
 }
 
-func isNumbered(kind saltpeter.UpdateKind) bool {
+func hasSequenceNumber(kind saltpeter.UpdateKind) bool {
 	return kind == saltpeter.UpdateOutput || kind == saltpeter.UpdateSkip || kind == saltpeter.UpdateResult
 }
 
 // seqAfter returns the sequence number that follows update.
 func seqAfter(update *saltpeter.Update) uint64 { return update.Seq + max(update.Covers, 1) }
 
-// admitUpdate reports whether to forward update to the leader, and advances the target's sequence state. For a
-// duplicate or a gap, it schedules the ack or expect message that the wrapper needs.
+// admitUpdate reports whether an update should be forwarded to the leader, and if so advances the expected sequence
+// number. For a duplicate update, it may schedule another acknowledgment. For a gap in the sequence, it schedules a
+// request to resend.
 func (t *targetSession) admitUpdate(update *saltpeter.Update) (accept bool) {
 	switch {
 	case t.superseded:
@@ -88,7 +90,7 @@ func (t *targetSession) admitUpdate(update *saltpeter.Update) (accept bool) {
 	case t.finished:
 		t.ackDue = true
 		return false
-	case !isNumbered(update.Kind): // a wrapper sends each unnumbered kind once per connection
+	case !hasSequenceNumber(update.Kind): // a wrapper sends each unnumbered kind once per connection
 		accept = !t.seenKinds[update.Kind]
 		t.seenKinds[update.Kind] = true
 		t.ackDue = t.ackDue || !accept
@@ -109,37 +111,37 @@ func (t *targetSession) admitUpdate(update *saltpeter.Update) (accept bool) {
 	return false
 }
 
-// setGrantHolder records that the wrapper with this nonce holds the grant. next is the sequence number that the
-// replicated state expects. The pending updates are dropped and returned, because the wrapper resends them starting at
-// next.
-func (t *targetSession) setGrantHolder(nonce saltpeter.Nonce, next uint64) (dropped []saltpeter.Update) {
-	if t.holdsGrant && t.nonce == nonce && next == 0 {
+// setGrantHolder records that the wrapper with this nonce has permission to run the target (holds the grant).
+// expectedSeq is the next sequence number that the replicated state expects. The pending updates are dropped and
+// returned, because the wrapper resends everything from that number on.
+func (t *targetSession) setGrantHolder(nonce saltpeter.Nonce, expectedSeq uint64) (dropped []saltpeter.Update) {
+	if t.holdsGrant && t.nonce == nonce && expectedSeq == 0 {
 		return nil // a repeated grant on the session that already holds it
 	}
-	dropped = t.dropPending()
+	dropped = t.dropPendingUpdates()
 	t.nonce = nonce
 	t.holdsGrant = true
 	t.superseded = false
 	t.finished = false
 	t.hasGap = false
-	t.nextSeq = max(next, 1)
+	t.nextSeq = max(expectedSeq, 1)
 	t.committedNext = t.nextSeq
 	return dropped
 }
 
-// applyResponse applies the leader's response to the in-flight updates. It returns the pending updates that it dropped,
-// either because the leader would not accept them or because the wrapper has to resend them.
-func (t *targetSession) applyResponse(resp *saltpeter.ReportResponse) (dropped []saltpeter.Update) {
+// applyReportResponse updates the target with the leader's response to a Report call. It drops and returns the pending
+// updates that the leader would not accept or that the wrapper has to resend.
+func (t *targetSession) applyReportResponse(resp *saltpeter.ReportResponse) (dropped []saltpeter.Update) {
 	var sentNext uint64
 	for i := range t.inFlight {
-		if isNumbered(t.inFlight[i].Kind) {
+		if hasSequenceNumber(t.inFlight[i].Kind) {
 			sentNext = seqAfter(&t.inFlight[i])
 		}
 	}
 	t.inFlight = nil
 	if resp.Refused != "" {
 		t.holdsGrant = false
-		return t.dropPending()
+		return t.dropPendingUpdates()
 	}
 	t.committedNext = resp.Next
 	t.started = resp.Started
@@ -148,11 +150,11 @@ func (t *targetSession) applyResponse(resp *saltpeter.ReportResponse) (dropped [
 	t.finished = t.finished || resp.Done
 	switch {
 	case resp.Done:
-		dropped = t.dropPending()
+		dropped = t.dropPendingUpdates()
 	case resp.Next < sentNext || resp.Later:
 		// The leader accepted only some of the updates, so the pending ones would leave a gap. If the leader deferred
 		// the rest, expect is not sent until the next heartbeat.
-		dropped = t.dropNumbered()
+		dropped = t.dropNumberedUpdates()
 		t.nextSeq = resp.Next
 		t.hasGap = true
 		t.expectDue = !resp.Later
@@ -165,11 +167,11 @@ func (t *targetSession) applyResponse(resp *saltpeter.ReportResponse) (dropped [
 	return dropped
 }
 
-// dropNumbered drops and returns the pending updates that have a sequence number, which expect can request again.
-// Unnumbered updates stay pending.
-func (t *targetSession) dropNumbered() (dropped []saltpeter.Update) {
-	for _, update := range t.dropPending() {
-		if isNumbered(update.Kind) {
+// dropNumberedUpdates drops and returns the pending updates that have a sequence number, because the wrapper can be
+// asked to resend those. Unnumbered updates stay pending.
+func (t *targetSession) dropNumberedUpdates() (dropped []saltpeter.Update) {
+	for _, update := range t.dropPendingUpdates() {
+		if hasSequenceNumber(update.Kind) {
 			dropped = append(dropped, update)
 			continue
 		}
@@ -179,7 +181,7 @@ func (t *targetSession) dropNumbered() (dropped []saltpeter.Update) {
 	return dropped
 }
 
-func (t *targetSession) dropPending() []saltpeter.Update {
+func (t *targetSession) dropPendingUpdates() []saltpeter.Update {
 	dropped := t.pending
 	t.pending, t.pendingBytes = nil, 0
 	return dropped

@@ -13,23 +13,23 @@ import (
 // tlsHandshakeByte is the first byte that a client sends on a TLS connection.
 const tlsHandshakeByte = 0x16
 
-// sniffListener accepts both TLS and plaintext connections.
-type sniffListener struct {
+// optionalTLSListener accepts both TLS and plaintext connections.
+type optionalTLSListener struct {
 	net.Listener
 	tlsConfig *tls.Config
 }
 
-func (l *sniffListener) Accept() (net.Conn, error) {
+func (l *optionalTLSListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return &sniffConn{Conn: c, tlsConfig: l.tlsConfig}, nil
+	return &optionalTLSConn{Conn: c, tlsConfig: l.tlsConfig}, nil
 }
 
-// sniffConn is a connection that detects from its first byte whether the client uses TLS. It waits for that byte on
-// first use and not in Accept, so a silent client does not block other clients.
-type sniffConn struct {
+// optionalTLSConn is a connection that detects from its first byte whether the client uses TLS. It waits for that byte
+// in the first Read or Write rather than in Accept, so a silent client does not block other clients.
+type optionalTLSConn struct {
 	net.Conn  // the raw connection
 	tlsConfig *tls.Config
 	sniffOnce sync.Once
@@ -38,8 +38,9 @@ type sniffConn struct {
 	tlsConn   atomic.Pointer[tls.Conn]
 }
 
-// sniff reads the first byte and sets up c.inner. Later calls return the result of the first call.
-func (c *sniffConn) sniff() error {
+// detectTLS reads the first byte, and sets c.inner to a TLS or plaintext connection accordingly. Later calls return the
+// result of the first call.
+func (c *optionalTLSConn) detectTLS() error {
 	c.sniffOnce.Do(func() {
 		first := make([]byte, 1)
 		if _, c.sniffErr = io.ReadFull(c.Conn, first); c.sniffErr != nil {
@@ -55,22 +56,22 @@ func (c *sniffConn) sniff() error {
 	return c.sniffErr
 }
 
-func (c *sniffConn) Read(p []byte) (int, error) {
-	if err := c.sniff(); err != nil {
+func (c *optionalTLSConn) Read(p []byte) (int, error) {
+	if err := c.detectTLS(); err != nil {
 		return 0, err
 	}
 	return c.inner.Read(p)
 }
 
-func (c *sniffConn) Write(p []byte) (int, error) {
-	if err := c.sniff(); err != nil {
+func (c *optionalTLSConn) Write(p []byte) (int, error) {
+	if err := c.detectTLS(); err != nil {
 		return 0, err
 	}
 	return c.inner.Write(p)
 }
 
 // Close closes the connection. If the client uses TLS, Close shuts down TLS first.
-func (c *sniffConn) Close() error {
+func (c *optionalTLSConn) Close() error {
 	if tlsConn := c.tlsConn.Load(); tlsConn != nil {
 		return errors.Join(tlsConn.Close(), ignoreClosed(c.Conn.Close()))
 	}
@@ -84,7 +85,8 @@ func ignoreClosed(err error) error {
 	return err
 }
 
-// replayConn is a connection whose Read returns the sniffed byte before the rest of the stream.
+// replayConn is a connection whose first byte was already read to detect TLS. Its Read returns that byte again,
+// followed by the rest of the stream.
 type replayConn struct {
 	net.Conn
 	reader io.Reader

@@ -25,7 +25,7 @@ const (
 func (s *session) handleFrame(ctx context.Context, data []byte) error {
 	frame, err := wire.ParseFrame(data)
 	if err != nil || frame.Seq > saltpeter.MaxSeq || frame.Covers > saltpeter.MaxSkipSpan {
-		return newMalformedError("frame is not understood")
+		return newMalformedMessageError("frame is not understood")
 	}
 	update := saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: frame.Seq, AtMillis: frame.AtMillis, Data: frame.Data}
 	if frame.Kind == wire.FrameSkip {
@@ -44,7 +44,7 @@ func (s *session) handleFrame(ctx context.Context, data []byte) error {
 func (s *session) handleControlUpdate(ctx context.Context, msg *wire.Message) error {
 	if len(msg.Text) > maxTextLen || msg.Seq > saltpeter.MaxSeq || msg.Code < 0 || msg.Code > maxExitCode ||
 		msg.Signal < 0 || msg.Signal > maxSignal {
-		return newMalformedError("a number or text is out of its range")
+		return newMalformedMessageError("a number or text is out of its range")
 	}
 	update := saltpeter.Update{AtMillis: msg.AtMillis, Text: msg.Text}
 	switch msg.Type {
@@ -53,7 +53,7 @@ func (s *session) handleControlUpdate(ctx context.Context, msg *wire.Message) er
 	case wire.TypeDeclined:
 		cause, ok := endCauses[msg.Cause]
 		if !ok {
-			return newMalformedError("declined for an unknown cause")
+			return newMalformedMessageError("declined for an unknown cause")
 		}
 		if msg.Unmatched {
 			cause = saltpeter.EndUnmatched
@@ -68,7 +68,7 @@ func (s *session) handleControlUpdate(ctx context.Context, msg *wire.Message) er
 	case wire.TypeResult:
 		cause, ok := endCauses[msg.Cause]
 		if !ok || msg.Seq == 0 {
-			return newMalformedError("result without number or cause")
+			return newMalformedMessageError("result without number or cause")
 		}
 		update.Kind = saltpeter.UpdateResult
 		update.Seq = msg.Seq
@@ -90,21 +90,21 @@ var endCauses = map[string]saltpeter.EndCause{
 // into the read buffer, because it is copied before it is queued.
 func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpeter.Update) error {
 	target := s.targetByOrdinal(ordinal)
-	if target == nil && s.standby.usedOrdinal(ordinal) {
+	if target == nil && s.standby.hasUsedOrdinal(ordinal) {
 		return nil
 	}
 	if target == nil {
-		return newViolationError("update for a run that was not granted or resumed on this connection")
+		return newProtocolViolation("update for a run that was not granted or resumed on this connection")
 	}
 	size := updateSize(update)
-	if err := s.reserveBudget(ctx, size); err != nil {
+	if err := s.reserveQueueBytes(ctx, size); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.authorizeUpdate(target, update) {
 		s.gateway.queueBudget.Release(size)
-		return newViolationError("update for a run that was not granted or resumed on this connection")
+		return newProtocolViolation("update for a run that was not granted or resumed on this connection")
 	}
 	if !target.admitUpdate(update) {
 		s.gateway.queueBudget.Release(size)
@@ -117,12 +117,14 @@ func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpet
 	return nil
 }
 
-// authorizeUpdate reports whether this session may send update for target. The caller must hold s.mu.
+// authorizeUpdate reports whether this session may send an update for target. The caller must hold s.mu.
 //
-// A session that does not hold the grant may only send declined. A wrapper needs this if it got a grant, was
-// disconnected, and is now rejected: declining turns an assumed result (lost, 253) into a confirmed one (not started,
-// 254). authorizeUpdate then sets the target's nonce to the one that the machine signed, and the replicated state
-// decides whether that is the grant holder's.
+// A session without the target's grant (permission to start) may only send a "declined" update. This serves a wrapper
+// that got a grant, was disconnected, and is now rejected. Declining turns an assumed result (lost, 253) into a
+// confirmed one (not started, 254).
+//
+// The "declined" update is sent with the nonce that the machine signed, and the replicated state checks that the grant
+// was issued for that nonce.
 func (s *session) authorizeUpdate(target *targetSession, update *saltpeter.Update) bool {
 	if target.holdsGrant || target.superseded {
 		return true
@@ -130,7 +132,7 @@ func (s *session) authorizeUpdate(target *targetSession, update *saltpeter.Updat
 	if update.Kind != saltpeter.UpdateDeclined || !s.runsSent {
 		return false
 	}
-	wrapper := s.requesterFor(target)
+	wrapper := s.wrapperIdentityFor(target)
 	if wrapper == nil {
 		return false
 	}
@@ -145,18 +147,18 @@ func (s *session) queueUpdate(target *targetSession, update *saltpeter.Update, s
 	target.pendingBytes += size
 	s.unackedUpdates++
 	s.unackedBytes += size
-	s.gateway.batcher.trackUpdate(size)
+	s.gateway.batcher.countQueuedUpdate(size)
 	switch {
 	case !target.queued:
 		s.enqueueTarget(target)
 	case target.inFlight == nil:
-		s.gateway.batcher.adjustReady(1, size)
+		s.gateway.batcher.adjustReadyTotals(1, size)
 	}
 }
 
-// reserveBudget takes size bytes from the budget that all sessions share, and blocks while the budget is exhausted.
-// This bounds the node's memory use when there is no leader.
-func (s *session) reserveBudget(ctx context.Context, size int64) error {
+// reserveQueueBytes reserves room for an update in the memory budget that all sessions share, and blocks while the
+// budget is exhausted. This bounds the node's memory use when there is no leader.
+func (s *session) reserveQueueBytes(ctx context.Context, size int64) error {
 	if s.gateway.queueBudget.TryAcquire(size) {
 		return nil
 	}
@@ -174,12 +176,12 @@ func (s *session) reserveBudget(ctx context.Context, size int64) error {
 
 // enqueueTarget passes a target with pending updates to the batcher. The caller must hold s.mu.
 func (s *session) enqueueTarget(target *targetSession) {
-	s.gateway.batcher.adjustReady(len(target.pending), target.pendingBytes)
+	s.gateway.batcher.adjustReadyTotals(len(target.pending), target.pendingBytes)
 	s.gateway.batcher.enqueue(target)
 }
 
-// onReportError requeues the target's in-flight updates after a failed Report call, which may or may not have committed
-// them.
+// onReportError requeues the target's in-flight updates after a failed Report call, because the call may not have
+// committed them.
 func (s *session) onReportError(target *targetSession) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -187,7 +189,7 @@ func (s *session) onReportError(target *targetSession) {
 	if target.sessionEnded || target.superseded {
 		// The wrapper still has these updates and resends them on another session.
 		target.queued = false
-		s.releaseUpdates(target.dropPending())
+		s.releaseUpdates(target.dropPendingUpdates())
 		return
 	}
 	s.enqueueTarget(target)
@@ -198,7 +200,7 @@ func (s *session) onReportResponse(target *targetSession, resp *saltpeter.Report
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.releaseUpdates(target.inFlight)
-	s.releaseUpdates(target.applyResponse(resp))
+	s.releaseUpdates(target.applyReportResponse(resp))
 	if resp.Refused != "" {
 		s.rejectUpdates(target, resp.Refused)
 	} else if resp.Kill && !target.killSent && !target.finished {
@@ -216,18 +218,18 @@ func (s *session) onReportResponse(target *targetSession, resp *saltpeter.Report
 }
 
 // rejectUpdates notifies the wrapper that the replicated state rejected its updates. The rejection is not final,
-// because the leader did not wait for a barrier. The wrapper has to resume to find out whether the run is really
-// unknown. The caller must hold s.mu.
+// because the leader did not first make sure that its state was current. The wrapper has to send a resume message to
+// find out whether the run is really unknown. The caller must hold s.mu.
 func (s *session) rejectUpdates(target *targetSession, reason string) {
-	s.gateway.logRateLimited(slog.LevelWarn, s.machine(), "updates refused",
+	s.gateway.logRateLimited(slog.LevelWarn, s.verifiedMachineName(), "updates refused",
 		"run", target.ref.Run, "target", target.ref.Target, "err", reason)
 	// Updates that are already in transit must not count as a protocol violation.
 	target.superseded = true
 	s.shutdownOnError(s.sendLocked(&wire.Message{Type: wire.TypeRefused, Run: target.ordinal, Text: reason}))
 }
 
-// releaseUpdates frees the capacity used by committed or dropped updates. The batcher must already have stopped
-// counting them as ready. The caller must hold s.mu.
+// releaseUpdates stops counting committed or dropped updates against the session's and the gateway's limits. The
+// updates must already have been subtracted from the batcher's ready totals. The caller must hold s.mu.
 func (s *session) releaseUpdates(updates []saltpeter.Update) {
 	if len(updates) == 0 {
 		return
@@ -242,9 +244,10 @@ func (s *session) releaseUpdates(updates []saltpeter.Update) {
 	sleep.Wake(s.updatesReleased)
 }
 
-// supersede releases target on this session because its grant holder, identified by nonce, has a newer session on this
-// node. It closes this session if it holds no other grants. It does nothing if target belongs to a different wrapper.
-func (s *session) supersede(target *targetSession, nonce saltpeter.Nonce) {
+// releaseSupersededTarget gives up a target on this session, because the target's wrapper has opened a newer session on
+// this node. It does nothing unless this session holds the target's grant under the given nonce. The session is closed
+// if it holds no other grants.
+func (s *session) releaseSupersededTarget(target *targetSession, nonce saltpeter.Nonce) {
 	s.mu.Lock()
 	if !target.holdsGrant || target.nonce != nonce {
 		s.mu.Unlock()
@@ -254,15 +257,15 @@ func (s *session) supersede(target *targetSession, nonce saltpeter.Nonce) {
 	target.superseded = true
 	holdsOtherGrants := slices.ContainsFunc(s.targets, func(other *targetSession) bool { return other.holdsGrant })
 	s.mu.Unlock()
-	s.gateway.detach(target)
+	s.gateway.unregisterTarget(target)
 	if !holdsOtherGrants {
 		s.shutdown(errSuperseded)
 	}
 }
 
-// kill records a committed kill and sends it to the wrapper if the wrapper holds the grant. If the grant request is
-// still in flight, the grant will include the kill.
-func (s *session) kill(target *targetSession, grace time.Duration) {
+// forwardKill records a committed kill request, and sends it to the wrapper if the wrapper has permission to run the
+// target (the grant). If the wrapper is still waiting for the grant, the kill request is sent with the grant.
+func (s *session) forwardKill(target *targetSession, grace time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	target.killCommitted = true
@@ -280,9 +283,11 @@ func (s *session) sendKillLocked(target *targetSession) error {
 	})
 }
 
-// handleHeartbeat schedules the response to a beat, which includes the time since this node's last contact with the
-// leader. It forwards the heartbeat only for targets whose grant this session holds, because a beat from any other
-// wrapper does not show that the grant holder is alive.
+// handleHeartbeat schedules the response to a wrapper's heartbeat, which includes the time since this node's last
+// contact with the leader.
+//
+// It also forwards the heartbeat to the leader, but only for the targets that this wrapper was allowed to start. For
+// any other target, the heartbeat does not show that the right wrapper is alive.
 func (s *session) handleHeartbeat(msg *wire.Message) error {
 	interval := time.Duration(min(max(msg.AfterMS, 0), maxHeartbeatInterval.Milliseconds())) * time.Millisecond
 	if interval != s.heartbeatInterval {

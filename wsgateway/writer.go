@@ -23,7 +23,7 @@ func (s *session) sendLocked(msg *wire.Message) error {
 	data, err := wire.Encode(msg)
 	if err != nil || len(data) > wire.MaxBytesToWrapper {
 		s.gateway.log.Error("message can't be sent", "type", string(msg.Type), "bytes", len(data), "err", err)
-		return newViolationError("an answer can't be sent")
+		return newProtocolViolation("an answer can't be sent")
 	}
 	if s.isClosing() {
 		return nil // drop the message; the reader will exit on its own
@@ -49,8 +49,8 @@ func (s *session) ensureWriter() {
 	}
 }
 
-// shutdown starts closing the session. The writer sends the queued messages and then closes the connection with
-// closeErr as the reason. Only the first call has an effect.
+// shutdown starts closing the session. The writer goroutine sends the queued messages, and then closes the connection
+// with closeErr as the reason. Only the first call has an effect.
 func (s *session) shutdown(closeErr *closeError) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -79,7 +79,7 @@ func (s *session) shutdownOnError(err error) {
 func (s *session) writeLoop() {
 	for {
 		s.mu.Lock()
-		messages, closeErr := s.drainOutbox()
+		messages, closeErr := s.takeOutgoingMessages()
 		if len(messages) == 0 && closeErr == nil {
 			s.writing = false
 			s.mu.Unlock()
@@ -114,10 +114,12 @@ func (s *session) writeAll(messages [][]byte, closeErr *closeError) error {
 	return nil
 }
 
-// drainOutbox returns the messages to write, and the close reason if the session is closing. The queued messages come
-// first, then the latest expect and ack for each run, then the response to the latest heartbeat. Acks are cumulative,
-// so at most one is needed per commit. The caller must hold s.mu.
-func (s *session) drainOutbox() ([][]byte, *closeError) {
+// takeOutgoingMessages removes and returns the messages that are due to be written, and the close reason if the session
+// is closing. The caller must hold s.mu.
+//
+// Queued messages come first, then each run's latest resend request ("expect") and acknowledgment, then the response to
+// the latest heartbeat. Acknowledgments are cumulative, so at most one is needed per commit.
+func (s *session) takeOutgoingMessages() ([][]byte, *closeError) {
 	messages := s.outbox
 	s.outbox = nil
 	if s.closeErr != nil && s.closeErr.connLost {
@@ -154,8 +156,8 @@ func (s *session) drainOutbox() ([][]byte, *closeError) {
 	return messages, s.closeErr
 }
 
-// appendAckOrExpect appends an ack or expect message to dst, with the same bytes as wire.Encode. It bypasses
-// encoding/json because these messages are most of what a gateway sends.
+// appendAckOrExpect encodes an acknowledgment ("ack") or a resend request ("expect") and appends it to dst. It produces
+// the same bytes as wire.Encode, but bypasses encoding/json because these messages are most of what a gateway sends.
 func appendAckOrExpect(dst []byte, kind wire.Type, run int, next uint64, started, ended bool) []byte {
 	dst = append(dst, `{"type":"`...)
 	dst = append(dst, kind...)
@@ -183,7 +185,7 @@ func (s *session) closeWithReason(closeErr *closeError) {
 		// The error can be ignored, because closeNow closes the connection even if the peer doesn't respond.
 		_ = s.ws.Close(closeErr.code, closeErr.reason)
 	}
-	s.gateway.metrics.countClose(closeErr.code)
+	s.gateway.metrics.countClosedSession(closeErr.code)
 	s.closeNow()
 }
 

@@ -11,14 +11,14 @@ type FrameKind byte
 // The kinds of binary frames. The values are part of the protocol, so add new ones but never change them.
 const (
 	FrameOutput FrameKind = 1 // Data holds output
-	FrameSkip   FrameKind = 2 // Skipped bytes of output were omitted; the frame uses up Covers sequence numbers
+	FrameSkip   FrameKind = 2 // reports omitted output; see Frame.Covers and Frame.Skipped
 )
 
-// Frame is a numbered chunk of output, or a range of omitted output. A frame is never renumbered or split differently:
-// after a reconnect, the wrapper sends exactly the same frame again.
+// Frame is a numbered chunk of output, or a range of omitted output (a skip frame). A frame is never renumbered or
+// split differently: after a reconnect, the wrapper sends exactly the same frame again.
 //
-// The encoding starts with the kind (1 byte), followed by run, seq and at_ms as unsigned varints. An output frame ends
-// with its data. A skip frame ends with the varints covers and skipped.
+// The encoding starts with Kind (1 byte), followed by Run, Seq and AtMillis as unsigned varints. An output frame ends
+// with Data. A skip frame ends with Covers and Skipped, also as varints.
 type Frame struct {
 	Kind     FrameKind
 	Run      int    // the run's ordinal; see Message.Run

@@ -42,8 +42,8 @@ const (
 	TypeGrant     Type = "grant"     // response to start, or to resume if the target is still in state granted
 	TypeRefused   Type = "refused"   // rejects a request or an update
 	TypeResumed   Type = "resumed"   // response to resume
-	TypeAck       Type = "ack"       // all updates numbered below next are committed
-	TypeExpect    Type = "expect"    // an update is missing; resend starting at next
+	TypeAck       Type = "ack"       // all updates numbered below Message.Next are committed
+	TypeExpect    Type = "expect"    // an update is missing; resend starting at Message.Next
 	TypeKill      Type = "kill"
 	TypeBeat      Type = "beat"   // a heartbeat, or the response to one
 	TypeRetry     Type = "retry"  // repeat the request after after_ms, on any node (no leader, or busy)
@@ -53,7 +53,7 @@ const (
 // Messages that the wrapper sends, in addition to TypeBeat.
 const (
 	TypeHello       Type = "hello"
-	TypeWait        Type = "wait" // registers a standby wrapper, or unregisters it if done is set
+	TypeWait        Type = "wait" // registers a standby wrapper, or unregisters it (Message.Done)
 	TypeStart       Type = "start"
 	TypeStarted     Type = "started"
 	TypeResult      Type = "result"
@@ -64,7 +64,8 @@ const (
 	TypeSoftTimeout Type = "soft-timeout"
 )
 
-// StateUnknown is the State of a resumed message when the leader, after a barrier, finds no such run.
+// StateUnknown is the value of Message.State in the response to a resume request, if the leader has made sure that its
+// state is current and still finds no such run.
 const StateUnknown = "unknown"
 
 // The values of Message.Cause, which is the reason why a command ended. A declined message has CauseKill or no cause.
@@ -78,9 +79,9 @@ const (
 type Message struct {
 	Type Type `json:"type"`
 
-	// Run is the run's ordinal, which identifies it on this session. Every message about a run includes it. Ordinals
-	// start at 0 and follow the order of the runs in the response to hello. A wrapper that resumes chooses the ordinals
-	// itself.
+	// Run is the number that identifies a run on this session, called its ordinal. Every message about a run includes
+	// it. Ordinals start at 0 and follow the order of the runs in the response to a hello message. A wrapper that
+	// resumes its runs chooses the ordinals itself.
 	Run int `json:"run,omitempty"`
 
 	// Fields of challenge.
@@ -168,7 +169,7 @@ type Message struct {
 	GraceMS int64 `json:"grace_ms,omitempty"`
 }
 
-// RunEntry describes one run in a runs or launch message.
+// RunEntry describes one run to a wrapper, in a message of type TypeRuns or TypeLaunch.
 type RunEntry struct {
 	RunNum        uint64 `json:"run_num"`
 	Target        uint32 `json:"target"`

@@ -26,8 +26,8 @@ func KeyFileName(machine string) string { return url.PathEscape(machine) + ".pub
 // MinSaltKeyBits is the size of the smallest RSA key that is accepted for a proof.
 const MinSaltKeyBits = 2048
 
-// Proof is a machine's proof of identity: a signature over a Transcript. Key is only a debugging aid and is never used
-// for verification.
+// Proof is a machine's proof of identity: a signature over a Transcript. The Key field is only a debugging aid and is
+// never used for verification.
 type Proof struct {
 	Kind      string `json:"kind"`
 	Key       Bytes  `json:"key,omitempty"`

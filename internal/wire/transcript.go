@@ -22,7 +22,8 @@ func Transcript(cluster, launch, machine string, nonce, challenge, exporter []by
 	)
 }
 
-// StandbyTranscript is like Transcript, but for a standby wrapper, which has no launch or nonce yet.
+// StandbyTranscript returns the bytes that a machine signs to prove its identity for a standby wrapper. Unlike
+// Transcript, it includes no launch or nonce, because the wrapper has none yet.
 func StandbyTranscript(cluster, machine string, challenge, exporter []byte) []byte {
 	return joinWithLengths([]byte(waitLabel), []byte(cluster), []byte(machine), challenge, exporter)
 }

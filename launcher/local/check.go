@@ -12,22 +12,22 @@ import (
 	"github.com/syscollective/saltpeter/internal/bounded"
 )
 
-// unusableError means that the wrapper binary cannot be run until an operator fixes it.
-type unusableError struct{ reason string }
+// unusableWrapperError means that the wrapper binary cannot be run until an operator fixes it.
+type unusableWrapperError struct{ reason string }
 
-func (e *unusableError) Error() string { return e.reason }
+func (e *unusableWrapperError) Error() string { return e.reason }
 
-// asUnusable returns an unusableError if err shows that the binary at path is missing or not executable. It returns nil
-// if another attempt might succeed.
-func (l *Launcher) asUnusable(path string, err error) *unusableError {
+// asUnusableWrapperError converts err to an unusableWrapperError if it shows that the binary at path is missing or not
+// executable. It returns nil if another attempt might succeed.
+func (l *Launcher) asUnusableWrapperError(path string, err error) *unusableWrapperError {
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
-		return &unusableError{reason: fmt.Sprintf(
+		return &unusableWrapperError{reason: fmt.Sprintf(
 			"sp_wrapper is not at %s on the host of %s: "+
 				"install it there, or set default_wrapper_path in saltpeter_config",
 			path, l.options.Node)}
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.ENOEXEC), errors.Is(err, syscall.ELOOP):
-		return &unusableError{reason: fmt.Sprintf(
+		return &unusableWrapperError{reason: fmt.Sprintf(
 			"%s can't be executed on the host of %s (%v): it must be sp_wrapper for this kind of machine, "+
 				"with mode 0755, on a file system that is not mounted noexec",
 			path, l.options.Node, unwrapPathError(err))}
@@ -58,7 +58,7 @@ func (l *Launcher) Check(ctx context.Context, path, machine string, urls []strin
 	if err == nil {
 		return out, nil
 	}
-	if unusableErr := l.asUnusable(path, err); unusableErr != nil {
+	if unusableErr := l.asUnusableWrapperError(path, err); unusableErr != nil {
 		return nil, unusableErr
 	}
 	return nil, fmt.Errorf("run %s on the host of %s: %w", path, l.options.Node, err)

@@ -37,9 +37,10 @@ import (
 // detaches.
 const maxConcurrentStarts = 8
 
-// startSlots applies maxConcurrentStarts across all launches. Without it, a node that catches up on missed runs would
-// start hundreds of wrappers at once. They would compete for the CPU until they time out, and then be started again.
-var startSlots = make(chan struct{}, maxConcurrentStarts)
+// wrapperStartSemaphore enforces maxConcurrentStarts across all launches. Without it, a node that catches up on missed
+// runs would start hundreds of wrappers at once. The wrappers would compete for the CPU until they time out, and then
+// be started again.
+var wrapperStartSemaphore = make(chan struct{}, maxConcurrentStarts)
 
 // Options configures a Launcher. All fields are required unless their comment states otherwise.
 type Options struct {
@@ -49,8 +50,8 @@ type Options struct {
 	URLs     func(*saltpeter.Job) []string // returns the gateways that the job's wrappers dial
 	// Secrets returns the credentials for a launch: its start token and the pin of the wrapper CA.
 	Secrets func(saltpeter.LaunchID) (token, pin string, err error)
-	// Key returns the key with which a machine proves its identity in a launch, and a name for that key. If Key is nil
-	// or ok is false, the Launcher generates a key, which nodes on other hosts cannot verify.
+	// Key returns the key with which a machine proves its identity in a launch, and a name for that key. If this
+	// function is nil or returns false, the Launcher generates a key, which nodes on other hosts cannot verify.
 	Key  func(launch saltpeter.LaunchID, machine string) (name string, key ed25519.PrivateKey, ok bool)
 	Node string // this node's name, for error messages
 	// Withhold lists the node's environment variables that hold secrets. Wrappers do not inherit them.
@@ -77,8 +78,9 @@ func New(options Options) *Launcher {
 // DefaultBase returns the default for Options.Base, which is the state directory that all wrappers use.
 func DefaultBase() string { return fileutil.StateDir(fileutil.WrapperProgram) }
 
-// Resolve returns the machines that match the job's targets, limited to subset if it is not empty. Simulated machines
-// are reported as up. A list target can also name other machines; as with Salt, they are included and reported as down.
+// Resolve returns the machines that match the job's targets. A non-empty subset restricts the result to the machines
+// that it lists. Simulated machines are reported as up. If the job's targets list other machines by name, those are
+// included and reported as down, as with Salt.
 func (l *Launcher) Resolve(
 	_ context.Context, job saltpeter.Job, subset []string, _ bool,
 ) ([]saltpeter.ResolvedMachine, error) {
@@ -102,7 +104,8 @@ func (l *Launcher) Ping(_ context.Context, machines []string) ([]string, error) 
 	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !simulated[m] }), nil
 }
 
-// Certain returns true, because all wrappers have definitely started when Publish returns nil.
+// Certain reports whether a successful Publish guarantees that all wrappers have started. For this launcher, it always
+// does.
 func (l *Launcher) Certain() bool { return true }
 
 // Publish starts one wrapper for each simulated machine in the launch, and waits until all have detached. The error
@@ -111,19 +114,19 @@ func (l *Launcher) Certain() bool { return true }
 func (l *Launcher) Publish(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
 ) error {
-	return l.startOnSimulated(ctx, launch.Machines, func(machine string) error {
+	return l.startOnSimulatedMachines(ctx, launch.Machines, func(machine string) error {
 		return l.startWrapper(ctx, launch, job, machine, window)
 	})
 }
 
-// startOnSimulated calls start for each of the machines that this host simulates. If the wrapper binary is unusable, it
-// tries once more after reinstallDelay.
-func (l *Launcher) startOnSimulated(ctx context.Context, machines []string, start func(machine string) error) error {
+// startOnSimulatedMachines calls startFunc for each of the given machines that this host simulates. If the wrapper
+// binary is unusable, it tries once more after reinstallDelay.
+func (l *Launcher) startOnSimulatedMachines(ctx context.Context, machines []string, startFunc func(machine string) error) error {
 	simulated := l.simulatedMachines()
 	selected := slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !simulated[m] })
-	permanent, transient := startAll(selected, start)
+	permanent, transient := startConcurrently(selected, startFunc)
 	if len(permanent) > 0 && sleep.For(ctx, reinstallDelay) {
-		stillPermanent, moreTransient := startAll(slices.Collect(maps.Keys(permanent)), start)
+		stillPermanent, moreTransient := startConcurrently(slices.Collect(maps.Keys(permanent)), startFunc)
 		permanent = stillPermanent
 		transient = append(transient, moreTransient...)
 	}
@@ -136,22 +139,22 @@ func (l *Launcher) startOnSimulated(ctx context.Context, machines []string, star
 // reinstallDelay is how long the wrapper binary may be missing while a new version is being installed.
 const reinstallDelay = 300 * time.Millisecond
 
-// startAll calls start for the machines concurrently. It returns the reasons for permanent failures, keyed by machine,
-// and the errors of all other failures.
-func startAll(machines []string, start func(machine string) error) (permanent map[string]string, transient []error) {
+// startConcurrently calls startFunc for all machines concurrently. It returns the reasons for permanent failures, keyed
+// by machine, and the errors of all other failures.
+func startConcurrently(machines []string, startFunc func(machine string) error) (permanent map[string]string, transient []error) {
 	errs := make([]error, len(machines))
 	var g errgroup.Group
 	g.SetLimit(maxConcurrentStarts)
 	for i, m := range machines {
 		g.Go(func() error {
-			errs[i] = start(m)
+			errs[i] = startFunc(m)
 			return nil
 		})
 	}
 	_ = g.Wait() // the errors are collected in errs
 	permanent = map[string]string{}
 	for i, err := range errs {
-		if _, ok := errors.AsType[*unusableError](err); ok {
+		if _, ok := errors.AsType[*unusableWrapperError](err); ok {
 			permanent[machines[i]] = err.Error()
 		} else if err != nil {
 			transient = append(transient, err)
@@ -172,8 +175,8 @@ func summarizeErrors(errs []error) error {
 	return fmt.Errorf("%w (and %d more failed)", errs[0], len(errs)-1)
 }
 
-// Place implements scheduler.Prestarter. It returns the key that matches a job with standby wrappers. The key includes
-// the host name, because simulated machines belong to one host.
+// Place implements scheduler.Prestarter. It returns a string that a job shares with the standby wrappers that can run
+// it. The string includes the host name, because simulated machines belong to one host.
 func (l *Launcher) Place(job *saltpeter.Job) string {
 	host, err := os.Hostname()
 	if err != nil {
@@ -193,19 +196,20 @@ func (l *Launcher) Judge(_ context.Context, _ *saltpeter.Job, machines []string)
 
 // Summon implements scheduler.Prestarter. It starts a standby wrapper for each simulated machine.
 func (l *Launcher) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
-	return l.startOnSimulated(ctx, machines, func(machine string) error {
+	return l.startOnSimulatedMachines(ctx, machines, func(machine string) error {
 		return l.startWrapper(ctx, nil, job, machine, spread)
 	})
 }
 
-// startWrapper starts a wrapper for machine and waits until it detaches. If launch is set, window is its start window.
-// If launch is nil, it starts a standby wrapper that connects within window.
+// startWrapper starts a wrapper for a simulated machine and waits until the wrapper detaches. With a launch, window is
+// how long the wrapper may keep requesting a start. If launch is nil, a standby wrapper is started, and window is the
+// maximum delay before it connects.
 func (l *Launcher) startWrapper(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, machine string, window time.Duration,
 ) error {
 	select {
-	case startSlots <- struct{}{}:
-		defer func() { <-startSlots }()
+	case wrapperStartSemaphore <- struct{}{}:
+		defer func() { <-wrapperStartSemaphore }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -239,7 +243,7 @@ func (l *Launcher) startWrapper(
 	if err == nil {
 		return nil
 	}
-	if unusableErr := l.asUnusable(job.WrapperPath, err); unusableErr != nil {
+	if unusableErr := l.asUnusableWrapperError(job.WrapperPath, err); unusableErr != nil {
 		return unusableErr
 	}
 	return fmt.Errorf("start %s on %s: %w%s", job.WrapperPath, machine, err, formatOutputSuffix(out))
@@ -254,8 +258,9 @@ func (l *Launcher) wrapperCommand(ctx context.Context, path string, args []strin
 	return cmd
 }
 
-// findWrapper returns the location of a job's wrapper binary. If path is one of the two standard locations and does not
-// exist, it also tries the other one, and then the directory of the running executable.
+// findWrapper returns the location of a job's wrapper binary, which is normally path. If path is one of the two
+// standard locations but the binary is missing there, findWrapper tries the other standard location, and then the
+// directory of the running executable.
 func findWrapper(path string) string {
 	first, second := saltpeter.WrapperSearchPaths(path)
 	candidates := []string{first, second}
@@ -270,11 +275,12 @@ func findWrapper(path string) string {
 	return second
 }
 
-// wrapperEnv returns environ without the withheld variables and without those that configure the node itself.
-func wrapperEnv(environ, withhold []string) []string {
+// wrapperEnv returns the environment for a wrapper: a copy of environ without the variables listed in secretNames, and
+// without the variables that configure the node itself.
+func wrapperEnv(environ, secretNames []string) []string {
 	return slices.DeleteFunc(slices.Clone(environ), func(kv string) bool {
 		name, _, _ := strings.Cut(kv, "=")
-		return slices.Contains(withhold, name) || strings.HasPrefix(kv, "SALTPETER_") ||
+		return slices.Contains(secretNames, name) || strings.HasPrefix(kv, "SALTPETER_") ||
 			strings.HasPrefix(kv, "SPCTL_") || strings.HasPrefix(kv, "NOTIFY_SOCKET=") ||
 			strings.HasPrefix(kv, "WATCHDOG_")
 	})

@@ -2,17 +2,21 @@ package envfile
 
 import "strings"
 
-// The parser gets one rune for each byte, because it rejects invalid UTF-8, which a shell takes literally.
-// Two more runes replace input that the parser reads differently from a shell.
+// Placeholder runes for input that the parser would read differently from a shell.
+//
+// All other input is converted to one rune per byte, because the parser rejects invalid UTF-8, whereas a shell takes it
+// literally.
 const (
 	// carriageReturn replaces \r, which the parser reads as a space. Its low byte is \r.
 	carriageReturn = "\u010d"
-	// twoBackslashes replaces \\, after which the parser overlooks a backslash that continues the line.
+	// twoBackslashes replaces \\. After that sequence, the parser would overlook a third backslash that continues the
+	// line.
 	twoBackslashes = "\u015c"
 )
 
-// encodeBytes returns the parser's input for text.
-func encodeBytes(text string) string {
+// encodeForParser converts text so that the parser reads it as a shell would. Each byte becomes one rune, and
+// placeholders replace \r and \\.
+func encodeForParser(text string) string {
 	var b strings.Builder
 	for _, c := range []byte(text) {
 		b.WriteRune(rune(c))
@@ -20,8 +24,9 @@ func encodeBytes(text string) string {
 	return strings.NewReplacer("\r", carriageReturn, `\\`, twoBackslashes).Replace(b.String())
 }
 
-// decodeBytes returns the bytes of an expanded value, in which twoBackslashes is already resolved.
-func decodeBytes(text string) string {
+// decodeParsedValue converts a variable's value from the parser's runes back to bytes. The value must no longer contain
+// the twoBackslashes placeholder.
+func decodeParsedValue(text string) string {
 	b := make([]byte, 0, len(text))
 	for _, r := range text {
 		b = append(b, byte(r&0xff))

@@ -13,7 +13,8 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// variable is the result of the last statement that sets a variable, or may set it.
+// variable is the value of a shell variable, or the reason why the value is unknown. It reflects the last statement
+// that may set the variable.
 type variable struct {
 	value string
 	err   error // why the value is unknown
@@ -24,10 +25,11 @@ type File struct {
 	source    string // as given to the parser
 	variables map[string]variable
 	functions map[string]bool
-	// declared holds the names that appear in readonly, declare or typeset, whose attributes change what later
-	// assignments do.
+	// declared holds the names that appear in a readonly, declare or typeset command. Those commands set attributes
+	// that change what later assignments do.
 	declared map[string]error
-	// unlistedErr applies to all names outside variables. It is set by a command that may set any variable.
+	// unlistedErr is the error for looking up a name that is not in the variables map. It is set by a command that may
+	// set any variable.
 	unlistedErr error
 	// skippedErr applies to all further assignments. It is set by a command that may end the file early.
 	skippedErr error
@@ -40,7 +42,7 @@ func Parse(text string) (*File, error) {
 	if before, _, found := strings.Cut(text, "\x00"); found {
 		return nil, fmt.Errorf("line %d: has a NUL character", 1+strings.Count(before, "\n"))
 	}
-	source := encodeBytes(strings.ReplaceAll(text, "\r\n", "\n"))
+	source := encodeForParser(strings.ReplaceAll(text, "\r\n", "\n"))
 	script, err := syntax.NewParser(syntax.Variant(syntax.LangBash)).Parse(strings.NewReader(source), "")
 	if err != nil {
 		return nil, redactSyntaxError(err)
@@ -60,24 +62,25 @@ func Parse(text string) (*File, error) {
 		}
 		// In KEY=abc;def the command is most likely the rest of the value.
 		for _, assign := range onSameLine {
-			f.variables[assign.Name.Value] = variable{err: errorAt(stmt, notPlainText)}
+			f.variables[assign.Name.Value] = variable{err: errorAtLine(stmt, notPlainText)}
 		}
 		onSameLine = nil
-		f.invalidate(stmt)
-		f.recordDeclared(stmt)
+		f.markVariablesUnknown(stmt)
+		f.recordDeclaredVariables(stmt)
 	}
 	return f, nil
 }
 
-// recordDeclared records the variables on which stmt may set attributes.
-func (f *File) recordDeclared(stmt *syntax.Stmt) {
+// recordDeclaredVariables records the variables that stmt names if it is a declaration such as readonly or declare,
+// which may set attributes on them.
+func (f *File) recordDeclaredVariables(stmt *syntax.Stmt) {
 	decl, ok := stmt.Cmd.(*syntax.DeclClause)
 	if !ok || decl.Variant.Value == "export" {
 		return
 	}
 	for _, arg := range decl.Args {
 		if arg.Name != nil {
-			f.declared[arg.Name.Value] = errorAt(stmt, notPlainText)
+			f.declared[arg.Name.Value] = errorAtLine(stmt, notPlainText)
 		}
 	}
 }
@@ -85,7 +88,7 @@ func (f *File) recordDeclared(stmt *syntax.Stmt) {
 // Lookup returns the value of a variable.
 func (f *File) Lookup(name string) (string, error) {
 	if v, ok := f.variables[name]; ok {
-		return decodeBytes(v.value), v.err
+		return decodeParsedValue(v.value), v.err
 	}
 	if f.unlistedErr != nil {
 		return "", f.unlistedErr
@@ -93,7 +96,8 @@ func (f *File) Lookup(name string) (string, error) {
 	return "", fmt.Errorf("has no line %s=", name)
 }
 
-// applyAssignments applies stmt and returns its assignments if it has the form [export] NAME=VALUE...
+// applyAssignments sets the variables that a statement of the form "[export] NAME=VALUE..." assigns, and returns the
+// assignments. It returns false for any other statement.
 func (f *File) applyAssignments(stmt *syntax.Stmt) ([]*syntax.Assign, bool) {
 	if stmt.Background || stmt.Negated || len(stmt.Redirs) > 0 {
 		return nil, false
@@ -104,7 +108,7 @@ func (f *File) applyAssignments(stmt *syntax.Stmt) ([]*syntax.Assign, bool) {
 			return nil, false
 		}
 		for _, assign := range cmd.Assigns {
-			f.variables[assign.Name.Value] = f.evaluate(assign)
+			f.variables[assign.Name.Value] = f.evaluateAssignment(assign)
 		}
 		return cmd.Assigns, true
 	case *syntax.DeclClause:
@@ -113,7 +117,8 @@ func (f *File) applyAssignments(stmt *syntax.Stmt) ([]*syntax.Assign, bool) {
 	return nil, false
 }
 
-// applyExport is applyAssignments for export, which expands all its arguments before it assigns any.
+// applyExport sets the variables that an export command assigns, and returns the assignments. Like a shell, it expands
+// all arguments before it assigns any. It returns false unless cmd is a plain export.
 func (f *File) applyExport(cmd *syntax.DeclClause) ([]*syntax.Assign, bool) {
 	if cmd.Variant.Value != "export" {
 		return nil, false
@@ -129,49 +134,50 @@ func (f *File) applyExport(cmd *syntax.DeclClause) ([]*syntax.Assign, bool) {
 	}
 	results := make([]variable, len(assigns))
 	for i, assign := range assigns {
-		results[i] = f.evaluate(assign)
+		results[i] = f.evaluateAssignment(assign)
 	}
 	for i, assign := range assigns {
 		f.variables[assign.Name.Value] = results[i]
 	}
 	// In export KEY=two words the bare name is most likely the rest of the value.
 	if n := len(assigns); n > 0 && cmd.Args[len(cmd.Args)-1].Naked {
-		f.variables[assigns[n-1].Name.Value] = variable{err: errorAt(assigns[n-1], notPlainText)}
+		f.variables[assigns[n-1].Name.Value] = variable{err: errorAtLine(assigns[n-1], notPlainText)}
 	}
 	return assigns, true
 }
 
-// evaluate returns the result of one assignment.
-func (f *File) evaluate(assign *syntax.Assign) variable {
+// evaluateAssignment returns the value that an assignment gives its variable, or the reason why the value is unknown.
+func (f *File) evaluateAssignment(assign *syntax.Assign) variable {
 	if f.skippedErr != nil {
 		return variable{err: f.skippedErr}
 	}
 	if err := f.declared[assign.Name.Value]; err != nil {
-		f.invalidate(assign)
+		f.markVariablesUnknown(assign)
 		return variable{err: err}
 	}
 	if assign.Append || assign.Index != nil || assign.Array != nil {
-		f.invalidate(assign)
-		return variable{err: errorAt(assign, notPlainText)}
+		f.markVariablesUnknown(assign)
+		return variable{err: errorAtLine(assign, notPlainText)}
 	}
 	if assign.Value == nil {
 		return variable{}
 	}
 	var value strings.Builder
-	if err := f.expandParts(&value, assign.Value.Parts, false); err != nil {
-		f.invalidateSideEffects(assign.Value)
-		return variable{err: errorAt(assign, err.Error())}
+	if err := f.expandWordParts(&value, assign.Value.Parts, false); err != nil {
+		f.markAssignedInWordUnknown(assign.Value)
+		return variable{err: errorAtLine(assign, err.Error())}
 	}
 	return variable{value: value.String()}
 }
 
 const notPlainText = "is not a plain NAME=VALUE; if it is meant to be one, put the value in single quotes"
 
-func errorAt(node syntax.Node, problem string) error {
+func errorAtLine(node syntax.Node, problem string) error {
 	return fmt.Errorf("line %d: %s", node.Pos().Line(), problem)
 }
 
-// redactSyntaxError keeps only the line of a parser's error, whose text may quote the file.
+// redactSyntaxError replaces a parser error, which may quote secrets from the file, with an error that gives only the
+// line number.
 func redactSyntaxError(err error) error {
 	const problem = "is not valid shell syntax: check the quotes, and that comments begin with #"
 	if e, ok := errors.AsType[syntax.ParseError](err); ok {

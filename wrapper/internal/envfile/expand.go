@@ -7,40 +7,42 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// maxExpanded limits the bytes that all references in a file may produce. Each line A=$A$A doubles them.
-const maxExpanded = 4 << 20
+// maxExpandedBytes limits the total size of all expanded variable references in a file. Without a limit, each line
+// A=$A$A would double the size.
+const maxExpandedBytes = 4 << 20
 
 var (
-	errExpansion = errors.New("has a $, ` or ~ that only a shell can expand: use single quotes to keep it literally")
-	errReference = errors.New("uses a variable that no earlier line sets to a known value: " +
+	errUnsupportedExpansion = errors.New("has a $, ` or ~ that only a shell can expand: use single quotes to keep it literally")
+	errUnknownVariable      = errors.New("uses a variable that no earlier line sets to a known value: " +
 		"use single quotes to keep a $ literally")
 	errTooLarge = errors.New("expands to more than 4 MiB")
 )
 
-// expandParts appends the value of a word's parts to out. quoted reports whether they are inside double quotes.
-func (f *File) expandParts(out *strings.Builder, parts []syntax.WordPart, quoted bool) error {
+// expandWordParts appends the value of a shell word's parts to out. quoted is true if the parts are inside double
+// quotes.
+func (f *File) expandWordParts(out *strings.Builder, parts []syntax.WordPart, quoted bool) error {
 	for _, part := range parts {
 		var err error
 		switch part := part.(type) {
 		case *syntax.Lit:
 			if strings.HasPrefix(f.source[part.Pos().Offset():], "$\\\n") { // the name follows on the next line
-				return errExpansion
+				return errUnsupportedExpansion
 			}
-			err = unescape(out, part.Value, quoted)
+			err = appendUnescaped(out, part.Value, quoted)
 		case *syntax.SglQuoted:
 			if part.Dollar { // shells disagree about $'...' and $"..."
-				return errExpansion
+				return errUnsupportedExpansion
 			}
 			out.WriteString(strings.ReplaceAll(part.Value, twoBackslashes, `\\`))
 		case *syntax.DblQuoted:
 			if part.Dollar {
-				return errExpansion
+				return errUnsupportedExpansion
 			}
-			err = f.expandParts(out, part.Parts, true)
+			err = f.expandWordParts(out, part.Parts, true)
 		case *syntax.ParamExp:
 			err = f.expandReference(out, part)
 		default:
-			err = errExpansion
+			err = errUnsupportedExpansion
 		}
 		if err != nil {
 			return err
@@ -52,13 +54,13 @@ func (f *File) expandParts(out *strings.Builder, parts []syntax.WordPart, quoted
 // expandReference appends the value of $NAME or ${NAME} to out.
 func (f *File) expandReference(out *strings.Builder, ref *syntax.ParamExp) error {
 	if !isPlainReference(ref) {
-		return errExpansion
+		return errUnsupportedExpansion
 	}
 	v, ok := f.variables[ref.Param.Value]
 	if !ok || v.err != nil {
-		return errReference
+		return errUnknownVariable
 	}
-	if f.expanded+len(v.value) > maxExpanded {
+	if f.expanded+len(v.value) > maxExpandedBytes {
 		return errTooLarge
 	}
 	f.expanded += len(v.value)
@@ -66,7 +68,8 @@ func (f *File) expandReference(out *strings.Builder, ref *syntax.ParamExp) error
 	return nil
 }
 
-// isPlainReference reports whether ref is $NAME or ${NAME}: any operator would make its source longer.
+// isPlainReference reports whether ref is just $NAME or ${NAME}. It compares the length of the source text, which any
+// operator would increase.
 func isPlainReference(ref *syntax.ParamExp) bool {
 	if ref.Param == nil {
 		return false
@@ -78,21 +81,22 @@ func isPlainReference(ref *syntax.ParamExp) bool {
 	return ref.End().Offset()-ref.Pos().Offset() == uint(length)
 }
 
-// expandsTilde reports whether a shell expands an unquoted ~ that follows prefix in an assigned value.
-func expandsTilde(prefix string) bool {
+// isTildeExpandedAfter reports whether a shell would expand an unquoted ~ in an assigned value, given the text before
+// the ~.
+func isTildeExpandedAfter(prefix string) bool {
 	return prefix == "" || strings.HasSuffix(prefix, ":")
 }
 
-// isEscapable reports whether a shell removes a backslash before c. quoted means inside double quotes.
+// isEscapable reports whether a shell removes a backslash that precedes c. quoted is true inside double quotes.
 func isEscapable(c byte, quoted bool) bool {
 	return !quoted || strings.IndexByte("$`\"", c) >= 0
 }
 
-// unescape appends text to out without the backslashes that a shell removes.
-func unescape(out *strings.Builder, text string, quoted bool) error {
+// appendUnescaped appends text to out without the backslashes that a shell removes.
+func appendUnescaped(out *strings.Builder, text string, quoted bool) error {
 	for i := 0; i < len(text); i++ {
-		if text[i] == '~' && !quoted && expandsTilde(out.String()) {
-			return errExpansion
+		if text[i] == '~' && !quoted && isTildeExpandedAfter(out.String()) {
+			return errUnsupportedExpansion
 		}
 		if strings.HasPrefix(text[i:], twoBackslashes) {
 			out.WriteByte('\\')

@@ -20,12 +20,14 @@ const (
 // Buffer splits a command's output into numbered frames, and enforces the job's output limit. It is not safe for
 // concurrent use. It has no clock, so callers pass all times as milliseconds since the command started.
 //
-// The head of the output, up to half the limit, is framed without a rate limit. The rest passes through a tail buffer
-// whose size is also half the limit. The middle of the output is framed from that buffer at middleRate, until another
-// half of the limit has been framed. After that, the buffer only keeps the newest bytes. Bytes that it drops are
-// counted and reported in a skip frame. When the command ends, the rest of the buffer is framed.
+// Output up to the limit is complete, and at most 1.5 times the limit is put into frames. The output has three parts,
+// each up to half the limit in size:
 //
-// So output up to the limit is complete, and at most 1.5 times the limit is framed.
+//   - The head, or first part, is framed without a rate limit.
+//   - The middle is framed at middleRate. Meanwhile it waits in a ring buffer, whose size is also half the limit.
+//   - The tail is what the ring buffer holds when the command ends, and is framed then.
+//
+// The ring buffer keeps only the newest bytes. Bytes that it drops are counted and reported in a skip frame.
 type Buffer struct {
 	*frameBuffer
 	tail *tailBuffer
@@ -43,8 +45,8 @@ type Buffer struct {
 }
 
 // NewBuffer returns a buffer with the given output limit in bytes, or 1 MiB if limit is not positive. createTemp
-// provides files for output that doesn't fit in memory. An error only needs to be logged: the returned buffer still
-// works, but keeps less output.
+// provides files for output that doesn't fit in memory. The buffer is usable even if NewBuffer also returns an error,
+// but then keeps less output.
 func NewBuffer(limit int64, createTemp func() (*os.File, error)) (*Buffer, error) {
 	if limit <= 0 {
 		limit = defaultLimit
@@ -60,13 +62,13 @@ func NewBuffer(limit int64, createTemp func() (*os.File, error)) (*Buffer, error
 	}, err
 }
 
-// Close closes the temporary files. Either of them may be nil.
+// Close closes the buffer's temporary files, if it has any.
 func (b *Buffer) Close() {
 	b.tail.file.Close()
 	b.spool.Close()
 }
 
-// Write adds output that the command wrote at atMS. It does not retain p.
+// Write adds output that the command wrote atMS milliseconds after it started. It does not retain p.
 func (b *Buffer) Write(p []byte, atMS uint64) {
 	for len(p) > 0 && b.headLeft > 0 {
 		if len(b.pending) == 0 {
@@ -87,8 +89,8 @@ func (b *Buffer) Write(p []byte, atMS uint64) {
 	}
 }
 
-// Flush frames the output that is due at atMS. It returns the time at which to call it again, or false if no output is
-// waiting for a later flush.
+// Flush turns the output that is due into frames. atMS is the current time, in milliseconds since the command started.
+// Flush returns the time of the next flush, or false if no output is waiting for one.
 func (b *Buffer) Flush(atMS uint64) (nextMS uint64, ok bool) {
 	if len(b.pending) == 0 && (b.tail.len() == 0 || b.middleLeft <= 0) {
 		return 0, false
@@ -110,7 +112,7 @@ func (b *Buffer) Flush(atMS uint64) (nextMS uint64, ok bool) {
 	return b.nextFlushMS, true
 }
 
-// Finish frames all remaining output. It is called when the command has ended.
+// Finish turns all remaining output into frames. It is called when the command has ended.
 func (b *Buffer) Finish(atMS uint64) {
 	if b.finished {
 		return
@@ -119,12 +121,12 @@ func (b *Buffer) Finish(atMS uint64) {
 	b.flushPending(atMS)
 	b.flushTail(b.tail.len(), atMS)
 	if b.dropped > 0 {
-		b.addSkip(uint64(b.dropped), atMS)
+		b.addSkipFrame(uint64(b.dropped), atMS)
 		b.dropped = 0
 	}
 }
 
-// refillTokens adds the tokens that have accrued since the last refill, up to middleBurst.
+// refillTokens refills the token bucket that limits the output rate, up to middleBurst.
 func (b *Buffer) refillTokens(atMS uint64) {
 	if atMS > b.lastRefillMS {
 		gain := int64(min(atMS-b.lastRefillMS, 1<<20)) * middleRate
@@ -137,27 +139,27 @@ func (b *Buffer) flushPending(atMS uint64) {
 	if len(b.pending) == 0 {
 		return
 	}
-	b.addOutput(b.pending, b.pendingAtMS)
+	b.addOutputFrame(b.pending, b.pendingAtMS)
 	b.pending = nil
 	b.nextFlushMS = atMS + flushIntervalMS
 }
 
-// flushTail frames the n oldest bytes of the tail buffer, after a skip frame for any bytes that were dropped before
-// them.
+// flushTail turns the n oldest bytes of the ring buffer into frames. If earlier bytes were dropped, it first adds a
+// skip frame that reports the gap.
 func (b *Buffer) flushTail(n int64, atMS uint64) {
 	for n > 0 {
 		if b.dropped > 0 {
-			b.addSkip(uint64(b.dropped), b.tail.writeTime(b.tail.begin))
+			b.addSkipFrame(uint64(b.dropped), b.tail.writeTimeAtOffset(b.tail.begin))
 			b.dropped = 0
 		}
-		data, writtenAtMS, lost := b.tail.consume(min(n, maxFrameSize))
+		data, writtenAtMS, lost := b.tail.takeOldest(min(n, maxFrameSize))
 		b.dropped += lost
 		if len(data) == 0 && lost == 0 {
 			return
 		}
 		n -= int64(len(data)) + lost
 		if len(data) > 0 {
-			b.addOutput(data, writtenAtMS)
+			b.addOutputFrame(data, writtenAtMS)
 			b.nextFlushMS = atMS + flushIntervalMS
 		}
 	}

@@ -12,7 +12,7 @@ import (
 const (
 	maxMemoryBytes = 1 << 20   // payload in memory; any more goes to the spool file
 	maxSpoolBytes  = 256 << 20 // size of the spool file; any more is dropped
-	// mergeThreshold is the number of unacknowledged frames from which small frames are merged. Each frame takes about
+	// mergeThreshold is how many frames must be unacknowledged before small frames are merged. Each frame takes about
 	// 600 bytes in addition to its payload.
 	mergeThreshold = 256
 )
@@ -71,29 +71,29 @@ func (b *frameBuffer) NextSeq() uint64 { return b.nextSeq }
 // AckedSeq returns the lowest sequence number that has not been acknowledged.
 func (b *frameBuffer) AckedSeq() uint64 { return b.ackedSeq }
 
-// addOutput adds data as an output frame, and may retain the slice. If there is no space for the data, it is dropped
-// and counted in a skip frame.
-func (b *frameBuffer) addOutput(data []byte, atMS uint64) {
-	if b.mergeIntoLast(data) {
+// addOutputFrame adds data as an output frame, and may retain the slice. If there is no space, the data is dropped and
+// a skip frame reports its size.
+func (b *frameBuffer) addOutputFrame(data []byte, atMS uint64) {
+	if b.mergeIntoLastFrame(data) {
 		return
 	}
 	f := bufferedFrame{kind: wire.FrameOutput, seq: b.nextSeq, atMS: atMS, covers: 1, size: len(data)}
 	if b.memoryBytes+int64(len(data)) <= b.memoryLimit {
 		f.data = data
 		b.memoryBytes += int64(len(data))
-	} else if !b.spoolFrame(&f, data) {
-		b.assignSeq(uint64(len(data)))
-		b.coverWithSkip(f.seq, atMS, uint64(len(data)))
+	} else if !b.writeFrameToSpool(&f, data) {
+		b.allocateSeq(uint64(len(data)))
+		b.recordDroppedFrame(f.seq, atMS, uint64(len(data)))
 		return
 	}
-	b.assignSeq(uint64(len(data)))
+	b.allocateSeq(uint64(len(data)))
 	b.frames = append(b.frames, f)
 }
 
-// mergeIntoLast appends data to the newest frame if many frames are unacknowledged, and reports whether it did.
-// Otherwise a command that writes a few bytes at a time would fill the memory with frames while no node is reachable. A
-// frame never grows beyond maxFrameSize, and never changes after it was sent.
-func (b *frameBuffer) mergeIntoLast(data []byte) bool {
+// mergeIntoLastFrame appends data to the newest frame if many frames are unacknowledged, and reports whether it did.
+// Without merging, a command that writes a few bytes at a time would fill the memory with frames while no node is
+// reachable. A frame never grows beyond maxFrameSize, and never changes after it was sent.
+func (b *frameBuffer) mergeIntoLastFrame(data []byte) bool {
 	if len(b.frames) < b.mergeThreshold {
 		return false
 	}
@@ -113,16 +113,17 @@ func (b *frameBuffer) mergeIntoLast(data []byte) bool {
 	return true
 }
 
-// addSkip adds a skip frame for size bytes of dropped output.
-func (b *frameBuffer) addSkip(size, atMS uint64) {
+// addSkipFrame adds a frame that reports how many bytes of output were dropped.
+func (b *frameBuffer) addSkipFrame(size, atMS uint64) {
 	f := bufferedFrame{kind: wire.FrameSkip, seq: b.nextSeq, atMS: atMS, covers: 1, skipped: size}
-	b.assignSeq(size)
+	b.allocateSeq(size)
 	b.frames = append(b.frames, f)
 }
 
-// coverWithSkip records that the size bytes of seq, the newest sequence number, were dropped. It extends the last frame
-// if that is an unsent skip frame, and otherwise adds a new one.
-func (b *frameBuffer) coverWithSkip(seq, atMS, size uint64) {
+// recordDroppedFrame records that the newest output frame, with the given sequence number and size in bytes, could not
+// be stored. The gap is reported in a skip frame. If the last stored frame is an unsent skip frame, that one is
+// extended.
+func (b *frameBuffer) recordDroppedFrame(seq, atMS, size uint64) {
 	if len(b.frames) > 0 {
 		last := &b.frames[len(b.frames)-1]
 		if last.kind == wire.FrameSkip && last.seq >= b.sentSeq {
@@ -134,8 +135,8 @@ func (b *frameBuffer) coverWithSkip(seq, atMS, size uint64) {
 	b.frames = append(b.frames, bufferedFrame{kind: wire.FrameSkip, seq: seq, atMS: atMS, covers: 1, skipped: size})
 }
 
-// assignSeq uses up the next sequence number, and records that it represents size bytes.
-func (b *frameBuffer) assignSeq(size uint64) {
+// allocateSeq uses up the next sequence number, and records how many bytes of output the number stands for.
+func (b *frameBuffer) allocateSeq(size uint64) {
 	if size >= 1<<32-1 {
 		if b.largeSizes == nil {
 			b.largeSizes = make(map[uint64]uint64)
@@ -147,9 +148,9 @@ func (b *frameBuffer) assignSeq(size uint64) {
 	b.nextSeq++
 }
 
-// spoolFrame writes data to the spool file, and records its offset in f. It returns false if the spool is full or the
-// disk fails.
-func (b *frameBuffer) spoolFrame(f *bufferedFrame, data []byte) bool {
+// writeFrameToSpool writes a frame's payload to the temporary spool file, and records its offset in f. It returns false
+// if the file is full or the disk fails.
+func (b *frameBuffer) writeFrameToSpool(f *bufferedFrame, data []byte) bool {
 	if b.spool == nil {
 		file, err := b.createTemp()
 		if err != nil {
@@ -201,9 +202,11 @@ func (b *frameBuffer) Ack(nextSeq uint64) {
 	}
 }
 
-// ReadFrame returns the frame for seq, which must be below NextSeq, and the sequence number that follows the frame.
-// If the frame was already discarded, it returns a skip frame that reaches up to the oldest frame that is kept. If the
-// spool file can't be read, it returns a skip frame along with the error.
+// ReadFrame returns the frame with sequence number seq, and the sequence number that follows the frame. seq must be
+// below NextSeq.
+//
+// If the frame was already discarded, the result is a skip frame, which reports a gap up to the oldest frame still
+// kept. If the payload can't be read from disk, the result is a skip frame and an error.
 func (b *frameBuffer) ReadFrame(seq uint64) (wire.Frame, uint64, error) {
 	i := sort.Search(len(b.frames), func(i int) bool { return b.frames[i].seq+b.frames[i].covers > seq })
 	if i == len(b.frames) || b.frames[i].seq > seq {
@@ -211,13 +214,13 @@ func (b *frameBuffer) ReadFrame(seq uint64) (wire.Frame, uint64, error) {
 		if i < len(b.frames) {
 			nextSeq = b.frames[i].seq
 		}
-		return b.skipFrameFor(seq, nextSeq), nextSeq, nil
+		return b.newSkipFrame(seq, nextSeq), nextSeq, nil
 	}
 	f := &b.frames[i]
 	nextSeq := f.seq + f.covers
 	// seq is in the middle of a skip frame, so return only the rest of that.
 	if f.seq < seq {
-		return b.skipFrameFor(seq, nextSeq), nextSeq, nil
+		return b.newSkipFrame(seq, nextSeq), nextSeq, nil
 	}
 	frame := wire.Frame{Kind: f.kind, Seq: f.seq, AtMillis: f.atMS, Data: f.data}
 	if f.kind == wire.FrameSkip {
@@ -226,15 +229,16 @@ func (b *frameBuffer) ReadFrame(seq uint64) (wire.Frame, uint64, error) {
 	} else if f.data == nil && f.size > 0 {
 		frame.Data = make([]byte, f.size)
 		if _, err := b.spool.ReadAt(frame.Data, f.spoolOffset); err != nil {
-			return b.convertToSkip(f), nextSeq, fmt.Errorf("read spool: %w", err)
+			return b.convertToSkipFrame(f), nextSeq, fmt.Errorf("read spool: %w", err)
 		}
 	}
 	b.sentSeq = max(b.sentSeq, nextSeq)
 	return frame, nextSeq, nil
 }
 
-// convertToSkip permanently turns a frame whose payload can't be read from the spool file into a skip frame.
-func (b *frameBuffer) convertToSkip(f *bufferedFrame) wire.Frame {
+// convertToSkipFrame permanently replaces an output frame with a skip frame, which reports the output as omitted. It is
+// used when the payload can't be read from the spool file.
+func (b *frameBuffer) convertToSkipFrame(f *bufferedFrame) wire.Frame {
 	f.kind = wire.FrameSkip
 	f.skipped = uint64(f.size)
 	f.size = 0
@@ -243,8 +247,9 @@ func (b *frameBuffer) convertToSkip(f *bufferedFrame) wire.Frame {
 	return wire.Frame{Kind: wire.FrameSkip, Seq: f.seq, AtMillis: f.atMS, Covers: f.covers, Skipped: f.skipped}
 }
 
-// skipFrameFor returns a skip frame that covers the sequence numbers [seq, endSeq), and marks them as sent.
-func (b *frameBuffer) skipFrameFor(seq, endSeq uint64) wire.Frame {
+// newSkipFrame returns a frame that reports the output with sequence numbers [seq, endSeq) as omitted. It marks those
+// numbers as sent.
+func (b *frameBuffer) newSkipFrame(seq, endSeq uint64) wire.Frame {
 	f := wire.Frame{Kind: wire.FrameSkip, Seq: seq, Covers: endSeq - seq}
 	for n := seq; n < endSeq; n++ {
 		size := uint64(b.sizes[n-1])

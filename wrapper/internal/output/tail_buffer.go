@@ -18,7 +18,7 @@ type tailBuffer struct {
 	marks      []timeMark // when bytes were written, oldest first
 }
 
-// timeMark records when the bytes from an offset on were written.
+// timeMark records the write time of the bytes that start at an offset in the stream.
 type timeMark struct {
 	offset int64
 	atMS   uint64 // since the command started
@@ -43,8 +43,8 @@ func newTailBuffer(capacity int64, createTemp func() (*os.File, error)) (*tailBu
 
 func (b *tailBuffer) len() int64 { return b.end - b.begin }
 
-// write appends p, and returns how many of the oldest bytes were dropped to make space, including bytes of p itself. If
-// writing to the file fails, the whole content is dropped and included in the count.
+// write appends p to the ring, and returns how many of the oldest bytes were dropped to make space. The count may
+// include bytes of p itself. If writing to the file fails, the whole content is dropped and counted.
 func (b *tailBuffer) write(p []byte, atMS uint64) (dropped int64) {
 	b.addTimeMark(atMS)
 	if skip := int64(len(p)) - b.capacity; skip > 0 {
@@ -57,7 +57,7 @@ func (b *tailBuffer) write(p []byte, atMS uint64) (dropped int64) {
 		dropped += excess
 		b.begin += excess
 	}
-	err := b.store(p)
+	err := b.copyIntoRing(p)
 	b.end += int64(len(p))
 	if err != nil {
 		dropped += b.len()
@@ -67,8 +67,8 @@ func (b *tailBuffer) write(p []byte, atMS uint64) (dropped int64) {
 	return dropped
 }
 
-// store copies p to the end of the ring, wrapping around at most once.
-func (b *tailBuffer) store(p []byte) error {
+// copyIntoRing copies p to the end of the ring, wrapping around at most once.
+func (b *tailBuffer) copyIntoRing(p []byte) error {
 	if b.file == nil && int64(len(b.mem)) < b.capacity {
 		b.grow(b.end + int64(len(p)))
 	}
@@ -86,7 +86,8 @@ func (b *tailBuffer) store(p []byte) error {
 	return nil
 }
 
-// grow enlarges mem to hold the offsets below endOffset, up to the buffer's capacity.
+// grow enlarges the in-memory ring so that it can hold the stream up to endOffset. It never exceeds the buffer's
+// capacity.
 func (b *tailBuffer) grow(endOffset int64) {
 	if endOffset <= int64(len(b.mem)) {
 		return
@@ -97,12 +98,12 @@ func (b *tailBuffer) grow(endOffset int64) {
 	b.mem = mem
 }
 
-// consume removes and returns up to n of the oldest bytes, with the time at which the first of them was written. If
-// they can't be read from the file, it returns their count as lost instead.
-func (b *tailBuffer) consume(n int64) (data []byte, atMS uint64, lost int64) {
+// takeOldest removes and returns up to n of the oldest bytes, with the time at which the first byte was written. If the
+// file can't be read, it returns no data, and lost is the number of bytes removed.
+func (b *tailBuffer) takeOldest(n int64) (data []byte, atMS uint64, lost int64) {
 	n = min(n, b.len())
 	data = make([]byte, n)
-	atMS = b.writeTime(b.begin)
+	atMS = b.writeTimeAtOffset(b.begin)
 	for copied := int64(0); copied < n; {
 		pos := (b.begin + copied) % b.capacity
 		part := data[copied:min(n, copied+b.capacity-pos)]
@@ -128,8 +129,8 @@ func (b *tailBuffer) addTimeMark(atMS uint64) {
 	b.marks = append(b.marks, timeMark{b.end, atMS})
 }
 
-// writeTime returns when the byte at offset was written. That byte must still be in the buffer.
-func (b *tailBuffer) writeTime(offset int64) uint64 {
+// writeTimeAtOffset returns when the byte at offset was written. That byte must still be in the buffer.
+func (b *tailBuffer) writeTimeAtOffset(offset int64) uint64 {
 	var atMS uint64
 	for _, m := range b.marks {
 		if m.offset > offset {

@@ -94,7 +94,8 @@ func IsAlive(pid int, startTime uint64) bool {
 	return startTime == 0 || stat.StartTime == startTime
 }
 
-// SessionGroups returns the process groups in a session that have at least one process that is not a zombie.
+// SessionGroups returns the IDs of the live process groups in a process session. A group that contains only zombies is
+// not live.
 func SessionGroups(session int) []int {
 	dir, err := os.Open("/proc")
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// diskReserve is the path of a directory with old files that each still occupy a disk block. When the disk is full, the
-// wrapper reuses them for lock files and journal entries, so that a job that frees up space can still start.
+// diskReserve is the path of a directory of spare files, each of which occupies a disk block. When the disk is full,
+// the wrapper reuses these files as lock files and journal entries, so that a job that frees up space can still start.
 type diskReserve string
 
 // maxReserveFiles is the number of files that a diskReserve keeps. A running command uses one or two.
@@ -21,8 +21,9 @@ func (r diskReserve) filePath(n int) string {
 	return filepath.Join(string(r), fmt.Sprintf("spare-%d", n))
 }
 
-// moveTo moves a file from the reserve to path, which must not exist. It returns ENOSPC if the reserve is empty.
-func (r diskReserve) moveTo(path string) error {
+// moveSpareFileTo moves a file from the reserve to path, which must not exist. It returns ENOSPC if the reserve is
+// empty.
+func (r diskReserve) moveSpareFileTo(path string) error {
 	for n := range maxReserveFiles {
 		if err := renameNoReplace(r.filePath(n), path); !errors.Is(err, fs.ErrNotExist) {
 			return err

@@ -16,8 +16,8 @@ import (
 )
 
 // Entry is the journal's record of a command that may be running. It has enough information to find the command after
-// its wrapper has died. It does not include the secret, so that reading the journal does not allow anyone to report for
-// the run.
+// the command's wrapper has died. The wrapper's secret is left out, so that a reader of the journal can't send updates
+// for the run.
 type Entry struct {
 	Run     string `json:"run"`
 	RunNum  uint64 `json:"run_num"`
@@ -34,9 +34,9 @@ type Entry struct {
 
 // Journal records on disk which commands may be running.
 type Journal interface {
-	// Write stores e. The entry is durable if Write returns nil.
+	// Write stores an entry. The entry is durable if Write returns nil.
 	Write(entry Entry) error
-	// Remove deletes e, after its command has ended or failed to start.
+	// Remove deletes an entry, after its command has ended or failed to start.
 	Remove(entry Entry) error
 	// Orphans returns the entries of commands that are still running although their wrapper has died.
 	Orphans() ([]Entry, error)
@@ -83,7 +83,7 @@ func (j *FileJournal) Write(entry Entry) error {
 	}
 	err = fileutil.WriteAtomic(j.entryPath(entry), encoded)
 	if errors.Is(err, unix.ENOSPC) {
-		err = j.writeFromReserve(j.entryPath(entry), encoded)
+		err = j.writeUsingSpareFile(j.entryPath(entry), encoded)
 	}
 	if err != nil {
 		return fmt.Errorf("write journal: %w", err)
@@ -91,10 +91,11 @@ func (j *FileJournal) Write(entry Entry) error {
 	return nil
 }
 
-// writeFromReserve is like fileutil.WriteAtomic, but reuses a file from the disk reserve instead of creating one.
-func (j *FileJournal) writeFromReserve(path string, data []byte) error {
+// writeUsingSpareFile writes data to path atomically, even on a full disk. It reuses a file from the disk reserve
+// instead of creating one.
+func (j *FileJournal) writeUsingSpareFile(path string, data []byte) error {
 	tempPath := path + ".new"
-	if err := j.reserve.moveTo(tempPath); err != nil {
+	if err := j.reserve.moveSpareFileTo(tempPath); err != nil {
 		return err
 	}
 	defer os.Remove(tempPath) // does nothing after a successful rename

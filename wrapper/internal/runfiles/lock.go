@@ -21,8 +21,8 @@ const (
 	lockRetryInterval = 50 * time.Millisecond
 )
 
-// ErrSameRun reports that another wrapper for the same run and machine holds the lock, because the launcher started
-// two.
+// ErrSameRun reports that the lock is held by another wrapper for the same run and machine. This happens if the
+// launcher started two wrappers.
 var ErrSameRun = errors.New("lock is held by the same run")
 
 // errLockHeld reports that one attempt to acquire a lock found it held.
@@ -61,21 +61,23 @@ type LockRequest struct {
 // process dies. A lock file without an flock is honored only while the process with its PID is alive.
 type fileLocker struct {
 	dir       string // directory of the default lock files
-	guardPath string // set if dir is world-writable and the wrapper is root; see openRootLock
+	guardPath string // set if dir is world-writable and the wrapper is root; see openRootOnlyLockFile
 	// reserve provides a lock file when the disk is full.
 	reserve diskReserve
 }
 
-// NewFileLocker returns a Locker that keeps the jobs' default lock files in dir. If dir is world-writable and the
-// wrapper is root, guardPath must name a file that only root can open, and otherwise be empty. When the disk is full,
-// the Locker reuses the old files that journal has kept.
+// NewFileLocker returns a Locker that keeps the jobs' default lock files in dir. When the disk is full, the Locker
+// reuses the journal's spare files.
+//
+// If dir is world-writable and the wrapper is root, guardPath must name a file that only root can open. In all other
+// cases, guardPath must be empty.
 func NewFileLocker(dir, guardPath string, journal *FileJournal) Locker {
 	return fileLocker{dir: dir, guardPath: guardPath, reserve: journal.reserve}
 }
 
 // Acquire implements Locker.
 func (l fileLocker) Acquire(ctx context.Context, req LockRequest) (func(), error) {
-	path, fallback, open := l.locate(req)
+	path, fallback, open := l.resolveLockPath(req)
 	stat, err := procfs.ReadStat(os.Getpid())
 	if err != nil {
 		return nil, fmt.Errorf("read own start time: %w", err)
@@ -86,25 +88,25 @@ func (l fileLocker) Acquire(ctx context.Context, req LockRequest) (func(), error
 	keepFile := false
 	if req.Path != "" {
 		open = func(path string) (f *os.File, err error) {
-			f, keepFile, err = openNamedLock(path)
+			f, keepFile, err = openCustomLockFile(path)
 			return f, err
 		}
 	}
 	for {
 		f, other, err := tryLock(open, path, self)
-		if errors.Is(err, unix.ENOSPC) && l.reserve.moveTo(path) == nil {
+		if errors.Is(err, unix.ENOSPC) && l.reserve.moveSpareFileTo(path) == nil {
 			remove = l.reserve.recycle
 			continue
 		}
 		if err != nil && !errors.Is(err, errLockHeld) && fallback != "" {
 			path = fallback
-			open = openLock
+			open = openLockFile
 			fallback = ""
 			continue
 		}
 		if err == nil && fallback != "" {
 			if owner, held := flockOwner(fallback); held {
-				unlock(path, f, self, remove)
+				releaseLockFile(path, f, self, remove)
 				other = owner
 				err = errLockHeld
 			}
@@ -117,7 +119,7 @@ func (l fileLocker) Acquire(ctx context.Context, req LockRequest) (func(), error
 				remove = func(string) error { return f.Truncate(0) }
 			}
 			stopTouching := touchPeriodically(path, path+ownerFileSuffix)
-			return func() { stopTouching(); unlock(path, f, self, remove) }, nil
+			return func() { stopTouching(); releaseLockFile(path, f, self, remove) }, nil
 		case other.run == self.run && other.machine == self.machine:
 			return nil, fmt.Errorf("lock %s: %w", path, ErrSameRun)
 		case time.Now().After(deadline):
@@ -131,18 +133,19 @@ func (l fileLocker) Acquire(ctx context.Context, req LockRequest) (func(), error
 	}
 }
 
-// locate returns the path of the requested lock, and the function that opens it. If the wrapper is root, fallback is
-// the path to use when no file can be created in /tmp. That directory may be full or read-only, and the job may be the
-// one that frees up space.
-func (l fileLocker) locate(req LockRequest) (path, fallback string, open func(path string) (*os.File, error)) {
+// resolveLockPath returns the path of the requested lock file, and the function that opens the file.
+//
+// If the wrapper is root, it also returns a fallback path, for when no file can be created in /tmp. That directory may
+// be full or read-only, and the job may be the one that frees up space.
+func (l fileLocker) resolveLockPath(req LockRequest) (path, fallback string, open func(path string) (*os.File, error)) {
 	if req.Path != "" {
-		return req.Path, "", openLock
+		return req.Path, "", openLockFile
 	}
 	name := "sp_wrapper_" + fileutil.SafeName(req.Job) + ".lock"
 	if l.guardPath == "" {
-		return filepath.Join(l.dir, name), "", openLock
+		return filepath.Join(l.dir, name), "", openLockFile
 	}
-	openGuarded := func(path string) (*os.File, error) { return openRootLock(path, l.guardPath) }
+	openGuarded := func(path string) (*os.File, error) { return openRootOnlyLockFile(path, l.guardPath) }
 	return filepath.Join(l.dir, name), filepath.Join(filepath.Dir(l.guardPath), name), openGuarded
 }
 
@@ -175,9 +178,9 @@ func flockOwner(path string) (lockOwner, bool) {
 
 const lockOpenFlags = unix.O_RDWR | unix.O_NOFOLLOW | unix.O_CLOEXEC | unix.O_NONBLOCK
 
-// openLock opens or creates a lock file, and never follows a symlink. It uses O_CREAT only if the file does not exist,
-// because in a sticky directory the kernel may reject that flag for another user's file.
-func openLock(path string) (*os.File, error) {
+// openLockFile opens or creates a lock file, and never follows a symlink. It uses O_CREAT only if the file does not
+// exist, because in a sticky directory the kernel may reject that flag for another user's file.
+func openLockFile(path string) (*os.File, error) {
 	f, _, err := openOrCreate(path)
 	return f, err
 }
@@ -196,9 +199,9 @@ func openOrCreate(path string) (f *os.File, created bool, err error) {
 	return nil, false, fmt.Errorf("open: the file keeps being created and deleted")
 }
 
-// claimLock locks the open file f and writes the PID of self to it. If the lock is held, it returns the owner and
-// errLockHeld.
-func claimLock(f *os.File, path string, self lockOwner) (lockOwner, error) {
+// claimLock locks the open file f and writes the claimant's PID to it. If the lock is already held, it returns the
+// current owner and errLockHeld.
+func claimLock(f *os.File, path string, claimant lockOwner) (lockOwner, error) {
 	err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
 		return readLockOwner(f, path), errLockHeld
@@ -218,24 +221,25 @@ func claimLock(f *os.File, path string, self lockOwner) (lockOwner, error) {
 		return lockOwner{}, errLockHeld
 	}
 	other := readLockOwner(f, path)
-	if other.pid != 0 && other.pid != self.pid && procfs.IsAlive(other.pid, other.startTime) {
+	if other.pid != 0 && other.pid != claimant.pid && procfs.IsAlive(other.pid, other.startTime) {
 		return other, errLockHeld
 	}
 	// If the disk is too full for the PID, the flock alone has to do. Truncate only after writing, so that the file
 	// keeps a disk block that it already has.
-	n, err := f.WriteAt(fmt.Appendf(nil, "%d\n", self.pid), 0)
+	n, err := f.WriteAt(fmt.Appendf(nil, "%d\n", claimant.pid), 0)
 	if err != nil && !errors.Is(err, unix.ENOSPC) {
 		return lockOwner{}, fmt.Errorf("write: %w", err)
 	}
 	if err := f.Truncate(int64(n)); err != nil {
 		return lockOwner{}, fmt.Errorf("truncate: %w", err)
 	}
-	self.writeOwnerFile(path)
-	return self, nil
+	claimant.writeOwnerFile(path)
+	return claimant, nil
 }
 
-// unlock removes the lock file and the owner file if they still belong to self, and then releases the flock.
-func unlock(path string, f *os.File, self lockOwner, remove func(string) error) {
+// releaseLockFile releases the flock on f. It first removes the lock file and the owner file, if they still belong to
+// this owner.
+func releaseLockFile(path string, f *os.File, self lockOwner, remove func(string) error) {
 	if owner, _ := readOwnerFile(path); owner == self {
 		os.Remove(path + ownerFileSuffix)
 	}

@@ -18,10 +18,12 @@ var errNotLockFile = errors.New(
 // maxLockFileSize is the size limit of a lock file, in bytes. It is ample for a PID and some white space.
 const maxLockFileSize = 64
 
-// openNamedLock opens or creates the file that a job's lockfile setting names. It rejects a file that contains anything
-// but a PID. keepFile is true if the file already existed and was empty. Other programs may lock such a file too, so it
-// must not be removed afterwards.
-func openNamedLock(path string) (f *os.File, keepFile bool, err error) {
+// openCustomLockFile opens or creates the file named by a job's lockfile setting. It rejects a file that contains
+// anything but a PID.
+//
+// keepFile is true if the file already existed and was empty. Other programs may lock that file too, so the caller must
+// not remove it.
+func openCustomLockFile(path string) (f *os.File, keepFile bool, err error) {
 	f, created, err := openOrCreate(path)
 	if err != nil || created {
 		return f, false, err
@@ -47,8 +49,8 @@ func isLockFileContent(text []byte) bool {
 // in /tmp that are a few days old, and the next run would then find no lock.
 const touchInterval = time.Hour
 
-// touchPeriodically starts a goroutine that updates the timestamps of the files every touchInterval. stop ends the
-// goroutine and waits for it.
+// touchPeriodically starts a goroutine that updates the timestamps of the files every touchInterval. The returned
+// function ends the goroutine and waits for it.
 func touchPeriodically(paths ...string) (stop func()) {
 	quit := make(chan struct{})
 	done := make(chan struct{})

@@ -19,14 +19,15 @@ type lockOwner struct {
 	startTime uint64 // of the process, in clock ticks since boot; 0 if unknown
 }
 
-// ownerFileSuffix is appended to a lock file's path to name its owner file, which stores the whole lockOwner. The lock
-// file itself can hold only the PID, because the Python Saltpeter's wrapper parses all of it as a PID. Locks also work
-// without an owner file.
+// ownerFileSuffix is appended to a lock file's path to name its owner file, which stores all fields of a lockOwner. The
+// lock file itself can hold only the PID, because the Python Saltpeter's wrapper parses the whole content as a PID.
+// Locks also work without an owner file.
 const ownerFileSuffix = ".holder"
 
-// readLockOwner returns the owner of the lock file f at path, or the zero value if f holds no PID. It trusts the owner
-// file only if that has the same PID and belongs to the same user as f. Otherwise the owner file may be left over from
-// a dead wrapper, or forged.
+// readLockOwner returns the owner of the lock file f at path, or the zero value if f holds no PID.
+//
+// Details other than the PID come from the separate owner file, which may be forged or left over from a dead wrapper.
+// So they are used only if both files have the same PID and belong to the same user.
 func readLockOwner(f *os.File, path string) lockOwner {
 	var owner lockOwner
 	text, _ := io.ReadAll(io.NewSectionReader(f, 0, 64))
@@ -60,8 +61,9 @@ func (o lockOwner) writeOwnerFile(path string) {
 	}
 }
 
-// canReplaceOwnerFile reports whether the file at path may be replaced: it looks like an owner file, or it can't be
-// opened, as when it is a symlink or does not exist.
+// canReplaceOwnerFile reports whether a new owner file may replace the file at path. That is allowed if the existing
+// content looks like an owner file. It is also allowed if path can't be opened, for example because it is a symlink or
+// does not exist.
 func canReplaceOwnerFile(path string) bool {
 	f, err := os.OpenFile(path, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {

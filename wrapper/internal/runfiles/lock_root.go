@@ -13,12 +13,12 @@ import (
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
-// openRootLock opens or creates a lock file that only root can lock, in a world-writable directory such as /tmp. It
-// replaces anything that another user has put at path, because that could keep root's jobs from running.
+// openRootOnlyLockFile opens or creates a lock file that only root can lock, in a world-writable directory such as
+// /tmp. Anything that another user has put at path is replaced, because it could keep root's jobs from running.
 //
-// guardPath is a file that only root can open. It is locked during the call, so that no other wrapper creates a lock
-// file that this one could mistake for another user's.
-func openRootLock(path, guardPath string) (*os.File, error) {
+// guardPath names a file that only root can open, which is locked during the call. Otherwise another wrapper could
+// create a lock file at the same time, and this wrapper could mistake it for another user's file.
+func openRootOnlyLockFile(path, guardPath string) (*os.File, error) {
 	guard, err := os.OpenFile(guardPath, unix.O_RDWR|unix.O_CREAT|unix.O_CLOEXEC, 0o600)
 	if err != nil {
 		return nil, err

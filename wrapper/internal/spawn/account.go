@@ -17,8 +17,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/bounded"
 )
 
-// maxLookupOutput limits the output of getent and id, in bytes. It is enough for the 65,536 groups that Linux allows.
-const maxLookupOutput = 1 << 20
+// maxUserLookupBytes limits the output of the getent and id commands. It is enough for the 65,536 groups that Linux
+// allows.
+const maxUserLookupBytes = 1 << 20
 
 // account is the user that a command runs as.
 type account struct {
@@ -31,8 +32,8 @@ type account struct {
 	NeedsSwitch bool   `json:"switch"` // the wrapper itself runs as a different user
 }
 
-// lookupTimeout limits how long a directory service, such as LDAP, may take to look up a user.
-const lookupTimeout = 10 * time.Second
+// userLookupTimeout limits how long a directory service, such as LDAP, may take to look up a user.
+const userLookupTimeout = 10 * time.Second
 
 // lookupAccount returns the account of the named user. It returns nil for an empty name, which means that the command
 // runs as the wrapper's own user.
@@ -40,7 +41,7 @@ func lookupAccount(ctx context.Context, name string) (*account, error) {
 	if name == "" {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, userLookupTimeout)
 	defer cancel()
 	line, err := lookupPasswdEntry(ctx, name)
 	if err != nil {
@@ -70,8 +71,8 @@ func lookupAccount(ctx context.Context, name string) (*account, error) {
 	return acct, err
 }
 
-// lookupPasswdEntry returns a user's line from /etc/passwd. It falls back to getent, which also queries directory
-// services such as LDAP that a static binary can't query itself.
+// lookupPasswdEntry returns a user's line from /etc/passwd. If the user is not listed there, it runs getent, because a
+// static binary can't query directory services such as LDAP itself.
 func lookupPasswdEntry(ctx context.Context, name string) (string, error) {
 	if strings.ContainsAny(name, ":\n\x00") || strings.HasPrefix(name, "-") {
 		return "", fmt.Errorf("look up user %q: malformed name", name)
@@ -84,7 +85,7 @@ func lookupPasswdEntry(ctx context.Context, name string) (string, error) {
 			}
 		}
 	}
-	out, err := bounded.Output(exec.CommandContext(ctx, "getent", "passwd", name), maxLookupOutput)
+	out, err := bounded.Output(exec.CommandContext(ctx, "getent", "passwd", name), maxUserLookupBytes)
 	if err != nil || len(out) == 0 {
 		return "", fmt.Errorf("look up user %q: %w", name, user.UnknownUserError(name))
 	}
@@ -92,10 +93,11 @@ func lookupPasswdEntry(ctx context.Context, name string) (string, error) {
 	return line, nil
 }
 
-// lookupGroups returns the groups that initgroups(3) would set. If running id fails, it uses the local group file.
+// lookupGroups returns the IDs of the user's groups, as initgroups(3) would set them. It runs the id command, and falls
+// back to the local group file.
 func lookupGroups(ctx context.Context, acct *account) ([]int, error) {
 	var ids []string
-	out, err := bounded.Output(exec.CommandContext(ctx, "id", "-G", acct.Name), maxLookupOutput)
+	out, err := bounded.Output(exec.CommandContext(ctx, "id", "-G", acct.Name), maxUserLookupBytes)
 	if err == nil {
 		ids = strings.Fields(string(out))
 	} else {

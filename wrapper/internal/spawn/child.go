@@ -28,9 +28,9 @@ const (
 )
 
 // RunChild is the main function of the child process. It waits for its parameters on the control pipe, and then
-// replaces itself with the command. It returns an exit code only if the command was not executed. now must return
-// CLOCK_BOOTTIME.
-func RunChild(now func() time.Duration) int {
+// replaces itself with the command. It returns an exit code only if the command was not executed. bootTime must return
+// the current CLOCK_BOOTTIME.
+func RunChild(bootTime func() time.Duration) int {
 	CloseExtraFilesOnExec()
 	status := os.NewFile(childStatusFD, "status")
 	control := os.NewFile(childControlFD, "control")
@@ -40,7 +40,7 @@ func RunChild(now func() time.Duration) int {
 	if err != nil || json.Unmarshal(encoded, &params) != nil {
 		return 0 // the parent canceled the start, or died
 	}
-	err = execCommand(params, now, status)
+	err = execCommand(params, bootTime, status)
 	text := err.Error()
 	if errors.Is(err, ErrTooLate) {
 		text = statusTooLate
@@ -49,9 +49,9 @@ func RunChild(now func() time.Duration) int {
 	return 1
 }
 
-// CloseExtraFilesOnExec marks all file descriptors except stdin, stdout and stderr as close-on-exec. The wrapper's
-// callers sometimes leak descriptors. Also, if a command inherited the status pipe, the parent would never see it
-// start.
+// CloseExtraFilesOnExec marks all file descriptors except stdin, stdout and stderr as close-on-exec. This drops
+// descriptors that the wrapper's callers have leaked. It also keeps a command from inheriting the status pipe, whose
+// closing tells the parent that the command has started.
 func CloseExtraFilesOnExec() {
 	syscall.CloseOnExec(childStatusFD)
 	fds, err := os.ReadDir("/proc/self/fd")
@@ -65,9 +65,10 @@ func CloseExtraFilesOnExec() {
 	}
 }
 
-// execCommand resets the OOM score, sets the limits, user and directory, reports that it is ready, and executes the
-// command. It checks the deadline as the very last step before the exec. It returns only on failure.
-func execCommand(params execParams, now func() time.Duration, status io.Writer) error {
+// execCommand replaces the calling process with the command, and returns only on failure. It first sets the OOM score,
+// limits, user and directory, and tells the parent that it is ready. The deadline is checked as the very last step
+// before the exec.
+func execCommand(params execParams, bootTime func() time.Duration, status io.Writer) error {
 	if params.OOMScore != "" {
 		// A wrong OOM score must not prevent the run.
 		_ = os.WriteFile(oomScorePath, []byte(params.OOMScore), 0)
@@ -87,7 +88,7 @@ func execCommand(params execParams, now func() time.Duration, status io.Writer) 
 	if _, err := io.WriteString(status, statusReady); err != nil {
 		return fmt.Errorf("tell that it is ready: %w", err)
 	}
-	if now() > params.Deadline {
+	if bootTime() > params.Deadline {
 		return ErrTooLate
 	}
 	err := syscall.Exec(params.Argv[0], params.Argv, params.Env)

@@ -56,7 +56,8 @@ type Process interface {
 	Close()
 }
 
-// ErrTooLate is returned by [Process.Exec] when too much time has passed since the start request.
+// ErrTooLate is returned by [Process.Exec] when too much time has passed since the wrapper requested permission to
+// start the command.
 var ErrTooLate = errors.New("the grant expired before the command could start")
 
 // execParams describes how to execute a command. A child receives it as JSON on its control pipe.
@@ -98,7 +99,8 @@ func (s *rawStrings) UnmarshalJSON(b []byte) error {
 
 // LocalExecutor is the Executor that runs commands as processes on this machine.
 type LocalExecutor struct {
-	// ChildCommand is the path and argv of a program that calls RunChild. It is used if ptrace is not.
+	// ChildCommand is the path and argv of a program that calls RunChild. It is used when a command can't be suspended
+	// with ptrace.
 	ChildCommand []string
 	// Env is the environment that commands inherit.
 	Env []string
@@ -111,16 +113,18 @@ type LocalExecutor struct {
 	unitReady <-chan struct{}
 }
 
-// NewLocalExecutor returns the executor for a detached wrapper. It also changes the calling process, so it must be
-// called only once: it lowers the OOM score, and starts moving the process to its own systemd unit, whose name
-// includes launch. saltKeyPath is the path of the minion's private key, which locates Salt's configuration, or "".
-func NewLocalExecutor(ctx context.Context, launch, saltKeyPath string, log *slog.Logger) *LocalExecutor {
+// NewLocalExecutor returns the executor for a detached wrapper. It must be called only once, because it also lowers the
+// OOM score of the calling process and starts moving that process to its own systemd unit.
+//
+// launchID becomes part of the unit's name. saltKeyPath is the path of the minion's private key, or "". It is used to
+// locate Salt's configuration.
+func NewLocalExecutor(ctx context.Context, launchID, saltKeyPath string, log *slog.Logger) *LocalExecutor {
 	return &LocalExecutor{
 		ChildCommand:  selfChildCommand(),
 		Env:           withUTF8Locale(os.Environ()),
 		usePtrace:     true,
 		oomScore:      lowerOOMScore(),
-		unitReady:     moveToOwnUnit(ctx, launch, log),
+		unitReady:     moveToOwnSystemdUnit(ctx, launchID, log),
 		saltConfigDir: saltConfigDirForKey(saltKeyPath),
 	}
 }
@@ -158,7 +162,7 @@ func (e *LocalExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec
 	for name, value := range secrets {
 		params.Env = append(params.Env, name+"="+value)
 	}
-	if params.Limits, err = processRlimits(spec.Limits); err != nil {
+	if params.Limits, err = rlimitsFromJobLimits(spec.Limits); err != nil {
 		return nil, err
 	}
 	if spec.Cwd == "" {
@@ -177,7 +181,8 @@ func (e *LocalExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec
 	return maskSecrets(p, secrets), nil
 }
 
-// startProcess starts the process that will run the command. It tries ptrace first, and falls back to a child.
+// startProcess starts the process that will run the command, and keeps it waiting. It tries to suspend the command with
+// ptrace first, and falls back to a waiting copy of the wrapper.
 func (e *LocalExecutor) startProcess(params execParams) (Process, error) {
 	if e.usePtrace {
 		if p, err := e.startSuspended(params); err == nil {
@@ -185,13 +190,13 @@ func (e *LocalExecutor) startProcess(params execParams) (Process, error) {
 		}
 	}
 	// The child also reports exactly what is wrong with the user, directory or limits.
-	return e.startChild(params)
+	return e.startWaitingChild(params)
 }
 
-// startChild starts a copy of the wrapper that waits to execute the command. The child reads its execParams from file
-// descriptor 3, and writes its status to file descriptor 4.
-func (e *LocalExecutor) startChild(params execParams) (Process, error) {
-	p := &process{params: params}
+// startWaitingChild starts a copy of the wrapper that waits to execute the command. The child reads its execParams from
+// file descriptor 3, and writes its status to file descriptor 4.
+func (e *LocalExecutor) startWaitingChild(params execParams) (Process, error) {
+	p := &localProcess{params: params}
 	var childFiles [4]*os.File // stdin, output, control, status
 	defer func() {
 		for _, f := range childFiles {
@@ -230,8 +235,8 @@ func (e *LocalExecutor) startChild(params execParams) (Process, error) {
 
 // newOutputPipe returns a pipe for a command's output.
 //
-// The pipe is world-writable, because opening /dev/stderr reopens it and checks its mode. That must work for the job's
-// user, and for any user that the command switches to. A process that doesn't already have the pipe can't reach it.
+// The pipe is world-writable so that the command can open /dev/stderr as any user: that reopens the pipe and checks its
+// mode. Processes that have not inherited the pipe still can't reach it.
 func newOutputPipe() (reader, writer *os.File, err error) {
 	if reader, writer, err = os.Pipe(); err != nil {
 		return nil, nil, err
@@ -240,10 +245,14 @@ func newOutputPipe() (reader, writer *os.File, err error) {
 	return reader, writer, nil
 }
 
-// commandEnv returns the command's environment. Its sources are, from lowest to highest priority: base without the
-// wrapper's internal variables, the user's account, the variables that every job gets, and the job's own env.
-func commandEnv(base []string, spec *saltpeter.CommandSpec, acct *account) []string {
-	vars := make(map[string]string, len(base)+len(spec.Env)+10)
+// commandEnv returns the command's environment. Later sources in this list override earlier ones:
+//
+//   - the inherited environment, without the wrapper's internal variables
+//   - the variables of the user's account, such as HOME
+//   - the variables that every job gets
+//   - the job's own env setting
+func commandEnv(inheritedEnv []string, spec *saltpeter.CommandSpec, acct *account) []string {
+	vars := make(map[string]string, len(inheritedEnv)+len(spec.Env)+10)
 	var order []string
 	set := func(name, value string) {
 		if _, ok := vars[name]; !ok {
@@ -251,7 +260,7 @@ func commandEnv(base []string, spec *saltpeter.CommandSpec, acct *account) []str
 		}
 		vars[name] = value
 	}
-	for _, entry := range base {
+	for _, entry := range inheritedEnv {
 		name, value, _ := strings.Cut(entry, "=")
 		if !isWrapperVariable(name) {
 			set(name, value)
@@ -294,8 +303,8 @@ func isWrapperVariable(name string) bool {
 	return false
 }
 
-// process is the Process that LocalExecutor returns.
-type process struct {
+// localProcess is the Process that LocalExecutor returns.
+type localProcess struct {
 	params    execParams
 	proc      *os.Process
 	startTime uint64
@@ -305,12 +314,12 @@ type process struct {
 	suspended *suspendedExec // set instead of control and status if ptrace is used
 }
 
-func (p *process) PID() int      { return p.proc.Pid }
-func (p *process) Start() uint64 { return p.startTime }
+func (p *localProcess) PID() int      { return p.proc.Pid }
+func (p *localProcess) Start() uint64 { return p.startTime }
 
 // Exec implements Process. If the child reported that it was ready and wrote nothing more, it either executed the
 // command or was killed at that very moment. The two cases look the same, so both count as started.
-func (p *process) Exec(deadline time.Duration) error {
+func (p *localProcess) Exec(deadline time.Duration) error {
 	if p.suspended != nil {
 		return p.suspended.exec(deadline)
 	}
@@ -336,13 +345,13 @@ func (p *process) Exec(deadline time.Duration) error {
 }
 
 // Read implements Process.
-func (p *process) Read(b []byte) (int, error) { return p.out.Read(b) }
+func (p *localProcess) Read(b []byte) (int, error) { return p.out.Read(b) }
 
 // StopReading implements Process.
-func (p *process) StopReading() { _ = p.out.SetReadDeadline(time.Unix(1, 0)) }
+func (p *localProcess) StopReading() { _ = p.out.SetReadDeadline(time.Unix(1, 0)) }
 
 // ReadRest implements Process.
-func (p *process) ReadRest(b []byte) (int, error) {
+func (p *localProcess) ReadRest(b []byte) (int, error) {
 	raw, err := p.out.SyscallConn()
 	if err != nil {
 		return 0, fmt.Errorf("read rest: %w", err)
@@ -364,7 +373,7 @@ func (p *process) ReadRest(b []byte) (int, error) {
 }
 
 // Wait implements Process.
-func (p *process) Wait() {
+func (p *localProcess) Wait() {
 	for {
 		err := unix.Waitid(unix.P_PID, p.proc.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil)
 		if !errors.Is(err, unix.EINTR) {
@@ -375,7 +384,7 @@ func (p *process) Wait() {
 
 // SignalAll implements Process. It signals every process group in the command's session, because shell job control and
 // timeout(1) create additional groups.
-func (p *process) SignalAll(sig syscall.Signal) {
+func (p *localProcess) SignalAll(sig syscall.Signal) {
 	_ = syscall.Kill(-p.proc.Pid, sig)
 	for _, group := range procfs.SessionGroups(p.proc.Pid) {
 		if group != p.proc.Pid {
@@ -385,10 +394,10 @@ func (p *process) SignalAll(sig syscall.Signal) {
 }
 
 // AnyAlive implements Process.
-func (p *process) AnyAlive() bool { return len(procfs.SessionGroups(p.proc.Pid)) > 0 }
+func (p *localProcess) AnyAlive() bool { return len(procfs.SessionGroups(p.proc.Pid)) > 0 }
 
 // Reap implements Process.
-func (p *process) Reap() syscall.WaitStatus {
+func (p *localProcess) Reap() syscall.WaitStatus {
 	state, err := p.proc.Wait()
 	if err != nil {
 		return 0
@@ -398,7 +407,7 @@ func (p *process) Reap() syscall.WaitStatus {
 }
 
 // Close implements Process.
-func (p *process) Close() {
+func (p *localProcess) Close() {
 	if p.suspended != nil {
 		p.suspended.close()
 	}

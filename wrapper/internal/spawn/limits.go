@@ -39,9 +39,9 @@ type rlimit struct {
 	Value uint64 `json:"most"`
 }
 
-// processRlimits returns the per-process limits among a job's limits, sorted by name. It omits memory and cpus, which
-// applyCgroupLimits sets.
-func processRlimits(limits saltpeter.Limits) (rlimits []rlimit, err error) {
+// rlimitsFromJobLimits returns the per-process limits among a job's limits, sorted by name. The "memory" and "cpus"
+// limits are omitted, because applyCgroupLimits sets them.
+func rlimitsFromJobLimits(limits saltpeter.Limits) (rlimits []rlimit, err error) {
 	for _, name := range slices.Sorted(maps.Keys(limits)) {
 		if name == saltpeter.LimitMemory || name == saltpeter.LimitCPUs {
 			continue
@@ -87,12 +87,12 @@ func applyCgroupLimits(ctx context.Context, pid int, spec *saltpeter.CommandSpec
 	if _, err := os.Stat(systemdDir); err != nil {
 		return errors.New("limits for memory and cpus need systemd, which is not running here")
 	}
-	ctx, cancel := context.WithTimeout(ctx, unitTimeout)
+	ctx, cancel := context.WithTimeout(ctx, systemdUnitTimeout)
 	defer cancel()
 	unit := commandUnitName(spec.Run, pid)
-	out, err := startUnit(ctx, unit, strconv.Itoa(pid), properties...)
+	out, err := startSystemdScope(ctx, unit, strconv.Itoa(pid), properties...)
 	if err == nil {
-		err = awaitUnit(ctx, strconv.Itoa(pid), unit)
+		err = awaitProcessInUnit(ctx, strconv.Itoa(pid), unit)
 	}
 	if err != nil {
 		return fmt.Errorf("set limits for memory and cpus: %w: %s", err, bytes.TrimSpace(out))
@@ -101,24 +101,24 @@ func applyCgroupLimits(ctx context.Context, pid int, spec *saltpeter.CommandSpec
 		if _, limited := spec.Limits[name]; !limited {
 			continue
 		}
-		if err := awaitController(ctx, pid, unit, controller); err != nil {
+		if err := awaitCgroupController(ctx, pid, unit, controller); err != nil {
 			return fmt.Errorf("set limit %s: %w", name, err)
 		}
 	}
 	return nil
 }
 
-// controllerTimeout is how long systemd may take to move a process in all cgroup hierarchies, on systems that have a
-// separate hierarchy for each controller.
-const controllerTimeout = 500 * time.Millisecond
+// cgroupControllerTimeout is how long systemd may take to move a process in all cgroup hierarchies, on systems that
+// have a separate hierarchy for each controller.
+const cgroupControllerTimeout = 500 * time.Millisecond
 
-// awaitController waits until the kernel enforces the limits of a cgroup controller on the process.
-func awaitController(ctx context.Context, pid int, unit, controller string) error {
-	ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
+// awaitCgroupController waits until the kernel enforces the limits of a cgroup controller on the process.
+func awaitCgroupController(ctx context.Context, pid int, unit, controller string) error {
+	ctx, cancel := context.WithTimeout(ctx, cgroupControllerTimeout)
 	defer cancel()
 	for {
 		cgroups, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
-		if err != nil || controllerEnforced(string(cgroups), unit, controller, "/sys/fs/cgroup") {
+		if err != nil || isCgroupLimitEnforced(string(cgroups), unit, controller, "/sys/fs/cgroup") {
 			return err
 		}
 		select {
@@ -144,10 +144,10 @@ func commandUnitName(run string, pid int) string {
 	return fmt.Sprintf("sp_command-%s-%d.scope", name[max(0, len(name)-maxRunLength):], pid)
 }
 
-// controllerEnforced reports whether the kernel enforces a cgroup controller's limits on unit. The check is needed
-// because systemd also accepts limits that have no effect, as in some containers. cgroups is the content of
+// isCgroupLimitEnforced reports whether the kernel enforces a cgroup controller's limits on a systemd unit. The check
+// is needed because systemd also accepts limits that have no effect, as in some containers. cgroups is the content of
 // /proc/PID/cgroup for a process in the unit, and root is the cgroup mount point.
-func controllerEnforced(cgroups, unit, controller, root string) bool {
+func isCgroupLimitEnforced(cgroups, unit, controller, root string) bool {
 	for line := range strings.Lines(cgroups) {
 		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
 		if len(parts) < 3 || !strings.Contains(parts[2], unit) {

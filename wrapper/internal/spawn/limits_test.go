@@ -73,7 +73,7 @@ func TestControllerEnforced(t *testing.T) {
 		{"3:cpu,cpuacct:/system.slice/u.scope\n0::/x\n", "cpu", true},
 		{"4:memory:/\n1:name=systemd:/system.slice/u.scope\n0::/elsewhere/u.scope\n", "memory", false},
 	} {
-		if got := controllerEnforced(tt.cgroups, "u.scope", tt.controller, root); got != tt.want {
+		if got := isCgroupLimitEnforced(tt.cgroups, "u.scope", tt.controller, root); got != tt.want {
 			t.Errorf("%s of %q: %v", tt.controller, tt.cgroups, got)
 		}
 	}

@@ -10,11 +10,11 @@ import (
 // utf8Locale is the variable that commands get if their environment selects no character encoding.
 const utf8Locale = "LC_CTYPE=C.UTF-8"
 
-// withUTF8Locale returns env with LC_CTYPE set to C.UTF-8, unless env sets LC_ALL or selects a locale other than C or
-// POSIX.
+// withUTF8Locale returns env with LC_CTYPE set to C.UTF-8. It returns env unchanged if LC_ALL is set, or if the
+// selected locale is neither C nor POSIX.
 //
-// Salt starts programs with LC_CTYPE=C, which Python turns into C.UTF-8 (PEP 538). Commands inherited that from the
-// Python Saltpeter's wrapper, and rely on it to sort, count and print non-ASCII text.
+// Salt starts programs with LC_CTYPE=C, which Python turns into C.UTF-8 (PEP 538). Commands inherited that locale from
+// the Python Saltpeter's wrapper, and rely on it to sort, count and print non-ASCII text.
 func withUTF8Locale(env []string) []string {
 	// Commands would print warnings about a locale that is not installed.
 	if _, err := os.Stat("/usr/lib/locale/C.utf8"); err != nil {

@@ -6,27 +6,28 @@ import (
 	"strings"
 )
 
-// minMaskedLength is the length from which a line of a secret is masked. Shorter lines would match too much ordinary
-// output.
+// minMaskedLength is the minimum length that a line of a secret must have to be masked in output. Shorter lines would
+// match too much ordinary output.
 const minMaskedLength = 6
 
-// span is a range of offsets in a command's output.
-type span struct{ start, end int64 }
+// outputRange is a range of offsets in a command's output.
+type outputRange struct{ start, end int64 }
 
-// maskedProcess is a Process whose output has the lines of secrets replaced by ***. Lines that overlap in the output
-// share one mask. The result does not depend on how the output is split into reads.
+// maskedProcess is a Process that hides secrets in its output. Each line of a secret is replaced by ***, and
+// overlapping matches become a single ***. The result does not depend on how the output is split into reads.
 type maskedProcess struct {
 	Process
-	matcher   *matcher
-	state     int32  // the matcher's state after the last byte read
-	bytesRead int64  // bytes read from Process
-	pending   []byte // the last bytes read, held back because a secret may begin there
-	matches   []span // found but not yet masked; in order and disjoint
-	ready     []byte // masked output for the caller
-	err       error  // returned once ready is empty
+	matcher   *patternMatcher
+	state     int32         // the matcher's state after the last byte read
+	bytesRead int64         // bytes read from Process
+	pending   []byte        // the last bytes read, held back because a secret may begin there
+	matches   []outputRange // found but not yet masked; in order and disjoint
+	ready     []byte        // masked output for the caller
+	err       error         // returned once ready is empty
 }
 
-// maskSecrets returns p with the secrets masked in its output, or p itself if no line is long enough to mask.
+// maskSecrets wraps p so that the secrets are masked in its output. It returns p itself if no line of any secret is
+// long enough to mask.
 func maskSecrets(p Process, secrets map[string]string) Process {
 	var lines []string
 	for _, value := range secrets {
@@ -40,7 +41,7 @@ func maskSecrets(p Process, secrets map[string]string) Process {
 	if len(lines) == 0 {
 		return p
 	}
-	return &maskedProcess{Process: p, matcher: newMatcher(lines)}
+	return &maskedProcess{Process: p, matcher: newPatternMatcher(lines)}
 }
 
 // Read implements Process.
@@ -57,28 +58,29 @@ func (m *maskedProcess) readMasked(read func([]byte) (int, error), p []byte) (in
 		}
 		var n int
 		n, m.err = read(p)
-		m.scan(p[:n])
+		m.scanForSecrets(p[:n])
 		if errors.Is(m.err, io.EOF) {
 			m.state = 0
 		}
-		m.release(m.bytesRead - int64(m.matcher.nodes[m.state].partial))
+		m.releaseMaskedOutput(m.bytesRead - int64(m.matcher.nodes[m.state].partial))
 	}
 	n := copy(p, m.ready)
 	m.ready = m.ready[n:]
 	return n, nil
 }
 
-// scan appends output to pending, and records the matches that end in it.
-func (m *maskedProcess) scan(output []byte) {
+// scanForSecrets appends newly read output to m.pending, and records the occurrences of secrets that end in that
+// output.
+func (m *maskedProcess) scanForSecrets(output []byte) {
 	m.pending = append(m.pending, output...)
 	for _, c := range output {
 		m.bytesRead++
-		m.state = m.matcher.next(m.state, c)
+		m.state = m.matcher.nextState(m.state, c)
 		length := m.matcher.nodes[m.state].matched
 		if length == 0 {
 			continue
 		}
-		match := span{m.bytesRead - int64(length), m.bytesRead}
+		match := outputRange{m.bytesRead - int64(length), m.bytesRead}
 		for last := len(m.matches) - 1; last >= 0 && m.matches[last].end > match.start; last-- {
 			match.start = min(match.start, m.matches[last].start)
 			m.matches = m.matches[:last]
@@ -87,10 +89,11 @@ func (m *maskedProcess) scan(output []byte) {
 	}
 }
 
-// release moves the output before the offset limit from pending to ready. No future match may start before limit.
-func (m *maskedProcess) release(limit int64) {
+// releaseMaskedOutput masks the held-back output up to endOffset, and makes it available to the reader in m.ready. The
+// caller must ensure that no future match can start before endOffset.
+func (m *maskedProcess) releaseMaskedOutput(endOffset int64) {
 	offset := m.bytesRead - int64(len(m.pending))
-	for len(m.matches) > 0 && m.matches[0].start < max(limit, offset) {
+	for len(m.matches) > 0 && m.matches[0].start < max(endOffset, offset) {
 		match := m.matches[0]
 		m.matches = m.matches[1:]
 		if match.start >= offset { // otherwise it extends a mask that was already released
@@ -100,8 +103,8 @@ func (m *maskedProcess) release(limit int64) {
 		m.pending = m.pending[match.end-offset:]
 		offset = match.end
 	}
-	if limit > offset {
-		m.ready = append(m.ready, m.pending[:limit-offset]...)
-		m.pending = m.pending[limit-offset:]
+	if endOffset > offset {
+		m.ready = append(m.ready, m.pending[:endOffset-offset]...)
+		m.pending = m.pending[endOffset-offset:]
 	}
 }

@@ -133,7 +133,7 @@ func TestMatcherFallbacksShortenPrefix(t *testing.T) {
 	for i := range 1000 {
 		lines = append(lines, fmt.Sprintf("%06d", i*i))
 	}
-	m := newMatcher(lines)
+	m := newPatternMatcher(lines)
 	depth := make([]int, len(m.nodes))
 	for i, node := range m.nodes {
 		for child := node.firstChild; child < node.endChild; child++ {

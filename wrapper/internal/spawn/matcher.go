@@ -5,15 +5,15 @@ import (
 	"slices"
 )
 
-// matcher is an Aho-Corasick automaton: it finds many patterns in a stream, in a time per byte that hardly depends on
-// their number. A state is an index into nodes, and 0 is the initial state.
-type matcher struct {
+// patternMatcher finds many patterns at once in a stream, using the Aho-Corasick algorithm. The time per byte hardly
+// depends on the number of patterns. A state is an index into the nodes slice, and 0 is the initial state.
+type patternMatcher struct {
 	nodes  []matcherNode // a trie in breadth-first order, so that a node's children are adjacent
 	labels []byte        // labels[i] is the byte that leads from its parent to nodes[i]
 	root   [256]int32    // the next state after state 0, where most output stays
 }
 
-// matcherNode is a prefix of at least one pattern.
+// matcherNode is a node in a patternMatcher's trie. It stands for a prefix of at least one pattern.
 type matcherNode struct {
 	firstChild, endChild int32
 	fallback             int32 // the node of the longest proper suffix that is in the trie
@@ -21,8 +21,8 @@ type matcherNode struct {
 	partial              int32 // length of the longest suffix that more input can extend to a pattern
 }
 
-// newMatcher returns a matcher for patterns, which must not be empty strings. It sorts them in place.
-func newMatcher(patterns []string) *matcher {
+// newPatternMatcher returns a matcher for the given patterns, none of which may be empty. It sorts the slice in place.
+func newPatternMatcher(patterns []string) *patternMatcher {
 	slices.Sort(patterns)
 	// Each node has one entry in the queue: its depth, and the patterns that start with its prefix.
 	type entry struct {
@@ -30,7 +30,7 @@ func newMatcher(patterns []string) *matcher {
 		patterns []string
 	}
 	queue := []entry{{0, slices.Compact(patterns)}}
-	m := &matcher{nodes: make([]matcherNode, 1), labels: make([]byte, 1)}
+	m := &patternMatcher{nodes: make([]matcherNode, 1), labels: make([]byte, 1)}
 	for i := 0; len(queue) > 0; i++ {
 		depth := queue[0].depth
 		rest := queue[0].patterns
@@ -54,7 +54,7 @@ func newMatcher(patterns []string) *matcher {
 			if i == 0 {
 				m.root[label] = int32(len(m.nodes))
 			} else {
-				child.fallback = m.next(node.fallback, label)
+				child.fallback = m.nextState(node.fallback, label)
 			}
 			m.nodes = append(m.nodes, child)
 			m.labels = append(m.labels, label)
@@ -67,8 +67,8 @@ func newMatcher(patterns []string) *matcher {
 	return m
 }
 
-// next returns the state after reading c.
-func (m *matcher) next(state int32, c byte) int32 {
+// nextState returns the matcher's state after it reads the byte c in the given state.
+func (m *patternMatcher) nextState(state int32, c byte) int32 {
 	for state != 0 {
 		node := &m.nodes[state]
 		if i := bytes.IndexByte(m.labels[node.firstChild:node.endChild], c); i >= 0 {

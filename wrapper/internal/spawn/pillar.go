@@ -15,13 +15,15 @@ import (
 	"syscall"
 )
 
-// pillarTemplate is rendered by salt-call. It writes a pillarResponse to file descriptor 3 and renders to nothing.
+// pillarTemplate is the Jinja template with which salt-call reads secrets from Salt's pillar. It writes a
+// pillarResponse to file descriptor 3, and its rendered text is empty.
 //
-// A function that returns the values, such as pillar.item, won't do. Salt 3008 masks its result, and all versions store
-// it in the minion's job cache (cache_jobs) and in its returners, even with --no-return-event.
+// A Salt function that returns the values, such as pillar.item, can't be used. Salt 3008 masks the returned values, and
+// all versions store them in the minion's job cache (cache_jobs) and in its returners, even with --no-return-event.
 //
-// The keys arrive as base64 of a JSON list, because salt-call reads arguments as YAML and would turn 007 into 7. To
-// limit the response's size, values are cut at max_length, which is already too long for a variable.
+// The keys are passed as base64 of a JSON list, because salt-call reads arguments as YAML and would turn 007 into 7. To
+// limit the response's size, values are cut at max_length. A value of that length is too long for an environment
+// variable anyway.
 const pillarTemplate = `{% set values = [] %}` +
 	`{% for key in (encoded_keys | base64_decode | load_json) %}` +
 	`{% set value = pillar | traverse(key, none) %}` +
@@ -38,8 +40,8 @@ type pillarResponse struct {
 // saltMask is what Salt 3008 puts in place of a pillar value.
 const saltMask = "**********"
 
-// readPillarSecrets returns the pillar's values for keys. Both maps are indexed by variable name. It queries all keys
-// at once, because each salt-call takes seconds.
+// readPillarSecrets reads secrets from Salt's pillar. keys maps environment variable names to pillar keys, and the
+// result maps the same names to their values. All keys are queried at once, because each salt-call takes seconds.
 func readPillarSecrets(ctx context.Context, saltDir string, keys map[string]string) (map[string]string, error) {
 	values := make(map[string]string, len(keys))
 	if len(keys) == 0 {
@@ -50,7 +52,7 @@ func readPillarSecrets(ctx context.Context, saltDir string, keys map[string]stri
 	for i, name := range names {
 		list[i] = keys[name]
 	}
-	response, err := awaitResult(ctx, func() (pillarResponse, error) { return queryPillar(ctx, saltDir, list) })
+	response, err := callOrAbandon(ctx, func() (pillarResponse, error) { return queryPillar(ctx, saltDir, list) })
 	if err != nil {
 		return nil, fmt.Errorf("secret %s: ask for the pillar: %w", names[0], err)
 	}

@@ -17,10 +17,10 @@ import (
 // prlimitFunc is the signature of unix.Prlimit, which tests replace.
 type prlimitFunc func(pid, resource int, limit, old *unix.Rlimit) error
 
-// setRlimit sets the soft and hard limit of a process.
+// setRlimit sets both the soft and the hard value of one resource limit of a process.
 //
-// Linux has no unlimited nofile, so an unlimited value means the highest one that can be set. That is fs.nr_open, or
-// the current hard limit if the wrapper lacks CAP_SYS_RESOURCE.
+// Linux does not allow an unlimited number of open files (nofile), so the highest possible value is used instead. That
+// value is fs.nr_open, or the current hard limit if the wrapper lacks CAP_SYS_RESOURCE.
 func setRlimit(pid int, limit rlimit, prlimit prlimitFunc) error {
 	resource := rlimitResources[limit.Name]
 	set := func(value uint64) error { return prlimit(pid, resource, &unix.Rlimit{Cur: value, Max: value}, nil) }
@@ -56,8 +56,8 @@ func maxOpenFiles() uint64 {
 	return 1 << 20
 }
 
-// ExplainExceededLimit returns a message that names the limit that explains a command's exit code, or "" if no limit
-// does. cpuTime includes the children that the command waited for.
+// ExplainExceededLimit returns a message that says which resource limit probably ended a command, or "" if the exit
+// code points to none. cpuTime must include the children that the command waited for.
 //
 // The result is a guess. The kernel does not report why it sent a signal, and a shell passes on a child's signal only
 // as 128 plus its number.

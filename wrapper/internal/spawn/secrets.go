@@ -34,7 +34,7 @@ func readSecrets(ctx context.Context, secrets map[string]saltpeter.Secret, saltD
 			pillarKeys[name] = secret.Pillar
 			continue
 		}
-		value, err := awaitResult(ctx, func() (string, error) { return readFileSecret(name, secret) })
+		value, err := callOrAbandon(ctx, func() (string, error) { return readSecretValueFromFile(name, secret) })
 		if err != nil {
 			return nil, fmt.Errorf("secret %s: %s: %w", name, secret.File+secret.EnvFile, err)
 		}
@@ -46,15 +46,15 @@ func readSecrets(ctx context.Context, secrets map[string]saltpeter.Secret, saltD
 	}
 	maps.Copy(values, fromPillar)
 	for _, name := range names {
-		if err := validateVariable(name, values[name]); err != nil {
+		if err := validateEnvVariable(name, values[name]); err != nil {
 			return nil, fmt.Errorf("secret %s: %w", name, err)
 		}
 	}
 	return values, nil
 }
 
-// validateVariable returns an error if value can't be passed in the environment.
-func validateVariable(name, value string) error {
+// validateEnvVariable returns an error if value can't be passed in the environment.
+func validateEnvVariable(name, value string) error {
 	if strings.ContainsRune(value, 0) {
 		return errors.New("holds a NUL character")
 	}
@@ -65,14 +65,14 @@ func validateVariable(name, value string) error {
 	return nil
 }
 
-// awaitResult returns the result of read, or an error as soon as ctx is done. In that case read is left running,
+// callOrAbandon calls fn and returns its result. If ctx is done first, it returns an error and leaves fn running,
 // because a call into a dead file system can't be interrupted.
-func awaitResult[T any](ctx context.Context, read func() (T, error)) (T, error) {
+func callOrAbandon[T any](ctx context.Context, fn func() (T, error)) (T, error) {
 	var value, zero T
 	done := make(chan error, 1)
 	go func() {
 		var err error
-		value, err = read()
+		value, err = fn()
 		done <- err
 	}()
 	select {
@@ -83,8 +83,8 @@ func awaitResult[T any](ctx context.Context, read func() (T, error)) (T, error) 
 	}
 }
 
-// readFileSecret returns the value of a secret whose source is file or env_file.
-func readFileSecret(name string, secret saltpeter.Secret) (string, error) {
+// readSecretValueFromFile returns the value of a secret that is configured with the "file" or "env_file" setting.
+func readSecretValueFromFile(name string, secret saltpeter.Secret) (string, error) {
 	text, err := readSecretFile(secret.File + secret.EnvFile)
 	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 		err = pathErr.Err

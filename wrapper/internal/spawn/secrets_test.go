@@ -73,7 +73,7 @@ func TestValidateVariableMatchesKernelLimit(t *testing.T) {
 		_, err := runAndReadOutput(t, newTestExecutor(), &saltpeter.CommandSpec{
 			Command: ":", Env: map[string]string{"KEY": value},
 		})
-		if checkErr := validateVariable("KEY", value); (err == nil) != fits || (checkErr == nil) != fits {
+		if checkErr := validateEnvVariable("KEY", value); (err == nil) != fits || (checkErr == nil) != fits {
 			t.Errorf("%d bytes: the start returns %v, and the check %v", len(value), err, checkErr)
 		}
 	}
@@ -114,7 +114,7 @@ func TestAwaitResultAbandonsHungRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), saltpeter.MaxExecWithin)
 		defer cancel()
-		_, err := awaitResult(ctx, func() (string, error) {
+		_, err := callOrAbandon(ctx, func() (string, error) {
 			<-t.Context().Done()
 			return "late", nil
 		})

@@ -18,21 +18,21 @@ import (
 // suspendedExec controls a command that ptrace has stopped before its first instruction. The command already has a PID
 // for the journal, and runs as soon as the tracer detaches.
 //
-// The child in child.go does the same, but starting another Go process costs 3 ms of CPU time. The child is the
-// fallback if the kernel forbids tracing, or the directory can't be entered right away.
+// This is cheaper than starting a waiting copy of the wrapper (see RunChild), which costs 3 ms of CPU time. The copy is
+// the fallback if the kernel forbids tracing, or if the command's directory can't be entered right away.
 type suspendedExec struct {
 	deadline chan time.Duration // receives the deadline of Exec; if closed instead, the command never runs
 	done     chan error
 	once     sync.Once
 }
 
-// statTimeout limits the wait for the command's directory. After that, the start is left to a child, which can be
-// killed if it hangs.
-const statTimeout = time.Second
+// workDirStatTimeout limits the wait for a stat of the command's working directory. After that, the command is started
+// through a child process, which can be killed if it hangs.
+const workDirStatTimeout = time.Second
 
 // startSuspended starts a command and stops it before its first instruction.
-func (e *LocalExecutor) startSuspended(params execParams) (*process, error) {
-	if !dirResponds(params.Dirs[0]) {
+func (e *LocalExecutor) startSuspended(params execParams) (*localProcess, error) {
+	if !isResponsiveDir(params.Dirs[0]) {
 		return nil, errors.New("its directory does not answer")
 	}
 	devNull, err := os.Open(os.DevNull)
@@ -54,7 +54,7 @@ func (e *LocalExecutor) startSuspended(params execParams) (*process, error) {
 	if acct := params.User; acct != nil && acct.NeedsSwitch {
 		attr.Sys.Credential = acct.credential()
 	}
-	p := &process{out: reader, suspended: &suspendedExec{deadline: make(chan time.Duration), done: make(chan error, 1)}}
+	p := &localProcess{out: reader, suspended: &suspendedExec{deadline: make(chan time.Duration), done: make(chan error, 1)}}
 	started := make(chan error)
 	go p.runTracer(params, attr, started)
 	if err := <-started; err != nil {
@@ -64,9 +64,9 @@ func (e *LocalExecutor) startSuspended(params execParams) (*process, error) {
 	return p, nil
 }
 
-// dirResponds reports whether dir is a directory and responds within statTimeout. Starting a process in a directory on
-// a dead file system would block all other starts by this wrapper.
-func dirResponds(dir string) bool {
+// isResponsiveDir reports whether dir is a directory whose stat returns within workDirStatTimeout. Starting a process
+// in a directory on a dead file system would block all other starts by this wrapper.
+func isResponsiveDir(dir string) bool {
 	result := make(chan bool, 1)
 	go func() {
 		info, err := os.Stat(dir)
@@ -75,30 +75,31 @@ func dirResponds(dir string) bool {
 	select {
 	case isDir := <-result:
 		return isDir
-	case <-time.After(statTimeout):
+	case <-time.After(workDirStatTimeout):
 		return false
 	}
 }
 
-// runTracer starts the command in a stopped state, reports the result on started, and later either releases or kills
-// the command. It locks its goroutine to a thread, because all ptrace requests for a process must come from one thread.
-func (p *process) runTracer(params execParams, attr *os.ProcAttr, started chan<- error) {
+// runTracer starts the command stopped under ptrace, and later either releases or kills it. The result of the start is
+// sent on the started channel. The goroutine is locked to its thread, because all ptrace requests for a process must
+// come from one thread.
+func (p *localProcess) runTracer(params execParams, attr *os.ProcAttr, started chan<- error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	// pathViaThread doesn't work on the main thread, so use another goroutine.
+	// pathViaThreadProcDir doesn't work on the main thread, so use another goroutine.
 	if unix.Gettid() == os.Getpid() {
 		done := make(chan struct{})
 		go func() { defer close(done); p.runTracer(params, attr, started) }()
 		<-done
 		return
 	}
-	proc, err := os.StartProcess(pathViaThread(params.Argv[0]), params.Argv, attr)
+	proc, err := os.StartProcess(pathViaThreadProcDir(params.Argv[0]), params.Argv, attr)
 	if err != nil {
 		started <- err
 		return
 	}
 	p.proc = proc
-	err = p.awaitStop(params.OOMScore)
+	err = p.awaitPtraceStop(params.OOMScore)
 	if err == nil {
 		err = setRlimits(proc.Pid, params.Limits)
 	}
@@ -126,19 +127,20 @@ func (p *process) runTracer(params execParams, attr *os.ProcAttr, started chan<-
 	}
 }
 
-// pathViaThread returns an equivalent of the absolute path that leads through the calling thread's directory in /proc,
-// and so is valid only while that thread exists.
+// pathViaThreadProcDir rewrites an absolute path so that it is valid only while the calling thread exists. The new path
+// leads through the thread's directory in /proc.
 //
-// If the wrapper is killed just after the fork, init inherits the child and would become its tracer, which would leave
-// the command stopped forever. With this path, the exec fails instead. The caller must not be the main thread, whose
-// directory exists until the wrapper has been reaped.
-func pathViaThread(path string) string {
+// This makes the exec fail if the wrapper is killed just after the fork. Otherwise init would inherit the child and
+// become its tracer, and the command would stay stopped forever.
+//
+// The caller must not be the main thread, whose directory exists until the wrapper has been reaped.
+func pathViaThreadProcDir(path string) string {
 	return fmt.Sprintf("/proc/%d/task/%d/../../../..%s", os.Getpid(), unix.Gettid(), path)
 }
 
-// awaitStop waits for the traced command to stop, and makes the kernel kill it if the wrapper dies while it is traced.
-// It also sets the command's OOM score and records its start time.
-func (p *process) awaitStop(oomScore string) error {
+// awaitPtraceStop waits until ptrace has stopped the command. It then sets the command's OOM score, records its start
+// time, and tells the kernel to kill the command if the wrapper dies before releasing it.
+func (p *localProcess) awaitPtraceStop(oomScore string) error {
 	var status unix.WaitStatus
 	for {
 		_, err := unix.Wait4(p.proc.Pid, &status, 0, nil)

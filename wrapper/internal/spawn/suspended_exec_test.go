@@ -106,7 +106,7 @@ func TestSuspendedCommandRunsOnlyAfterExec(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer p.Close()
-			if p.(*process).suspended == nil {
+			if p.(*localProcess).suspended == nil {
 				testenv.SkipOrFail(t, "permission to use ptrace")
 			}
 			if stat, err := procfs.ReadStat(p.PID()); err != nil || stat.State != 't' || stat.StartTime != p.Start() {

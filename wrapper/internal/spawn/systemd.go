@@ -15,17 +15,18 @@ import (
 )
 
 const (
-	systemdDir  = "/run/systemd/system" // exists if and only if systemd is running
-	unitTimeout = 2 * time.Second
+	systemdDir         = "/run/systemd/system" // exists if and only if systemd is running
+	systemdUnitTimeout = 2 * time.Second
 )
 
-// moveToOwnUnit moves the wrapper into its own systemd scope, in the background. Upgrading the minion stops the
-// minion's whole unit, which would otherwise end running commands. The returned channel is closed when the move has
-// finished or failed, or at once without systemd. After a failure, the wrapper stays in its unit.
+// moveToOwnSystemdUnit moves the wrapper into its own systemd scope, in the background. Otherwise an upgrade of the
+// minion, which stops the minion's whole unit, would end running commands.
 //
-// This is the call that `systemd-run --scope` makes before it starts a process. Making it with busctl for a running
-// process means that a rejection by systemd does no harm.
-func moveToOwnUnit(ctx context.Context, launch string, log *slog.Logger) <-chan struct{} {
+// The returned channel is closed when the move has finished or failed. Without systemd, it is closed at once.
+//
+// The move uses busctl to make the same call as `systemd-run --scope`. Because the wrapper is already running, a
+// rejection by systemd does no harm: the wrapper just stays in its unit.
+func moveToOwnSystemdUnit(ctx context.Context, launch string, log *slog.Logger) <-chan struct{} {
 	done := make(chan struct{})
 	if _, err := os.Stat(systemdDir); err != nil {
 		close(done)
@@ -33,16 +34,16 @@ func moveToOwnUnit(ctx context.Context, launch string, log *slog.Logger) <-chan 
 	}
 	go func() {
 		defer close(done)
-		ctx, cancel := context.WithTimeout(ctx, unitTimeout)
+		ctx, cancel := context.WithTimeout(ctx, systemdUnitTimeout)
 		defer cancel()
 		pid := strconv.Itoa(os.Getpid())
 		unit := fmt.Sprintf("sp_wrapper-%s-%s.scope", launch, pid)
-		out, err := startUnit(ctx, unit, pid)
+		out, err := startSystemdScope(ctx, unit, pid)
 		if err != nil {
 			log.Info("staying in the caller's systemd unit", "err", err, "text", string(bytes.TrimSpace(out)))
 			return
 		}
-		_ = awaitUnit(ctx, "self", unit)
+		_ = awaitProcessInUnit(ctx, "self", unit)
 	}()
 	return done
 }
@@ -52,15 +53,15 @@ func moveToOwnUnit(ctx context.Context, launch string, log *slog.Logger) <-chan 
 // result.
 var oomPolicyContinue = []string{"OOMPolicy", "s", "continue"}
 
-// startUnit requests a new systemd scope that contains pid, and returns the output of busctl. Scopes support OOMPolicy
-// only since systemd 253, so startUnit retries without that property if the first call fails.
-func startUnit(ctx context.Context, unit, pid string, extraProperties ...[]string) (out []byte, err error) {
+// startSystemdScope requests a new systemd scope that contains pid, and returns the output of busctl. If the first call
+// fails, it retries without the OOMPolicy property, which scopes support only since systemd 253.
+func startSystemdScope(ctx context.Context, unit, pid string, extraProperties ...[]string) (out []byte, err error) {
 	for _, policy := range [][]string{oomPolicyContinue, nil} {
 		properties := extraProperties
 		if policy != nil {
 			properties = append(slices.Clip(extraProperties), policy)
 		}
-		cmd := exec.CommandContext(ctx, "busctl", startUnitArgs(unit, pid, properties...)...)
+		cmd := exec.CommandContext(ctx, "busctl", startScopeBusctlArgs(unit, pid, properties...)...)
 		if out, err = bounded.CombinedOutput(cmd); err == nil {
 			return out, nil
 		}
@@ -68,12 +69,12 @@ func startUnit(ctx context.Context, unit, pid string, extraProperties ...[]strin
 	return out, err
 }
 
-// startUnitArgs returns the busctl arguments that create a scope. extraProperties are added to those that every scope
-// has.
+// startScopeBusctlArgs returns the busctl arguments that create a systemd scope, with extraProperties in addition to
+// the standard properties.
 //
-// The scope is ordered after network.target, so that at shutdown it is stopped before the network. The result can then
-// still reach a node, and the shutdown doesn't wait for a wrapper that has no network.
-func startUnitArgs(unit, pid string, extraProperties ...[]string) []string {
+// The scope is ordered after network.target, so that at shutdown it is stopped before the network. The command's result
+// can then still reach a node, and the shutdown doesn't wait for a wrapper that has no network.
+func startScopeBusctlArgs(unit, pid string, extraProperties ...[]string) []string {
 	bus := "--system"
 	if os.Geteuid() != 0 {
 		bus = "--user"
@@ -87,8 +88,8 @@ func startUnitArgs(unit, pid string, extraProperties ...[]string) []string {
 	}, slices.Concat(extraProperties...), []string{"0"})
 }
 
-// awaitUnit waits until the process is in the unit. startUnit only requests the move.
-func awaitUnit(ctx context.Context, pid, unit string) error {
+// awaitProcessInUnit waits until systemd has moved the process into the unit. startSystemdScope only requests the move.
+func awaitProcessInUnit(ctx context.Context, pid, unit string) error {
 	for {
 		cgroups, err := os.ReadFile("/proc/" + pid + "/cgroup")
 		if err != nil || bytes.Contains(cgroups, []byte(unit)) {

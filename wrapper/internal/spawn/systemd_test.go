@@ -28,7 +28,7 @@ func TestStartUnitSetsOOMPolicy(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-			if out, err := startUnit(t.Context(), "x.scope", "7"); err != nil {
+			if out, err := startSystemdScope(t.Context(), "x.scope", "7"); err != nil {
 				t.Fatalf("%v: %s", err, out)
 			}
 			text, err := os.ReadFile(calls)
