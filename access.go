@@ -122,9 +122,9 @@ func CheckGroups(groups []string) error {
 	return nil
 }
 
-// ValidAt reports whether the token is usable at millis, which means that it is neither revoked nor expired.
-func (t *Token) ValidAt(millis int64) bool {
-	return t.RevokedMillis == 0 && (t.ExpiresMillis == 0 || millis < t.ExpiresMillis)
+// ValidAt reports whether the token is neither revoked nor expired at the given time, in Unix milliseconds.
+func (t *Token) ValidAt(atMillis int64) bool {
+	return t.RevokedMillis == 0 && (t.ExpiresMillis == 0 || atMillis < t.ExpiresMillis)
 }
 
 // CheckTokenName returns an error unless name is 1 to [MaxTokenName] bytes long and contains only ASCII letters, digits
@@ -141,7 +141,7 @@ func CheckTokenName(name string) error {
 	return nil
 }
 
-// LaunchKey records which cluster key is used for launches, starting with the launch ID in From.
+// LaunchKey records which cluster key is used for launches, from a given launch ID onward.
 type LaunchKey struct {
 	_    struct{} `cbor:",toarray"`
 	From LaunchID

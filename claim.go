@@ -4,7 +4,7 @@ package saltpeter
 const (
 	// CauseTick means that the run was started on schedule.
 	CauseTick = "tick"
-	// CauseMisfire means that the run catches up on a tick that could not be claimed on time.
+	// CauseMisfire means that the run is a late start for a scheduled time that could not be handled on time.
 	CauseMisfire = "misfire"
 	// CauseRetry means that the run is an automatic retry of a failed run.
 	CauseRetry = "retry"
@@ -18,7 +18,7 @@ const (
 	CauseRerun = "rerun"
 )
 
-// Claim is a request to the state machine to create the run for one tick of a job, or to record why the tick is
+// Claim asks the state machine to create the run for one scheduled time (tick) of a job, or to record why that tick is
 // skipped.
 type Claim struct {
 	Job string `cbor:"1,keyasint"`
@@ -26,10 +26,11 @@ type Claim struct {
 	// is active.
 	Digest Digest `cbor:"2,keyasint"`
 	Tick   int64  `cbor:"3,keyasint"` // Unix seconds
-	// Skip is 0 to request a run. Otherwise it is a reason for skipping that only the planner can know: [SkipMissed],
-	// [SkipNoLauncher] or [SkipChanged].
+	// Skip is the reason for skipping the tick, or 0 to request a run. Only reasons that the state machine can't know
+	// by itself appear here: [SkipMissed], [SkipNoLauncher] and [SkipChanged].
 	Skip SkipReason `cbor:"4,keyasint,omitempty"`
-	// Last and Count let one claim skip a series of ticks. The series runs from Tick to Last and contains Count ticks.
+	// Last and Count let one claim skip several consecutive ticks. They give the last of these ticks and their number.
+	// The Tick field holds the first.
 	Last  int64  `cbor:"5,keyasint,omitempty"`
 	Count uint64 `cbor:"6,keyasint,omitempty"`
 	Cause string `cbor:"7,keyasint,omitempty"`
@@ -44,8 +45,8 @@ const (
 	ClaimRun ClaimOutcome = iota + 1
 	// ClaimSkipped means that the tick was recorded as skipped.
 	ClaimSkipped
-	// ClaimDecided means that the tick has no run and can't get one, because it is at or below the job's high-water
-	// mark.
+	// ClaimDecided means that the tick has no run and can't get one, because it is not after the job's high-water mark,
+	// the time up to which all ticks have been handled.
 	ClaimDecided
 	// ClaimStale means that the job definition is no longer active, so the caller must plan again.
 	ClaimStale
@@ -71,18 +72,18 @@ type StartRequest struct {
 	Machines []string `cbor:"4,keyasint,omitempty"`
 	// Parent is the ID of the run that the new run repeats, if any.
 	Parent string `cbor:"5,keyasint,omitempty"`
-	// Parameters holds variables for the command. The caller must have validated them against the job definition that
-	// Digest identifies. The request is rejected if another definition is active.
+	// Parameters holds variables for the command. The caller must have validated them against the job definition named
+	// by the Digest field. The request is rejected if another definition is active.
 	Parameters map[string]string `cbor:"6,keyasint,omitempty" since:"38,parameters"`
 	Digest     string            `cbor:"7,keyasint,omitempty" since:"38,parameters"`
 }
 
-// TargetEnd is an outcome that the leader assigns to a target without a result from its wrapper. Either the machine has
-// been silent for too long, or the leader knows that the command was not started.
+// TargetEnd is an outcome that the leader assigns to one machine of a run when the machine's wrapper has sent no
+// result. Either the machine has been silent for too long, or the leader knows that the command was not started.
 type TargetEnd struct {
 	Target uint32 `cbor:"1,keyasint"`
-	// From is the target's expected state. The outcome is rejected if the target is in another state when it is
-	// applied.
+	// From is the state that the target is expected to be in. The state machine rejects the outcome if the target is in
+	// another state.
 	From TargetState `cbor:"2,keyasint"`
 	// State is the new state, such as [NotStarted], [Unreachable], [Unmatched] or [Lost]. It is [Failed] if the machine
 	// rebooted.

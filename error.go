@@ -80,7 +80,7 @@ type Problem struct {
 	Source  string `json:"source,omitempty"` // text of the line, shown above the caret
 	// Python reports whether the problem only points out a difference from the Python Saltpeter.
 	Python bool `json:"-"`
-	// Always reports whether the warning also applied under the Python Saltpeter, so that migrating changes nothing.
+	// Always reports whether the warning applies to the Python Saltpeter too, so that it is not caused by migrating.
 	Always bool `json:"-"`
 }
 

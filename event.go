@@ -17,8 +17,8 @@ const (
 	EventRunClaimed EventType = iota + 1
 	// EventMachineStarted means that a target was launched. The job log shows it as "Starting … on …".
 	EventMachineStarted
-	// EventMachineResult means that a target has a result. If the result is assumed, a second event with the confirmed
-	// result may follow.
+	// EventMachineResult means that a machine in a run has a result. If the leader only assumed the result because the
+	// machine went silent, a second event with the confirmed result may follow.
 	EventMachineResult
 	EventRunFinished
 	// EventOverlap means that a tick was skipped because an earlier run was still active. [Event.Text] names that run.
@@ -44,8 +44,8 @@ const (
 	// EventKnownFailureCleared means that a job's failure is no longer marked as known, because a user removed the mark
 	// or the job succeeded.
 	EventKnownFailureCleared
-	// EventRetryDropped means that the retry announced by a run's run-finished event was canceled. The run's failure is
-	// then final, unless [Event.State] is "ok".
+	// EventRetryDropped means that a failed run's planned retry, which its run-finished event announced, was canceled.
+	// The run's failure is then final, unless [Event.State] is "ok".
 	EventRetryDropped
 	// EventAlertRaised means that an [Alert] began and users should be notified. [Event.State] holds the alert's kind.
 	EventAlertRaised
@@ -108,15 +108,15 @@ type Event struct {
 	Actor   string `cbor:"14,keyasint,omitempty"`
 	// Again reports whether a confirmed result replaced an assumed result.
 	Again bool `cbor:"15,keyasint,omitempty"`
-	// Stored and LeftOut are the number of output bytes that were stored and omitted at the time of a machine-result
-	// event. More output may arrive after an assumed result. The sizes are recorded here so that a reader's output does
-	// not depend on when it processes the event.
+	// Stored and LeftOut count the output bytes that had been stored and omitted when a machine-result event was
+	// created. More output may arrive after an assumed result, so the sizes are recorded here to give feed readers the
+	// same output whenever they process the event.
 	Stored  uint64 `cbor:"16,keyasint,omitempty"`
 	LeftOut uint64 `cbor:"17,keyasint,omitempty"`
 	// Request is the ID of the request that caused the event, or empty if no request did.
 	Request string `cbor:"18,keyasint,omitempty"`
-	// RetryMillis is the time of the run's retry, in a run-finished event, or 0 if there will be no retry. If it is
-	// set, the run's outcome is not the job's final outcome yet.
+	// RetryMillis is set in a run-finished event if the run will be retried, and gives the time of the retry. The job's
+	// final outcome is then still open.
 	RetryMillis int64 `cbor:"19,keyasint,omitempty"`
 	// Channels lists the notification channels of an alert. Since is the time when the alert began, in Unix
 	// milliseconds.
@@ -125,7 +125,7 @@ type Event struct {
 	// Name is the subject of an alert that is about neither a job nor the whole cluster.
 	Name string `cbor:"22,keyasint,omitempty"`
 	// Success is "yes" or "no" in a run-finished event, depending on whether the job counts as successful after the
-	// run. It is empty in events that were created under older rules.
+	// run. It is empty in events that an older version of the state machine's rules created.
 	Success string `cbor:"23,keyasint,omitempty"`
 }
 
@@ -168,7 +168,8 @@ type Alert struct {
 	Name string `cbor:"6,keyasint,omitempty"`
 }
 
-// JobAlert is an [Alert] together with its job. If Job is empty, the alert is about the cluster.
+// JobAlert is an [Alert] together with the name and group of its job. The job name is empty for an alert about the
+// cluster.
 type JobAlert struct {
 	Alert
 	Job, Group string
@@ -208,7 +209,8 @@ const channelReaderPrefix = "notify:"
 // ReaderOfChannel returns the name of the change feed reader that delivers events to the named channel.
 func ReaderOfChannel(name string) string { return channelReaderPrefix + name }
 
-// ChannelOfReader returns the name of the channel that a reader delivers to. It is the inverse of [ReaderOfChannel].
+// ChannelOfReader returns the name of the notification channel that a change feed reader delivers to. It is the inverse
+// of [ReaderOfChannel].
 func ChannelOfReader(reader string) string { return strings.TrimPrefix(reader, channelReaderPrefix) }
 
 // IsChannelReader reports whether the named reader delivers to a notification channel.
@@ -236,16 +238,16 @@ type FeedReader struct {
 	NotTold RecentNumbers `cbor:"10,keyasint,omitempty" since:"38,what a place refused"`
 }
 
-// RecentNumbers is a size-limited list of the most recently added numbers. Each number is followed by a space.
+// RecentNumbers is a size-limited list of the most recently added numbers, encoded as a string such as "7 12 ".
 type RecentNumbers string
 
-// maxNumbersBytes is the maximum length of a [RecentNumbers] string.
-const maxNumbersBytes = 1000
+// maxRecentNumbersBytes is the maximum length of a [RecentNumbers] string.
+const maxRecentNumbersBytes = 1000
 
 // With returns the list with number appended. It drops the oldest numbers if the list gets too long.
 func (n RecentNumbers) With(number uint64) RecentNumbers {
 	n += RecentNumbers(strconv.FormatUint(number, 10) + " ")
-	for len(n) > maxNumbersBytes {
+	for len(n) > maxRecentNumbersBytes {
 		_, rest, _ := strings.Cut(string(n), " ")
 		n = RecentNumbers(rest)
 	}
@@ -265,11 +267,12 @@ const (
 	ReaderHeartbeat = "heartbeat"
 )
 
-// JobProblems maps job names to problem descriptions. A reader that handles each job separately stores it as text in
-// [FeedReader.Problem].
+// JobProblems maps job names to descriptions of delivery problems. Change feed readers that handle each job separately
+// store the map as text in [FeedReader.Problem].
 type JobProblems map[string]string
 
-// maxJobProblemsBytes is the maximum length of the text form of [JobProblems]. Readers don't store longer texts.
+// maxJobProblemsBytes is the maximum length of the text form of [JobProblems]. Change feed readers don't store longer
+// texts.
 const maxJobProblemsBytes = 1000
 
 // String returns one line per job, sorted by job name. It omits the lines that don't fit in the size limit.

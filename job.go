@@ -40,9 +40,10 @@ type Schedule struct {
 	// Except lists the days on which the job is not due, with the names of their calendars. An example is "holidays(25
 	// dec,2027-03-26),2026-12-24".
 	Except string `json:"except,omitempty" since:"38,except"`
-	// LastWorking is set if Dom contains LW, which older versions can't read.
+	// LastWorking reports whether the day-of-month field uses LW (last working day), which older versions can't read.
 	LastWorking bool `json:"last_working,omitempty" since:"38,LW"`
-	// PackedDays is set if Except contains a calendar in packed form, which older versions can't read.
+	// PackedDays reports whether the list of excepted days contains a calendar in packed form, which older versions
+	// can't read.
 	PackedDays bool `json:"packed_days,omitempty" since:"42,a calendar of more than 1000 dates"`
 }
 
@@ -66,8 +67,8 @@ func (b Batch) SizeFor(n int) int {
 	return max(size, 1)
 }
 
-// OverlapMachine is the value of [Job.AllowOverlap] that skips only the machines on which the job's previous run is
-// still active.
+// OverlapMachine is the value of [Job.Overlap] that skips only the machines on which the job's previous run is still
+// active.
 const OverlapMachine = "machine"
 
 // The possible values of [Job.Queue], which apply when a job is due while its previous run is still active.
@@ -94,7 +95,8 @@ const ExecJob = "exec"
 
 // The possible values of [Job.Start], which selects how a job's command reaches the machine.
 const (
-	// StartClaim means that the wrapper receives the command with its grant. This is the default.
+	// StartClaim means that the wrapper receives the command together with its permission to start (the grant). This is
+	// the default.
 	StartClaim = "claim"
 	// StartDirect means that the command is passed in the wrapper's environment, as in the Python Saltpeter.
 	StartDirect = "direct"
@@ -141,14 +143,14 @@ type Job struct {
 
 	// After names a job whose success starts this job, in addition to this job's own schedule.
 	After string `json:"after,omitempty" since:"34,after"`
-	// AfterAll is used instead of After to name several jobs. This job starts once all of them have succeeded since its
-	// last start.
+	// AfterAll replaces the After field when several jobs are named. This job starts once all of them have succeeded
+	// since it last started.
 	AfterAll []string `json:"after_all,omitempty" since:"38,several jobs in after"`
 	// AfterFailure names a job whose failure starts this job.
 	AfterFailure string `json:"after_failure,omitempty" since:"38,after_failure"`
 
-	// Parameters maps each variable that a manual run may set to a pattern that the whole value must match. The
-	// defaults are in Env. A parameter without a default is required.
+	// Parameters maps each variable that a manual run may set to a pattern that the whole value must match. The Env
+	// field holds the defaults. A parameter without a default is required.
 	Parameters map[string]string `json:"parameters,omitempty" since:"38,parameters"`
 
 	// Uses names the resources that the job needs. Each machine holds one slot of each resource for as long as the
@@ -172,7 +174,7 @@ type Job struct {
 	Overlap string `json:"overlap,omitempty" since:"34,overlap"`
 	// Lockfile is the path of the job's lock file. If it is empty, the wrapper uses its default for the job.
 	Lockfile string `json:"lockfile,omitempty"`
-	// WaitForChildren keeps the run active until the last process that has the command's output open exits.
+	// WaitForChildren keeps the run active until no process holds the command's output open any more.
 	WaitForChildren bool `json:"wait_for_children"`
 	// OutputLimit is the maximum size of each target's stored output, in bytes.
 	OutputLimit int64 `json:"output_limit"`
@@ -188,7 +190,7 @@ type Job struct {
 	HeartbeatURL string `json:"heartbeat_url,omitempty" since:"34,heartbeat_url"`
 
 	// OneOff reports whether this is a single command that a user runs, rather than a job from the configuration files.
-	// If so, Name is [ExecJob].
+	// Such a command has the job name [ExecJob].
 	OneOff bool `json:"one_off,omitempty" since:"38,spctl exec"`
 
 	UseWrapper      bool   `json:"use_wrapper"`
@@ -265,10 +267,10 @@ type JobStatus struct {
 	Digest Digest
 	// Revision is the configuration revision that introduced this definition.
 	Revision uint64
-	// Mark is the job's high-water mark. All ticks up to and including Mark have been run or skipped.
+	// Mark is the job's high-water mark: all ticks up to and including this time have been run or skipped.
 	Mark int64
-	// Active is the number of runs that count as overlapping. These are the unfinished runs, and the finished runs in
-	// which a wrapper reconnected after an assumed result.
+	// Active is the number of runs that a new run would overlap with. It counts the unfinished runs, and also finished
+	// runs in which a wrapper reconnected after the leader had assumed its result.
 	Active int
 	// LastRun is the most recently claimed run, or nil if no run is in the history.
 	LastRun *Run
@@ -302,28 +304,28 @@ const (
 	PackagedWrapperPath = "/usr/bin/sp_wrapper"
 )
 
-// WrapperSearchPaths returns the two paths at which to look for a job's wrapper. The first is path itself. The second
-// is the other standard location if path is a standard location, and otherwise path again.
-func WrapperSearchPaths(path string) (first, second string) {
-	switch path {
+// WrapperSearchPaths returns the two paths at which to look for a job's wrapper. The first is always configuredPath. If
+// that is one of the two standard locations, the second path is the other one. Otherwise both paths are the same.
+func WrapperSearchPaths(configuredPath string) (first, second string) {
+	switch configuredPath {
 	case WrapperPath:
-		return path, PackagedWrapperPath
+		return configuredPath, PackagedWrapperPath
 	case PackagedWrapperPath:
-		return path, WrapperPath
+		return configuredPath, WrapperPath
 	}
-	return path, path
+	return configuredPath, configuredPath
 }
 
-// SplayDelay returns how long after the launch machine starts the job. The delay is less than Splay, and is the same in
-// every run.
+// SplayDelay returns how long the given machine waits after the launch before it starts the job. The delay is less than
+// [Job.Splay], and is the same in every run.
 func (j *Job) SplayDelay(machine string) time.Duration {
 	sum := sha256.Sum256([]byte(j.Name + "\x00" + machine))
 	delay, _ := bits.Mul64(binary.BigEndian.Uint64(sum[:]), uint64(max(j.Splay, 0)))
 	return time.Duration(delay) //nolint:gosec // less than Splay
 }
 
-// SplayProgress records how far a run has progressed through its splay delays. Due and BatchEnd are indexes into the
-// run's targets.
+// SplayProgress tracks a run whose machines start at staggered times (see [Job.Splay]). It records which machines'
+// delays are over. The Due and BatchEnd fields are indexes into the run's targets.
 type SplayProgress struct {
 	BeganMillis int64  `cbor:"1,keyasint,omitempty"` // when the current batch's delays began
 	NextMillis  int64  `cbor:"2,keyasint,omitempty"` // when the next delay ends; 0 if the batch has none left
@@ -355,8 +357,8 @@ func ParseShare(text string) (Share, error) {
 // String formats the share as a percentage that [ParseShare] accepts.
 func (s Share) String() string { return strconv.FormatFloat(float64(s)/100, 'f', -1, 64) + "%" }
 
-// CompareRatio compares the ratio n/total with s, without rounding. The result is negative if the ratio is less than s,
-// 0 if they are equal, and positive if it is greater.
+// CompareRatio compares the ratio n/total with the share, without rounding. The result is negative if the ratio is
+// smaller, 0 if the two are equal, and positive if the ratio is larger.
 func (s Share) CompareRatio(n, total int) int { return n*int(FullShare) - int(s)*total }
 
 // MachineLimit is a threshold, either as a number of machines or as a share of them. The zero value means no limit.

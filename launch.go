@@ -40,7 +40,7 @@ func ParseLaunchID(s string) (LaunchID, error) {
 	return LaunchID(t.UnixMicro() + int64(micros)), nil
 }
 
-// Launch describes one batch of a run to the launcher that starts it.
+// Launch tells a launcher on which machines to start one batch of a run.
 type Launch struct {
 	ID       LaunchID
 	Run      uint64
@@ -48,22 +48,21 @@ type Launch struct {
 	Job      string
 	Machines []string
 	Targets  []uint32 // for each machine, its index among the run's targets
-	// AllMatched reports whether the batch contains every machine that the job's target expression matched. If so, a
-	// launcher may publish to the expression instead of a list of machines, even if Machines has since been reduced to
-	// a part of the batch.
+	// AllMatched reports whether the batch originally contained every machine that the job's target expression matched.
+	// A launcher may then publish to the expression instead of a list of machines, even if the launch has since been
+	// narrowed to fewer machines.
 	AllMatched bool
 	// Variables is the result of [Run.Variables]. It is needed for commands that run without the wrapper.
 	Variables map[string]string
 }
 
-// UnreachedError is the error from publishing a launch that reached only some machines. It maps each of the other
-// machines to the reason why it was not reached.
+// UnreachedError reports that a launch reached only some of its machines. It maps each unreached machine to the reason.
 type UnreachedError map[string]string
 
 func (u UnreachedError) Error() string { return fmt.Sprintf("%d machines are not reached", len(u)) }
 
-// UnstartedError is the error from publishing a launch when a wrapper can't be started on some machines. Retrying on
-// those machines would not help.
+// UnstartedError reports that some machines of a launch can't start a wrapper. Retrying on those machines would not
+// help.
 type UnstartedError struct {
 	// Why maps each machine that can't start a wrapper to the reason.
 	Why map[string]string
@@ -82,7 +81,7 @@ func (u *UnstartedError) Error() string {
 type DirectResult struct {
 	Machine string
 	Output  []byte
-	// LeftOut is the number of bytes after Output that were omitted because of the job's output limit.
+	// LeftOut is the number of bytes that were cut from the end of the output because of the job's output limit.
 	LeftOut  int
 	Code     int // exit code, or -n for signal n
 	TimedOut bool

@@ -5,8 +5,7 @@ import (
 	"unicode/utf8"
 )
 
-// IsPattern reports whether name contains wildcards. Such a name refers to every name that it matches under
-// [MatchPattern].
+// IsPattern reports whether a name contains the wildcards of [MatchPattern], and so may stand for many names.
 func IsPattern(name string) bool { return strings.ContainsAny(name, "*?[") }
 
 // MatchPattern reports whether pattern matches all of name, using Salt's glob syntax:
@@ -54,7 +53,7 @@ func matchFirstChar(pattern, name string) (patternLen, nameLen int) {
 	case '?':
 		return 1, size
 	case '[':
-		if matched, length := matchClass(pattern, r); length > 0 {
+		if matched, length := matchCharClass(pattern, r); length > 0 {
 			if matched {
 				return length, size
 			}
@@ -68,9 +67,9 @@ func matchFirstChar(pattern, name string) (patternLen, nameLen int) {
 	return 0, 0
 }
 
-// matchClass reports whether r matches the character class at the start of pattern. It also returns the length of the
-// class in bytes, or 0 if the class is never closed.
-func matchClass(pattern string, r rune) (matched bool, length int) {
+// matchCharClass reports whether r matches the character class, such as "[a-c]", at the start of pattern. It also
+// returns the length of the class in bytes, or 0 if the class is never closed.
+func matchCharClass(pattern string, r rune) (matched bool, length int) {
 	start := 1
 	negated := strings.HasPrefix(pattern[start:], "!")
 	if negated {

@@ -17,9 +17,10 @@ const (
 	RunClaimed RunState = iota
 	// RunRunning means that the targets are known, and some have no outcome yet.
 	RunRunning
-	// RunOK means that enough of the counted targets succeeded. By default all must succeed. See [Job.Success].
+	// RunOK means that enough of the run's machines succeeded. By default, all that were not skipped must succeed. See
+	// [Job.Success].
 	RunOK
-	// RunFailed means that too few of the counted targets succeeded.
+	// RunFailed means that too few of the run's machines succeeded.
 	RunFailed
 	// RunKilled means that the run was killed, by a user or by a newer run that replaced it.
 	RunKilled
@@ -89,13 +90,13 @@ func (c *Counts) Skipped() int { return int(c[InMaintenance] + c[Overlapping] + 
 // outcome and were not skipped.
 func (c *Counts) Counted() int { return c.Total() - c.Unfinished() - c.Skipped() }
 
-// NotAllOK reports whether any counted target has an outcome other than [OK].
+// NotAllOK reports whether any target has an outcome other than [OK], ignoring skipped targets.
 func (c *Counts) NotAllOK() bool { return c.Counted() > int(c[OK]) }
 
 // Run is one execution of a job, on one or more machines.
 //
-// The CBOR keys are part of the snapshot format. Package fsm stores additional fields under other keys of the same
-// sequence.
+// The CBOR keys are part of the snapshot format. Package fsm stores additional fields of a run under other key numbers,
+// so the two sets of keys must not collide.
 type Run struct {
 	Num   uint64 `cbor:"1,keyasint"` // cluster-wide run number; never reused
 	ID    string `cbor:"2,keyasint"` // unique; has the form "<job>_<unix seconds>"
@@ -120,31 +121,30 @@ type Run struct {
 	Parent string `cbor:"13,keyasint,omitempty"`
 	// Cause is one of the Cause constants, such as [CauseTick].
 	Cause string `cbor:"14,keyasint,omitempty"`
-	// Followed reports whether the jobs that depend on this job were started for this run. Since fsm.Rules3, it is also
-	// set if there are no such jobs.
+	// Followed reports whether the jobs that depend on this job were started for this run. From version 3 of the state
+	// machine's rules (fsm.Rules3), it is also true if no job depends on this one.
 	Followed bool `cbor:"38,keyasint,omitempty"`
 	// Parameters holds the parameter values of a manual run. Retries use the same values.
 	Parameters map[string]string `cbor:"40,keyasint,omitempty"`
 	// Command is the beginning of the command, for a run of spctl exec. The command of a regular job is in the job's
 	// definition.
 	Command string `cbor:"43,keyasint,omitempty"`
-	// OutputDropped reports that the run's output is gone. It was deleted to free space, unless OutputNotRestored is
-	// set. A machine that was assumed lost may have sent more output since then.
+	// OutputDropped reports that the run's output is gone, either deleted to free space or missing from a backup (see
+	// [Run.OutputNotRestored]). A machine that was assumed lost may have sent more output since then.
 	OutputDropped bool `cbor:"44,keyasint,omitempty"`
-	// OutputNotRestored reports that the run was restored from a backup that lacked its output. It is set since
-	// fsm.Rules5.
+	// OutputNotRestored reports that the run was restored from a backup that lacked its output. It is recorded from
+	// version 5 of the state machine's rules (fsm.Rules5).
 	OutputNotRestored bool `cbor:"51,keyasint,omitempty"`
-	// After is set on a retry or rerun if the original run was triggered by another job. It is the ID of that job's
-	// run.
+	// After is the ID of the other job's run that triggered the original run. It is set only on retries and reruns.
 	After string `cbor:"48,keyasint,omitempty"`
 	// Splay is set on an unfinished run whose machines are launched only after their splay delay.
 	Splay *SplayProgress `cbor:"49,keyasint,omitempty"`
 	// Attempt links the run to its retries and earlier attempts. It is nil if there are none and will be none.
 	Attempt *Attempt `cbor:"36,keyasint,omitempty"`
 
-	// HeartbeatMillis and LostAfterMillis are the durations that were configured when the run was claimed. The run's
-	// wrappers keep this heartbeat interval even if the settings change, so they are never assumed lost sooner than
-	// LostAfterMillis.
+	// HeartbeatMillis and LostAfterMillis are the heartbeat and lost_after settings at the time when the run was
+	// created. The run's wrappers keep this heartbeat interval even if the settings change, so they are always allowed
+	// at least this much silence.
 	HeartbeatMillis int64 `cbor:"33,keyasint,omitempty"`
 	LostAfterMillis int64 `cbor:"34,keyasint,omitempty"`
 
@@ -163,12 +163,13 @@ type Run struct {
 	Text         string `cbor:"20,keyasint,omitempty"`
 	KilledBy     string `cbor:"21,keyasint,omitempty"` // empty if the run was not killed
 	KilledMillis int64  `cbor:"22,keyasint,omitempty"`
-	// Backs is the number of targets whose grant holder reconnected after an assumed result. While it is positive, the
-	// run counts as active for overlap checks.
+	// Backs counts the targets whose wrapper reconnected after the leader had assumed their result. While the count is
+	// positive, the run is still active for overlap checks.
 	Backs int `cbor:"23,keyasint,omitempty"`
 }
 
-// StartedAfter returns the ID of the other job's run that triggered r, or that triggered the run that r repeats.
+// StartedAfter returns the ID of the run of another job whose outcome triggered this run. For a retry or rerun, it
+// returns the trigger of the original run.
 func (r *Run) StartedAfter() string {
 	if r.Cause == CauseAfter {
 		return r.Parent
@@ -242,7 +243,7 @@ func (f *RunFilter) PassesCause(cause string) bool {
 	return len(f.Causes) == 0 || slices.Contains(f.Causes, cause)
 }
 
-// SkipReason is the reason why a tick has no run.
+// SkipReason is the reason why a job was not run at a scheduled time (tick).
 type SkipReason uint8
 
 // The reasons for skipping a tick. Their values are stored in snapshots and log entries, so add new reasons only at the
@@ -282,7 +283,7 @@ func (r SkipReason) String() string {
 	return fmt.Sprintf("reason %d", uint8(r))
 }
 
-// Skip is a series of consecutive ticks of one job that were skipped for the same reason.
+// Skip records consecutive scheduled times (ticks) of one job that were skipped for the same reason.
 type Skip struct {
 	_      struct{} `cbor:",toarray"`
 	Reason SkipReason
@@ -294,7 +295,8 @@ type Skip struct {
 	Detail string
 }
 
-// Blocker returns the ID of the active run that caused a skip with the reason [SkipOverlap].
+// Blocker returns the ID of the earlier run that was still active and so caused the skip. It applies to skips with the
+// reason [SkipOverlap].
 func (s *Skip) Blocker() string {
 	run, _, _ := strings.Cut(s.Detail, " goes on")
 	if i := strings.LastIndex(run, " on "); i >= 0 {
@@ -337,7 +339,8 @@ func (r *Run) TriedAgain() bool {
 	return r.Attempt != nil && (r.Attempt.RetryMillis != 0 || r.Attempt.Next != "")
 }
 
-// CumulativeCounts returns the run's target counts, plus the machines whose outcome is final from earlier attempts.
+// CumulativeCounts returns the number of targets in each state across a chain of retries. To this run's counts, it adds
+// the machines from earlier attempts that are not being retried.
 func (r *Run) CumulativeCounts() Counts {
 	counts := r.Counts
 	if r.Attempt != nil {

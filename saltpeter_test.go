@@ -222,7 +222,7 @@ func TestNumbersKeepsMostRecent(t *testing.T) {
 			t.Errorf("%d: %t in %q", number, n.Has(number), n)
 		}
 	}
-	if RecentNumbers("").Has(0) || len(n) > maxNumbersBytes {
+	if RecentNumbers("").Has(0) || len(n) > maxRecentNumbersBytes {
 		t.Errorf("%d bytes", len(n))
 	}
 }

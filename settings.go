@@ -82,7 +82,8 @@ type Settings struct {
 	// ClusterName is the cluster's display name.
 	ClusterName string `json:"cluster_name,omitempty" since:"-"`
 
-	// Shadow reports that another scheduler still runs the jobs, except for those in the groups listed in TakenOver.
+	// Shadow reports that another scheduler still runs the jobs. The TakenOver field lists the job groups that this
+	// cluster runs nevertheless.
 	Shadow    bool     `json:"shadow,omitempty" since:"34,shadow"`
 	TakenOver []string `json:"taken_over,omitempty" since:"34,taken_over"` // group names; may contain wildcards
 
@@ -160,8 +161,8 @@ type SearchAccess struct {
 	Insecure     bool   `json:"insecure,omitempty"`
 }
 
-// AllowsStandby reports whether standby wrappers are allowed. They require key-based identity, because a token is valid
-// for only one launch and does not identify a machine.
+// AllowsStandby reports whether wrappers may be started in advance to wait for launches. Such standby wrappers must
+// identify themselves by key, because a token is valid for only one launch and does not identify a machine.
 func (s *Settings) AllowsStandby() bool { return !s.NoneWaits && s.WrapperIdentity != IdentityToken }
 
 // SecretVariables returns the names of the nodes' environment variables that hold secrets under these settings.
@@ -208,9 +209,11 @@ func (s *Settings) IsSet(key string) bool {
 	return json.Unmarshal(s.Written, &written) == nil && written[key] != nil
 }
 
-// WithMonthOfHistory returns a copy of s with higher values for the history limits that the configuration files don't
-// set. These values are part of fsm.Rules4, so that nodes delete the same runs even if their versions differ. Changing
-// the values requires new rules.
+// WithMonthOfHistory returns a copy of the settings that keeps about a month of history. It raises only the limits that
+// the configuration files don't set.
+//
+// The raised values belong to version 4 of the state machine's rules (fsm.Rules4), so that nodes delete the same runs
+// even if their releases differ. Changing the values requires a new rules version.
 func (s Settings) WithMonthOfHistory() Settings {
 	defaults := DefaultSettings()
 	if s.HistoryAge == defaults.HistoryAge && !s.IsSet("history_age") {
@@ -226,8 +229,8 @@ func (s Settings) WithMonthOfHistory() Settings {
 }
 
 // DefaultSettings returns the settings that are committed for an empty configuration. The history limits are low enough
-// for every released version. The cluster raises them with [Settings.WithMonthOfHistory] once all nodes can pack their
-// history.
+// for every released version. The cluster raises them with [Settings.WithMonthOfHistory] once all nodes can store
+// history in the compact, packed form.
 func DefaultSettings() Settings {
 	return Settings{
 		Launcher:           LauncherSalt,
@@ -282,8 +285,8 @@ type OIDC struct {
 	Roles map[string]string `json:"roles" since:"-"`
 }
 
-// Revision is an active configuration. Unless it was pushed, its settings and jobs come from the files of the node that
-// was the leader when the revision was created.
+// Revision is a numbered version of the cluster's configuration. Its settings and jobs were either pushed by a user, or
+// loaded from the files of the node that was the leader at the time.
 type Revision struct {
 	Number uint64 `cbor:"1,keyasint,omitempty"`
 	Millis int64  `cbor:"2,keyasint,omitempty"`

@@ -13,9 +13,10 @@ type TargetState uint8
 const (
 	// Waiting means that the machine was selected, but its batch has not been launched.
 	Waiting TargetState = iota
-	// Launched means that the launch is committed, so a wrapper may request the grant.
+	// Launched means that the launch is committed, so a wrapper may request permission to start the command (the
+	// grant).
 	Launched
-	// Granted means that one wrapper has the grant and may be starting the command.
+	// Granted means that one wrapper has permission to start the command, and may be starting it.
 	Granted
 	// Started means that the wrapper reported that the command is running.
 	Started
@@ -41,12 +42,12 @@ const (
 	Unmatched
 )
 
-// targetStates defines each target state's display name, whether it is final, its default exit code, and the states
+// targetStateTable defines each target state's display name, whether it is final, its default exit code, and the states
 // that may follow it. A Failed target has the command's own exit code instead of the default.
 //
-// An assumed result, which is based on the grant holder's silence, may be replaced once by a confirmed result. The
-// table does not list that replacement as a transition.
-var targetStates = [...]struct {
+// One transition is not listed: a result that was assumed because the wrapper went silent may be replaced once by a
+// confirmed result.
+var targetStateTable = [...]struct {
 	name  string
 	final bool
 	code  int
@@ -74,7 +75,7 @@ var targetStates = [...]struct {
 
 // TargetStates returns all target states in numerical order.
 func TargetStates() []TargetState {
-	all := make([]TargetState, len(targetStates))
+	all := make([]TargetState, len(targetStateTable))
 	for i := range all {
 		all[i] = TargetState(i)
 	}
@@ -83,16 +84,16 @@ func TargetStates() []TargetState {
 
 // String returns the state's name as used in messages, the API and the manual.
 func (s TargetState) String() string {
-	if int(s) < len(targetStates) {
-		return targetStates[s].name
+	if int(s) < len(targetStateTable) {
+		return targetStateTable[s].name
 	}
 	return fmt.Sprintf("state %d", uint8(s))
 }
 
 // ParseTargetState returns the target state with the given name, and whether there is such a state.
 func ParseTargetState(name string) (TargetState, bool) {
-	for i := range targetStates {
-		if targetStates[i].name == name {
+	for i := range targetStateTable {
+		if targetStateTable[i].name == name {
 			return TargetState(i), true
 		}
 	}
@@ -100,10 +101,10 @@ func ParseTargetState(name string) (TargetState, bool) {
 }
 
 // Valid reports whether s is a defined state.
-func (s TargetState) Valid() bool { return int(s) < len(targetStates) }
+func (s TargetState) Valid() bool { return int(s) < len(targetStateTable) }
 
 // Final reports whether s is an outcome, as opposed to a state in progress.
-func (s TargetState) Final() bool { return s.Valid() && targetStates[s].final }
+func (s TargetState) Final() bool { return s.Valid() && targetStateTable[s].final }
 
 // IsSkipped reports whether s means that the machine was skipped. A skipped machine does not count toward the run's
 // outcome.
@@ -117,15 +118,15 @@ func (s TargetState) Code() int {
 	if !s.Valid() {
 		return 0
 	}
-	return targetStates[s].code
+	return targetStateTable[s].code
 }
 
-// CanBecome reports whether a target may move from state s to next.
+// CanBecome reports whether a target may move from this state to the given state.
 func (s TargetState) CanBecome(next TargetState) bool {
 	if !s.Valid() {
 		return false
 	}
-	for _, n := range targetStates[s].next {
+	for _, n := range targetStateTable[s].next {
 		if n == next {
 			return true
 		}
@@ -138,20 +139,20 @@ func (s TargetState) Successors() []TargetState {
 	if !s.Valid() {
 		return nil
 	}
-	return append([]TargetState(nil), targetStates[s].next...)
+	return append([]TargetState(nil), targetStateTable[s].next...)
 }
 
-// Nonce is the SHA-256 hash of a random secret that a wrapper generates for its grant request. The wrapper later proves
-// that it is the grant holder by presenting the secret.
+// Nonce is the SHA-256 hash of a random secret that a wrapper generates when it asks for permission to start a command.
+// By presenting the secret later, the wrapper proves that it is the one that got the permission.
 type Nonce [32]byte
 
 // executionNoncePrefix is the start of every nonce returned by [ExecutionNonce]. It is infeasible to find a secret
 // whose hash has this prefix.
 const executionNoncePrefix = "granted by its launch "
 
-// ExecutionNonce returns the grant holder's nonce for a launch that runs the command without a wrapper. Such a launch
-// counts as its own grant. The nonce is not the hash of any known secret, so no wrapper can report for the launch's
-// targets.
+// ExecutionNonce returns the nonce to record for a launch that runs the command without a wrapper, where the launch
+// itself is the permission to start. The nonce is not the hash of any known secret, so no wrapper can report for the
+// launch's targets.
 func ExecutionNonce(launch LaunchID) Nonce {
 	var n Nonce
 	copy(n[:], executionNoncePrefix)
@@ -180,18 +181,20 @@ type Target struct {
 	Code int
 	// Signal is the signal that ended the command, or 0.
 	Signal int
-	// Presumed reports that the result is assumed, because the machine went silent after the grant. The command may
-	// have run, or may still be running.
+	// Presumed reports that the result is only assumed, because the machine went silent after it got permission to
+	// start. The command may have run, or may still be running.
 	Presumed bool
 	// Replaced reports that a confirmed result replaced an assumed result.
 	Replaced bool
-	// Back reports that the grant holder reconnected after an assumed result, and that its command is still running.
+	// Back reports that the wrapper reconnected after the leader had assumed its result, and that its command is still
+	// running.
 	Back bool
 	// TwoHosts reports that wrappers with two different boot IDs made requests under this machine's name.
 	TwoHosts bool
 	// Done reports that the grant holder's final result is in the replicated state.
 	Done bool
-	// Won reports that Nonce belongs to the grant holder, and that the final result has not arrived yet.
+	// Won reports that a wrapper holds the permission to start (the grant) and has not sent its final result yet. The
+	// Nonce field identifies that wrapper.
 	Won bool
 	// Killing reports that a kill is committed, but the machine has not responded to it yet.
 	Killing bool

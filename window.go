@@ -36,10 +36,11 @@ func ParseScope(name string) (Scope, bool) {
 	return 0, false
 }
 
-// Window is a maintenance window or a job's pause. Nothing that it covers may start from FromMillis until UntilMillis,
-// or until the window is canceled.
+// Window is a maintenance window or a job's pause. While it is active, nothing that it covers may start. It is active
+// from FromMillis until UntilMillis, unless it is canceled earlier.
 //
-// Windows are kept for a while after they end, so that a tick inside a window is skipped even if it is claimed later.
+// Windows are kept for a while after they end, so that a scheduled time inside a window is skipped even if the leader
+// handles it later.
 type Window struct {
 	Scope       Scope  `cbor:"1,keyasint"`
 	Name        string `cbor:"2,keyasint,omitempty"` // name of the group, job or machine; empty for ScopeAll
@@ -66,26 +67,28 @@ func (w *Window) End() int64 {
 }
 
 // UntilText describes the window's scheduled end for users, such as " until 09:05:00 UTC". It includes the date if the
-// end is not on the same day as millis. It returns "" if the window has no scheduled end.
-func (w *Window) UntilText(millis int64) string {
+// end is not on the same day as nowMillis. It returns "" if the window has no scheduled end.
+func (w *Window) UntilText(nowMillis int64) string {
 	if w.UntilMillis == 0 {
 		return ""
 	}
 	until := time.UnixMilli(w.UntilMillis).UTC()
 	layout := " until 2006-01-02 15:04:05 UTC"
-	if until.Truncate(24 * time.Hour).Equal(time.UnixMilli(millis).UTC().Truncate(24 * time.Hour)) {
+	if until.Truncate(24 * time.Hour).Equal(time.UnixMilli(nowMillis).UTC().Truncate(24 * time.Hour)) {
 		layout = " until 15:04:05 UTC"
 	}
 	return until.Format(layout)
 }
 
-// ActiveAt reports whether the window is active at millis. The start is inclusive and the end is exclusive.
+// ActiveAt reports whether the window is active at the given time, in Unix milliseconds. The start is inclusive and the
+// end is exclusive.
 func (w *Window) ActiveAt(millis int64) bool {
 	end := w.End()
 	return millis >= w.FromMillis && (end == 0 || millis < end)
 }
 
-// CoversJob reports whether the window applies to all jobs, to the given group, or to the given job.
+// CoversJob reports whether the window applies to a job, either by the job's name, through its group, or because the
+// window covers everything.
 func (w *Window) CoversJob(job, group string) bool {
 	switch w.Scope {
 	case ScopeAll:
@@ -99,7 +102,7 @@ func (w *Window) CoversJob(job, group string) bool {
 	}
 }
 
-// CoversMachine reports whether the window is a machine window that matches the given machine.
+// CoversMachine reports whether the window has the scope [ScopeMachine] and matches the given machine.
 func (w *Window) CoversMachine(machine string) bool {
 	return w.Scope == ScopeMachine && w.matchesName(machine)
 }

@@ -32,7 +32,7 @@ type StandbyInfo struct {
 	Since time.Duration `cbor:"6,keyasint,omitempty"`
 }
 
-// LaunchedRun describes a run to a wrapper that was launched for it, before the wrapper requests the grant.
+// LaunchedRun describes a run to a newly launched wrapper, before the wrapper asks for permission to start the command.
 type LaunchedRun struct {
 	Ref TargetRef `cbor:"1,keyasint"`
 	Run string    `cbor:"2,keyasint"`
@@ -52,8 +52,8 @@ type GrantRequest struct {
 	Sight WrapperInfo `cbor:"1,keyasint"`
 	Ref   TargetRef   `cbor:"2,keyasint"`
 	Nonce Nonce       `cbor:"3,keyasint"`
-	// Ask numbers the wrapper's requests, starting at 1. A grant includes the number of the request that it responds
-	// to.
+	// Ask is the number of this request among the wrapper's requests, starting at 1. A grant repeats the number of the
+	// request that it answers.
 	Ask uint32 `cbor:"4,keyasint"`
 }
 
@@ -66,8 +66,8 @@ type GrantResponse struct {
 	Spec    *CommandSpec `cbor:"3,keyasint,omitempty"`
 	// Kill reports that a kill has been committed, so the wrapper must decline to run the command.
 	Kill bool `cbor:"4,keyasint,omitempty"`
-	// After is set if the machine's splay delay is not over. Nothing was decided, and the wrapper must repeat its
-	// request after this time.
+	// After is how long the wrapper must wait before it repeats its request. It is set only if the machine's splay
+	// delay is not over, in which case nothing was decided.
 	After time.Duration `cbor:"5,keyasint,omitempty"`
 }
 
@@ -93,8 +93,8 @@ type CommandSpec struct {
 	// ExecWithin is the [GrantTTL] for the cluster's lost_after setting, with 0 meaning 20 seconds. Use
 	// [CommandSpec.ExecLimit] to read it.
 	ExecWithin time.Duration `cbor:"17,keyasint,omitempty" json:"exec_within,omitempty"`
-	// Script holds the command if the job needs features that old wrappers lack, such as secrets or limits. Command is
-	// then [TooOldCommand], so that an old wrapper fails instead of ignoring those features.
+	// Script holds the command if the job needs features that old wrappers lack, such as secrets or limits. The Command
+	// field then holds [TooOldCommand], so that an old wrapper fails instead of ignoring those features.
 	Script  string            `cbor:"18,keyasint,omitempty" json:"script,omitempty"`
 	Secrets map[string]Secret `cbor:"19,keyasint,omitempty" json:"secrets,omitempty"`
 	Limits  Limits            `cbor:"20,keyasint,omitempty" json:"limits,omitempty"`
@@ -146,8 +146,8 @@ type ResumeRequest struct {
 	Nonce Nonce     `cbor:"2,keyasint"`
 }
 
-// ResumeResponse is the leader's response to a [ResumeRequest]. It is sent after a barrier, so it reflects all earlier
-// commits.
+// ResumeResponse is the leader's response to a [ResumeRequest]. The leader first waits until all earlier commits are
+// applied, so the response is up to date.
 type ResumeResponse struct {
 	// Unknown reports that the run is not in the replicated state, or no longer is. The command keeps running, and its
 	// output goes to the job's log on the machine.
@@ -204,7 +204,7 @@ const (
 	EndUnmatched
 )
 
-// Upper limits for the Seq, Covers and Skipped fields of an [Update]. A correct wrapper never reaches them. They are
+// Upper limits for [Update.Seq], [Update.Covers] and [Update.Skipped]. A correct wrapper never reaches them. They are
 // low enough that sums of these fields can't overflow.
 const (
 	MaxSeq      = 1 << 62
@@ -212,8 +212,8 @@ const (
 	MaxSkipped  = 1 << 50 // bytes
 )
 
-// Update is one message from a grant holder about its command. Updates that have a sequence number are accepted only in
-// order.
+// Update is one message from a wrapper about the command that it was permitted to start. Updates that have a sequence
+// number are accepted only in order.
 type Update struct {
 	Kind UpdateKind `cbor:"1,keyasint"`
 	// Seq is the sequence number of an output, skip or result update. It starts at 1.
@@ -230,15 +230,15 @@ type Update struct {
 	Covers uint64 `cbor:"10,keyasint,omitempty"`
 }
 
-// Report is an ordered list of updates from one grant holder.
+// Report is an ordered list of updates from the wrapper that runs one target's command.
 type Report struct {
 	Ref     TargetRef `cbor:"1,keyasint"`
 	Nonce   Nonce     `cbor:"2,keyasint"`
 	Updates []Update  `cbor:"3,keyasint"`
 }
 
-// ReportResponse is the leader's response to a committed [Report]. All updates with a sequence number below Next are in
-// the replicated state.
+// ReportResponse is the leader's response to a committed [Report]. It acknowledges all updates whose sequence number is
+// less than the Next field.
 type ReportResponse struct {
 	Ref     TargetRef `cbor:"1,keyasint"`
 	Next    uint64    `cbor:"2,keyasint,omitempty"`
@@ -249,7 +249,7 @@ type ReportResponse struct {
 	// Refused is the reason why the report was rejected, such as "unknown run" or "not the winner".
 	Refused string `cbor:"6,keyasint,omitempty"`
 	// Later reports that the leader is not accepting output right now. The wrapper must wait and then resend the
-	// updates starting at Next.
+	// unacknowledged updates.
 	Later bool `cbor:"7,keyasint,omitempty"`
 }
 
@@ -265,8 +265,8 @@ type LockRefusal struct {
 type Gap struct {
 	Offset int64  `json:"offset"` // offset of the first stored byte after the gap
 	Bytes  uint64 `json:"bytes"`  // number of missing bytes
-	// Dropped reports that the missing bytes were stored at one time. They were deleted to free space, unless
-	// NotRestored is set.
+	// Dropped reports that the missing bytes were once stored. They were either deleted to free space or missing from a
+	// backup (see [Gap.NotRestored]).
 	Dropped bool `json:"dropped,omitempty"`
 	// NotRestored reports that the run was restored from a backup that lacked the missing bytes.
 	NotRestored bool `json:"not_restored,omitempty"`

@@ -21,12 +21,13 @@ import (
 // defaultAPITimeout is the default timeout of a salt-api request. Salt's own timeouts are several minutes long.
 const defaultAPITimeout = 10 * time.Second
 
-// maxConcurrentRunners limits the concurrent runner calls to one endpoint. Each runner is a separate process that uses
-// half a second of CPU. Running more of them only slows them all down, until concurrent publishes fail with HTTP 500.
+// maxConcurrentRunners limits the concurrent calls of Salt runners (functions that run on the master) through one
+// endpoint. Each runner is a separate process that uses half a second of CPU. Running more of them only slows them all
+// down, until concurrent publishes fail with HTTP 500.
 const maxConcurrentRunners = 4
 
-// maxConcurrentPingPolls limits how many runners may poll for ping replies. A machine that is down is polled
-// repeatedly, and launches need runners too.
+// maxConcurrentPingPolls limits how many of the concurrent Salt runner calls may poll for ping replies. A machine that
+// is down is polled repeatedly, and launches need runner calls too.
 const maxConcurrentPingPolls = maxConcurrentRunners / 2
 
 // APIOptions holds the address and credentials of a salt-api endpoint. URL, EAuth, User and Password are required.
@@ -98,7 +99,7 @@ func (a *API) Publish(ctx context.Context, p *Publication) ([]string, error) {
 		return nil, err
 	}
 	resp, err := a.publish(ctx, p, p.ID.String())
-	if len(resp.Minions) > 0 || (err != nil && !isStatus(err, http.StatusInternalServerError)) {
+	if len(resp.Minions) > 0 || (err != nil && !hasHTTPStatus(err, http.StatusInternalServerError)) {
 		return resp.Minions, err
 	}
 	matched, resolveErr := a.Resolve(ctx, p.Target)
@@ -124,7 +125,7 @@ type publishResponse struct {
 
 // publish sends one job to salt-api. If jid is empty, Salt chooses the job ID.
 func (a *API) publish(ctx context.Context, p *Publication, jid string) (publishResponse, error) {
-	fields := withTarget(p.Target, map[string]any{"client": "local_async", "fun": p.Function})
+	fields := addTargetFields(p.Target, map[string]any{"client": "local_async", "fun": p.Function})
 	if len(p.Kwargs) > 0 {
 		// Don't use "arg": Salt would parse a string such as X=5 in it as a keyword argument.
 		fields["kwarg"] = p.Kwargs
@@ -133,7 +134,7 @@ func (a *API) publish(ctx context.Context, p *Publication, jid string) (publishR
 		fields["jid"] = jid
 	}
 	var resp publishResponse
-	err := a.call(ctx, &lowstate{
+	err := a.call(ctx, &apiRequest{
 		fields:            fields,
 		result:            &resp,
 		unknownOutcomeErr: ErrOutcomeUnknown,
@@ -143,8 +144,8 @@ func (a *API) publish(ctx context.Context, p *Publication, jid string) (publishR
 	return resp, err
 }
 
-// withTarget adds the target expression e to the fields of a salt-api call, and returns fields.
-func withTarget(e Expression, fields map[string]any) map[string]any {
+// addTargetFields adds a target expression to the fields of a salt-api call, and returns the same map.
+func addTargetFields(e Expression, fields map[string]any) map[string]any {
 	fields["tgt_type"] = e.Type
 	if e.Type == "list" || len(e.Text) > 1 {
 		fields["tgt"] = e.Text
@@ -221,17 +222,17 @@ func (a *API) waitForPingReplies(
 }
 
 func (a *API) pollPingReturns(ctx context.Context, jid string) ([]Return, error) {
-	if err := acquireSlot(ctx, a.pingPollSlots); err != nil {
+	if err := acquireSemaphore(ctx, a.pingPollSlots); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
 	defer func() { <-a.pingPollSlots }()
-	return a.lookupJob(ctx, jid)
+	return a.fetchJobReturns(ctx, jid)
 }
 
 // Returns returns the results of a publication from the master's job cache. It ignores the output limit, because
 // salt-api can't truncate results.
 func (a *API) Returns(ctx context.Context, id saltpeter.LaunchID, minions []string, _ int) ([]Return, error) {
-	all, err := a.lookupJob(ctx, id.String())
+	all, err := a.fetchJobReturns(ctx, id.String())
 	wanted := sortUnique(slices.Clone(minions))
 	unwanted := func(r Return) bool {
 		_, found := slices.BinarySearch(wanted, r.Minion)
@@ -240,11 +241,11 @@ func (a *API) Returns(ctx context.Context, id saltpeter.LaunchID, minions []stri
 	return slices.DeleteFunc(all, unwanted), err
 }
 
-// lookupJob returns all results of a job from the master's job cache, sorted by minion.
-func (a *API) lookupJob(ctx context.Context, jid string) ([]Return, error) {
+// fetchJobReturns returns all results of a Salt job from the master's job cache, sorted by minion.
+func (a *API) fetchJobReturns(ctx context.Context, jid string) ([]Return, error) {
 	var resp struct{ Result map[string]json.RawMessage }
-	fields := withRunner("jobs.list_job", map[string]any{"jid": jid})
-	if err := a.call(ctx, &lowstate{fields: fields, result: &resp, unknownOutcomeErr: ErrUnreachable}); err != nil {
+	fields := addRunnerFields("jobs.list_job", map[string]any{"jid": jid})
+	if err := a.call(ctx, &apiRequest{fields: fields, result: &resp, unknownOutcomeErr: ErrUnreachable}); err != nil {
 		return nil, err
 	}
 	out := make([]Return, 0, len(resp.Result))
@@ -265,14 +266,14 @@ func decodeJobResult(minion string, raw json.RawMessage) Return {
 	return r.decode()
 }
 
-// withRunner turns fields into a call of the runner function fun, and returns fields.
-func withRunner(fun string, fields map[string]any) map[string]any {
-	fields["client"], fields["fun"] = "runner", fun
+// addRunnerFields makes the fields of a salt-api call invoke the given Salt runner function, and returns the same map.
+func addRunnerFields(function string, fields map[string]any) map[string]any {
+	fields["client"], fields["fun"] = "runner", function
 	return fields
 }
 
-// callWheel calls a wheel function, which runs on the master itself, and decodes its return value into result. Salt
-// reports a failure in the function by returning a string instead of the expected value.
+// callWheel calls a Salt wheel function, which runs on the master itself, and decodes its return value into result. If
+// the function fails, Salt returns a string instead of the expected value.
 func (a *API) callWheel(
 	ctx context.Context, fun string, fields map[string]any, timeout time.Duration, result any,
 ) error {
@@ -280,9 +281,9 @@ func (a *API) callWheel(
 	var resp struct {
 		Data struct{ Return json.RawMessage }
 	}
-	req := &lowstate{fields: fields, result: &resp, unknownOutcomeErr: ErrUnreachable, timeout: timeout}
+	req := &apiRequest{fields: fields, result: &resp, unknownOutcomeErr: ErrUnreachable, timeout: timeout}
 	if err := a.call(ctx, req); err != nil {
 		return err
 	}
-	return decodeResult(resp.Data.Return, result, ErrUnreachable)
+	return decodeSaltResult(resp.Data.Return, result, ErrUnreachable)
 }

@@ -72,8 +72,8 @@ func loadCertPool(file string) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// lowstate describes one function call. The name is salt-api's term for such a request.
-type lowstate struct {
+// apiRequest describes one function call through salt-api. Salt's own term for it is "lowstate".
+type apiRequest struct {
 	fields            map[string]any
 	result            any
 	unknownOutcomeErr error         // error class to report if the outcome of the call is unknown
@@ -82,9 +82,9 @@ type lowstate struct {
 }
 
 // call calls a function through salt-api. If the session has expired, it logs in again and retries once.
-func (a *API) call(ctx context.Context, req *lowstate) error {
+func (a *API) call(ctx context.Context, req *apiRequest) error {
 	if req.fields["client"] == "runner" {
-		if err := acquireSlot(ctx, a.runnerSlots); err != nil {
+		if err := acquireSemaphore(ctx, a.runnerSlots); err != nil {
 			return fmt.Errorf("%w: %w", ErrUnreachable, err)
 		}
 		defer func() { <-a.runnerSlots }()
@@ -101,7 +101,7 @@ func (a *API) call(ctx context.Context, req *lowstate) error {
 			return fmt.Errorf("%w: the login took too long to start in time", ErrUnreachable)
 		}
 		err = a.post(ctx, "/", token, []any{req.fields}, req.result, req.unknownOutcomeErr)
-		if !isStatus(err, http.StatusUnauthorized) {
+		if !hasHTTPStatus(err, http.StatusUnauthorized) {
 			return err
 		}
 		if expiredToken != "" || !sessionMayHaveExpired(err) {
@@ -111,18 +111,19 @@ func (a *API) call(ctx context.Context, req *lowstate) error {
 	}
 }
 
-// acquireSlot takes a slot from the semaphore slots. The caller releases the slot by receiving from slots.
-func acquireSlot(ctx context.Context, slots chan struct{}) error {
+// acquireSemaphore blocks until it can send on the semaphore channel, or until ctx is done. The caller releases the
+// semaphore by receiving from the channel.
+func acquireSemaphore(ctx context.Context, semaphore chan struct{}) error {
 	select {
-	case slots <- struct{}{}:
+	case semaphore <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-// post sends one request and decodes the value that salt-api returns into result. Errors that leave the outcome of the
-// request unknown wrap unknownOutcomeErr.
+// post sends one request and decodes salt-api's response into result. If a failure leaves the outcome of the request
+// unknown, the returned error wraps unknownOutcomeErr.
 func (a *API) post(ctx context.Context, path, token string, body, result any, unknownOutcomeErr error) error {
 	client, err := a.httpClient()
 	if err != nil {
@@ -171,12 +172,12 @@ func decodeResponseBody(body []byte, result any, unknownOutcomeErr error) error 
 	if err := json.Unmarshal(body, &envelope); err != nil || len(envelope.Return) != 1 {
 		return fmt.Errorf("%w: the answer is not salt-api's", unknownOutcomeErr)
 	}
-	return decodeResult(envelope.Return[0], result, unknownOutcomeErr)
+	return decodeSaltResult(envelope.Return[0], result, unknownOutcomeErr)
 }
 
-// decodeResult decodes the return value of a Salt function into result. When a function fails, Salt returns a string or
-// a boolean instead of the expected value.
-func decodeResult(raw json.RawMessage, result any, unknownOutcomeErr error) error {
+// decodeSaltResult decodes the return value of a Salt function into result. When a function fails, Salt returns a
+// string or a boolean instead of the expected value.
+func decodeSaltResult(raw json.RawMessage, result any, unknownOutcomeErr error) error {
 	var text string
 	if json.Unmarshal(raw, &text) == nil && len(raw) > 0 && raw[0] == '"' {
 		if _, wantsString := result.(*string); !wantsString {

@@ -29,7 +29,7 @@ func (e *statusError) Error() string {
 
 func (e *statusError) Unwrap() error { return e.class }
 
-func isStatus(err error, status int) bool {
+func hasHTTPStatus(err error, status int) bool {
 	e, ok := errors.AsType[*statusError](err)
 	return ok && e.status == status
 }
@@ -39,7 +39,7 @@ func isStatus(err error, status int) bool {
 // on message text, and it only determines whether to log in again.
 var denialMessages = []string{"Authorization error", "Authentication failure of type", "Could not authenticate"}
 
-// sessionMayHaveExpired reports whether the 401 error err could be caused by an expired session.
+// sessionMayHaveExpired reports whether an HTTP 401 error could be caused by an expired session.
 func sessionMayHaveExpired(err error) bool {
 	e, ok := errors.AsType[*statusError](err)
 	return ok && !slices.ContainsFunc(denialMessages, func(text string) bool { return strings.Contains(e.text, text) })

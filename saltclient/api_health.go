@@ -24,8 +24,9 @@ type masterInfo struct {
 	loaded      bool          // at least one refresh has finished
 }
 
-// infoPendingNote is the health note for a caller that times out while the master's details are first being fetched.
-const infoPendingNote = "version, zmq_filtering and accepted keys are not known yet"
+// masterInfoPendingNote is the note in a health result when the caller's timeout passes before the master's details
+// have been fetched for the first time.
+const masterInfoPendingNote = "version, zmq_filtering and accepted keys are not known yet"
 
 // Health publishes test.ping to a target that matches no minion. This exercises the master's publish path without
 // sending anything, so it fails if salt-api is up but its master is down.
@@ -35,14 +36,15 @@ func (a *API) Health(ctx context.Context) (Health, error) {
 		return Health{}, fmt.Errorf("publish to nobody: %w", err)
 	}
 	elapsed := time.Since(start)
-	health := a.cachedInfo(ctx)
+	health := a.cachedMasterInfo(ctx)
 	health.Took = elapsed
 	return health, nil
 }
 
-// cachedInfo returns the master's details, and refreshes them if they have expired. Details that can't be fetched are
-// listed in the notes. During a refresh, other callers get the previous details, or wait if there are none yet.
-func (a *API) cachedInfo(ctx context.Context) Health {
+// cachedMasterInfo returns the master's details, such as its version, and refreshes them if they have expired. Details
+// that can't be fetched are listed in [Health.Notes]. During a refresh, other callers get the previous details, or wait
+// if there are none yet.
+func (a *API) cachedMasterInfo(ctx context.Context) Health {
 	a.mu.Lock()
 	info := a.info
 	perms := slices.Clone(a.info.perms)
@@ -55,7 +57,7 @@ func (a *API) cachedInfo(ctx context.Context) Health {
 			defer a.mu.Unlock()
 			return a.info.health
 		case <-ctx.Done():
-			return Health{Notes: infoPendingNote}
+			return Health{Notes: masterInfoPendingNote}
 		}
 	case info.refreshDone != nil, time.Now().Before(info.expires):
 		a.mu.Unlock()
@@ -65,7 +67,7 @@ func (a *API) cachedInfo(ctx context.Context) Health {
 	defer close(done)
 	a.info.refreshDone = done
 	a.mu.Unlock()
-	health, cacheable := a.fetchInfo(ctx, perms)
+	health, cacheable := a.fetchMasterInfo(ctx, perms)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.info.refreshDone = nil
@@ -77,9 +79,9 @@ func (a *API) cachedInfo(ctx context.Context) Health {
 	return health
 }
 
-// fetchInfo fetches the master's details. cacheable is false if a request failed for any reason other than a missing
-// permission.
-func (a *API) fetchInfo(ctx context.Context, perms []string) (health Health, cacheable bool) {
+// fetchMasterInfo fetches the master's details, such as its version. The result may be cached unless a request failed
+// for a reason other than a missing permission.
+func (a *API) fetchMasterInfo(ctx context.Context, perms []string) (health Health, cacheable bool) {
 	cacheable = true
 	var notes []string
 	noteFailure := func(err error, text string) {
@@ -97,8 +99,8 @@ func (a *API) fetchInfo(ctx context.Context, perms []string) (health Health, cac
 	// allowed. Users should not grant config.get and salt.cmd just to see a version, because both are very powerful.
 	if slices.Contains(perms, "@runner") {
 		callRunner := func(fun, arg string, result any) error {
-			fields := withRunner(fun, map[string]any{"arg": []string{arg}})
-			return a.call(ctx, &lowstate{fields: fields, result: result, unknownOutcomeErr: ErrUnreachable})
+			fields := addRunnerFields(fun, map[string]any{"arg": []string{arg}})
+			return a.call(ctx, &apiRequest{fields: fields, result: result, unknownOutcomeErr: ErrUnreachable})
 		}
 		hasDataCache := true
 		noteFailure(callRunner("config.get", "minion_data_cache", &hasDataCache), "minion_data_cache unknown")

@@ -23,8 +23,8 @@ func (a *API) Key(ctx context.Context, minion string) ([]byte, error) {
 	return nil, fmt.Errorf("%w for %q", ErrNoKey, minion)
 }
 
-// ReadKeys implements bulkKeyReader. It needs permission for the wheel function key.print, which scans all of the
-// master's keys.
+// ReadKeys returns the accepted keys of the given minions, or of all minions if the list is nil. It needs permission
+// for Salt's wheel function key.print, which scans all of the master's keys. It implements bulkKeyReader.
 func (a *API) ReadKeys(ctx context.Context, minions []string) (map[string][]byte, error) {
 	match := "*"
 	if minions != nil {

@@ -12,53 +12,54 @@ import (
 	"unicode"
 )
 
-// Resolve matches e against the master's caches with the cache runner, without contacting any minion.
+// Resolve returns the minions that an expression matches according to the master's caches. It contacts no minion.
 //
-// It calls cache.mine first, because that returns little data per minion. However, cache.mine returns all minions if
-// none match. So Resolve picks one of the returned minions and calls cache.grains for "e and that minion". If that
-// finds nothing, either e matches nothing or Salt can't evaluate e. A call for "e or that minion" distinguishes the two
-// cases, because it finds the minion only if e is valid.
+// It calls cache.mine first, which returns little data per minion but returns all minions if none match. To detect that
+// case, Resolve picks one returned minion and calls cache.grains for "expression and minion". An empty result means
+// that the expression matches nothing or is invalid. A further call for "expression or minion" finds the minion only if
+// the expression is valid.
 func (a *API) Resolve(ctx context.Context, e Expression) (MatchResult, error) {
 	if err := e.validateForAPI(); err != nil {
 		return MatchResult{}, err
 	}
-	found, err := a.cachedMinions(ctx, "cache.mine", e)
+	found, err := a.minionsInMasterCache(ctx, "cache.mine", e)
 	switch {
 	case err != nil:
 		return MatchResult{}, err
 	case e.Type == "list":
-		return splitListMatch(e.Text, found), nil
+		return matchResultForList(e.Text, found), nil
 	case len(found) == 0, e.Type == "glob" && e.Text[0] == "*":
 		return MatchResult{Minions: found}, nil
 	}
-	sample := slices.IndexFunc(found, func(id string) bool { return isPlainWord(id) && !strings.Contains(id, ",") })
+	sample := slices.IndexFunc(found, func(id string) bool { return isCompoundSafeWord(id) && !strings.Contains(id, ",") })
 	term, ok := asCompoundTerm(e)
 	if sample < 0 || !ok {
-		found, err = a.cachedMinions(ctx, "cache.grains", e)
+		found, err = a.minionsInMasterCache(ctx, "cache.grains", e)
 		return MatchResult{Minions: found}, err
 	}
 	return a.confirmMatch(ctx, e, term, found, found[sample])
 }
 
-// confirmMatch returns found if e really matches sample, which is one of found. Otherwise it returns an empty match, or
-// ErrExpression if Salt can't evaluate e. term is e in compound syntax.
+// confirmMatch checks that cache.mine returned real matches of an expression rather than all minions, by testing the
+// one candidate sampleID. It returns the candidates if the sample matches, an empty match if it doesn't, and
+// ErrExpression if Salt can't evaluate the expression. compoundTerm is the expression in Salt's compound syntax.
 func (a *API) confirmMatch(
-	ctx context.Context, e Expression, term string, found []string, sample string,
+	ctx context.Context, e Expression, compoundTerm string, candidates []string, sampleID string,
 ) (MatchResult, error) {
-	intersection := Expression{Type: "compound", Text: []string{"( " + term + " ) and L@" + sample}}
-	ids, err := a.cachedMinions(ctx, "cache.grains", intersection)
+	intersection := Expression{Type: "compound", Text: []string{"( " + compoundTerm + " ) and L@" + sampleID}}
+	ids, err := a.minionsInMasterCache(ctx, "cache.grains", intersection)
 	if err != nil {
 		return MatchResult{}, err
 	}
-	if slices.Contains(ids, sample) {
-		return MatchResult{Minions: found}, nil
+	if slices.Contains(ids, sampleID) {
+		return MatchResult{Minions: candidates}, nil
 	}
-	union := Expression{Type: "compound", Text: []string{"( " + term + " ) or L@" + sample}}
-	ids, err = a.cachedMinions(ctx, "cache.grains", union)
+	union := Expression{Type: "compound", Text: []string{"( " + compoundTerm + " ) or L@" + sampleID}}
+	ids, err = a.minionsInMasterCache(ctx, "cache.grains", union)
 	if err != nil {
 		return MatchResult{}, err
 	}
-	if !slices.Contains(ids, sample) {
+	if !slices.Contains(ids, sampleID) {
 		return MatchResult{}, fmt.Errorf(
 			"%w: %s %q is malformed, or needs a nodegroup or module that the master doesn't have",
 			ErrExpression, e.Type, e.Text[0])
@@ -66,15 +67,15 @@ func (a *API) confirmMatch(
 	return MatchResult{}, nil
 }
 
-// splitListMatch splits the IDs of a list target into found and missing minions. If found contains an ID that is not in
-// list, nothing matched and cache.mine returned all minions.
-func splitListMatch(list, found []string) MatchResult {
-	ids := sortUnique(slices.Clone(list))
-	if slices.ContainsFunc(found, func(id string) bool { _, ok := slices.BinarySearch(ids, id); return !ok }) {
+// matchResultForList splits the minion IDs of a list target into those that the master returned and those that are
+// missing. If returnedIDs contains an unlisted ID, then nothing matched and cache.mine returned all minions.
+func matchResultForList(listedIDs, returnedIDs []string) MatchResult {
+	ids := sortUnique(slices.Clone(listedIDs))
+	if slices.ContainsFunc(returnedIDs, func(id string) bool { _, ok := slices.BinarySearch(ids, id); return !ok }) {
 		return MatchResult{Missing: ids}
 	}
-	missing := slices.DeleteFunc(ids, func(id string) bool { _, ok := slices.BinarySearch(found, id); return ok })
-	return MatchResult{Minions: found, Missing: missing}
+	missing := slices.DeleteFunc(ids, func(id string) bool { _, ok := slices.BinarySearch(returnedIDs, id); return ok })
+	return MatchResult{Minions: returnedIDs, Missing: missing}
 }
 
 // validateForAPI rejects invalid expressions that Salt would silently treat as matching no minion.
@@ -117,11 +118,12 @@ func asCompoundTerm(e Expression) (string, bool) {
 	if e.Type == "glob" && strings.Contains(text, "@") {
 		return "", false
 	}
-	return prefix + text, known && isPlainWord(text)
+	return prefix + text, known && isCompoundSafeWord(text)
 }
 
-// isPlainWord reports whether a compound expression parses text as a single word that is not an operator.
-func isPlainWord(text string) bool {
+// isCompoundSafeWord reports whether Salt would read text in a compound expression as a single word that is not an
+// operator.
+func isCompoundSafeWord(text string) bool {
 	switch text {
 	case "", "and", "or", "not", "(", ")":
 		return false
@@ -129,11 +131,12 @@ func isPlainWord(text string) bool {
 	return !strings.ContainsFunc(text, unicode.IsSpace)
 }
 
-// cachedMinions calls the cache runner function fun for the target e, and returns the sorted minion IDs in the result.
-func (a *API) cachedMinions(ctx context.Context, fun string, e Expression) ([]string, error) {
+// minionsInMasterCache calls one of Salt's cache runner functions for a target expression, and returns the sorted
+// minion IDs in the result.
+func (a *API) minionsInMasterCache(ctx context.Context, function string, e Expression) ([]string, error) {
 	var entries map[string]json.RawMessage
-	req := &lowstate{
-		fields:            withTarget(e, withRunner(fun, map[string]any{})),
+	req := &apiRequest{
+		fields:            addTargetFields(e, addRunnerFields(function, map[string]any{})),
 		result:            &entries,
 		unknownOutcomeErr: ErrUnreachable,
 		timeout:           e.apiTimeout(),

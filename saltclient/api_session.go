@@ -36,7 +36,7 @@ type session struct {
 func (s *session) getToken(
 	ctx context.Context, expiredToken string, login func(context.Context) (string, time.Duration, error),
 ) (string, error) {
-	if err := acquireSlot(ctx, s.lock); err != nil {
+	if err := acquireSemaphore(ctx, s.lock); err != nil {
 		return "", fmt.Errorf("%w: wait for login: %w", ErrUnreachable, err)
 	}
 	defer func() { <-s.lock }()
@@ -75,7 +75,7 @@ func (a *API) login(ctx context.Context) (string, time.Duration, error) {
 	}
 	err = a.post(ctx, "/login", "", body, &resp, ErrUnreachable)
 	switch {
-	case isStatus(err, http.StatusUnauthorized):
+	case hasHTTPStatus(err, http.StatusUnauthorized):
 		return "", 0, fmt.Errorf("%w: login of %q with eauth %q: %w", ErrDenied, a.opts.User, a.opts.EAuth, err)
 	case err != nil:
 		return "", 0, fmt.Errorf("login: %w", err)
@@ -83,7 +83,7 @@ func (a *API) login(ctx context.Context) (string, time.Duration, error) {
 		return "", 0, fmt.Errorf("%w: login: the answer contains no token", ErrUnreachable)
 	}
 	a.mu.Lock()
-	a.info.perms = stringPerms(resp.Perms)
+	a.info.perms = plainStringPermissions(resp.Perms)
 	a.mu.Unlock()
 	return resp.Token, tokenLifetime(resp.Start, resp.Expire), nil
 }
@@ -98,9 +98,9 @@ func tokenLifetime(start, expire float64) time.Duration {
 	return time.Duration(seconds * float64(time.Second))
 }
 
-// stringPerms returns the permissions in a login response that are plain strings. These grant whole clients ("@runner")
-// or functions.
-func stringPerms(raw json.RawMessage) []string {
+// plainStringPermissions returns the permissions in a login response that are plain strings. Each grants a function or
+// a whole salt-api client, such as "@runner".
+func plainStringPermissions(raw json.RawMessage) []string {
 	var all []any
 	if json.Unmarshal(raw, &all) != nil {
 		return nil // Salt sends an empty object if there are no permissions

@@ -622,7 +622,7 @@ func TestAPIHealthWaitsForFirstInfoFetch(t *testing.T) {
 	<-requested
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if h := a.cachedInfo(ctx); h.Notes != infoPendingNote {
+	if h := a.cachedMasterInfo(ctx); h.Notes != masterInfoPendingNote {
 		t.Errorf("who has no time to wait hears %+v", h)
 	}
 	checkHealth()

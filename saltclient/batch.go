@@ -17,14 +17,15 @@ import (
 // is not delayed.
 
 const (
-	// maxMachinesToBundle is the most machines that a launch can have and still be bundled. Larger launches gain
-	// little.
-	maxMachinesToBundle = 16
-	// maxBundleBytes and maxBundleMachines limit the size of one bundle, because every minion includes the whole
-	// command in its return.
+	// maxMachinesPerBundledLaunch is the most machines that a launch can have and still share a publication with other
+	// launches. Larger launches gain little.
+	maxMachinesPerBundledLaunch = 16
+	// maxBundleBytes and maxBundleMachines limit the size of a bundle, a publication that carries several launches.
+	// Every minion includes the whole command in its result.
 	maxBundleBytes    = 32 << 10
 	maxBundleMachines = 200
-	// maxBundleOutputBytes is how much of a minion's output for a bundle is read.
+	// maxBundleOutputBytes limits how much of a minion's output is read for a publication that carries several
+	// launches.
 	maxBundleOutputBytes = 64 << 10
 )
 
@@ -37,7 +38,8 @@ const bundleScript = `set -f; w=$0; ` + findWrapperScript +
 	unmatchedText + `"; code=125; fi; ` +
 	`[ $code = 0 ] || echo "${x%%:*} $code" $text) & ;; esac; done; wait); [ -z "$said" ] || { echo "$said"; exit 1; }`
 
-// pendingLaunch is a launch that is waiting in a launchBatcher. expected and err are valid once done is closed.
+// pendingLaunch is a launch that is waiting in a launchBatcher to be published. Its result fields are valid once its
+// done channel is closed.
 type pendingLaunch struct {
 	publication Publication
 	machines    []string
@@ -94,8 +96,8 @@ func (m *Masters) runBatcher(ctx context.Context, c *connection) {
 	}
 }
 
-// splitIntoBundles groups launches into bundles that stay within the size limits. All launches in a bundle have the
-// same bundleKey.
+// splitIntoBundles groups launches into bundles, each of which fits into one publication. All launches in a bundle have
+// the same bundleKey.
 func splitIntoBundles(launches []*pendingLaunch) (bundles [][]*pendingLaunch) {
 	openBundles := make(map[string]int) // bundle key → index in bundles
 	sizes := make(map[int]int)
@@ -126,7 +128,7 @@ func splitIntoBundles(launches []*pendingLaunch) (bundles [][]*pendingLaunch) {
 // publishBundle publishes launches in one publication and wakes their callers. A single launch is published unchanged,
 // under its own ID.
 func (m *Masters) publishBundle(ctx context.Context, c *connection, launches []*pendingLaunch) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, masterCallTimeout)
 	defer cancel()
 	p := launches[0].publication
 	if len(launches) > 1 {
@@ -139,13 +141,13 @@ func (m *Masters) publishBundle(ctx context.Context, c *connection, launches []*
 			ID:       m.opts.QuestionID(machines),
 			Target:   Expression{Type: "list", Text: machines},
 			Function: "cmd.run_all",
-			Kwargs:   runAllKwargs(bundleCommand(launches), wrapperStartTimeout),
+			Kwargs:   cmdRunAllKwargs(bundleCommand(launches), wrapperStartTimeout),
 		}
 	}
 	expected, err := c.publish(ctx, &p)
 	for _, launch := range launches {
 		// If nothing was published, the launches may be bundled again for the next master.
-		if len(launches) > 1 && !notPublished(err) {
+		if len(launches) > 1 && !provesNotPublished(err) {
 			m.history.recordBundle(launch.publication.ID, p.ID)
 		}
 		launch.expected, launch.err = expected, err
@@ -159,8 +161,8 @@ func (p *launchPayload) bundleKey() string {
 	return strings.Join(fields, "\x00")
 }
 
-// bundleCommand returns the command template for a bundle. Each machine selects its own launches when it renders the
-// template.
+// bundleCommand returns a Jinja command template that starts the wrappers of several launches. Each machine selects its
+// own launches when it renders the template.
 func bundleCommand(launches []*pendingLaunch) string {
 	type group struct {
 		matchTerms        []string // see launchPayload.matchTerms
@@ -203,9 +205,9 @@ func bundleCommand(launches []*pendingLaunch) string {
 	)
 }
 
-// resultForLaunch extracts the error for one launch from a minion's return for a bundle. It returns nil if the minion
-// started the wrapper for that launch.
-func (r *Return) resultForLaunch(launchID saltpeter.LaunchID) *Return {
+// failureForBundledLaunch extracts one launch's failure from a minion's result for a bundle of launches. It returns nil
+// if the minion started the wrapper for that launch.
+func (r *Return) failureForBundledLaunch(launchID saltpeter.LaunchID) *Return {
 	if r.Refused != "" {
 		return r
 	}
@@ -222,5 +224,6 @@ func (r *Return) resultForLaunch(launchID saltpeter.LaunchID) *Return {
 	return nil
 }
 
-// Gathers reports whether concurrent launches may be bundled. It implements scheduler.BatchLauncher.
+// Gathers reports whether concurrent launches may be combined into one publication. It implements
+// scheduler.BatchLauncher.
 func (m *Masters) Gathers() bool { return m.opts.Together != nil && m.opts.Together() }

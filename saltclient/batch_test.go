@@ -95,7 +95,7 @@ func TestBundleCommand(t *testing.T) {
 	r := Return{Minion: oddID, Code: 1, Stdout: string(output)}
 	for n, want := range []string{"", "3 no * room", "", "125 " + unmatchedText} {
 		got := ""
-		if result := r.resultForLaunch(launches[n].publication.ID); result != nil {
+		if result := r.failureForBundledLaunch(launches[n].publication.ID); result != nil {
 			got = fmt.Sprint(result.Code, " ", strings.TrimSpace(result.Stdout))
 		}
 		if got != want {

@@ -22,14 +22,14 @@ const (
 	bridgeProtocol = 1
 	// bridgeStartTimeout is how long bridge.py may take to load Salt. Loading takes 0.2 s once the files are cached.
 	bridgeStartTimeout = 30 * time.Second
-	// bridgeHungTimeout is how long after a call's deadline the bridge is killed, if it has sent nothing since the call
-	// was written.
+	// bridgeHungTimeout is how long a call may be overdue before a completely silent bridge.py is killed. Silent means
+	// that the process has sent nothing since the call was written.
 	bridgeHungTimeout = 5 * time.Second
-	// bridgeStuckTimeout is how long after a call's deadline the bridge is killed, if it still sends other messages but
-	// has not responded to that call.
-	bridgeStuckTimeout = 30 * time.Second
-	// maxRestartDelay is the longest delay before the bridge is restarted.
-	maxRestartDelay = 30 * time.Second
+	// bridgeUnansweredCallTimeout is how long a call may be overdue before bridge.py is killed even though it still
+	// sends other messages.
+	bridgeUnansweredCallTimeout = 30 * time.Second
+	// maxBridgeRestartDelay is the longest delay before bridge.py is restarted.
+	maxBridgeRestartDelay = 30 * time.Second
 	// defaultBridgeCallTimeout is the timeout for calls whose context has no deadline.
 	defaultBridgeCallTimeout = 15 * time.Second
 )
@@ -78,7 +78,7 @@ func NewBridge(opts BridgeOptions) *Bridge {
 	timeouts := &opts.timeouts
 	timeouts.start = cmp.Or(timeouts.start, bridgeStartTimeout)
 	timeouts.hung = cmp.Or(timeouts.hung, bridgeHungTimeout)
-	timeouts.stuck = cmp.Or(timeouts.stuck, bridgeStuckTimeout)
+	timeouts.stuck = cmp.Or(timeouts.stuck, bridgeUnansweredCallTimeout)
 	timeouts.restartDelay = cmp.Or(timeouts.restartDelay, 250*time.Millisecond)
 	return &Bridge{
 		opts: opts, returns: newReturnCache(), saltLog: newLogForwarder(opts.Logger), changed: make(chan struct{}),
@@ -105,7 +105,7 @@ func (b *Bridge) Run(ctx context.Context) error {
 			lastLogged = ""
 			b.opts.Logger.Warn("bridge to salt ended, starting it again",
 				"master", b.opts.Name, "ran", time.Since(start).Round(time.Millisecond), "err", err)
-			if time.Since(start) > maxRestartDelay {
+			if time.Since(start) > maxBridgeRestartDelay {
 				delay = b.opts.timeouts.restartDelay
 			}
 		} else {
@@ -116,7 +116,7 @@ func (b *Bridge) Run(ctx context.Context) error {
 			}
 		}
 		sleep.For(ctx, delay)
-		delay = min(2*delay, maxRestartDelay)
+		delay = min(2*delay, maxBridgeRestartDelay)
 	}
 	return nil
 }
@@ -133,8 +133,8 @@ func (b *Bridge) runOnce(ctx context.Context) (ready bool, err error) {
 	return p.runProcess(ctx, func() { b.setProcess(p, nil) }, func() { b.setProcess(nil, nil) })
 }
 
-// setProcess sets the process that serves calls, or the error that explains why there is none. If both are nil, callers
-// wait.
+// setProcess sets the bridge.py process that serves calls, or the error that explains why there is none. If both are
+// nil, calls wait for a process.
 func (b *Bridge) setProcess(p *bridgeProcess, startErr error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

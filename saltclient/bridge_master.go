@@ -15,8 +15,8 @@ import (
 
 // These error classes are set by the Go side. All others come from bridge.py.
 const (
-	classExited  = "gone" // the process exited during the call
-	classTimeout = "late" // no response arrived before the deadline
+	errorClassExited  = "gone" // the process exited during the call
+	errorClassTimeout = "late" // no response arrived before the deadline
 )
 
 // bridgeErrorClasses maps the error classes that bridge.py reports to Go errors.
@@ -85,7 +85,7 @@ func (b *Bridge) Ping(ctx context.Context, ping Ping, answered func(minion strin
 	}
 	busCtx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	if err := proc.waitForBus(busCtx); err != nil {
+	if err := proc.waitForEventBus(busCtx); err != nil {
 		return err
 	}
 	jid := b.returns.newPingID(time.Now())
@@ -135,7 +135,7 @@ func (b *Bridge) Returns(
 	ctx context.Context, id saltpeter.LaunchID, minions []string, outputLimit int,
 ) ([]Return, error) {
 	jid := id.String()
-	err := b.fetchReturns(ctx, jid, b.returns.reserveLookup(jid, minions, time.Now()), outputLimit)
+	err := b.fetchReturns(ctx, jid, b.returns.reserveJobCacheLookup(jid, minions, time.Now()), outputLimit)
 	return b.returns.list(jid, minions), err
 }
 
@@ -155,10 +155,10 @@ func (b *Bridge) fetchReturns(ctx context.Context, jid string, minions []string,
 		return nil
 	})
 	if err != nil {
-		b.returns.lookupFailed(jid)
+		b.returns.recordLookupFailure(jid)
 		return err
 	}
-	b.returns.lookupSucceeded(jid, time.Since(start))
+	b.returns.recordLookupSuccess(jid, time.Since(start))
 	return nil
 }
 
@@ -189,7 +189,7 @@ func (b *Bridge) Health(ctx context.Context) (Health, error) {
 	if proc, err := b.waitForProcess(ctx); err == nil {
 		// The event bus connects about 0.2 s after the process starts.
 		busCtx, cancel := context.WithTimeout(ctx, 2*time.Second)
-		_ = proc.waitForBus(busCtx) // the response includes the state of the bus
+		_ = proc.waitForEventBus(busCtx) // the response includes the state of the bus
 		cancel()
 	}
 	start := time.Now()
@@ -215,8 +215,9 @@ func (b *Bridge) Health(ctx context.Context) (Health, error) {
 const noDataCacheNote = "minion_data_cache is off, so grain and pillar targets match all minions, " +
 	"and most end as not started: set it to True"
 
-// call sends a request to the bridge and decodes the response into result. Errors that leave the outcome of the request
-// unknown wrap unknownOutcomeErr. If onPart is not nil, it receives each partial response.
+// call sends a request to bridge.py and decodes the response into result. If a failure leaves the outcome of the
+// request unknown, the returned error wraps unknownOutcomeErr. The optional onPart callback receives each partial
+// response.
 func (b *Bridge) call(
 	ctx context.Context, op string, fields map[string]any, result any, unknownOutcomeErr error,
 	onPart func(json.RawMessage) error,
@@ -232,7 +233,7 @@ func (b *Bridge) call(
 		return err
 	}
 	switch {
-	case line.Class == classTimeout:
+	case line.Class == errorClassTimeout:
 		return fmt.Errorf("%w: the bridge: %s: %w", unknownOutcomeErr, line.Error, ctx.Err())
 	case line.Error != "":
 		return fmt.Errorf("%w: %s", cmp.Or(bridgeErrorClasses[line.Class], unknownOutcomeErr), line.Error)

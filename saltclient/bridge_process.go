@@ -59,7 +59,7 @@ type bridgeCall struct {
 	onPart    func(json.RawMessage) error // receives partial responses; may be nil
 	done      chan struct{}               // closed when response is set
 	response  bridgeLine
-	overdue   bool // checkHung has already seen this call overdue once
+	overdue   bool // checkForHang has already seen this call overdue once
 }
 
 // bridgeLine is one line of the bridge's output: an event, a response or a partial response.
@@ -157,11 +157,11 @@ func (p *bridgeProcess) start() (stdin io.WriteCloser, stdout, stderr io.Reader,
 	return inPipe, outPipe, errPipe, nil
 }
 
-// bridgeEnvironment returns the environment for Salt's Python, based on environ. It removes the node's own settings,
-// and forces a UTF-8 locale. It also removes the SUDO_ variables, because Salt would otherwise check the permissions of
-// the user who ran sudo.
-func bridgeEnvironment(environ []string) []string {
-	env := slices.DeleteFunc(slices.Clone(environ), func(kv string) bool {
+// bridgeEnvironment derives the environment for Salt's Python from the node's environment. It removes the node's own
+// settings, and forces a UTF-8 locale. It also removes the SUDO_ variables, because Salt would otherwise check the
+// permissions of the user who ran sudo.
+func bridgeEnvironment(nodeEnv []string) []string {
+	env := slices.DeleteFunc(slices.Clone(nodeEnv), func(kv string) bool {
 		name, _, _ := strings.Cut(kv, "=")
 		return name == "NOTIFY_SOCKET" || name == "PYTHONSTARTUP" || name == "LANG" ||
 			strings.HasPrefix(name, "SUDO_") || strings.HasPrefix(name, "SALTPETER_") ||
@@ -184,7 +184,7 @@ func (p *bridgeProcess) markExited(reason error) {
 	defer p.mu.Unlock()
 	p.exitErr = cmp.Or(p.exitErr, reason)
 	for id, call := range p.pending {
-		call.response = bridgeLine{Error: "the bridge ended: " + p.exitErr.Error(), Class: classExited}
+		call.response = bridgeLine{Error: "the bridge ended: " + p.exitErr.Error(), Class: errorClassExited}
 		if call.writtenAt.IsZero() {
 			call.response.Class = "unreachable"
 		}
@@ -305,17 +305,17 @@ func (p *bridgeProcess) supervise(ctx context.Context, stdin io.Closer, hello ch
 		case <-exitTimeout:
 			p.kill(ctx.Err())
 		case <-ticker.C:
-			if err := p.checkHung(time.Now()); err != nil {
+			if err := p.checkForHang(time.Now()); err != nil {
 				p.kill(err)
 			}
 		}
 	}
 }
 
-// checkHung returns an error if a call is still pending long after its deadline, when the bridge should have rejected
-// it. The call must be overdue in two checks, because the node itself may have been suspended while responses were
-// waiting in the pipe.
-func (p *bridgeProcess) checkHung(now time.Time) error {
+// checkForHang returns an error if bridge.py has neither answered nor rejected a call long after the call's deadline.
+// The call must be overdue in two checks, because the node itself may have been suspended while responses were waiting
+// in the pipe.
+func (p *bridgeProcess) checkForHang(now time.Time) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	timeouts := p.bridge.opts.timeouts
@@ -368,7 +368,7 @@ func (p *bridgeProcess) call(
 		return bridgeLine{}, fmt.Errorf("%w: the bridge reads no requests: %w", ErrUnreachable, ctx.Err())
 	}
 	call.onPart = nil
-	return bridgeLine{Error: "no answer in time", Class: classTimeout}, nil
+	return bridgeLine{Error: "no answer in time", Class: errorClassTimeout}, nil
 }
 
 // enqueue assigns an ID to call, encodes the request and queues it for writing. It fails if the queue is full.
@@ -398,8 +398,8 @@ func (p *bridgeProcess) enqueue(call *bridgeCall, fields map[string]any) error {
 	}
 }
 
-// waitForBus waits until the bridge is connected to the master's event bus.
-func (p *bridgeProcess) waitForBus(ctx context.Context) error {
+// waitForEventBus waits until bridge.py is connected to the master's event bus.
+func (p *bridgeProcess) waitForEventBus(ctx context.Context) error {
 	for {
 		p.mu.Lock()
 		up, changed := p.busUp, p.busChanged

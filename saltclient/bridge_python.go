@@ -14,8 +14,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/bounded"
 )
 
-// onedirPath is where Salt's official ("onedir") packages install their bundled Python.
-const onedirPath = "/opt/saltstack/salt"
+// saltOnedirPath is where Salt's official ("onedir") packages install their bundled Python.
+const saltOnedirPath = "/opt/saltstack/salt"
 
 // ErrNoSalt is returned when no Python interpreter on this host has Salt installed.
 var ErrNoSalt = errors.New("no Python with Salt was found")
@@ -32,7 +32,7 @@ func FindPython(ctx context.Context) (string, error) {
 		tried = append(tried, fmt.Sprintf("%s (%s): %v", candidate.path, candidate.source, err))
 	}
 	if len(tried) == 0 {
-		tried = append(tried, "no salt-master, salt-call or "+onedirPath+" here")
+		tried = append(tried, "no salt-master, salt-call or "+saltOnedirPath+" here")
 	}
 	return "", fmt.Errorf("%w: is Salt's master on this host? tried: %s", ErrNoSalt, strings.Join(tried, "; "))
 }
@@ -50,7 +50,7 @@ func pythonCandidates(searchPath string) []pythonCandidate {
 			candidates = append(candidates, pythonCandidate{python, source})
 		}
 	}
-	dirs := append(filepath.SplitList(searchPath), "/usr/bin", "/usr/local/bin", onedirPath)
+	dirs := append(filepath.SplitList(searchPath), "/usr/bin", "/usr/local/bin", saltOnedirPath)
 	for _, program := range []string{"salt-master", "salt-call"} {
 		for _, dir := range dirs {
 			file, err := filepath.EvalSymlinks(filepath.Join(dir, program))
@@ -66,7 +66,7 @@ func pythonCandidates(searchPath string) []pythonCandidate {
 			}
 		}
 	}
-	add(onedirPath+"/bin/python3", "Salt's packages")
+	add(saltOnedirPath+"/bin/python3", "Salt's packages")
 	return candidates
 }
 
@@ -101,7 +101,7 @@ func shebangPython(file, searchPath string) string {
 	return ""
 }
 
-// checkSaltImport returns an error if the interpreter python can't import Salt.
+// checkSaltImport returns an error if the given Python interpreter can't import Salt.
 func checkSaltImport(ctx context.Context, python string) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()

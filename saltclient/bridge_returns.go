@@ -22,7 +22,7 @@ const (
 	maxLookupInterval = 20 * time.Second
 )
 
-// minionReturn is a minion's return in Salt's format.
+// minionReturn is a minion's result of a job (a "return" in Salt's terms), in Salt's JSON format.
 type minionReturn struct {
 	Minion  string          `json:"minion"`
 	Return  json.RawMessage `json:"return"`
@@ -31,8 +31,8 @@ type minionReturn struct {
 	LeftOut int             `json:"left_out"` // bytes truncated by bridge.py
 }
 
-// decode converts r to a Return. Salt reports its own errors as a string in place of the return value, with an error
-// code. For a command that timed out, only the return value contains the exit code.
+// decode converts a result from Salt's format to a Return. Salt reports its own errors as a string in place of the
+// return value, with an error code. For a command that timed out, only the return value contains the exit code.
 func (r minionReturn) decode() Return {
 	out := Return{Minion: r.Minion, Success: r.Success == nil || *r.Success, LeftOut: r.LeftOut}
 	if r.Code != nil {
@@ -65,7 +65,7 @@ func (r minionReturn) decode() Return {
 	return out
 }
 
-// returnCache is a bounded cache of minions' returns by job ID.
+// returnCache is a bounded cache of minions' job results, indexed by job ID.
 type returnCache struct {
 	maxBytes int
 
@@ -121,8 +121,8 @@ func (c *returnCache) evict() {
 	}
 }
 
-// addReturn stores a minion's return, or notifies the job's subscriber if there is one. Only a minion's first return is
-// kept, because minions resend returns that were not acknowledged.
+// addReturn stores a minion's result, or notifies the job's subscriber if there is one. Only the first result from each
+// minion is kept, because minions resend results that were not acknowledged.
 func (c *returnCache) addReturn(jid string, raw minionReturn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -140,9 +140,9 @@ func (c *returnCache) addReturn(jid string, raw minionReturn) {
 	c.evict()
 }
 
-// reserveLookup returns the minions whose returns are not cached, and delays the next lookup if there are any. It
-// returns nil if the previous lookup was too recent.
-func (c *returnCache) reserveLookup(jid string, minions []string, now time.Time) (missing []string) {
+// reserveJobCacheLookup returns the minions whose results are missing here and should be looked up in the master's job
+// cache. If there are any, it delays the next lookup. It returns nil if the previous lookup was too recent.
+func (c *returnCache) reserveJobCacheLookup(jid string, minions []string, now time.Time) (missing []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	job := c.getOrAddJob(jid)
@@ -160,15 +160,16 @@ func (c *returnCache) reserveLookup(jid string, minions []string, now time.Time)
 	return missing
 }
 
-// lookupFailed allows the next lookup of jid immediately.
-func (c *returnCache) lookupFailed(jid string) {
+// recordLookupFailure allows an immediate retry of a failed lookup in the master's job cache.
+func (c *returnCache) recordLookupFailure(jid string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.getOrAddJob(jid).nextLookup = time.Time{}
 }
 
-// lookupSucceeded delays the next lookup of jid in proportion to the duration of this one.
-func (c *returnCache) lookupSucceeded(jid string, elapsed time.Duration) {
+// recordLookupSuccess delays the next lookup of a job in the master's job cache, in proportion to how long this lookup
+// took.
+func (c *returnCache) recordLookupSuccess(jid string, elapsed time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	job := c.getOrAddJob(jid)
@@ -200,9 +201,9 @@ func (c *returnCache) newPingID(now time.Time) string {
 	return fmt.Sprintf("%s_%d.%d", saltpeter.LaunchIDAt(now), os.Getpid(), c.pingCount)
 }
 
-// subscribe returns a channel that receives each of the given minions when it returns for jid, and a function that
-// unsubscribes. These returns are not cached. Each minion is sent only once, even if it resends an unacknowledged
-// return.
+// subscribe returns a channel that receives the ID of each given minion when its result for the job arrives, and a
+// function that unsubscribes. These results are not cached. Each ID is sent only once, even if the minion resends its
+// result.
 func (c *returnCache) subscribe(jid string, minions map[string]bool) (<-chan string, func()) {
 	replies := make(chan string, len(minions))
 	seen := make(map[string]bool, len(minions))

@@ -80,7 +80,7 @@ func TestReturnCacheIsBounded(t *testing.T) {
 		cache.addReturn("one job", big)
 	}
 	cached := cache.list("one job", all)
-	missing := cache.reserveLookup("one job", all, now)
+	missing := cache.reserveJobCacheLookup("one job", all, now)
 	if cache.bytes > cache.maxBytes || len(cached) < 50 || len(cached)+len(missing) != len(all) {
 		t.Errorf("of one job that is too much by itself: %d bytes, %d returns, %d are looked up",
 			cache.bytes, len(cached), len(missing))
@@ -90,15 +90,15 @@ func TestReturnCacheIsBounded(t *testing.T) {
 func TestReturnCacheReserveLookup(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	cache, both := newReturnCache(), []string{"b", "a"}
-	assertStrings(t, "an unknown id, at once", cache.reserveLookup("unknown", both, now), both...)
-	assertStrings(t, "not again at once", cache.reserveLookup("unknown", both, now))
-	cache.lookupSucceeded("unknown", time.Second)
-	assertStrings(t, "a slow lookup is made rarer", cache.reserveLookup("unknown", both, now.Add(19*time.Second)))
-	assertStrings(t, "but not given up", cache.reserveLookup("unknown", both, now.Add(20*time.Second)), both...)
+	assertStrings(t, "an unknown id, at once", cache.reserveJobCacheLookup("unknown", both, now), both...)
+	assertStrings(t, "not again at once", cache.reserveJobCacheLookup("unknown", both, now))
+	cache.recordLookupSuccess("unknown", time.Second)
+	assertStrings(t, "a slow lookup is made rarer", cache.reserveJobCacheLookup("unknown", both, now.Add(19*time.Second)))
+	assertStrings(t, "but not given up", cache.reserveJobCacheLookup("unknown", both, now.Add(20*time.Second)), both...)
 	cache.addReturn("1", minionReturn{Minion: "a"})
-	assertStrings(t, "one is missing", cache.reserveLookup("1", both, now), "b")
+	assertStrings(t, "one is missing", cache.reserveJobCacheLookup("1", both, now), "b")
 	cache.addReturn("1", minionReturn{Minion: "b"})
-	assertStrings(t, "all are there", cache.reserveLookup("1", both, now.Add(time.Hour)))
+	assertStrings(t, "all are there", cache.reserveJobCacheLookup("1", both, now.Add(time.Hour)))
 	cache.addReturn("1", minionReturn{Minion: "b", Return: json.RawMessage(`"later"`)})
 	if got := cache.list("1", both); len(got) != 2 || got[0].Minion != "a" || got[1].Stdout != "" {
 		t.Errorf("got %+v", got)

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// checkupTimeout is how long a minion lets "sp_wrapper check" run. The check waits up to 6 s for a gateway.
-const checkupTimeout = 12 * time.Second
+// wrapperCheckTimeout is how long a minion lets "sp_wrapper check" run. The check waits up to 6 s for a gateway.
+const wrapperCheckTimeout = 12 * time.Second
 
 // The scripts that start the wrapper exit with ExitMissing if the wrapper is not at its path, and with ExitUnusable if
 // it can't be executed.
@@ -29,13 +29,13 @@ type WrapperCheck struct {
 // command is the same for all minions and contains no secret.
 func (c *WrapperCheck) Publication() (Publication, error) {
 	payload := launchPayload{cluster: c.Cluster, pin: c.Pin, urls: c.URLs, wrapperPath: c.Wrapper, identity: c.Identity}
-	if err := payload.validateCommon(); err != nil {
+	if err := payload.validateSharedFields(); err != nil {
 		return Publication{}, err
 	}
-	kwargs := runAllKwargs(payload.commandLine(startScript,
+	kwargs := cmdRunAllKwargs(payload.commandLine(wrapperStartScript,
 		"check --json --machine", machineTemplate, "--cluster", c.Cluster,
 		"--urls", shellQuote(strings.Join(c.URLs, ",")), "--pin", c.Pin,
-	), checkupTimeout)
+	), wrapperCheckTimeout)
 	if len(c.Env) > 0 {
 		kwargs["env"] = c.Env
 	}

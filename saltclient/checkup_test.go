@@ -23,7 +23,7 @@ func TestCheckupCommand(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := "/bin/sh -c '" + startScript + "' '/opt/sp wrapper' check --json --machine " + machineTemplate +
+	want := "/bin/sh -c '" + wrapperStartScript + "' '/opt/sp wrapper' check --json --machine " + machineTemplate +
 		" --cluster 0b7e5c1e --urls wss://10.0.0.1:8889 --pin ab12 --key " + keyPathTemplate + stateFlagTemplate
 	if p.Function != "cmd.run_all" || p.Kwargs["cmd"] != want || p.Kwargs["python_shell"] != false ||
 		p.Kwargs["timeout"] != 12 {
@@ -63,7 +63,7 @@ func TestCheckupCommandRendered(t *testing.T) {
 		{"id": "it's", "pki_dir": "/etc/a b"}, {"id": "$(id)", "pki_dir": "/p", "sp_wrapper_state": "/var/x y"},
 	}
 	got := renderArgs(t, p.Kwargs["cmd"].(string), opts)
-	prefix := []string{"/bin/sh", "-c", startScript, "/opt/sp wrapper", "check", "--json", "--machine"}
+	prefix := []string{"/bin/sh", "-c", wrapperStartScript, "/opt/sp wrapper", "check", "--json", "--machine"}
 	connectArgs := []string{"--cluster", "0b7e5c1e", "--urls", "wss://10.0.0.1:8889", "--pin", launchPin, "--key"}
 	want := [][]string{
 		slices.Concat(prefix, []string{"it's"}, connectArgs, []string{"/etc/a b/minion.pem"}),

@@ -112,8 +112,8 @@ func (c *connection) setMaster(m Master, isOnlyMaster bool) {
 	c.master, c.isOnlyMaster = m, isOnlyMaster
 }
 
-// queryMaster runs query against the master of c, subject to the connection's limits and to timeout. It may return a
-// partial result together with an error.
+// queryMaster runs a query against a connection's master, subject to the connection's load limits and the given
+// timeout. It may return a partial result together with an error.
 func queryMaster[T any](
 	ctx context.Context, c *connection, timeout time.Duration, query func(context.Context, Master) (T, error),
 ) (result T, err error) {
@@ -128,30 +128,30 @@ func queryMaster[T any](
 	return result, err
 }
 
-// publishMargin is the time that must remain before a publication's deadline to start publishing. A healthy master
-// responds faster than this.
-const publishMargin = 100 * time.Millisecond
+// publishDeadlineMargin is how much time must be left before a publication's deadline for it to be sent. A healthy
+// master responds faster than this.
+const publishDeadlineMargin = 100 * time.Millisecond
 
-// dataPublishTimeout is the timeout of a publish whose target makes the master scan the data of all its minions. It
-// leaves enough time in a launch attempt to try another master.
-const dataPublishTimeout = 15 * time.Second
+// grainsTargetPublishTimeout is the timeout of a publish whose target makes the master scan the grains or pillar of all
+// its minions. It leaves enough time in a launch attempt to try another master.
+const grainsTargetPublishTimeout = 15 * time.Second
 
-// publish publishes p, subject to the connection's limits. If the limits delay p until its deadline is too close, p is
-// not sent.
+// publish sends a publication, subject to the connection's load limits. It sends nothing if waiting for those limits
+// leaves too little time before the publication's deadline.
 func (c *connection) publish(ctx context.Context, p *Publication) (minions []string, err error) {
 	size, waitCtx := p.size(), ctx
 	if !p.Deadline.IsZero() {
 		var cancel context.CancelFunc
-		waitCtx, cancel = context.WithDeadline(ctx, p.Deadline.Add(-publishMargin))
+		waitCtx, cancel = context.WithDeadline(ctx, p.Deadline.Add(-publishDeadlineMargin))
 		defer cancel()
 	}
 	if err := c.waitForCapacity(waitCtx, c.publishSlots, c.broadcastBytes(p)); err != nil {
 		return nil, err
 	}
 	defer func() { <-c.publishSlots }()
-	timeout := callTimeout
-	if p.Target.dataTerms() != nil {
-		timeout = dataPublishTimeout
+	timeout := masterCallTimeout
+	if p.Target.minionDataTerms() != nil {
+		timeout = grainsTargetPublishTimeout
 	}
 	err = c.call(ctx, timeout, size, func(ctx context.Context) (err error) {
 		minions, err = c.getMaster().Publish(ctx, p)
@@ -160,8 +160,9 @@ func (c *connection) publish(ctx context.Context, p *Publication) (minions []str
 	return minions, err
 }
 
-// ping pings minions for at most timeout. It does not take a publish slot, because it waits for machines rather than
-// for the master. Otherwise a few machines that are down would block every launch.
+// ping pings minions until they reply or the timeout passes. It does not count toward the limit on concurrent
+// publishes, because it waits for machines rather than for the master. Otherwise a few machines that are down would
+// block every launch.
 func (c *connection) ping(ctx context.Context, timeout time.Duration, ping Ping, answered func(machine string)) error {
 	size, broadcastSize := 0, 0
 	for _, target := range ping.targets() {
@@ -179,17 +180,17 @@ func (c *connection) ping(ctx context.Context, timeout time.Duration, ping Ping,
 	return c.call(ctx, timeout, size, func(ctx context.Context) error { return c.getMaster().Ping(ctx, ping, onReply) })
 }
 
-// call runs f with a timeout and updates the master's state from the result. size is the size of the publication in
-// bytes, or 0 if f does not publish.
+// call runs f with a timeout, and records from the result whether the master works. publishedBytes is the size of the
+// publication that f sends, or 0 if it sends none.
 //
 // After a failure, the master counts as failing until a publish or a health check succeeds. Other calls don't clear the
 // failure, because many are served from files and succeed even if the master is down.
-func (c *connection) call(ctx context.Context, timeout time.Duration, size int, f func(context.Context) error) error {
+func (c *connection) call(ctx context.Context, timeout time.Duration, publishedBytes int, f func(context.Context) error) error {
 	callCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err := f(callCtx)
-	c.countCall(size, err)
-	if indicatesHealthy(err) && size > 0 {
+	c.countCall(publishedBytes, err)
+	if indicatesHealthyMaster(err) && publishedBytes > 0 {
 		c.recordSuccess()
 	}
 	if err == nil {
@@ -199,13 +200,13 @@ func (c *connection) call(ctx context.Context, timeout time.Duration, size int, 
 		err = fmt.Errorf("%w within %s", ErrOutcomeUnknown, timeout)
 	}
 	err = fmt.Errorf("%s: %w", c.getMaster().Name(), err)
-	if indicatesHealthy(err) {
+	if indicatesHealthyMaster(err) {
 		return err
 	}
 	if ctx.Err() != nil {
 		return err // the caller gave up, so the error is not the master's fault
 	}
-	if size == 0 && errors.Is(err, ErrDenied) {
+	if publishedBytes == 0 && errors.Is(err, ErrDenied) {
 		return err // a master that denies a query may still allow publishes
 	}
 	c.recordFailure(err)
@@ -223,7 +224,8 @@ func (c *connection) broadcastBytes(p *Publication) int {
 	return p.size() * max(1, receivers)
 }
 
-// waitForCapacity calls acquireCapacity and records the wait for metrics. Its error wraps ErrUnreachable.
+// waitForCapacity blocks until the connection's load limits allow another call, and records the wait for metrics. Its
+// error wraps ErrUnreachable.
 func (c *connection) waitForCapacity(ctx context.Context, slots chan struct{}, broadcastSize int) error {
 	start := time.Now()
 	c.waitingCalls.Add(1)
@@ -236,8 +238,9 @@ func (c *connection) waitForCapacity(ctx context.Context, slots chan struct{}, b
 	return nil
 }
 
-// acquireCapacity waits for the rate limiters if broadcastSize is positive. It then takes a slot, unless slots is nil.
-func (c *connection) acquireCapacity(ctx context.Context, slots chan struct{}, broadcastSize int) error {
+// acquireCapacity blocks until the connection's load limits allow another call. The rate limits apply only if
+// broadcastSize is positive, and the concurrency limit only if the semaphore is not nil.
+func (c *connection) acquireCapacity(ctx context.Context, semaphore chan struct{}, broadcastSize int) error {
 	var failing <-chan struct{} // nil for queries, which are served from files even if the master is down
 	if broadcastSize > 0 {
 		failing = c.failureSignal()
@@ -248,11 +251,11 @@ func (c *connection) acquireCapacity(ctx context.Context, slots chan struct{}, b
 			return err
 		}
 	}
-	if slots == nil {
+	if semaphore == nil {
 		return nil
 	}
 	select {
-	case slots <- struct{}{}:
+	case semaphore <- struct{}{}:
 		return nil
 	case <-failing:
 		return errMasterFailed
@@ -265,8 +268,7 @@ func (c *connection) acquireCapacity(ctx context.Context, slots chan struct{}, b
 var errMasterFailed = errors.New("the master started failing while the request was queued")
 
 // failureSignal returns a channel that is closed when the master starts failing, so that waiting callers can switch to
-// another master. It returns nil if there is no other master, or if this one is being tried although it is already
-// failing.
+// another master. It returns nil if this is the only master or is already failing.
 func (c *connection) failureSignal() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -276,27 +278,27 @@ func (c *connection) failureSignal() <-chan struct{} {
 	return c.failing
 }
 
-// indicatesHealthy reports whether err is nil or an error that a healthy master can return.
-func indicatesHealthy(err error) bool {
+// indicatesHealthyMaster reports whether err is nil or an error that a healthy master can return.
+func indicatesHealthyMaster(err error) bool {
 	return err == nil || errors.Is(err, ErrNoKey) || errors.Is(err, ErrExpression)
 }
 
-// countCall updates the metrics for one call. size is 0 unless the call was a publish.
-func (c *connection) countCall(size int, err error) {
+// countCall updates the metrics for one call. publishedBytes is 0 unless the call was a publish.
+func (c *connection) countCall(publishedBytes int, err error) {
 	failed := 0.0
-	if !indicatesHealthy(err) {
+	if !indicatesHealthyMaster(err) {
 		failed = 1
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if size == 0 {
+	if publishedBytes == 0 {
 		c.counts.queries++
 		c.counts.failedQueries += failed
 		return
 	}
 	c.counts.publishes++
 	c.counts.failedPublishes += failed
-	c.counts.publishedBytes += float64(size)
+	c.counts.publishedBytes += float64(publishedBytes)
 }
 
 func (c *connection) recordSuccess() {

@@ -16,19 +16,19 @@ import (
 // through one master. Another master is tried only if the first one certainly published nothing. The minion's return is
 // the only source of information about the result.
 
-// returnsGrace is how long Returned waits for the other masters after the first one has responded.
-const returnsGrace = 500 * time.Millisecond
+// slowMasterResultsWait is how long [Masters.Returned] waits for the other masters after the first one has responded.
+const slowMasterResultsWait = 500 * time.Millisecond
 
 // errNoQueryID is returned when minions can't be queried because Options.QuestionID is nil.
 var errNoQueryID = errors.New("querying minions is not configured")
 
-// directPublication returns the publication that runs a job's command on the matching machines without the wrapper. The
-// command is then widely readable in Salt.
-func directPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time) Publication {
+// wrapperlessPublication returns the publication that runs a job's command on the matching machines without the
+// wrapper. The command is then widely readable in Salt.
+func wrapperlessPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time) Publication {
 	kwargs := map[string]any{
 		"cmd": job.Command, "python_shell": true, "shell": "/bin/sh", "redirect_stderr": true,
 		"output_loglevel": "quiet",
-		"env":             directEnv(launch, job),
+		"env":             wrapperlessCommandEnv(launch, job),
 	}
 	if job.Cwd != "" {
 		kwargs["cwd"] = job.Cwd
@@ -59,9 +59,9 @@ func directPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadline ti
 	}
 }
 
-// directEnv returns the environment of a command that runs without the wrapper. As in the Python Saltpeter, the job's
-// env is omitted, except for the default values of parameters.
-func directEnv(launch *saltpeter.Launch, job *saltpeter.Job) map[string]string {
+// wrapperlessCommandEnv returns the environment of a command that runs without the wrapper. As in the Python Saltpeter,
+// the job's env is omitted, except for the default values of parameters.
+func wrapperlessCommandEnv(launch *saltpeter.Launch, job *saltpeter.Job) map[string]string {
 	env := make(map[string]string)
 	for name := range job.Parameters {
 		if value, ok := job.Env[name]; ok {
@@ -89,15 +89,15 @@ func (m *Masters) Execute(
 	if len(conns) == 0 {
 		return launch.Machines, errNoMaster
 	}
-	p := directPublication(launch, job, deadline)
-	splitIntoLists := func(machines []string) (out []targetPart) {
-		for list := range slices.Chunk(machines, maxListSize) {
-			out = append(out, targetPart{machines: list})
+	p := wrapperlessPublication(launch, job, deadline)
+	splitIntoLists := func(machines []string) (out []recipientGroup) {
+		for list := range slices.Chunk(machines, maxMachinesPerListTarget) {
+			out = append(out, recipientGroup{machines: list})
 		}
 		return out
 	}
 	unreached, errs := m.sendWithFailover(ctx, conns, launch.Machines, splitIntoLists,
-		func(c *connection, mastersLeft int, part targetPart) ([]string, error) {
+		func(c *connection, mastersLeft int, part recipientGroup) ([]string, error) {
 			// Leave time for the other masters in case this one hangs.
 			timeout := time.Until(deadline) / time.Duration(mastersLeft)
 			return m.executeOnMaster(ctx, c, p, timeout, part.machines)
@@ -113,7 +113,7 @@ func (m *Masters) executeOnMaster(
 ) (unreached []string, err error) {
 	queryCtx, cancel := context.WithDeadline(ctx, p.Deadline)
 	defer cancel()
-	known, err := queryMaster(queryCtx, c, min(callTimeout, timeout),
+	known, err := queryMaster(queryCtx, c, min(masterCallTimeout, timeout),
 		func(ctx context.Context, master Master) (MatchResult, error) {
 			return master.Resolve(ctx, Expression{Type: "list", Text: machines})
 		})
@@ -135,15 +135,15 @@ func (m *Masters) executeOnMaster(
 	case err == nil:
 		m.history.recordPublish(p.ID, c.getMaster().Name(), accepted)
 		return unreached, nil
-	case notPublished(err):
+	case provesNotPublished(err):
 		return machines, err
 	default:
 		return unreached, err
 	}
 }
 
-// notPublished reports whether err proves that nothing was published.
-func notPublished(err error) bool {
+// provesNotPublished reports whether an error guarantees that nothing was published.
+func provesNotPublished(err error) bool {
 	if errors.Is(err, ErrOutcomeUnknown) {
 		return false
 	}
@@ -164,7 +164,7 @@ func (m *Masters) Returned(
 	fetch := func(ctx context.Context, master Master) ([]Return, error) {
 		return master.Returns(ctx, launch.ID, launch.Machines, jobOutputLimit(job))
 	}
-	for _, reply := range queryAll(ctx, conns, returnsGrace, fetch) {
+	for _, reply := range queryAllMasters(ctx, conns, slowMasterResultsWait, fetch) {
 		for _, r := range reply.value {
 			if _, known := byMinion[r.Minion]; !known {
 				byMinion[r.Minion] = r
@@ -180,7 +180,7 @@ func (m *Masters) Returned(
 	var out []saltpeter.DirectResult
 	for _, machine := range launch.Machines {
 		if r, ok := byMinion[machine]; ok {
-			out = append(out, r.toReturned())
+			out = append(out, r.toDirectResult())
 		}
 	}
 	return out, nil
@@ -190,8 +190,8 @@ func (m *Masters) Returned(
 // the full text.
 const maxRejectionTextBytes = 200
 
-// toReturned converts the return of a command that ran without the wrapper to a saltpeter.DirectResult.
-func (r Return) toReturned() saltpeter.DirectResult {
+// toDirectResult converts a minion's result for a command that ran without the wrapper to a saltpeter.DirectResult.
+func (r Return) toDirectResult() saltpeter.DirectResult {
 	out := saltpeter.DirectResult{
 		Machine: r.Minion, Code: r.Code, TimedOut: r.TimedOut, Output: []byte(r.Stdout + r.Stderr), LeftOut: r.LeftOut,
 	}
@@ -212,7 +212,7 @@ func (r Return) toReturned() saltpeter.DirectResult {
 func (m *Masters) Running(
 	ctx context.Context, launch *saltpeter.Launch, machines []string,
 ) (running []string, err error) {
-	replies, err := m.queryJob(ctx, "saltutil.find_job", launch.ID, machines)
+	replies, err := m.callSaltutilForLaunch(ctx, "saltutil.find_job", launch.ID, machines)
 	if err != nil {
 		return nil, err
 	}
@@ -231,12 +231,13 @@ func (m *Masters) Stop(ctx context.Context, launch *saltpeter.Launch, machines [
 	if hard {
 		function = "saltutil.kill_job"
 	}
-	_, err := m.queryJob(ctx, function, launch.ID, machines)
+	_, err := m.callSaltutilForLaunch(ctx, function, launch.ID, machines)
 	return err
 }
 
-// queryJob calls a saltutil function for the job launchID on machines. The call is published under a new ID.
-func (m *Masters) queryJob(
+// callSaltutilForLaunch calls a saltutil function on the given machines, with a launch's job ID as its argument. The
+// call itself is published under a new job ID.
+func (m *Masters) callSaltutilForLaunch(
 	ctx context.Context, function string, launchID saltpeter.LaunchID, machines []string,
 ) (map[string]Reply, error) {
 	if m.opts.QuestionID == nil {

@@ -15,18 +15,19 @@ type masterReply[T any] struct {
 	err   error
 }
 
-// queryAll runs query against all connections concurrently, and returns the replies in order of arrival. Queries that
-// are still running grace after the first success are canceled.
-func queryAll[T any](
-	ctx context.Context, connections []*connection, grace time.Duration, query func(context.Context, Master) (T, error),
+// queryAllMasters runs a query on all connections concurrently, and returns the replies in order of arrival. After the
+// first success, the other queries get gracePeriod to finish and are then canceled.
+func queryAllMasters[T any](
+	ctx context.Context, connections []*connection, gracePeriod time.Duration, query func(context.Context, Master) (T, error),
 ) []masterReply[T] {
-	return fanOut(ctx, connections, grace, func(ctx context.Context, c *connection) (T, error) {
-		return queryMaster(ctx, c, callTimeout, query)
+	return fanOutToConnections(ctx, connections, gracePeriod, func(ctx context.Context, c *connection) (T, error) {
+		return queryMaster(ctx, c, masterCallTimeout, query)
 	})
 }
 
-// fanOut is like queryAll, but passes each connection to call, which must apply limits and timeouts itself.
-func fanOut[T any](
+// fanOutToConnections is like queryAllMasters, except that the callback receives the connection and must apply load
+// limits and timeouts itself.
+func fanOutToConnections[T any](
 	ctx context.Context, connections []*connection, grace time.Duration,
 	call func(context.Context, *connection) (T, error),
 ) []masterReply[T] {

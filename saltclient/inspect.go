@@ -16,16 +16,16 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// Ask polls the masters for returns at an interval that doubles from the minimum to the maximum. It backs off because
-// every poll through salt-api starts a process on the master.
+// QueryMinions polls the masters for results at an interval that doubles from the minimum to the maximum. It backs off
+// because every poll through salt-api starts a process on the master.
 const (
 	minReturnPollInterval = 250 * time.Millisecond
 	maxReturnPollInterval = 2 * time.Second
 )
 
-// maxReplyBytes limits the output that QueryMinions fetches from each machine. A wrapper's report on 64 gateways needs
-// a quarter of it.
-const maxReplyBytes = 64 << 10
+// maxMinionReplyBytes limits the output that QueryMinions fetches from each machine. A wrapper's report on 64 gateways
+// needs a quarter of this.
+const maxMinionReplyBytes = 64 << 10
 
 // MinionMatch is a machine that matches a target expression.
 type MinionMatch struct {
@@ -35,9 +35,9 @@ type MinionMatch struct {
 	Masters []string
 }
 
-// MatchMinions returns the machines that e matches, sorted by name, each with the masters that match it. It contacts no
-// minion. masterErrs holds the errors of the masters that failed. err is set only if no master responded or ctx is
-// done.
+// MatchMinions returns the machines that an expression matches, sorted by name, each with the masters that know it. It
+// contacts no minion. The errors of individual masters are returned in masterErrs. The call as a whole fails only if no
+// master responded or ctx is done.
 func (m *Masters) MatchMinions(
 	ctx context.Context, e Expression,
 ) (matches []MinionMatch, masterErrs []error, err error) {
@@ -45,7 +45,7 @@ func (m *Masters) MatchMinions(
 	if len(conns) == 0 {
 		return nil, nil, errNoMaster
 	}
-	replies, failures, err := collectMatches(ctx, conns, matchGrace, e, (*connection).resolve)
+	replies, failures, err := collectMatches(ctx, conns, slowMasterMatchWait, e, (*connection).resolve)
 	switch {
 	case err != nil:
 		return nil, nil, err
@@ -88,7 +88,7 @@ func (m *Masters) DiagnoseMasters(ctx context.Context, checkKeys bool) []MasterS
 		}
 		return struct{}{}, err
 	}
-	for _, reply := range queryAll(ctx, m.allConnections(), callTimeout, checkPermissions) {
+	for _, reply := range queryAllMasters(ctx, m.allConnections(), masterCallTimeout, checkPermissions) {
 		i := slices.IndexFunc(states, func(s MasterState) bool { return s.Name == reply.conn.getMaster().Name() })
 		if reply.err != nil && i >= 0 && states[i].Err == nil {
 			states[i].Failing = reply.err.Error()
@@ -107,7 +107,7 @@ func (m *Masters) AcceptedKeys(
 	read := func(ctx context.Context, master Master) (map[string][]byte, error) {
 		return readKeys(ctx, master, machines)
 	}
-	for _, reply := range queryAll(ctx, m.rankedConnections(), matchGrace, read) {
+	for _, reply := range queryAllMasters(ctx, m.rankedConnections(), slowMasterMatchWait, read) {
 		for machine, key := range reply.value {
 			if keys[machine] == nil {
 				keys[machine] = make(map[string][]byte)
@@ -121,8 +121,8 @@ func (m *Masters) AcceptedKeys(
 	return keys, masterErrs
 }
 
-// Refused implements scheduler.LaunchErrorSource. It returns the errors reported by machines that failed to start a
-// wrapper for a launch, as far as the masters have received them.
+// Refused returns the errors of the machines that failed to start a wrapper for a launch, as far as the masters have
+// received them. It implements scheduler.LaunchErrorSource.
 func (m *Masters) Refused(
 	ctx context.Context, launch saltpeter.LaunchID, machines []string,
 ) (failures []saltpeter.DirectResult) {
@@ -146,7 +146,7 @@ func (m *Masters) Refused(
 		fetch := func(ctx context.Context, master Master) ([]Return, error) {
 			return master.Returns(ctx, id, machines, outputLimit)
 		}
-		for _, reply := range queryAll(ctx, m.rankedConnections(), matchGrace, fetch) {
+		for _, reply := range queryAllMasters(ctx, m.rankedConnections(), slowMasterMatchWait, fetch) {
 			for i := range reply.value {
 				visit(&reply.value[i])
 			}
@@ -154,7 +154,7 @@ func (m *Masters) Refused(
 	}
 	_, bundleIDs := m.history.publishedVia(launch)
 	for _, id := range bundleIDs {
-		forEachReturn(id, maxBundleOutputBytes, func(r *Return) { addFailure(r.resultForLaunch(launch)) })
+		forEachReturn(id, maxBundleOutputBytes, func(r *Return) { addFailure(r.failureForBundledLaunch(launch)) })
 	}
 	if len(failures) == 0 { // the launch may also have been published on its own
 		forEachReturn(launch, maxErrorTextBytes, addFailure)
@@ -188,15 +188,15 @@ type Reply struct {
 // publishes through every master, because machines may listen to different ones, and a minion runs a duplicate job only
 // once. An error means that p could not be published to some of the machines.
 func (m *Masters) QueryMinions(ctx context.Context, p Publication, machines []string) (map[string]Reply, error) {
-	p.Output = maxReplyBytes
-	lists := slices.Collect(slices.Chunk(machines, maxListSize))
+	p.Output = maxMinionReplyBytes
+	lists := slices.Collect(slices.Chunk(machines, maxMachinesPerListTarget))
 	collector := returnCollector{
 		publication: p, lists: lists, published: make([]bool, len(lists)), start: time.Now(),
 		pending: slices.Clone(machines), replies: make(map[string]Reply, len(machines)),
 	}
 	collector.ctx, collector.cancel = context.WithCancel(ctx)
 	defer collector.cancel()
-	m.forEachConnection(collector.collectVia)
+	m.forEachConnection(collector.collectViaMaster)
 	if slices.Contains(collector.published, false) {
 		return nil, errors.Join(append(collector.errs, errNoMasterAccepted)...)
 	}
@@ -221,8 +221,9 @@ type returnCollector struct {
 	errs      []error
 }
 
-// collectVia publishes all lists through one master, and then polls that master for returns until rc.ctx is done.
-func (rc *returnCollector) collectVia(c *connection) {
+// collectViaMaster publishes the query to all machines through one master, and then polls that master for results until
+// the collector's context is done.
+func (rc *returnCollector) collectViaMaster(c *connection) {
 	var wg sync.WaitGroup
 	var accepted atomic.Bool
 	// Publish concurrently, so that every list is sent even if little time is left.
@@ -240,15 +241,15 @@ func (rc *returnCollector) collectVia(c *connection) {
 	interval := minReturnPollInterval
 	for sleep.For(rc.ctx, interval) {
 		interval = min(2*interval, maxReturnPollInterval)
-		returns, _ := queryMaster(rc.ctx, c, callTimeout, func(ctx context.Context, m Master) ([]Return, error) {
+		returns, _ := queryMaster(rc.ctx, c, masterCallTimeout, func(ctx context.Context, m Master) ([]Return, error) {
 			return m.Returns(ctx, rc.publication.ID, rc.pendingMachines(), rc.publication.Output)
 		})
 		rc.addReturns(returns) // errors are ignored, because the next poll retries
 	}
 }
 
-// publishList publishes to rc.lists[index] through one master, and reports whether the master may have accepted the
-// job.
+// publishList publishes the query to one list of machines through one master, and reports whether the master may have
+// accepted the job.
 func (rc *returnCollector) publishList(c *connection, index int) bool {
 	p := rc.publication
 	p.Target = Expression{Type: "list", Text: rc.lists[index]}
@@ -270,7 +271,7 @@ func (rc *returnCollector) pendingMachines() []string {
 	return slices.Clone(rc.pending)
 }
 
-// addReturns records returns, and cancels rc.ctx once all machines have returned.
+// addReturns records the machines' results, and cancels the collector's context once all machines have answered.
 func (rc *returnCollector) addReturns(returns []Return) {
 	rc.mu.Lock()
 	defer rc.mu.Unlock()

@@ -15,9 +15,9 @@ import (
 const (
 	// keyBatchDelay is how long minion IDs are collected before their keys are requested together.
 	keyBatchDelay = 50 * time.Millisecond
-	// maxKeysByName is the most keys that are requested by name. Salt compares every name with every key that it has,
-	// so above this number it is cheaper to fetch all keys.
-	maxKeysByName = 100
+	// maxKeysRequestedByName is the most minion keys that one request lists by name. Salt compares every name with
+	// every key that it has, so above this number it is cheaper to fetch all keys.
+	maxKeysRequestedByName = 100
 	// keyReadTimeout is the timeout of a key request. Salt 3008 needs 12 s for 10,000 keys.
 	keyReadTimeout = time.Minute
 	// keyCacheTTL is how long a key is cached.
@@ -45,7 +45,8 @@ type keyCache struct {
 	cached        map[string]cachedKey
 }
 
-// keyRequest is one ReadKeys call that several callers share. keys and err are valid once done is closed.
+// keyRequest is one ReadKeys call that several callers share. Its result fields are valid once its done channel is
+// closed.
 type keyRequest struct {
 	minions map[string]bool // nil means all minions
 	done    chan struct{}
@@ -84,9 +85,9 @@ func (k *keyCache) fetch(ctx context.Context, minion string) ([]byte, error) {
 	return key, req.err
 }
 
-// joinRequest returns a request that will fetch the minion's key, and schedules one if necessary. Joining a running
-// request is good enough, because a caller that times out retries, and a machine is checked twice before it is
-// rejected.
+// joinRequest returns a shared request that will fetch the minion's key, and schedules one if necessary. The request
+// may already be running. That is good enough, because a caller that times out retries, and a machine is checked twice
+// before it is rejected.
 func (k *keyCache) joinRequest(ctx context.Context, minion string) *keyRequest {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -125,7 +126,7 @@ func (k *keyCache) startRequest() (req *keyRequest, minions []string) {
 	defer k.mu.Unlock()
 	req = k.next
 	k.current, k.next = req, nil
-	if len(req.minions) > maxKeysByName {
+	if len(req.minions) > maxKeysRequestedByName {
 		req.minions = nil
 		return req, nil
 	}

@@ -19,8 +19,8 @@ const fingerprintPollInterval = 2 * time.Second
 type KeyFingerprints struct {
 	// State identifies this set of keys. The caller passes it to the next KeyMarks call.
 	State string `json:"state" cbor:"1,keyasint"`
-	// Marks maps minion IDs to fingerprints. Equal keys have equal fingerprints. Marks is nil if nothing has changed
-	// since the state that the caller passed.
+	// Marks maps minion IDs to fingerprints. Equal keys have equal fingerprints. The map is nil if the keys have not
+	// changed from the state that the caller passed.
 	Marks map[string]string `json:"marks" cbor:"2,keyasint"`
 	// Own is the fingerprint of the master's own key, or empty if it is unknown.
 	Own string `json:"own" cbor:"3,keyasint,omitempty"`
@@ -28,7 +28,8 @@ type KeyFingerprints struct {
 
 // keyFingerprinter is an optional interface for masters that can cheaply detect changes to their accepted keys.
 type keyFingerprinter interface {
-	// KeyMarks returns the fingerprints of the accepted keys. It may omit them if the state still equals knownState.
+	// KeyMarks returns the fingerprints of the accepted keys. It may omit them if the keys are unchanged since the call
+	// that returned knownState.
 	KeyMarks(ctx context.Context, knownState string) (KeyFingerprints, error)
 }
 
@@ -55,7 +56,7 @@ func (c *connection) refreshFingerprints(ctx context.Context) {
 	if !ok {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, masterCallTimeout)
 	defer cancel()
 	c.mu.Lock()
 	previous := c.fingerprints
@@ -88,8 +89,8 @@ func (c *connection) refreshFingerprints(ctx context.Context) {
 	c.fingerprints = updated
 }
 
-// fingerprintOf returns the fingerprint of the machine's accepted key, or "" if none is known. deleted reports whether
-// the master had accepted a key for the machine but no longer does.
+// fingerprintOf returns the fingerprint of the machine's accepted key, or "" if none is known. It also reports whether
+// the master has deleted a key that it had accepted for the machine.
 func (c *connection) fingerprintOf(machine string) (fingerprint string, deleted bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -125,8 +126,8 @@ func (m *Masters) MachinesWithSameKey(machine string) (others []string) {
 	return sortUnique(others)
 }
 
-// KeyMarks returns the fingerprints of the accepted keys. It may omit them if the state still equals knownState. It
-// implements keyFingerprinter.
+// KeyMarks returns the fingerprints of the accepted keys. It may omit them if the keys are unchanged since the call
+// that returned knownState. It implements keyFingerprinter.
 func (b *Bridge) KeyMarks(ctx context.Context, knownState string) (result KeyFingerprints, err error) {
 	err = b.call(ctx, "marks", map[string]any{"known": knownState}, &result, ErrUnreachable, nil)
 	return result, err

@@ -22,14 +22,15 @@ type KeyStatus struct {
 
 // keyStatusReader is an optional interface for masters that can report the KeyStatus of minions.
 type keyStatusReader interface {
-	// Standings returns the KeyStatus of each of the given minions for which it is not zero.
+	// Standings returns the problems with the given minions' keys or cached data. Minions without problems are omitted.
 	Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error)
 }
 
-// KeyStatuses returns the nonzero KeyStatus of machines, indexed by machine and then by master name. It is meant for
-// diagnostics. Masters that don't support the query, fail or time out are omitted, and are not marked as failing.
+// KeyStatuses returns the problems with the machines' keys or cached data, indexed by machine and then by master name.
+// It is meant for diagnostics. A master is omitted, but not marked as failing, if the query is unsupported, fails or
+// times out.
 func (m *Masters) KeyStatuses(ctx context.Context, machines []string) map[string]map[string]KeyStatus {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, masterCallTimeout)
 	defer cancel()
 	var mu sync.Mutex // guards out
 	out := make(map[string]map[string]KeyStatus)
@@ -56,7 +57,8 @@ func (m *Masters) KeyStatuses(ctx context.Context, machines []string) map[string
 	return out
 }
 
-// Standings returns the KeyStatus of each of the given minions for which it is not zero. It implements keyStatusReader.
+// Standings returns the problems with the given minions' keys or cached data. Minions without problems are omitted. It
+// implements keyStatusReader.
 func (b *Bridge) Standings(ctx context.Context, minions []string) (statuses map[string]KeyStatus, err error) {
 	err = b.call(ctx, "standings", map[string]any{"minions": minions}, &statuses, ErrUnreachable, nil)
 	return statuses, err
@@ -108,8 +110,8 @@ func (a *API) minionsWithoutGrains(ctx context.Context, accepted []string) (ids 
 		return nil
 	}
 	var grainsByMinion map[string]map[string]json.RawMessage
-	fields := withTarget(Expression{Type: "list", Text: accepted}, withRunner("cache.grains", map[string]any{}))
-	req := &lowstate{fields: fields, result: &grainsByMinion, unknownOutcomeErr: ErrUnreachable}
+	fields := addTargetFields(Expression{Type: "list", Text: accepted}, addRunnerFields("cache.grains", map[string]any{}))
+	req := &apiRequest{fields: fields, result: &grainsByMinion, unknownOutcomeErr: ErrUnreachable}
 	if err := a.call(ctx, req); err != nil {
 		return nil
 	}

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// keyFallbackDelay is how long Keys waits for the preferred master before it also queries the others. A wrapper waits
-// no longer than callTimeout, so Keys can't wait for a hung master to time out.
+// keyFallbackDelay is how long [Masters.Keys] waits for the preferred master before it also queries the others. Waiting
+// for a hung master to time out would take too long, because a wrapper itself waits no longer than masterCallTimeout.
 const keyFallbackDelay = 500 * time.Millisecond
 
 // Keys returns an iterator over the keys that the masters have accepted for a machine. It queries masters only as far
@@ -76,7 +76,7 @@ func (c *connection) fetchKey(ctx context.Context, machine string) ([]byte, erro
 	if _, isBulk := c.getMaster().(bulkKeyReader); isBulk {
 		return c.keys.fetch(ctx, machine)
 	}
-	return queryMaster(ctx, c, callTimeout, func(ctx context.Context, m Master) ([]byte, error) {
+	return queryMaster(ctx, c, masterCallTimeout, func(ctx context.Context, m Master) ([]byte, error) {
 		return m.Key(ctx, machine)
 	})
 }

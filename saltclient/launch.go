@@ -18,7 +18,7 @@ const (
 	// arguments and detaches within milliseconds, so a timeout indicates a hung file system.
 	wrapperStartTimeout = 30 * time.Second
 	maxGateways         = 64   // the most URLs that a wrapper accepts
-	maxPathBytes        = 4096 // limit for the wrapper's path
+	maxWrapperPathBytes = 4096 // limit for the wrapper's path
 )
 
 // StateDirOption is the minion configuration option that sets the directory for the wrappers' state, including their
@@ -38,10 +38,10 @@ type Starter struct {
 	Module bool
 }
 
-// startScript is a shell script that executes the wrapper at $0, or at the other standard path (see
+// wrapperStartScript is a shell script that executes the wrapper at $0, or at the other standard path (see
 // saltpeter.WrapperSearchPaths). If it finds no executable wrapper, it prints the cause and the fix. Without this
 // check, some versions of Salt would return the minion's whole environment, which would end up in the job cache.
-const startScript = `w=$0; ` + findWrapperScript + `exec "$w" "$@"`
+const wrapperStartScript = `w=$0; ` + findWrapperScript + `exec "$w" "$@"`
 
 // findWrapperScript is a shell fragment that sets $w to an executable wrapper, or exits with an error message. $w must
 // initially equal $0.
@@ -82,8 +82,8 @@ type launchPayload struct {
 	matchTerms              []string // compound terms that the minion's own data must match; may be nil
 }
 
-// Publication returns the publication that starts the wrappers of a launch. The caller must set its target. window is
-// the wrappers' start window.
+// Publication returns the publication that starts the wrappers of a launch, which have the given time window to start
+// the command. The caller must set the publication's target.
 func (s *Starter) Publication(
 	launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
 ) (*Publication, error) {
@@ -104,13 +104,13 @@ func (s *Starter) Publication(
 	return &Publication{
 		ID:       launch.ID,
 		Function: "cmd.run_all",
-		Kwargs:   runAllKwargs(payload.command(), wrapperStartTimeout),
+		Kwargs:   cmdRunAllKwargs(payload.command(), wrapperStartTimeout),
 		payload:  &payload,
 	}, nil
 }
 
-// runAllKwargs returns the arguments of cmd.run_all for command, which is a Jinja template.
-func runAllKwargs(command string, timeout time.Duration) map[string]any {
+// cmdRunAllKwargs returns the keyword arguments with which Salt's cmd.run_all runs a command given as a Jinja template.
+func cmdRunAllKwargs(command string, timeout time.Duration) map[string]any {
 	return map[string]any{
 		"cmd":      command,
 		"template": "jinja",
@@ -138,18 +138,18 @@ func (p *launchPayload) validate() error {
 	if p.window <= 0 {
 		return fmt.Errorf("%w: start window %v", errInvalidLaunch, p.window)
 	}
-	return p.validateCommon()
+	return p.validateSharedFields()
 }
 
-// validateCommon validates the fields that launches share with standby wrappers and wrapper checks.
-func (p *launchPayload) validateCommon() error {
+// validateSharedFields validates the fields that launches share with standby wrappers and wrapper checks.
+func (p *launchPayload) validateSharedFields() error {
 	if err := errors.Join(validateSafeString("cluster", p.cluster), validateSafeString("pin", p.pin)); err != nil {
 		return err
 	}
 	if err := validateGateways(p.urls); err != nil {
 		return err
 	}
-	if err := validatePath(p.wrapperPath); err != nil {
+	if err := validateWrapperPath(p.wrapperPath); err != nil {
 		return fmt.Errorf("%w: wrapper_path %q %w", errInvalidLaunch, p.wrapperPath, err)
 	}
 	return nil
@@ -196,12 +196,12 @@ func validateGateway(text string) error {
 	return nil
 }
 
-func validatePath(text string) error {
+func validateWrapperPath(text string) error {
 	switch {
 	case !path.IsAbs(text):
 		return errors.New("is not absolute")
-	case len(text) > maxPathBytes:
-		return fmt.Errorf("is longer than %d bytes", maxPathBytes)
+	case len(text) > maxWrapperPathBytes:
+		return fmt.Errorf("is longer than %d bytes", maxWrapperPathBytes)
 	case !utf8.ValidString(text) || strings.ContainsFunc(text, unicode.IsControl):
 		return errors.New("has a control character, or is not UTF-8")
 	case strings.Contains(text, "{{") || strings.Contains(text, "{%") || strings.Contains(text, "{#"):
@@ -214,7 +214,7 @@ func validatePath(text string) error {
 // into words. In every supported version of Salt, the quote filter is shlex.quote and the split is its inverse,
 // shlex.split.
 func (p *launchPayload) command() string {
-	start := p.commandLine(startScript,
+	start := p.commandLine(wrapperStartScript,
 		"launch", "--id", p.id, "--machine", machineTemplate, "--cluster", p.cluster,
 		"--urls", shellQuote(strings.Join(p.urls, ",")), "--token", shellQuote(p.token), "--pin", p.pin,
 		"--window", p.window.String(), "--identity", p.identity,
@@ -226,8 +226,8 @@ func (p *launchPayload) command() string {
 		shellQuote(unmatchedScript) + "{% endif %}"
 }
 
-// commandLine returns a command that starts the wrapper through script with args. It appends the minion's key path if
-// wrapper_identity is salt-key, and the state directory if the minion has one.
+// commandLine returns a command that starts the wrapper through the given shell script and arguments. It appends the
+// minion's key path if wrapper_identity is salt-key, and the state directory if the minion has one.
 func (p *launchPayload) commandLine(script string, args ...string) string {
 	if p.identity == saltpeter.IdentitySaltKey {
 		args = append(args, "--key", keyPathTemplate)

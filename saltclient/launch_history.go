@@ -72,7 +72,7 @@ func (h *launchHistory) recordPublish(id saltpeter.LaunchID, master string, mach
 	}
 }
 
-// recordBundle records that the launch id was published as part of the bundle bundleID.
+// recordBundle records that a launch was published together with others, under the job ID bundleID.
 func (h *launchHistory) recordBundle(id, bundleID saltpeter.LaunchID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -95,8 +95,8 @@ func (h *launchHistory) getOrAddLaunch(id saltpeter.LaunchID) *launchRecord {
 	return record
 }
 
-// recordWrapperConnected records that a launch's wrapper connected from machine. If that happened only after a second
-// master was tried, that master becomes the machine's preferred master.
+// recordWrapperConnected records that a launch's wrapper connected from a machine. If the launch had to be retried
+// through a second master, that master becomes the machine's preferred master.
 func (h *launchHistory) recordWrapperConnected(id saltpeter.LaunchID, machine string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -133,18 +133,18 @@ func (h *launchHistory) recordPing(pinged, answered []string) {
 	}
 }
 
-// missedPingSince reports whether machine missed its most recent ping, and did so after since.
-func (h *launchHistory) missedPingSince(machine string, since time.Time) bool {
+// missedPingSince reports whether a machine missed its most recent ping, and did so after the cutoff time.
+func (h *launchHistory) missedPingSince(machine string, cutoff time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.missedPing[machine].After(since)
+	return h.missedPing[machine].After(cutoff)
 }
 
-// seenSince reports whether a wrapper connected from machine after since.
-func (h *launchHistory) seenSince(machine string, since time.Time) bool {
+// wrapperSeenSince reports whether a wrapper connected from a machine after the cutoff time.
+func (h *launchHistory) wrapperSeenSince(machine string, cutoff time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.lastSeen[machine].After(since)
+	return h.lastSeen[machine].After(cutoff)
 }
 
 // preferredMaster returns the name of the master that machine is known to listen to, or "" if it is unknown.

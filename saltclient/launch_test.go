@@ -51,7 +51,7 @@ func mustPublication(t testing.TB, s *Starter, job *saltpeter.Job) *Publication 
 
 func TestLaunchCommand(t *testing.T) {
 	p := mustPublication(t, newTestStarter(), &saltpeter.Job{WrapperPath: "/usr/local/bin/sp_wrapper"})
-	want := "/bin/sh -c '" + startScript +
+	want := "/bin/sh -c '" + wrapperStartScript +
 		"' /usr/local/bin/sp_wrapper launch --id 20261123000000000001 --machine {{ opts['id'] | string | quote }}" +
 		" --cluster 0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11 --urls 'wss://10.0.0.1:8889,wss://[fe80::1]:8889'" +
 		" --token 1.kJ-_x0 --pin ab12 --window 1m0s" +
@@ -174,7 +174,7 @@ func TestLaunchCommandRendered(t *testing.T) {
 			id, dir = ids[i], "/etc/"+ids[i]
 		}
 		want := []string{
-			"/bin/sh", "-c", startScript, wrapper, "launch", "--id", "20261123000000000001", "--machine", id,
+			"/bin/sh", "-c", wrapperStartScript, wrapper, "launch", "--id", "20261123000000000001", "--machine", id,
 			"--cluster", s.Cluster, "--urls", "wss://10.0.0.1:8889,wss://[fe80::1]:8889",
 			"--token", launchToken, "--pin", launchPin, "--window", "1m0s", "--identity", "salt-key",
 			"--key", dir + "/minion.pem",
@@ -191,7 +191,7 @@ func TestLaunchCommandRendered(t *testing.T) {
 // The script must explain a missing or unusable wrapper, and otherwise pass its arguments on unchanged.
 func TestStartScript(t *testing.T) {
 	var stderr strings.Builder
-	cmd := exec.Command("/bin/sh", "-c", startScript, "/no/such wrapper", "launch")
+	cmd := exec.Command("/bin/sh", "-c", wrapperStartScript, "/no/such wrapper", "launch")
 	cmd.Stderr = &stderr
 	if err := cmd.Run(); cmd.ProcessState.ExitCode() != 127 ||
 		stderr.String() != "sp_wrapper is not at /no/such wrapper: salt MINION state.apply saltpeter.wrapper\n" {
@@ -205,13 +205,13 @@ func TestStartScript(t *testing.T) {
 		filepath.Dir(file): " is a directory: remove it, then salt MINION state.apply saltpeter.wrapper\n",
 		file:               " has no mode that lets it be executed: salt MINION state.apply saltpeter.wrapper\n",
 	} {
-		out, err := exec.Command("/bin/sh", "-c", startScript, path, "launch").CombinedOutput()
+		out, err := exec.Command("/bin/sh", "-c", wrapperStartScript, path, "launch").CombinedOutput()
 		if code, _ := errors.AsType[*exec.ExitError](err); code == nil || code.ExitCode() != ExitUnusable ||
 			string(out) != path+want {
 			t.Errorf("%s: %v: %s", path, err, out)
 		}
 	}
-	out, err := exec.Command("/bin/sh", "-c", startScript, "/bin/echo", "a  b", "$c").Output()
+	out, err := exec.Command("/bin/sh", "-c", wrapperStartScript, "/bin/echo", "a  b", "$c").Output()
 	if err != nil || string(out) != "a  b $c\n" {
 		t.Errorf("%v: %s", err, out)
 	}
@@ -231,7 +231,7 @@ func TestStartScriptTriesBothStandardPaths(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			script := startScript
+			script := wrapperStartScript
 			for _, standardDir := range []string{"/usr/local/bin/", "/usr/bin/"} {
 				script = strings.ReplaceAll(script, " "+standardDir, " "+root+standardDir) // rewrite the case patterns
 				script = strings.ReplaceAll(script, "="+standardDir, "="+root+standardDir)
@@ -260,7 +260,7 @@ func TestLaunchRejectsInvalidValues(t *testing.T) {
 			"control character"},
 		"a path that is no text": {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "/x\xff" }, "UTF-8"},
 		"an endless path": {func(_ *Starter, j *saltpeter.Job) {
-			j.WrapperPath = "/" + strings.Repeat("x", maxPathBytes)
+			j.WrapperPath = "/" + strings.Repeat("x", maxWrapperPathBytes)
 		}, "longer"},
 		"a template in a URL": {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "wss://{{x}}:1") }, "{{x}}"},
 		"a template in its path": {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "wss://h:1/{{x}}") },
@@ -364,7 +364,7 @@ func TestLaunchOmitsJobDetails(t *testing.T) {
 func TestStandbyCommand(t *testing.T) {
 	s, job := newTestStarter(), &saltpeter.Job{WrapperPath: "/opt/my wrapper"}
 	p, err := s.StandbyPublication(job, 3*time.Second)
-	want := "/bin/sh -c '" + startScript + "' '/opt/my wrapper' wait --machine {{ opts['id'] | string | quote }}" +
+	want := "/bin/sh -c '" + wrapperStartScript + "' '/opt/my wrapper' wait --machine {{ opts['id'] | string | quote }}" +
 		" --cluster 0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11 --urls 'wss://10.0.0.1:8889,wss://[fe80::1]:8889' --pin ab12" +
 		" --identity salt-key --key {{ (opts['pki_dir'] ~ '/minion.pem') | quote }}" +
 		" --place '/opt/my wrapper' --spread 3s" +

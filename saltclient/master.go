@@ -20,12 +20,11 @@ type Master interface {
 	// Publish sends a job under p.ID, and returns the minions that the master expects to run it. Publishing the same ID
 	// again does not run the job again, as long as the minion remembers the ID.
 	Publish(ctx context.Context, p *Publication) (minions []string, err error)
-	// Ping sends test.ping and calls answered for each minion that replies. It returns when all have replied or at
-	// ctx's deadline. Reaching the deadline is not an error.
+	// Ping sends test.ping and invokes the callback for each minion that replies. It returns when all have replied or
+	// at ctx's deadline. Reaching the deadline is not an error.
 	Ping(ctx context.Context, p Ping, answered func(minion string)) error
-	// Returns returns the results that the given minions have sent so far for a publication, sorted by minion.
-	// outputLimit has the same meaning as Publication.Output. Returns may return partial results together with an
-	// error.
+	// Returns fetches the results that the given minions have sent so far for a publication, sorted by minion.
+	// outputLimit has the same meaning as [Publication.Output]. An error may come with partial results.
 	Returns(ctx context.Context, id saltpeter.LaunchID, minions []string, outputLimit int) ([]Return, error)
 	// Key returns the public key that the master has accepted for a minion, as a PEM "PUBLIC KEY" block. It returns
 	// ErrNoKey if there is none.
@@ -67,8 +66,8 @@ type Ping struct {
 	Minions []string
 	// By is an expression that the minions must also match with their own data. It is ignored if its Type is empty.
 	By Expression
-	// Most is true if Minions contains most of the minions that By matches. The ping may then target By instead of
-	// listing them.
+	// Most is true if the listed minions are most of those that the expression matches. The ping may then be sent to
+	// the expression instead of the list.
 	Most bool
 	// Quiet ends the ping once no further reply has arrived for this long. Zero means no such limit. It is used by
 	// masters that deliver all replies in one response.
@@ -78,11 +77,11 @@ type Ping struct {
 // targets returns the targets to publish the ping to, all under one job ID. It splits long lists, because the master
 // sends the whole list to every minion.
 func (p *Ping) targets() (out []Expression) {
-	if p.Most && len(p.Minions) > maxListSize && p.By.isSentVerbatim() {
+	if p.Most && len(p.Minions) > maxMachinesPerListTarget && p.By.isSentVerbatim() {
 		return []Expression{p.By}
 	}
-	for list := range slices.Chunk(p.Minions, maxListSize) {
-		out = append(out, p.By.filteredTarget(list))
+	for list := range slices.Chunk(p.Minions, maxMachinesPerListTarget) {
+		out = append(out, p.By.intersectWithMinions(list))
 	}
 	return out
 }

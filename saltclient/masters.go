@@ -16,30 +16,31 @@ import (
 )
 
 const (
-	// maxListSize is the most machines in one list target. More machines are reached with several lists under one job
-	// ID, or with the job's original expression.
-	maxListSize = 200
-	// callTimeout is how long to wait for one master before trying another. A healthy master responds within 50 ms.
-	callTimeout = 5 * time.Second
-	// matchGrace is how long to wait for the other masters after the first one has matched an expression.
-	matchGrace = 2 * time.Second
-	// firstMatchGrace replaces matchGrace while a working master has no cached match for the expression. It is longer
-	// because, without that master's response, the run would miss the machines that only this master knows.
-	firstMatchGrace = 4 * time.Second
+	// maxMachinesPerListTarget is the most machines that one Salt list target names. More machines are reached with
+	// several lists under one job ID, or with the job's original expression.
+	maxMachinesPerListTarget = 200
+	// masterCallTimeout is how long to wait for one master before trying another. A healthy master responds within 50
+	// ms.
+	masterCallTimeout = 5 * time.Second
+	// slowMasterMatchWait is how long to wait for the other masters after the first one has matched an expression.
+	slowMasterMatchWait = 2 * time.Second
+	// uncachedMasterMatchWait replaces slowMasterMatchWait if a working master has no cached match for the expression.
+	// The wait is longer because the run would otherwise miss the machines that only this master knows.
+	uncachedMasterMatchWait = 4 * time.Second
 	// healthCheckInterval is how often each master's health is checked.
 	healthCheckInterval = 10 * time.Second
 )
 
-// Options configures Masters. Masters, Publication and Logger are required.
+// Options configures [Masters]. The fields Masters, Publication and Logger are required.
 type Options struct {
 	// Masters returns the available masters in order of preference. They are identified by name. The function is called
 	// often, so it must be fast.
 	Masters func() []Master
-	// Publication builds the publication that starts the wrappers of a launch. window is their start window. Masters
-	// sets the target and the ID.
+	// Publication builds the publication that starts the wrappers of a launch, which have the given time window to
+	// start the command. The function need not set the target or the ID.
 	Publication func(launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) (*Publication, error)
-	// Waiting builds the publication that starts standby wrappers for a job. They connect within spread. Only Summon
-	// needs it.
+	// Waiting builds the publication that starts standby wrappers for a job. The wrappers spread their connections over
+	// the given duration. Only [Masters.Summon] needs it.
 	Waiting func(job *saltpeter.Job, spread time.Duration) (*Publication, error)
 	// Together reports whether concurrent launches may be bundled into one publication. If it is nil, they may not.
 	Together func() bool
@@ -103,7 +104,7 @@ func (m *Masters) Run(ctx context.Context) error {
 // checkHealth runs a health check on every master, and logs those that have started or stopped failing.
 func (m *Masters) checkHealth(ctx context.Context) {
 	m.forEachConnection(func(c *connection) {
-		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		ctx, cancel := context.WithTimeout(ctx, masterCallTimeout)
 		defer cancel()
 		c.recordHealthCheck(c.getMaster().Health(ctx))
 		if state := c.state(); c.updateLoggedState(state.Err != nil) {
@@ -164,9 +165,9 @@ func (m *Masters) rankedConnections() []*connection {
 var errNoMaster = fmt.Errorf("%w: no Salt master is known: no node runs on one, and no endpoint is given",
 	ErrUnreachable)
 
-// Resolve returns the machines that a job's target matches on any master. If subset is not empty, the result is limited
-// to it. For a list target, the result includes IDs that no master has a key for, and these count as down. Resolve
-// pings the machines only if needUp is true.
+// Resolve returns the machines that a job's target matches on any master. A non-empty subset restricts the result to
+// those machines. For a list target, the result includes IDs that no master has a key for, and these count as down. The
+// machines are pinged only if needUp is true.
 func (m *Masters) Resolve(
 	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
 ) ([]saltpeter.ResolvedMachine, error) {

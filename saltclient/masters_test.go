@@ -249,7 +249,7 @@ func TestResolveWithHungMaster(t *testing.T) {
 		for i, want := range []struct {
 			machines int
 			after    time.Duration
-		}{{1, firstMatchGrace}, {1, firstMatchGrace}, {3, 0}, {3, matchGrace}, {3, 0}} {
+		}{{1, uncachedMasterMatchWait}, {1, uncachedMasterMatchWait}, {3, 0}, {3, slowMasterMatchWait}, {3, 0}} {
 			switch i {
 			case 2:
 				b.setHangs(false)
@@ -396,7 +396,7 @@ func TestPublishFailsOver(t *testing.T) {
 // one request.
 func TestResolveSharesSlowDataMatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &stubMaster{name: "a", latency: 2 * callTimeout}
+		a := &stubMaster{name: "a", latency: 2 * masterCallTimeout}
 		for i := range 450 {
 			a.keys = append(a.keys, fmt.Sprintf("m%03d", i))
 		}
@@ -449,7 +449,7 @@ func TestPublishTimesOutOnHungMaster(t *testing.T) {
 		a.hangs = true
 		start := time.Now()
 		if err := m.Publish(t.Context(), newLaunch(1, "m1"), webJob, time.Minute); err != nil ||
-			time.Since(start) != callTimeout {
+			time.Since(start) != masterCallTimeout {
 			t.Errorf("%v after %s", err, time.Since(start))
 		}
 		assertStrings(t, "b", b.drainCalls(), "publish list m1")
@@ -474,7 +474,7 @@ func TestPublishMovesWaitingLaunchesOffHungMaster(t *testing.T) {
 		for i := range saltpeter.LaunchID(100) {
 			wg.Go(func() {
 				if err := m.Publish(t.Context(), newLaunch(i, "m1"), webJob, time.Minute); err != nil ||
-					time.Since(start) > callTimeout {
+					time.Since(start) > masterCallTimeout {
 					t.Errorf("launch %d: %v after %s", i, err, time.Since(start))
 				}
 			})
@@ -500,7 +500,7 @@ func TestResolveDoesNotClearMasterFailure(t *testing.T) {
 		a, b, m := newTwoStubMasters()
 		a.hangs = true
 		m.opts.Masters = func() []Master { return []Master{fileBackedMaster{a}, b} }
-		for i, want := range []time.Duration{callTimeout, 0, 0} {
+		for i, want := range []time.Duration{masterCallTimeout, 0, 0} {
 			if _, err := m.Resolve(t.Context(), *webJob, nil, false); err != nil {
 				t.Fatal(err)
 			}
@@ -952,7 +952,7 @@ func TestKeysStopsWithoutWaitingForOtherMasters(t *testing.T) {
 			t.Errorf("%q, %v after %s", keys, errs, time.Since(start))
 		}
 		if keys, errs := collectKeys(t, m, "m1", 9); len(keys) != 1 || len(errs) != 1 ||
-			time.Since(start) != callTimeout {
+			time.Since(start) != masterCallTimeout {
 			t.Errorf("all: %q, %v after %s", keys, errs, time.Since(start))
 		}
 	})

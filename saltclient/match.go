@@ -20,7 +20,7 @@ const matchTimeout = 20 * time.Second
 
 // apiTimeout returns the timeout of a salt-api call that evaluates e, or 0 for the default timeout.
 func (e Expression) apiTimeout() time.Duration {
-	if e.dataTerms() == nil {
+	if e.minionDataTerms() == nil {
 		return 0
 	}
 	return matchTimeout
@@ -36,8 +36,8 @@ type combinedMatch struct {
 	byConn map[*connection][]string // matches of each master
 }
 
-// onWorkingMasters returns the set of minions that are matched by a master that is currently working.
-func (m combinedMatch) onWorkingMasters() map[string]bool {
+// minionsOnWorkingMasters returns the set of minions that are matched by a master that is currently working.
+func (m combinedMatch) minionsOnWorkingMasters() map[string]bool {
 	known := make(map[string]bool, len(m.all))
 	for c, ids := range m.byConn {
 		if c.failureRank() == 0 {
@@ -59,12 +59,12 @@ func (m *Masters) match(ctx context.Context, e Expression) (combinedMatch, error
 		}
 		return found, nil
 	}
-	return matchShared(ctx, &m.matchGroup, e, m.matchOnAllMasters)
+	return deduplicateMatch(ctx, &m.matchGroup, e, m.matchOnAllMasters)
 }
 
-// matchShared calls resolve once for all concurrent callers with the same expression. The call continues even if the
-// caller that started it is canceled.
-func matchShared[T any](
+// deduplicateMatch lets concurrent callers with the same expression share one call of the resolve function. That call
+// continues even if the caller that started it is canceled.
+func deduplicateMatch[T any](
 	ctx context.Context, group *singleflight.Group, e Expression,
 	resolve func(ctx context.Context, e Expression, key string) (T, error),
 ) (T, error) {
@@ -93,8 +93,8 @@ func (m *Masters) matchOnAllMasters(ctx context.Context, e Expression, key strin
 	if len(conns) == 0 {
 		return found, errNoMaster
 	}
-	toQuery, skipped, grace := planMatch(conns, key)
-	replies, failures, err := collectMatches(ctx, toQuery, grace, e, (*connection).resolveAndCache)
+	toQuery, skipped, grace := selectMastersForMatch(conns, key)
+	replies, failures, err := collectMatches(ctx, toQuery, grace, e, (*connection).refreshCachedMatch)
 	if err != nil {
 		return found, err
 	}
@@ -133,7 +133,7 @@ func collectMatches(
 	resolve func(*connection, context.Context, Expression) (MatchResult, error),
 ) (replies, failures []masterReply[MatchResult], err error) {
 	call := func(ctx context.Context, c *connection) (MatchResult, error) { return resolve(c, ctx, e) }
-	for _, reply := range fanOut(ctx, connections, grace, call) {
+	for _, reply := range fanOutToConnections(ctx, connections, grace, call) {
 		if reply.err != nil {
 			failures = append(failures, reply)
 		} else {
@@ -153,10 +153,11 @@ func (c *connection) resolve(ctx context.Context, e Expression) (MatchResult, er
 	})
 }
 
-// resolveAndCache is like resolve, but also stores the result in c.lastMatches. The request continues after its callers
-// stop waiting, so that the result of a slow master is available for the next run.
-func (c *connection) resolveAndCache(ctx context.Context, e Expression) (MatchResult, error) {
-	return matchShared(ctx, &c.matchGroup, e, func(ctx context.Context, e Expression, key string) (MatchResult, error) {
+// refreshCachedMatch returns the minions that an expression matches on this master, and stores them in c.lastMatches.
+// The request continues after its callers stop waiting, so that the result of a slow master is available for the next
+// run.
+func (c *connection) refreshCachedMatch(ctx context.Context, e Expression) (MatchResult, error) {
+	return deduplicateMatch(ctx, &c.matchGroup, e, func(ctx context.Context, e Expression, key string) (MatchResult, error) {
 		found, err := c.resolve(ctx, e)
 		// An expression that a master rejects matches no minion on that master.
 		if err == nil || errors.Is(err, ErrExpression) {
@@ -175,13 +176,15 @@ func joinReplyErrors(failures []masterReply[MatchResult]) error {
 	return errors.Join(errs...)
 }
 
-// planMatch selects the connections to query for the expression with the given cache key. It skips a failing master if
-// another master works and the failing one has been queried for this expression before. grace is how long to wait for
-// the other masters after the first response. It is longer if a working master has never responded for this expression.
-func planMatch(
+// selectMastersForMatch chooses the masters to query for the expression with the given cache key. It skips a failing
+// master that was queried for this expression before, provided that another master works.
+//
+// It also returns how long to wait for the other masters after the first response. The wait is longer if a working
+// master has never responded for this expression.
+func selectMastersForMatch(
 	conns []*connection, key string,
 ) (toQuery []*connection, skipped []masterReply[MatchResult], grace time.Duration) {
-	grace = matchGrace
+	grace = slowMasterMatchWait
 	anyWorking := conns[0].failureRank() == 0
 	for _, c := range conns {
 		last, cached := c.lastMatches.lookup(key)
@@ -192,7 +195,7 @@ func planMatch(
 		}
 		toQuery = append(toQuery, c)
 		if err == nil && last == nil {
-			grace = firstMatchGrace
+			grace = uncachedMasterMatchWait
 		}
 	}
 	return toQuery, skipped, grace
@@ -238,7 +241,8 @@ func (c *matchCache) store(key string, ids []string) {
 	c.current[key] = ids
 }
 
-// lookup returns the cached match for key. cached is true and ids is nil if the master was queried but never responded.
+// lookup returns the cached match for an expression's key, and whether there is an entry. An entry with nil IDs means
+// that the master was queried but never responded.
 func (c *matchCache) lookup(key string) (ids []string, cached bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

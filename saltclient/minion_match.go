@@ -24,8 +24,8 @@ const (
 		", what a Salt master remembers of it is old or missing: salt MINION saltutil.refresh_pillar"
 )
 
-// isUnmatched reports whether the minion declined the job because its own data does not match the target. It recognizes
-// the responses of both unmatchedScript and the execution module.
+// isUnmatched reports whether the minion declined the job because its own grains or pillar don't match the target. It
+// recognizes the responses of both unmatchedScript and the execution module.
 func (r *Return) isUnmatched() bool {
 	fromScript := r.Code == unmatchedCode && strings.TrimSpace(r.Stdout) == unmatchedText
 	return fromScript || strings.Contains(r.Refused, unmatchedPrefix)
@@ -34,9 +34,9 @@ func (r *Return) isUnmatched() bool {
 // unmatchedScript runs instead of the real command on a minion whose own data does not match the target.
 var unmatchedScript = fmt.Sprintf(`echo "%s"; exit %d`, unmatchedText, unmatchedCode)
 
-// dataTerms returns e as the terms of a compound expression if matching it can depend on minion data. It returns nil if
-// e depends only on minion IDs.
-func (e Expression) dataTerms() []string {
+// minionDataTerms converts an expression that can depend on minion data, such as grains or pillar, to the terms of a
+// Salt compound expression. It returns nil if the expression depends only on minion IDs.
+func (e Expression) minionDataTerms() []string {
 	switch e.Type {
 	case "compound":
 		return strings.Fields(e.Text[0])
@@ -50,7 +50,7 @@ func (e Expression) dataTerms() []string {
 // minionSideTerms returns the terms that a minion can check against its own data. It returns nil if e uses a nodegroup,
 // because minions don't know the master's nodegroups.
 func (e Expression) minionSideTerms() []string {
-	terms := e.dataTerms()
+	terms := e.minionDataTerms()
 	if hasNodegroup(terms) {
 		return nil
 	}
@@ -73,21 +73,23 @@ func jinjaMatchCondition(terms []string) string {
 // jinjaString quotes text as a Jinja string literal. Jinja understands Go's escape sequences.
 func jinjaString(text string) string { return strconv.QuoteToASCII(text) }
 
-// launchTarget returns the target for a launch on minions that e has already matched. This is normally a plain list,
-// because the minions check their own data. If e uses a nodegroup, the target includes e too, because Salt resolves
-// nodegroups only in targets.
+// launchTarget returns the Salt target for a launch on minions that the expression has already matched. This is
+// normally a plain list, because the minions check their own data. An expression with a nodegroup is included in the
+// target, because Salt resolves nodegroups only there.
 func (e Expression) launchTarget(minions []string) Expression {
-	if !hasNodegroup(e.dataTerms()) {
+	if !hasNodegroup(e.minionDataTerms()) {
 		return Expression{Type: "list", Text: minions}
 	}
-	return e.filteredTarget(minions)
+	return e.intersectWithMinions(minions)
 }
 
-// filteredTarget returns a target that selects those of minions that also match e. Salt splits a compound target at
-// whitespace, so it can't express a data term that contains any. In that case, and if e depends only on minion IDs, the
-// target is the plain list of minions.
-func (e Expression) filteredTarget(minions []string) Expression {
-	terms := e.dataTerms()
+// intersectWithMinions returns a Salt target that selects only those of the given minions that also match the
+// expression.
+//
+// It returns the plain list of minions if the expression depends only on minion IDs. It also does if a term contains
+// whitespace, because Salt splits a compound target at whitespace.
+func (e Expression) intersectWithMinions(minions []string) Expression {
+	terms := e.minionDataTerms()
 	hasSpace := func(term string) bool { return strings.ContainsFunc(term, unicode.IsSpace) }
 	if terms == nil || (!hasNodegroup(terms) && slices.ContainsFunc(terms, hasSpace)) {
 		return Expression{Type: "list", Text: minions}
@@ -101,7 +103,7 @@ func (e Expression) filteredTarget(minions []string) Expression {
 func minionIDTerms(ids []string) (terms []string) {
 	var plain, patterns []string
 	for _, id := range ids {
-		if isPlainWord(id) && !strings.Contains(id, ",") {
+		if isCompoundSafeWord(id) && !strings.Contains(id, ",") {
 			plain = append(plain, id)
 		} else {
 			patterns = append(patterns, minionIDPattern(id))

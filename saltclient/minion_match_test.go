@@ -39,7 +39,7 @@ func TestCommandsCheckMinionData(t *testing.T) {
 			WrapperPath: "/w", TargetType: c.kind, Targets: []string{c.text}, Command: command, Cwd: cwd,
 		}
 		launchCmd := mustPublication(t, newTestStarter(), job).Kwargs["cmd"].(string)
-		direct := directPublication(newTestLaunch(t), job, time.Time{}).Kwargs
+		direct := wrapperlessPublication(newTestLaunch(t), job, time.Time{}).Kwargs
 		if c.terms == nil {
 			if strings.Contains(launchCmd, "{%") || direct["cmd"] != command || direct["cwd"] != cwd ||
 				direct["template"] != nil {
@@ -79,11 +79,11 @@ func TestCommandsCheckMinionData(t *testing.T) {
 func TestUnmatchedReturnIsDeclined(t *testing.T) {
 	out, err := exec.Command("/bin/sh", "-c", unmatchedScript).Output()
 	code := err.(*exec.ExitError).ExitCode()
-	if got := (Return{Minion: "m1", Code: code, Stdout: string(out)}).toReturned(); !got.Declined ||
+	if got := (Return{Minion: "m1", Code: code, Stdout: string(out)}).toDirectResult(); !got.Declined ||
 		!strings.HasSuffix(got.Text, ": salt m1 saltutil.refresh_pillar") || len(got.Output) > 0 {
 		t.Errorf("%+v", got)
 	}
-	if got := (Return{Minion: "m1", Code: code, Stdout: "else\n"}).toReturned(); got.Declined || got.Code != code {
+	if got := (Return{Minion: "m1", Code: code, Stdout: "else\n"}).toDirectResult(); got.Declined || got.Code != code {
 		t.Errorf("a command that ends with the same code: %+v", got)
 	}
 }
@@ -131,7 +131,7 @@ func TestFilteredTargetWithWhitespace(t *testing.T) {
 		{"nodegroup", "my group", "compound ( N@my group ) and ( L@a,b )"},
 		{"glob", "*", "list a b"},
 	} {
-		got := Expression{Type: c.kind, Text: []string{c.text}}.filteredTarget(ids)
+		got := Expression{Type: c.kind, Text: []string{c.text}}.intersectWithMinions(ids)
 		if text := got.Type + " " + strings.Join(got.Text, " "); text != c.want {
 			t.Errorf("%s %s: %s, want %s", c.kind, c.text, text, c.want)
 		}

@@ -26,11 +26,11 @@ const (
 // all masters if there is no reply within pingFallbackDelay. It returns when all machines have replied or at ctx's
 // deadline. An error means that no master could send the ping.
 func (m *Masters) Ping(ctx context.Context, machines []string) ([]string, error) {
-	return m.pingAndRecord(ctx, machines, nil)
+	return m.pingRecordingMisses(ctx, machines, nil)
 }
 
-// pingAndRecord pings machines and records in the launch history which of them did not reply.
-func (m *Masters) pingAndRecord(
+// pingRecordingMisses pings machines and records in the launch history which of them did not reply.
+func (m *Masters) pingRecordingMisses(
 	ctx context.Context, machines []string, answered func(machine string),
 ) ([]string, error) {
 	up, err := m.ping(ctx, machines, Expression{}, 0, answered)
@@ -42,18 +42,19 @@ func (m *Masters) pingAndRecord(
 
 // PingEach is like Ping, but calls answered for each machine as it replies. It implements scheduler.StreamingPinger.
 func (m *Masters) PingEach(ctx context.Context, machines []string, answered func(machine string)) error {
-	_, err := m.pingAndRecord(ctx, machines, answered)
+	_, err := m.pingRecordingMisses(ctx, machines, answered)
 	return err
 }
 
-// findUpMachines returns which of the matched machines are up, for a run that needs wanted machines (0 means all).
+// findUpMachines returns which of a run's matched machines are up. neededCount is the number of machines that the run
+// needs, or 0 for all.
 //
-// A machine that only failing masters match can't be pinged, so its silence proves nothing. It counts as up if the run
-// needs it, and the run then waits for its master.
+// A machine that is known only to failing masters can't be pinged, so its silence proves nothing. It counts as up if
+// the run needs it, and the run then waits for its master.
 func (m *Masters) findUpMachines(
-	ctx context.Context, machines []string, filter Expression, found combinedMatch, wanted int,
+	ctx context.Context, machines []string, filter Expression, found combinedMatch, neededCount int,
 ) (map[string]bool, error) {
-	if wanted == 0 && filter.dataTerms() != nil {
+	if neededCount == 0 && filter.minionDataTerms() != nil {
 		// A machine whose own data does not match must not count as down. It reports the mismatch at launch.
 		filter = Expression{}
 	}
@@ -69,15 +70,15 @@ func (m *Masters) findUpMachines(
 		return nil, fmt.Errorf("ask who is up: %w", context.DeadlineExceeded)
 	}
 	up := setOf(answered)
-	reachable := found.onWorkingMasters()
+	reachable := found.minionsOnWorkingMasters()
 	// A busy minion replies late, but a recent wrapper connection for another launch also proves that it is up.
 	for _, id := range machines {
-		if m.history.seenSince(id, start.Add(-pingIdleTimeout)) {
+		if m.history.wrapperSeenSince(id, start.Add(-pingIdleTimeout)) {
 			up[id] = true
 		}
 	}
 	for _, id := range machines {
-		if !reachable[id] && (wanted == 0 || len(up) < wanted) {
+		if !reachable[id] && (neededCount == 0 || len(up) < neededCount) {
 			up[id] = true
 		}
 	}
@@ -106,8 +107,8 @@ func (m *Masters) ping(
 		cancel:      cancel,
 	}
 	var wg sync.WaitGroup
-	for c, group := range assignConnections(m.preferredMasters(conns), conns, 0, machines) {
-		wg.Go(func() { collector.pingVia(ctx, c, group) })
+	for c, group := range groupMachinesByConnection(m.preferredMasterLookup(conns), conns, 0, machines) {
+		wg.Go(func() { collector.pingViaMaster(ctx, c, group) })
 	}
 	if len(conns) > 1 {
 		wg.Go(func() {
@@ -117,7 +118,7 @@ func (m *Masters) ping(
 			unanswered := collector.unanswered(machines)
 			collector.resetIdleTimer() // machines that are only reached now get as much time as the others had
 			for _, c := range conns {
-				wg.Go(func() { collector.pingVia(ctx, c, unanswered) })
+				wg.Go(func() { collector.pingViaMaster(ctx, c, unanswered) })
 			}
 		})
 	}
@@ -142,9 +143,9 @@ type pingCollector struct {
 	errs []error
 }
 
-// pingVia pings machines through one connection. Missing replies are not an error, because machines may be down.
-func (p *pingCollector) pingVia(ctx context.Context, c *connection, machines []string) {
-	timeout := callTimeout
+// pingViaMaster pings machines through one master. Missing replies are not an error, because machines may be down.
+func (p *pingCollector) pingViaMaster(ctx context.Context, c *connection, machines []string) {
+	timeout := masterCallTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = time.Until(deadline)
 	}
@@ -216,9 +217,9 @@ func (p *pingCollector) result(machines []string) ([]string, error) {
 	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !p.up[m] }), nil
 }
 
-// collectPing pings through a single master and returns the minions that replied. It returns when all have replied,
-// when no further reply has arrived for ping.Quiet, or when ctx is done.
-func collectPing(ctx context.Context, m Master, ping Ping) ([]string, error) {
+// collectPingReplies pings through a single master and returns the minions that replied. It returns when all have
+// replied, when no further reply has arrived within the [Ping.Quiet] duration, or when ctx is done.
+func collectPingReplies(ctx context.Context, m Master, ping Ping) ([]string, error) {
 	pingCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	collector := &pingCollector{

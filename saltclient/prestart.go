@@ -23,7 +23,7 @@ func (s *Starter) StandbyPublication(job *saltpeter.Job, spread time.Duration) (
 	payload := launchPayload{
 		cluster: s.Cluster, pin: pin, urls: s.URLs(job), window: spread, wrapperPath: job.WrapperPath,
 	}
-	if err := payload.validateCommon(); err != nil {
+	if err := payload.validateSharedFields(); err != nil {
 		return nil, err
 	}
 	if s.Module {
@@ -38,13 +38,13 @@ func (s *Starter) StandbyPublication(job *saltpeter.Job, spread time.Duration) (
 		}}, nil
 	}
 	words := []string{
-		"/bin/sh -c", shellQuote(startScript), shellQuote(payload.wrapperPath), "wait", "--machine", machineTemplate,
+		"/bin/sh -c", shellQuote(wrapperStartScript), shellQuote(payload.wrapperPath), "wait", "--machine", machineTemplate,
 		"--cluster", payload.cluster, "--urls", shellQuote(strings.Join(payload.urls, ",")),
 		"--pin", payload.pin, "--identity", saltpeter.IdentitySaltKey, "--key", keyPathTemplate,
 		"--place", shellQuote(payload.wrapperPath), "--spread", spread.String(),
 	}
 	return &Publication{
-		Function: "cmd.run_all", Kwargs: runAllKwargs(strings.Join(words, " ")+stateFlagTemplate, wrapperStartTimeout),
+		Function: "cmd.run_all", Kwargs: cmdRunAllKwargs(strings.Join(words, " ")+stateFlagTemplate, wrapperStartTimeout),
 	}, nil
 }
 
@@ -52,7 +52,7 @@ func (s *Starter) StandbyPublication(job *saltpeter.Job, spread time.Duration) (
 // can take its launches. It returns "" if the job can't use standby wrappers.
 func (m *Masters) Place(job *saltpeter.Job) string {
 	// The expression depends on minion data, but can't be used in a ping's target.
-	if m.Judged(job) && expressionOf(job).filteredTarget([]string{"x"}).Type == "list" {
+	if m.Judged(job) && expressionOf(job).intersectWithMinions([]string{"x"}).Type == "list" {
 		return ""
 	}
 	return job.WrapperPath
@@ -60,7 +60,7 @@ func (m *Masters) Place(job *saltpeter.Job) string {
 
 // Judged reports whether machines must check the job's target against their own data. It implements
 // scheduler.Prestarter.
-func (m *Masters) Judged(job *saltpeter.Job) bool { return expressionOf(job).dataTerms() != nil }
+func (m *Masters) Judged(job *saltpeter.Job) bool { return expressionOf(job).minionDataTerms() != nil }
 
 // Judge returns the machines whose own data matches the job's target. It sends a ping that only those machines reply
 // to. It implements scheduler.Prestarter.
@@ -68,14 +68,15 @@ func (m *Masters) Judge(ctx context.Context, job *saltpeter.Job, machines []stri
 	return m.ping(ctx, machines, expressionOf(job), pingIdleTimeout, nil)
 }
 
-// Summon starts standby wrappers on machines, which connect within spread. It implements scheduler.Prestarter.
+// Summon starts standby wrappers on the given machines. The wrappers spread their connections over the given duration.
+// It implements scheduler.Prestarter.
 func (m *Masters) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
 	p, err := m.opts.Waiting(job, spread)
 	if err != nil {
 		return err
 	}
 	p.ID = m.opts.QuestionID(machines)
-	err = m.publishAll(ctx, p, &saltpeter.Launch{ID: p.ID, Machines: machines}, job)
+	err = m.publishToAllMachines(ctx, p, &saltpeter.Launch{ID: p.ID, Machines: machines}, job)
 	if _, ok := errors.AsType[unknownMinionsError](err); ok { // the launch itself will report these machines
 		return nil
 	}

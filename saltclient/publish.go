@@ -30,17 +30,19 @@ func (m *Masters) Publish(
 		return err
 	}
 	p.ID = launch.ID
-	return m.publishAll(ctx, p, launch, job)
+	return m.publishToAllMachines(ctx, p, launch, job)
 }
 
-// publishAll publishes p to all machines of a launch.
-func (m *Masters) publishAll(ctx context.Context, p *Publication, launch *saltpeter.Launch, job *saltpeter.Job) error {
+// publishToAllMachines sends a publication to all machines of a launch.
+func (m *Masters) publishToAllMachines(ctx context.Context, p *Publication, launch *saltpeter.Launch, job *saltpeter.Job) error {
 	conns := m.connectionsForLaunch(launch.ID)
 	if len(conns) == 0 {
 		return errNoMaster
 	}
-	split := func(machines []string) []targetPart { return splitTargets(launch, job, machines) }
-	send := func(c *connection, _ int, part targetPart) ([]string, error) { return m.publishPart(ctx, c, *p, part) }
+	split := func(machines []string) []recipientGroup { return splitIntoRecipientGroups(launch, job, machines) }
+	send := func(c *connection, _ int, part recipientGroup) ([]string, error) {
+		return m.publishToGroup(ctx, c, *p, part)
+	}
 	remaining, errs := m.sendWithFailover(ctx, conns, launch.Machines, split, send)
 	if len(remaining) > 0 && len(errs) == 0 && job.TargetType == "list" && ctx.Err() == nil {
 		return m.checkMissingKeys(ctx, remaining)
@@ -54,8 +56,9 @@ func (m *Masters) publishAll(ctx context.Context, p *Publication, launch *saltpe
 	return newUnreachedError(remaining, errs)
 }
 
-// newUnreachedError returns a saltpeter.UnreachedError error for machines that no working master knows, with errs as
-// the reason. The scheduler then publishes to these machines again. The result is nil if machines is empty.
+// newUnreachedError returns a saltpeter.UnreachedError for machines that no working master knows, with the masters'
+// errors as the reason. The scheduler then publishes to these machines again. The result is nil if there are no
+// machines.
 func newUnreachedError(machines []string, errs []error) error {
 	if len(machines) == 0 {
 		return nil
@@ -78,9 +81,9 @@ func (m *Masters) connectionsForLaunch(id saltpeter.LaunchID) []*connection {
 	return slices.Concat(unusedConns, usedConns)
 }
 
-// preferredMasters returns a function that maps a machine to the name of the master that it listens to. The function
-// returns "" if that master is unknown or failing.
-func (m *Masters) preferredMasters(conns []*connection) func(machine string) string {
+// preferredMasterLookup returns a function that maps a machine to the name of the master that it listens to. The
+// function returns "" if that master is unknown or failing.
+func (m *Masters) preferredMasterLookup(conns []*connection) func(machine string) string {
 	working := make(map[string]bool, len(conns))
 	for _, c := range conns {
 		working[c.getMaster().Name()] = c.failureRank() == 0
@@ -93,45 +96,46 @@ func (m *Masters) preferredMasters(conns []*connection) func(machine string) str
 	}
 }
 
-// assignConnections groups machines by the connection to try in the given round.
-func assignConnections(
-	preferred func(machine string) string, conns []*connection, round int, machines []string,
+// groupMachinesByConnection groups machines by the master connection to use in the given attempt, counted from 0.
+func groupMachinesByConnection(
+	preferred func(machine string) string, conns []*connection, attempt int, machines []string,
 ) map[*connection][]string {
 	groups := make(map[*connection][]string, 1)
 	for _, machine := range machines {
-		c := connectionForRound(conns, preferred(machine), round)
+		c := connectionForAttempt(conns, preferred(machine), attempt)
 		groups[c] = append(groups[c], machine)
 	}
 	return groups
 }
 
-// connectionForRound returns the connection to try in the given round. Round 0 uses the master named preferred, if
-// there is one. Later rounds use the remaining connections in order.
-func connectionForRound(conns []*connection, preferred string, round int) *connection {
-	index := slices.IndexFunc(conns, func(c *connection) bool { return c.getMaster().Name() == preferred })
+// connectionForAttempt returns the master connection to use in the given attempt. Attempt 0 uses the preferred master,
+// if there is one. Later attempts use the remaining connections in order.
+func connectionForAttempt(conns []*connection, preferredMaster string, attempt int) *connection {
+	index := slices.IndexFunc(conns, func(c *connection) bool { return c.getMaster().Name() == preferredMaster })
 	switch {
-	case index <= 0 || round > index:
-		return conns[round]
-	case round == 0:
+	case index <= 0 || attempt > index:
+		return conns[attempt]
+	case attempt == 0:
 		return conns[index]
 	default:
-		return conns[round-1]
+		return conns[attempt-1]
 	}
 }
 
-// sendWithFailover calls send to reach each machine through one master, and retries the unreached machines through the
-// next master in each further round. split divides a master's machines into parts, which are sent concurrently.
-// mastersLeft includes the current master. sendWithFailover returns the machines that were never reached, and all
-// errors.
+// sendWithFailover reaches each machine through one master, and retries the unreached machines through the next master.
+// It returns the machines that were never reached, and all errors.
+//
+// The split callback divides a master's machines into parts, and the send callback is called for these parts
+// concurrently. Its mastersLeft count includes the current master.
 func (m *Masters) sendWithFailover(
-	ctx context.Context, conns []*connection, machines []string, split func(machines []string) []targetPart,
-	send func(c *connection, mastersLeft int, part targetPart) ([]string, error),
+	ctx context.Context, conns []*connection, machines []string, split func(machines []string) []recipientGroup,
+	send func(c *connection, mastersLeft int, part recipientGroup) ([]string, error),
 ) (unreached []string, errs []error) {
 	unreached = machines
-	preferred := m.preferredMasters(conns)
+	preferred := m.preferredMasterLookup(conns)
 	var mu sync.Mutex // guards unreached and errs
 	for round := 0; round < len(conns) && len(unreached) > 0 && ctx.Err() == nil; round++ {
-		groups := assignConnections(preferred, conns, round, unreached)
+		groups := groupMachinesByConnection(preferred, conns, round, unreached)
 		unreached = nil
 		var wg sync.WaitGroup
 		for c, group := range groups {
@@ -152,49 +156,50 @@ func (m *Masters) sendWithFailover(
 	return unreached, errs
 }
 
-// targetPart is the target of one publication, with the machines that it is meant to reach.
-type targetPart struct {
+// recipientGroup is the machines that one publication is meant to reach, with the Salt target that selects them.
+type recipientGroup struct {
 	target   Expression
 	machines []string
 }
 
-// splitTargets splits machines into lists of at most maxListSize. If the launch covers all matches of the job's
-// expression and one list is not enough, it uses the expression itself. The expression may match more machines by now,
-// but that is harmless because a command runs only with a grant.
-func splitTargets(launch *saltpeter.Launch, job *saltpeter.Job, machines []string) []targetPart {
+// splitIntoRecipientGroups splits machines into lists of at most maxMachinesPerListTarget, one for each publication. If
+// that takes several lists and the launch covers all matches of the job's expression, it uses the expression instead.
+// The expression may match more machines by now, but that is harmless because each wrapper needs permission to start
+// the command.
+func splitIntoRecipientGroups(launch *saltpeter.Launch, job *saltpeter.Job, machines []string) []recipientGroup {
 	target := expressionOf(job)
-	if launch.AllMatched && len(machines) > maxListSize && target.isSentVerbatim() {
-		return []targetPart{{target, machines}}
+	if launch.AllMatched && len(machines) > maxMachinesPerListTarget && target.isSentVerbatim() {
+		return []recipientGroup{{target, machines}}
 	}
-	var out []targetPart
-	for list := range slices.Chunk(machines, maxListSize) {
-		out = append(out, targetPart{target.launchTarget(list), list})
+	var out []recipientGroup
+	for list := range slices.Chunk(machines, maxMachinesPerListTarget) {
+		out = append(out, recipientGroup{target.launchTarget(list), list})
 	}
 	return out
 }
 
-// publishPart publishes p to one part through one master, and returns the machines that the master did not list as
-// recipients.
-func (m *Masters) publishPart(ctx context.Context, c *connection, p Publication, part targetPart) ([]string, error) {
-	p.Target = part.target
+// publishToGroup sends a publication to one group of machines through one master, and returns the machines that the
+// master did not list as recipients.
+func (m *Masters) publishToGroup(ctx context.Context, c *connection, p Publication, group recipientGroup) ([]string, error) {
+	p.Target = group.target
 	var expected []string
 	var err error
-	canBundle := p.payload != nil && part.target.Type == "list" && len(part.machines) <= maxMachinesToBundle &&
+	canBundle := p.payload != nil && group.target.Type == "list" && len(group.machines) <= maxMachinesPerBundledLaunch &&
 		m.Gathers()
 	// A launch that was already sent in a bundle is retried on its own.
 	_, bundleIDs := m.history.publishedVia(p.ID)
 	if canBundle && len(bundleIDs) == 0 {
-		launch := &pendingLaunch{publication: p, machines: part.machines, done: make(chan struct{})}
+		launch := &pendingLaunch{publication: p, machines: group.machines, done: make(chan struct{})}
 		expected, err = m.publishBatched(ctx, c, launch)
 	} else {
 		expected, err = c.publish(ctx, &p)
 	}
 	if err != nil {
-		return part.machines, err
+		return group.machines, err
 	}
 	known := setOf(expected)
 	var reached, missing []string
-	for _, id := range part.machines {
+	for _, id := range group.machines {
 		if known[id] {
 			reached = append(reached, id)
 		} else {

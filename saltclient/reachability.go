@@ -11,14 +11,15 @@ import (
 )
 
 const (
-	// probeCheckInterval is how often the leader checks whether a probe is due. A probe pings a sample of minions to
+	// probeDueCheckInterval is how often the leader checks whether a probe is due. A probe pings a sample of minions to
 	// verify that they still accept jobs from a master.
-	probeCheckInterval = 3 * time.Second
-	// probeInterval is the time from a minion's last reply to the next probe.
-	probeInterval = time.Minute
-	// silentProbeInterval is the time between probes of a master through which no minion replies.
-	silentProbeInterval = 30 * time.Second
-	// probeSampleSize is how many minions the first probe pings. If none replies, later probes ping up to maxListSize.
+	probeDueCheckInterval = 3 * time.Second
+	// probeDelayAfterReply is how long after a minion's last reply through a master the next test ping is sent.
+	probeDelayAfterReply = time.Minute
+	// silentMasterProbeInterval is the time between test pings through a master from which no minion replies.
+	silentMasterProbeInterval = 30 * time.Second
+	// probeSampleSize is how many minions get the first test ping. If none replies, later pings go to up to
+	// maxMachinesPerListTarget.
 	probeSampleSize = 5
 	// maxFailedProbes is the number of consecutive probes without a reply after which a master counts as silent. After
 	// a master starts, its minions need a few seconds to reconnect.
@@ -26,7 +27,7 @@ const (
 )
 
 // minionReachability tracks whether any minion replies through a master. After a master's key changes, all minions
-// reject it, although it looks healthy in every other way.
+// reject the master, although it looks healthy in every other way.
 type minionReachability struct {
 	lastFailedProbe, lastReply time.Time
 	failedProbes               int  // probes without a reply since lastReply
@@ -41,17 +42,17 @@ func (r *minionReachability) isSilent() bool {
 func (r *minionReachability) probeDue() bool {
 	switch {
 	case r.isSilent():
-		return time.Since(r.lastFailedProbe) >= silentProbeInterval
+		return time.Since(r.lastFailedProbe) >= silentMasterProbeInterval
 	case r.failedProbes > 0, r.masterKeyChanged:
 		return true
 	}
-	return time.Since(r.lastReply) >= probeInterval
+	return time.Since(r.lastReply) >= probeDelayAfterReply
 }
 
 // runProbes probes the minions of each master when a probe is due and this node is the leader. It returns when ctx is
 // done.
 func (m *Masters) runProbes(ctx context.Context) {
-	for sleep.For(ctx, probeCheckInterval) {
+	for sleep.For(ctx, probeDueCheckInterval) {
 		if m.opts.Leads == nil || !m.opts.Leads() {
 			continue
 		}
@@ -81,16 +82,15 @@ func (m *Masters) ProbeMinions(ctx context.Context) []MasterState {
 	return states
 }
 
-// probeMinions pings a random sample of the master's minions and records a failed probe if none replies. It skips a
-// master that has no minions or is failing. A failing master whose key has changed is still probed, because it is
-// starting up.
+// probeMinions pings a random sample of the master's minions, and records a failed probe if none replies. It probes
+// only a master that has minions and is either working or starting up with a new key.
 func (c *connection) probeMinions(ctx context.Context) {
 	c.mu.Lock()
 	minions := slices.Collect(maps.Keys(c.fingerprints.KeyFingerprints.Marks))
 	sampleSize := probeSampleSize
 	shouldProbe := c.err == nil || c.reachability.masterKeyChanged
 	if c.reachability.failedProbes > 0 {
-		sampleSize = maxListSize
+		sampleSize = maxMachinesPerListTarget
 	}
 	c.mu.Unlock()
 	if !shouldProbe || len(minions) == 0 {
@@ -101,7 +101,7 @@ func (c *connection) probeMinions(ctx context.Context) {
 	defer cancel()
 	sample := minions[:min(sampleSize, len(minions))]
 	// One reply is enough, so the first one cancels the ping.
-	err := c.ping(pingCtx, callTimeout, Ping{Minions: sample}, func(string) { cancel() })
+	err := c.ping(pingCtx, masterCallTimeout, Ping{Minions: sample}, func(string) { cancel() })
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if pingCtx.Err() == nil && err == nil {

@@ -62,7 +62,7 @@ type remoteRequest struct {
 	Offset int `cbor:"9,keyasint,omitempty"`
 	// Deadline is the publication's deadline, measured from the receiver's clockOrigin.
 	Deadline time.Duration `cbor:"10,keyasint,omitempty"`
-	// Most and Quiet are the fields of the same name in Ping.
+	// Most and Quiet carry [Ping.Most] and [Ping.Quiet].
 	Most  bool          `cbor:"11,keyasint,omitempty"`
 	Quiet time.Duration `cbor:"12,keyasint,omitempty"`
 	// KnownState is the argument of KeyMarks.
@@ -98,9 +98,9 @@ var (
 	}.DecMode()
 )
 
-// responseMargin is the time reserved for sending a response. The other node stops this long before the caller's
-// deadline.
-const responseMargin = 200 * time.Millisecond
+// remoteResponseMargin is the time reserved for another node to send its response. That node stops working on the
+// request this long before the caller's deadline.
+const remoteResponseMargin = 200 * time.Millisecond
 
 // remoteError is an error reported by another node. It unwraps to its error class.
 type remoteError struct {
@@ -192,7 +192,7 @@ func (r *Remote) Health(ctx context.Context) (Health, error) {
 // still hold a partial result.
 func (r *Remote) roundTrip(ctx context.Context, req *remoteRequest) (remoteResponse, error) {
 	if deadline, ok := ctx.Deadline(); ok {
-		req.Timeout = max(time.Until(deadline)-responseMargin, time.Millisecond)
+		req.Timeout = max(time.Until(deadline)-remoteResponseMargin, time.Millisecond)
 	}
 	data, err := cborEncoder.Marshal(req)
 	if err != nil {
@@ -221,8 +221,8 @@ func (r *Remote) roundTrip(ctx context.Context, req *remoteRequest) (remoteRespo
 	return resp, remoteErr
 }
 
-// ServeRemote executes another node's request on master and returns the encoded response. newestTerm is the newest term
-// that this node knows. Serve rejects a publish from the leader of an older term.
+// ServeRemote executes another node's request on the given Salt master and returns the encoded response. It rejects a
+// publish from a leader whose Raft term is older than newestTerm, the newest term that this node knows.
 func ServeRemote(ctx context.Context, master Master, newestTerm uint64, payload []byte) ([]byte, error) {
 	var req remoteRequest
 	if err := cborDecoder.Unmarshal(payload, &req); err != nil {
@@ -266,7 +266,7 @@ func (req *remoteRequest) execute(
 		}
 		resp.Minions, err = master.Publish(ctx, req.Publish)
 	case kindPing:
-		resp.Minions, err = collectPing(ctx, master, Ping{
+		resp.Minions, err = collectPingReplies(ctx, master, Ping{
 			Minions: req.Minions, By: req.Target, Most: req.Most, Quiet: req.Quiet,
 		})
 	case kindReturns:

@@ -8,10 +8,10 @@ import (
 )
 
 const (
-	// returnsPageBytes is how many bytes of returns go into one response between nodes. A frame of the cluster
+	// returnsPageBytes is how many bytes of minion results go into one response between nodes. A frame of the cluster
 	// connection holds twice as much.
 	returnsPageBytes = 512 << 10
-	// returnOverheadBytes is the most that an encoded return needs in addition to its strings.
+	// returnOverheadBytes is the most bytes that an encoded minion result needs in addition to its strings.
 	returnOverheadBytes = 128
 )
 
@@ -46,16 +46,16 @@ func (r *Remote) Returns(
 	}
 }
 
-// pageOfReturns returns as much of all as fits into one response, and reports whether more remains. It skips the first
-// offset bytes of the first return's output, which were already sent.
-func pageOfReturns(all []Return, offset int) (page []Return, more bool) {
+// pageOfReturns returns as many minion results as fit into one response, and reports whether more remain. The offset is
+// the number of output bytes of the first result that were already sent, and are skipped.
+func pageOfReturns(returns []Return, offset int) (page []Return, more bool) {
 	remaining := returnsPageBytes
-	for i := range all {
-		r := all[i].sliceOutput(offset, remaining)
+	for i := range returns {
+		r := returns[i].sliceOutput(offset, remaining)
 		page = append(page, r)
 		remaining -= r.totalSize() + returnOverheadBytes
 		if remaining <= 0 {
-			return page, i+1 < len(all) || offset+r.outputSize() < all[i].outputSize()
+			return page, i+1 < len(returns) || offset+r.outputSize() < returns[i].outputSize()
 		}
 		offset = 0
 	}
@@ -86,7 +86,7 @@ func (r Return) sliceOutput(offset, maxBytes int) Return {
 	return r
 }
 
-// appendOutput returns a copy of r with the output of next appended to each output string.
+// appendOutput returns a copy of the result in which each output string is continued with the one from the next page.
 func (r Return) appendOutput(next *Return) Return {
 	for i, field := range r.outputFields() {
 		*field += *next.outputFields()[i]

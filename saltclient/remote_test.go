@@ -123,7 +123,7 @@ func TestRemoteWithHungMaster(t *testing.T) {
 		defer cancel()
 		start := time.Now()
 		_, err := newRemote(master, 5).Resolve(ctx, Expression{})
-		if !errors.Is(err, ErrOutcomeUnknown) || time.Since(start) != 2*time.Second-responseMargin {
+		if !errors.Is(err, ErrOutcomeUnknown) || time.Since(start) != 2*time.Second-remoteResponseMargin {
 			t.Errorf("%v after %s", err, time.Since(start))
 		}
 	})

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// unknownMinionsError is returned by a publish that succeeded except for machines that will never start a wrapper, so
+// unknownMinionsError lists the machines of an otherwise successful publish that will never start a wrapper, so that
 // the run need not wait for them. Either no master has their key, or they are old names of renamed minions. It maps
 // each machine to the reason, and implements scheduler.UnknownMachinesError.
 type unknownMinionsError map[string]string
@@ -22,8 +22,9 @@ func (e unknownMinionsError) Unknown() map[string]string { return e }
 // with the same key.
 const renameDetectionWindow = 10 * time.Minute
 
-// checkRenamedMinions returns an unknownMinionsError if any of machines is the old name of a renamed minion. That is
-// the case if it recently missed a ping, and a wrapper recently connected from another machine with the same key.
+// checkRenamedMinions returns an unknownMinionsError for the given machines that are old names of renamed minions. A
+// machine counts as renamed if it recently missed a ping, and a wrapper recently connected under another name with the
+// same key.
 func (m *Masters) checkRenamedMinions(machines []string) error {
 	since := time.Now().Add(-renameDetectionWindow)
 	renamed := make(unknownMinionsError)
@@ -32,7 +33,7 @@ func (m *Masters) checkRenamedMinions(machines []string) error {
 			continue
 		}
 		for _, newName := range m.MachinesWithSameKey(id) {
-			if m.history.seenSince(newName, since) {
+			if m.history.wrapperSeenSince(newName, since) {
 				renamed[id] = id + " does not answer, and " + newName +
 					" has the same key: if the minion was renamed, delete its old key: salt-key -d " + shellQuote(id)
 			}
@@ -44,8 +45,8 @@ func (m *Masters) checkRenamedMinions(machines []string) error {
 	return renamed
 }
 
-// checkMissingKeys returns an unknownMinionsError if all masters confirm that they have no key for some of machines.
-// The caller passes the machines of a list target that no master listed as recipients.
+// checkMissingKeys returns an unknownMinionsError for the given machines for which all masters confirm that they have
+// no key. The caller passes the machines of a list target that no master listed as recipients.
 func (m *Masters) checkMissingKeys(ctx context.Context, machines []string) error {
 	matches, masterErrs, err := m.MatchMinions(ctx, Expression{Type: "list", Text: machines})
 	if err != nil || len(masterErrs) > 0 {

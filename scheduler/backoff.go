@@ -8,7 +8,7 @@ import (
 // retryDelay returns how long to wait after the nth consecutive failure. The delay grows from 250-500 ms to 4-8 s. It
 // differs between runs, so that thousands of runs that failed together don't retry together.
 func retryDelay(n int, run uint64) time.Duration {
-	base := sweepInterval << min(n-1, 4)
+	base := silenceSweepInterval << min(n-1, 4)
 	jitter := (run*2654435761 + uint64(n)*40503) % 1024
 	return base + base*time.Duration(jitter)/1024
 }

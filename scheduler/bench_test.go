@@ -31,7 +31,7 @@ func BenchmarkPlan(b *testing.B) {
 	now := timeAfterTick(1_767_225_600, 0)
 	for b.Loop() {
 		now = now.Add(time.Minute)
-		if n := len(p.planDue(now, true)); n != 10_000 {
+		if n := len(p.planDueClaims(now, true)); n != 10_000 {
 			b.Fatalf("%d claims", n)
 		}
 	}
@@ -44,7 +44,7 @@ func BenchmarkPlanIdle(b *testing.B) {
 	p.sync(modelView{m}, func(job string, err error) { b.Fatal(err) })
 	now := timeAfterTick(1_767_225_600, 0)
 	for b.Loop() {
-		if len(p.planDue(now, true)) > 0 {
+		if len(p.planDueClaims(now, true)) > 0 {
 			b.Fatal("something is due")
 		}
 	}
@@ -83,7 +83,7 @@ func BenchmarkMissed(b *testing.B) {
 	for b.Loop() {
 		p := newPlanner()
 		p.sync(modelView{m}, func(job string, err error) { b.Fatal(err) })
-		if c := p.planDue(timeAfterTick(1_767_225_600+3660, 0), true); c[0].Count != 3600 {
+		if c := p.planDueClaims(timeAfterTick(1_767_225_600+3660, 0), true); c[0].Count != 3600 {
 			b.Fatalf("%d missed", c[0].Count)
 		}
 	}
@@ -112,9 +112,9 @@ func BenchmarkSweepIdle(b *testing.B) {
 	m.runs[1] = run
 	now := time.Duration(0)
 	for b.Loop() {
-		now += sweepInterval
+		now += silenceSweepInterval
 		for i := range len(refs) / 20 { // each target sends a heartbeat every 5 s
-			tracker.recordContact(refs[(i*20+int(now/sweepInterval))%len(refs)], now)
+			tracker.recordContact(refs[(i*20+int(now/silenceSweepInterval))%len(refs)], now)
 		}
 		if result := tracker.sweep(modelView{m}, now); len(result.ends) > 0 {
 			b.Fatal("somebody was lost")

@@ -8,20 +8,20 @@ import (
 )
 
 const (
-	// maxSleep is the longest time that the claim loop sleeps, so that it notices a clock jump within this time.
-	maxSleep = time.Second
+	// maxClaimLoopSleep is the longest time that the claim loop sleeps, so that it notices a clock jump promptly.
+	maxClaimLoopSleep = time.Second
 	// replanDelay is how long to wait before planning again after a claim was rejected.
 	replanDelay = 10 * time.Millisecond
 )
 
-// configRequest is a request to the claim loop to activate a configuration. The result is sent on done.
+// configRequest asks the claim loop to activate a configuration, and carries the channel for the result.
 type configRequest struct {
 	candidate PendingConfig
 	done      chan error // capacity 1
 }
 
-// claimLoop claims ticks when they are due, and activates configurations between claims. Only its own goroutine uses
-// the planner and the pending configurations.
+// claimLoop turns scheduled times (ticks) into runs by claiming them when they are due. Between claims, it activates
+// new configurations. Only its own goroutine uses the planner and the pending configurations.
 type claimLoop struct {
 	leader         *leadership
 	planner        *planner
@@ -37,8 +37,8 @@ type claimLoop struct {
 	latestMark int64
 	// nextRetryMillis is the time when the next retry is due, as of the last iteration, or 0 if there is none.
 	nextRetryMillis int64
-	// lastMarkCheck is the time of the last clock comparison that was caused by high-water marks in the future. It is
-	// zero if no mark is in the future.
+	// lastMarkCheck is when resetFutureMarks last compared this node's clock with the other nodes. It is zero if no
+	// high-water mark is in the future.
 	lastMarkCheck time.Time
 
 	mu         sync.Mutex // guards lastStatus
@@ -117,16 +117,16 @@ func (c *claimLoop) runOnce(ctx context.Context) (time.Duration, error) {
 	if err := c.resetFutureMarks(ctx, now); err != nil {
 		return 0, err
 	}
-	replan, err := c.claimDue(ctx, now)
+	replan, err := c.claimDueTicks(ctx, now)
 	if err != nil {
 		return 0, err
 	}
 	if sec := now.Unix(); sec != c.lastPrefetchSecond {
 		c.lastPrefetchSecond = sec
-		c.leader.prefetcher.upcoming.add(c.planner.upcomingTicks(sec, sec+int64(prefetchLead/time.Second)))
+		c.leader.prefetcher.upcoming.add(c.planner.upcomingTicks(sec, sec+int64(prefetchLeadTime/time.Second)))
 	}
 	// Retries come after claims, because a scheduled run that is due replaces a pending retry.
-	retried, err := c.retryRuns(ctx, now)
+	retried, err := c.startDueRetries(ctx, now)
 	if err != nil {
 		return 0, err
 	}
@@ -134,18 +134,18 @@ func (c *claimLoop) runOnce(ctx context.Context) (time.Duration, error) {
 		// Configurations must wait until all earlier ticks are decided.
 		return replanDelay, nil
 	}
-	if ctx.Err() == nil && c.applyConfigs(ctx, now) {
+	if ctx.Err() == nil && c.applyPendingConfigs(ctx, now) {
 		return 0, nil
 	}
-	return c.nextWait(), nil
+	return c.nextSleepDuration(), nil
 }
 
-// claimDue proposes claims for all ticks that are due at now. It reports whether a claim was rejected and must be
-// planned again.
-func (c *claimLoop) claimDue(ctx context.Context, now time.Time) (replan bool, err error) {
+// claimDueTicks proposes claims for all ticks that are due by the given time. It reports whether a claim was rejected
+// and must be planned again.
+func (c *claimLoop) claimDueTicks(ctx context.Context, now time.Time) (replan bool, err error) {
 	for ctx.Err() == nil {
 		view := c.leader.state.View()
-		claims := c.planner.planDue(now, c.leader.launcherFor(view.Settings()) != nil)
+		claims := c.planner.planDueClaims(now, c.leader.launcherFor(view.Settings()) != nil)
 		if len(claims) == 0 {
 			return replan, nil
 		}
@@ -163,9 +163,10 @@ func (c *claimLoop) claimDue(ctx context.Context, now time.Time) (replan bool, e
 	return replan, nil
 }
 
-// retryRuns proposes the retries that are due at now, and reports whether there were any.
-func (c *claimLoop) retryRuns(ctx context.Context, now time.Time) (retried bool, err error) {
-	due, next := c.leader.state.View().Retries(now.UnixMilli(), maxClaims)
+// startDueRetries proposes the retries of failed runs that are due by the given time, and reports whether there were
+// any.
+func (c *claimLoop) startDueRetries(ctx context.Context, now time.Time) (retried bool, err error) {
+	due, next := c.leader.state.View().Retries(now.UnixMilli(), maxClaimsPerPlan)
 	c.nextRetryMillis = next
 	if len(due) == 0 {
 		return false, nil
@@ -176,9 +177,9 @@ func (c *claimLoop) retryRuns(ctx context.Context, now time.Time) (retried bool,
 	return true, nil
 }
 
-// applyConfigs activates the pending configurations, and reports whether there were any. All ticks up to now must
-// already be decided.
-func (c *claimLoop) applyConfigs(ctx context.Context, now time.Time) (applied bool) {
+// applyPendingConfigs activates the pending configurations, and reports whether there were any. All ticks up to the
+// given time must already have been run or skipped.
+func (c *claimLoop) applyPendingConfigs(ctx context.Context, now time.Time) (applied bool) {
 	if len(c.pendingConfigs) == 0 {
 		return false
 	}
@@ -190,9 +191,10 @@ func (c *claimLoop) applyConfigs(ctx context.Context, now time.Time) (applied bo
 	return true
 }
 
-// nextWait returns the time until the next tick or retry, but at most maxSleep. It also updates the loop's status.
-func (c *claimLoop) nextWait() time.Duration {
-	wait := maxSleep
+// nextSleepDuration returns the time until the next tick or retry, but at most maxClaimLoopSleep. It also updates the
+// loop's status.
+func (c *claimLoop) nextSleepDuration() time.Duration {
+	wait := maxClaimLoopSleep
 	now := c.wallClock.wall()
 	tick, job, ok := c.planner.nextDue()
 	if ok {
@@ -227,12 +229,12 @@ func (c *claimLoop) logBadSchedule(job string, err error) {
 	c.leader.log.Error("compile schedule", "job", job, "err", err)
 }
 
-// resetFutureMarks moves high-water marks that a wrong clock left in the future back to now. Otherwise the affected
-// jobs would not run until that future time. It acts only if a majority of nodes agrees with the current clock.
+// resetFutureMarks lets jobs run again after a wrong clock has marked future ticks as already handled. It moves the
+// jobs' high-water marks back to the current time, but only if a majority of nodes agrees with this node's clock.
 func (c *claimLoop) resetFutureMarks(ctx context.Context, now time.Time) error {
 	firstCheck := c.lastMarkCheck.IsZero()
 	switch {
-	case !time.Unix(c.latestMark, 0).After(now.Add(maxMarkLead)):
+	case !time.Unix(c.latestMark, 0).After(now.Add(maxHighWaterMarkLead)):
 		c.lastMarkCheck = time.Time{}
 		return nil
 	case !firstCheck && time.Since(c.lastMarkCheck) < clockSettleDelay:

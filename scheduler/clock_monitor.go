@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// maxDrift is how far the wall clock may drift from the monotonic clock between two readings. A larger difference
-	// counts as a jump.
-	maxDrift = 2 * time.Second
-	// maxSkewAfterJump is how close the wall clock must be to the median of a majority of nodes to be trusted again
-	// after a jump.
+	// maxClockDrift is how far the wall clock may drift from the monotonic clock between two readings. A larger
+	// difference counts as a jump.
+	maxClockDrift = 2 * time.Second
+	// maxSkewAfterJump is the largest difference from the other nodes' clocks at which a wall clock that jumped is
+	// trusted again. The reference is the median clock of a majority of nodes.
 	maxSkewAfterJump = time.Second
 	// clockSettleDelay is how long a single node's clock must be steady after a jump before it is trusted. In a larger
 	// cluster, it is how long the leader's clock may disagree with the majority before the leadership ends.
@@ -47,13 +47,13 @@ func (r clockReading) driftSince(earlier clockReading) time.Duration {
 
 func newClockMonitor(options *Options, log *slog.Logger) *clockMonitor {
 	c := &clockMonitor{wall: func() time.Time { return options.Wall().Round(0) }, clocks: options.Clocks, log: log}
-	c.lastTrusted = c.sample()
+	c.lastTrusted = c.readClocks()
 	return c
 }
 
-// sample reads both clocks. If the process were suspended between the two reads, the wall clock would appear to have
-// jumped. So sample reads the monotonic clock before and after the wall clock, and retries if too much time passed.
-func (c *clockMonitor) sample() clockReading {
+// readClocks reads the wall clock and the monotonic clock together. It retries if too much time passes between the
+// reads, because a suspension of the process there would look like a clock jump.
+func (c *clockMonitor) readClocks() clockReading {
 	for {
 		before := time.Now()
 		reading := clockReading{c.wall(), time.Now()}
@@ -66,8 +66,8 @@ func (c *clockMonitor) sample() clockReading {
 // trustedNow returns the wall clock's time and whether the clock has jumped. After a jump, it blocks until the clock is
 // trusted again. It returns [ErrClockSkew] if the clock keeps disagreeing with the majority.
 func (c *clockMonitor) trustedNow(ctx context.Context) (now time.Time, jumped bool, err error) {
-	reading := c.sample()
-	if reading.driftSince(c.lastTrusted).Abs() > maxDrift {
+	reading := c.readClocks()
+	if reading.driftSince(c.lastTrusted).Abs() > maxClockDrift {
 		if err := c.waitUntilTrusted(ctx, reading); err != nil {
 			return time.Time{}, true, err
 		}
@@ -77,21 +77,23 @@ func (c *clockMonitor) trustedNow(ctx context.Context) (now time.Time, jumped bo
 	return reading.wall, false, nil
 }
 
-// skewCheck holds the state of one wait for the wall clock to be trusted again after a jump.
-type skewCheck struct {
+// clockRecoveryState holds the state of one wait for the wall clock to be trusted again after a jump.
+type clockRecoveryState struct {
 	lastJump    time.Time // when the wall clock last jumped
 	skewedSince time.Time // when the clock began to disagree with the majority; zero if it doesn't
 	lastLogged  time.Time // when the alarm was last logged
 }
 
-// waitUntilTrusted blocks until the wall clock can be trusted after a jump. That is the case when it is within
-// maxSkewAfterJump of the majority, when it has jumped back, or when it has been steady for clockSettleDelay in a
-// single-node cluster.
+// waitUntilTrusted blocks until a wall clock that jumped can be trusted again. One of these conditions is enough:
+//
+//   - The clock is within maxSkewAfterJump of a majority of nodes.
+//   - The clock has jumped back.
+//   - The cluster has a single node, and the clock has been steady for clockSettleDelay.
 func (c *clockMonitor) waitUntilTrusted(ctx context.Context, previous clockReading) error {
 	c.log.Warn("wall clock jumped: scheduling is paused until a majority agrees on the time",
 		"by", previous.driftSince(c.lastTrusted))
 	defer c.alarm.Store(nil)
-	check := skewCheck{lastJump: time.Now()}
+	check := clockRecoveryState{lastJump: time.Now()}
 	for {
 		trusted, err := c.checkSkew(ctx, &check)
 		if ctx.Err() != nil {
@@ -100,16 +102,16 @@ func (c *clockMonitor) waitUntilTrusted(ctx context.Context, previous clockReadi
 		if err != nil {
 			return err
 		}
-		next := c.sample()
-		jumped := next.driftSince(previous).Abs() > maxDrift
-		jumpedBack := next.driftSince(c.lastTrusted).Abs() <= maxDrift
+		next := c.readClocks()
+		jumped := next.driftSince(previous).Abs() > maxClockDrift
+		jumpedBack := next.driftSince(c.lastTrusted).Abs() <= maxClockDrift
 		if jumpedBack || (trusted && !jumped) {
 			c.log.Info("wall clock is trusted again", "back", jumpedBack, "by", next.driftSince(c.lastTrusted))
 			c.lastTrusted = next
 			return nil
 		}
 		if jumped {
-			check = skewCheck{lastJump: time.Now(), lastLogged: check.lastLogged}
+			check = clockRecoveryState{lastJump: time.Now(), lastLogged: check.lastLogged}
 		}
 		previous = next
 		sleep.For(ctx, clockRecheckInterval)
@@ -118,20 +120,20 @@ func (c *clockMonitor) waitUntilTrusted(ctx context.Context, previous clockReadi
 
 // checkSkew compares the wall clock with the other nodes once, and reports whether it can be trusted. It returns
 // [ErrClockSkew] if the clocks have disagreed for clockSettleDelay.
-func (c *clockMonitor) checkSkew(ctx context.Context, check *skewCheck) (trusted bool, err error) {
+func (c *clockMonitor) checkSkew(ctx context.Context, check *clockRecoveryState) (trusted bool, err error) {
 	offset, alone, err := c.compareWithMajority(ctx)
 	switch {
 	case err != nil:
 		check.skewedSince = time.Time{}
-		c.raiseAlarm(check, "the clock jumped, and nothing starts: "+err.Error())
+		c.raiseClockAlarm(check, "the clock jumped, and nothing starts: "+err.Error())
 		return false, nil //nolint:nilerr // without agreement the leader stays, and says so
 	case alone:
-		c.raiseAlarm(check, "this node is alone and waits until its clock is steady")
+		c.raiseClockAlarm(check, "this node is alone and waits until its clock is steady")
 		return time.Since(check.lastJump) >= clockSettleDelay, nil
 	case offset.Abs() <= maxSkewAfterJump:
 		return true, nil
 	}
-	c.raiseAlarm(check, fmt.Sprintf("wall clock is %s apart from that of a majority", offset))
+	c.raiseClockAlarm(check, fmt.Sprintf("wall clock is %s apart from that of a majority", offset))
 	if check.skewedSince.IsZero() {
 		check.skewedSince = time.Now()
 	}
@@ -141,15 +143,17 @@ func (c *clockMonitor) checkSkew(ctx context.Context, check *skewCheck) (trusted
 	return false, nil
 }
 
-// compareWithMajority calls [Clocks.Agreed] with a timeout.
+// compareWithMajority returns how far this node's wall clock is ahead of a majority of nodes. It calls [Clocks.Agreed]
+// with a timeout.
 func (c *clockMonitor) compareWithMajority(ctx context.Context) (offset time.Duration, alone bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, clockSettleDelay/2)
 	defer cancel()
 	return c.clocks.Agreed(ctx)
 }
 
-// raiseAlarm publishes the reason why no ticks are being claimed, and logs it at most once per alarmLogInterval.
-func (c *clockMonitor) raiseAlarm(check *skewCheck, reason string) {
+// raiseClockAlarm records for the status display why scheduling is paused. It logs the reason at most once per
+// alarmLogInterval.
+func (c *clockMonitor) raiseClockAlarm(check *clockRecoveryState, reason string) {
 	c.alarm.Store(&reason)
 	if check.lastLogged.IsZero() || time.Since(check.lastLogged) >= alarmLogInterval {
 		check.lastLogged = time.Now()
@@ -157,7 +161,7 @@ func (c *clockMonitor) raiseAlarm(check *skewCheck, reason string) {
 	}
 }
 
-// alarmText returns the reason why no ticks are being claimed, or "" if the wall clock is trusted.
+// alarmText returns the reason why scheduling is paused, or "" if the wall clock is trusted.
 func (c *clockMonitor) alarmText() string {
 	if reason := c.alarm.Load(); reason != nil {
 		return *reason

@@ -17,41 +17,42 @@ const (
 	maxUpdatesPerReport = 4
 )
 
-// pollReturns polls the launcher for results and records them in the replicated state. It also assumes a result for
-// overdue targets. It returns when no more results are expected.
-func (d *directRun) pollReturns(ctx context.Context) {
-	interval, stopAt := minPollInterval, never
+// pollResults polls the launcher for the machines' results and records them in the replicated state. For overdue
+// targets, it records an assumed result. It returns when no more results are expected.
+func (d *directRun) pollResults(ctx context.Context) {
+	interval, stopAt := minResultPollInterval, never
 	for {
 		sleep.For(ctx, interval)
 		if ctx.Err() != nil {
 			return
 		}
-		unconfirmed := d.filterTargets(func(t *saltpeter.Target) bool { return !t.State.Final() || t.Presumed })
+		unconfirmed := d.targetsAwaitingResult(func(t *saltpeter.Target) bool { return !t.State.Final() || t.Presumed })
 		unfinished := d.unfinishedTargets()
 		now := d.leader.clock.now()
 		switch {
 		case len(unconfirmed) == 0:
 			return
 		case len(unfinished) > 0:
-			interval = min(interval*5/4, maxPollInterval)
+			interval = min(interval*5/4, maxResultPollInterval)
 		case stopAt == never:
-			stopAt = now + latePollPeriod
-			interval = latePollInterval
+			stopAt = now + lateResultPollPeriod
+			interval = lateResultPollInterval
 		case now >= stopAt:
 			return
 		}
-		d.reportReturns(ctx, unconfirmed)
-		d.endOverdue(ctx, unfinished, now)
+		d.recordArrivedResults(ctx, unconfirmed)
+		d.endOverdueTargets(ctx, unfinished, now)
 	}
 }
 
-// reportReturns fetches the results that have arrived for the unconfirmed targets, and records them.
-func (d *directRun) reportReturns(ctx context.Context, unconfirmed []saltpeter.Target) {
+// recordArrivedResults fetches the results that have arrived for the given targets, and records them in the replicated
+// state.
+func (d *directRun) recordArrivedResults(ctx context.Context, unconfirmed []saltpeter.Target) {
 	launcher, err := d.launcher()
 	if err != nil {
 		return
 	}
-	returns, err := launcher.Returned(ctx, d.launchFor(unconfirmed), d.job)
+	returns, err := launcher.Returned(ctx, d.narrowLaunchTo(unconfirmed), d.job)
 	if err != nil {
 		return // the next poll tries again
 	}
@@ -62,16 +63,16 @@ func (d *directRun) reportReturns(ctx context.Context, unconfirmed []saltpeter.T
 	var reports []saltpeter.Report
 	for _, t := range unconfirmed {
 		if ret := byMachine[t.Machine]; ret != nil {
-			reports = append(reports, d.reportsFromReturn(&t, ret)...)
+			reports = append(reports, d.reportsFromResult(&t, ret)...)
 		}
 	}
 	d.proposeReports(ctx, reports)
 }
 
-// reportsFromReturn splits a machine's result into reports, omitting the updates that are already in the replicated
+// reportsFromResult splits a machine's result into reports, omitting the updates that are already in the replicated
 // state. The same result always produces the same sequence numbers, so a new leader can continue where the previous
 // leader stopped.
-func (d *directRun) reportsFromReturn(t *saltpeter.Target, ret *saltpeter.DirectResult) (reports []saltpeter.Report) {
+func (d *directRun) reportsFromResult(t *saltpeter.Target, ret *saltpeter.DirectResult) (reports []saltpeter.Report) {
 	if ret.Declined {
 		declined := saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: ret.Text}
 		if ret.Unmatched {
@@ -79,7 +80,7 @@ func (d *directRun) reportsFromReturn(t *saltpeter.Target, ret *saltpeter.Direct
 		}
 		return []saltpeter.Report{d.newReport(t.Ref.Target, declined)}
 	}
-	updates := updatesFromReturn(ret, d.job.OutputLimit)
+	updates := updatesFromResult(ret, d.job.OutputLimit)
 	for len(updates) > 0 && updates[0].Seq < t.NextSeq {
 		updates = updates[1:]
 	}
@@ -89,11 +90,11 @@ func (d *directRun) reportsFromReturn(t *saltpeter.Target, ret *saltpeter.Direct
 	return reports
 }
 
-// updatesFromReturn converts a machine's result into the updates that a grant holder would send. For output beyond
-// limit, only the length is recorded.
-func updatesFromReturn(ret *saltpeter.DirectResult, limit int64) (updates []saltpeter.Update) {
+// updatesFromResult converts a machine's result into the updates that a wrapper would have sent. For output beyond
+// outputLimit bytes, only the length is recorded.
+func updatesFromResult(ret *saltpeter.DirectResult, outputLimit int64) (updates []saltpeter.Update) {
 	seq := uint64(1)
-	output := ret.Output[:min(int64(len(ret.Output)), max(limit, 0))]
+	output := ret.Output[:min(int64(len(ret.Output)), max(outputLimit, 0))]
 	omitted := len(ret.Output) - len(output) + ret.LeftOut
 	for chunk := range slices.Chunk(output, maxChunkBytes) {
 		updates = append(updates, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, Data: chunk})
@@ -114,8 +115,9 @@ func updatesFromReturn(ret *saltpeter.DirectResult, limit int64) (updates []salt
 	return append(updates, end)
 }
 
-// endOverdue proposes assumed results for overdue targets, and stops the commands of targets that are being killed.
-func (d *directRun) endOverdue(ctx context.Context, unfinished []saltpeter.Target, now time.Duration) {
+// endOverdueTargets proposes assumed results for overdue targets, and stops the commands of targets that are being
+// killed.
+func (d *directRun) endOverdueTargets(ctx context.Context, unfinished []saltpeter.Target, now time.Duration) {
 	var ends []saltpeter.TargetEnd
 	var soft, hard []string
 	for i := range unfinished {
@@ -132,8 +134,8 @@ func (d *directRun) endOverdue(ctx context.Context, unfinished []saltpeter.Targe
 				hard = append(hard, target.Machine)
 			}
 		}
-		if end := d.overdueEnd(target, now); end != nil && now >= d.nextForceAt[target.Machine] {
-			d.nextForceAt[target.Machine] = now + endRetryDelay
+		if end := d.assumedResultIfOverdue(target, now); end != nil && now >= d.nextForceAt[target.Machine] {
+			d.nextForceAt[target.Machine] = now + outcomeRetryDelay
 			ends = append(ends, *end)
 		}
 	}
@@ -150,21 +152,21 @@ func (d *directRun) endOverdue(ctx context.Context, unfinished []saltpeter.Targe
 	d.proposeEnds(ends)
 }
 
-// overdueEnd returns an assumed result for t if it was killed or timed out at least forceEndDelay ago. Otherwise it
-// returns nil.
-func (d *directRun) overdueEnd(t *saltpeter.Target, now time.Duration) *saltpeter.TargetEnd {
+// assumedResultIfOverdue returns the result to assume for a target that was killed or timed out at least
+// assumeResultDelay ago. It returns nil for any other target.
+func (d *directRun) assumedResultIfOverdue(t *saltpeter.Target, now time.Duration) *saltpeter.TargetEnd {
 	end := &saltpeter.TargetEnd{Target: t.Ref.Target, From: t.State}
 	kill := d.kills[t.Machine]
 	switch {
-	case kill != nil && now >= kill.noticedAt+forceEndDelay:
+	case kill != nil && now >= kill.noticedAt+assumeResultDelay:
 		end.State = saltpeter.Killed
 		end.Text = fmt.Sprintf("killed; no result from %s within %s, the command may still run there",
-			t.Machine, forceEndDelay)
-	case t.State == saltpeter.Started && d.job.Timeout > 0 && now >= d.lastPublishedAt()+d.job.Timeout+forceEndDelay:
+			t.Machine, assumeResultDelay)
+	case t.State == saltpeter.Started && d.job.Timeout > 0 && now >= d.lastPublishedAt()+d.job.Timeout+assumeResultDelay:
 		end.State = saltpeter.TimedOut
 		end.Text = fmt.Sprintf(
 			"no result from %s within %s after the timeout of %s, the command may still run there",
-			t.Machine, forceEndDelay, d.job.Timeout)
+			t.Machine, assumeResultDelay, d.job.Timeout)
 	default:
 		return nil
 	}
@@ -179,7 +181,7 @@ func (d *directRun) stopCommand(ctx context.Context, machines []string, hard boo
 	}
 	launcher, err := d.launcher()
 	if err == nil {
-		ctx, cancel := context.WithTimeout(ctx, maxPollInterval)
+		ctx, cancel := context.WithTimeout(ctx, maxResultPollInterval)
 		defer cancel()
 		err = launcher.Stop(ctx, d.launch, machines, hard)
 	}

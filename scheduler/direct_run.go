@@ -15,11 +15,11 @@ import (
 // DirectLauncher is implemented by launchers that can run a command without a wrapper. For such a launch, publishing it
 // executes the command. All methods return when their context is done.
 type DirectLauncher interface {
-	// Execute runs the job's command at most once on each of the launch's machines, and does not begin after until. It
-	// returns the machines that it certainly did not reach, and the error. It may be called again for those machines
-	// with the same launch ID.
+	// Execute runs the job's command at most once on each of the launch's machines, and starts nothing after the
+	// deadline. It returns the machines that it certainly did not reach. It may be called again for those machines with
+	// the same launch ID.
 	Execute(
-		ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, until time.Time,
+		ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time,
 	) (unreached []string, err error)
 	// Returned returns the results that have arrived from the launch's machines so far. Output beyond the job's limit
 	// may be omitted.
@@ -27,25 +27,26 @@ type DirectLauncher interface {
 	// Running returns the machines that report that they are still running the command. An error means that no machine
 	// could be queried.
 	Running(ctx context.Context, launch *saltpeter.Launch, machines []string) ([]string, error)
-	// Stop asks the machines to stop the command. If hard is set, this is the second attempt and the command must end
+	// Stop asks the machines to stop the command. A hard stop is the second attempt, and must end the command
 	// immediately.
 	Stop(ctx context.Context, launch *saltpeter.Launch, machines []string, hard bool) error
 }
 
 const (
-	// maxProofAge is how old the proof of leadership may be when a command is published. The proof is a successful
-	// commit of the command's launch.
-	maxProofAge = 2 * time.Second
-	// forceEndDelay is how long to wait for a result after a timeout or kill before the result is assumed.
-	forceEndDelay = 30 * time.Second
-	// minPollInterval is the initial interval between polls for results.
-	minPollInterval = 200 * time.Millisecond
-	// maxPollInterval is the limit up to which the interval between polls grows while targets are unfinished.
-	maxPollInterval = 2 * time.Second
-	// latePollInterval is the interval between polls once all targets have a result, but some results are only assumed.
-	latePollInterval = 30 * time.Second
-	// latePollPeriod is how long polling continues for results that could replace the assumed results.
-	latePollPeriod = 15 * time.Minute
+	// maxLeadershipProofAge is how long after proposing a launch this node may still publish its command. The commit of
+	// the launch proves that the node was the leader at that time.
+	maxLeadershipProofAge = 2 * time.Second
+	// assumeResultDelay is how long to wait for a result after a timeout or kill before the result is assumed.
+	assumeResultDelay = 30 * time.Second
+	// minResultPollInterval is the initial interval between polls for results.
+	minResultPollInterval = 200 * time.Millisecond
+	// maxResultPollInterval caps the growing interval between polls for results while targets are unfinished.
+	maxResultPollInterval = 2 * time.Second
+	// lateResultPollInterval is the interval between polls once all targets have a result, but some results are only
+	// assumed.
+	lateResultPollInterval = 30 * time.Second
+	// lateResultPollPeriod is how long polling continues for results that could replace the assumed results.
+	lateResultPollPeriod = 15 * time.Minute
 	// maxRunningCheckInterval is the longest time between checks of whether the command is still running.
 	maxRunningCheckInterval = 15 * time.Second
 )
@@ -60,9 +61,9 @@ func (l *leadership) directLauncherFor(job *saltpeter.Job) DirectLauncher {
 	return launcher
 }
 
-// directRun tracks one launch that runs the command without a wrapper. It runs until all targets have a result, and for
-// a while longer if a result is only assumed. A launch inherited from an earlier leader is only polled for results, and
-// is never published.
+// directRun tracks one launch in which Salt runs the command directly, without a wrapper. Tracking lasts until all
+// targets have a result, and a while longer if a result is only assumed. A launch inherited from an earlier leader is
+// only polled for results, and is never published.
 type directRun struct {
 	leader *leadership
 	launch *saltpeter.Launch
@@ -80,7 +81,7 @@ type directRun struct {
 	unpublished map[string]bool // machines that the launch has not reached yet
 	publishedAt time.Duration   // when the launch last reached a machine, or was inherited
 
-	// Only the goroutine that runs pollReturns uses the following fields.
+	// Only the goroutine that runs pollResults uses the following fields.
 	kills       map[string]*killProgress // keyed by machine
 	nextForceAt map[string]time.Duration // earliest time to propose each machine's assumed result again
 }
@@ -97,8 +98,8 @@ type killProgress struct {
 func (r *runDriver) startDirectRun(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, provedAt time.Time,
 ) {
-	batch := r.batchFor(launch.ID)
-	r.leader.silence.markDirect(batch)
+	batch := r.getOrAddWatchedBatch(launch.ID)
+	r.leader.silence.markBatchWrapperless(batch)
 	r.leader.silence.watch(batch, r.num, launch.Targets, launch.Machines, r.leader.clock.now())
 	direct := &directRun{
 		leader:      r.leader,
@@ -120,8 +121,9 @@ func (r *runDriver) startDirectRun(
 	r.leader.directRuns.Go(func() { direct.run(ctx) })
 }
 
-// launchDirect launches the next batch without wrappers. The committed launch counts as the grant for its targets.
-func (r *runDriver) launchDirect(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (stepResult, error) {
+// launchWithoutWrappers launches the run's next batch so that Salt executes the command directly. The committed launch
+// is itself the permission to start on its targets.
+func (r *runDriver) launchWithoutWrappers(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (stepResult, error) {
 	provedAt := time.Now()
 	launch, err := r.leader.state.ExecuteBatch(ctx, r.num, len(run.Batches))
 	switch {
@@ -132,15 +134,15 @@ func (r *runDriver) launchDirect(ctx context.Context, run *saltpeter.Run, job *s
 	case err != nil:
 		return stepAgain, fmt.Errorf("launch batch %d: %w", len(run.Batches), err)
 	case launch == nil:
-		return r.afterEmptyLaunch(run), nil
+		return r.nextStepAfterEmptyLaunch(run), nil
 	}
 	r.startDirectRun(ctx, launch, job, provedAt)
 	return stepAgain, nil
 }
 
-// adoptDirectRun starts polling for the results of the newest batch, if that batch runs without a wrapper and is not
-// tracked yet.
-func (r *runDriver) adoptDirectRun(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) {
+// adoptInheritedDirectRun starts polling for the results of the run's newest batch, if that batch runs without a
+// wrapper and is not tracked yet.
+func (r *runDriver) adoptInheritedDirectRun(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) {
 	newest := run.Batches[len(run.Batches)-1]
 	if r.lastDirectLaunch == newest.Launch {
 		return
@@ -169,33 +171,32 @@ func (d *directRun) run(ctx context.Context) {
 	if !d.provedAt.IsZero() {
 		wg.Go(func() { d.publish(ctx) })
 	}
-	wg.Go(func() { d.pollRunning(ctx) })
-	d.pollReturns(ctx)
+	wg.Go(func() { d.pollRunningMachines(ctx) })
+	d.pollResults(ctx)
 }
 
-var errNotDirect = errors.New("the configured launcher can't run commands without a wrapper")
+var errLauncherNeedsWrapper = errors.New("the configured launcher can't run commands without a wrapper")
 
 func (d *directRun) launcher() (DirectLauncher, error) {
 	if launcher := d.leader.directLauncherFor(d.job); launcher != nil {
 		return launcher, nil
 	}
-	return nil, errNotDirect
+	return nil, errLauncherNeedsWrapper
 }
 
-// publish executes the command on the launch's machines. It retries only on machines that were certainly not reached,
-// and commits the launch again before each retry to prove that this node is still the leader. It stops trying at the
-// end of the start window.
+// publish executes the command on the launch's machines, and retries on machines that were certainly not reached until
+// the start window ends. Before each retry, it commits the launch again to prove that this node is still the leader.
 func (d *directRun) publish(ctx context.Context) {
 	provedAt := d.provedAt
 	for attempt := 1; ; attempt++ {
 		err := d.publishOnce(ctx, provedAt)
-		d.declineKilled(ctx)
+		d.declineKilledTargets(ctx)
 		remaining := d.unpublishedLaunch(false)
 		if ctx.Err() != nil || len(remaining.Targets) == 0 {
 			return
 		}
 		if d.leader.clock.now() >= d.startedAt+d.leader.state.View().Settings().StartWindow {
-			d.decline(ctx, remaining, saltpeter.Update{Text: "launch failed: " + errorText(err)})
+			d.declineTargets(ctx, remaining, saltpeter.Update{Text: "launch failed: " + truncatedErrorText(err)})
 			return
 		}
 		d.leader.log.Log(ctx, failureLogLevel(attempt), "failed to publish launch",
@@ -208,7 +209,7 @@ func (d *directRun) publish(ctx context.Context) {
 			// Either the run is gone, or this node is no longer the leader. The next leader only polls for results.
 			return
 		}
-		d.declineInMaintenance(ctx)
+		d.declineTargetsInMaintenance(ctx)
 	}
 }
 
@@ -236,7 +237,7 @@ func (d *directRun) publishOnce(ctx context.Context, provedAt time.Time) error {
 	if err != nil {
 		return err
 	}
-	unreached, err := launcher.Execute(ctx, launch, d.job, provedAt.Add(maxProofAge))
+	unreached, err := launcher.Execute(ctx, launch, d.job, provedAt.Add(maxLeadershipProofAge))
 	d.leader.silence.recordPublish(d.batch, nil, d.leader.clock.now(), err)
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -257,18 +258,18 @@ func (d *directRun) lastPublishedAt() time.Duration {
 	return d.publishedAt
 }
 
-// unpublishedLaunch returns the part of the launch for unfinished targets that were not reached yet. If killing is set,
-// it includes only the targets that are being killed, and otherwise only the rest.
-func (d *directRun) unpublishedLaunch(killing bool) *saltpeter.Launch {
+// unpublishedLaunch narrows the launch to the unfinished targets that it has not reached yet. With beingKilled true, it
+// keeps only the targets that are being killed. With false, it keeps only the others.
+func (d *directRun) unpublishedLaunch(beingKilled bool) *saltpeter.Launch {
 	unfinished := d.unfinishedTargets()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	excluded := func(t saltpeter.Target) bool { return !d.unpublished[t.Machine] || t.Killing != killing }
-	return d.launchFor(slices.DeleteFunc(unfinished, excluded))
+	excluded := func(t saltpeter.Target) bool { return !d.unpublished[t.Machine] || t.Killing != beingKilled }
+	return d.narrowLaunchTo(slices.DeleteFunc(unfinished, excluded))
 }
 
-// launchFor returns a copy of the launch that contains only the given targets.
-func (d *directRun) launchFor(targets []saltpeter.Target) *saltpeter.Launch {
+// narrowLaunchTo returns a copy of the launch that contains only the given targets.
+func (d *directRun) narrowLaunchTo(targets []saltpeter.Target) *saltpeter.Launch {
 	part := *d.launch
 	part.Machines = nil
 	part.Targets = nil
@@ -280,8 +281,8 @@ func (d *directRun) launchFor(targets []saltpeter.Target) *saltpeter.Launch {
 	return &part
 }
 
-// decline reports the targets in remaining as declined, because the launch has not reached them and never will.
-func (d *directRun) decline(ctx context.Context, remaining *saltpeter.Launch, update saltpeter.Update) {
+// declineTargets records that the command will never start on the given targets, which the launch has not reached.
+func (d *directRun) declineTargets(ctx context.Context, remaining *saltpeter.Launch, update saltpeter.Update) {
 	update.Kind = saltpeter.UpdateDeclined
 	var reports []saltpeter.Report
 	for _, i := range remaining.Targets {
@@ -290,17 +291,18 @@ func (d *directRun) decline(ctx context.Context, remaining *saltpeter.Launch, up
 	d.proposeReports(ctx, reports)
 }
 
-// declineKilled declines the targets that were killed before the launch reached them.
-func (d *directRun) declineKilled(ctx context.Context) {
-	d.decline(ctx, d.unpublishedLaunch(true), saltpeter.Update{
+// declineKilledTargets records that the command will never start on targets that were killed before the launch reached
+// them.
+func (d *directRun) declineKilledTargets(ctx context.Context) {
+	d.declineTargets(ctx, d.unpublishedLaunch(true), saltpeter.Update{
 		Cause: saltpeter.EndKill, Text: "killed before it was started",
 	})
 }
 
-// declineInMaintenance declines the unpublished targets whose machines have entered maintenance since the launch. They
-// are never published to, even if recording the decline fails. The caller has just committed an entry, so the view is
-// up to date.
-func (d *directRun) declineInMaintenance(ctx context.Context) {
+// declineTargetsInMaintenance gives up on the machines that entered maintenance before the launch reached them. The
+// launch is never published to those machines, even if recording their outcome fails. The caller has just committed an
+// entry, so the view is up to date.
+func (d *directRun) declineTargetsInMaintenance(ctx context.Context) {
 	view := d.leader.state.View()
 	now := d.leader.options.Wall().UnixMilli()
 	remaining := d.unpublishedLaunch(false)
@@ -336,8 +338,8 @@ func (d *directRun) proposeReports(ctx context.Context, reports []saltpeter.Repo
 	}
 }
 
-// filterTargets returns the launch's targets that have no confirmed result yet and for which keep returns true.
-func (d *directRun) filterTargets(keep func(*saltpeter.Target) bool) (targets []saltpeter.Target) {
+// targetsAwaitingResult returns the launch's targets that have no confirmed result yet and that pass the given filter.
+func (d *directRun) targetsAwaitingResult(keep func(*saltpeter.Target) bool) (targets []saltpeter.Target) {
 	view := d.leader.state.View()
 	nonce := saltpeter.ExecutionNonce(d.launch.ID)
 	for _, i := range d.launch.Targets {
@@ -350,7 +352,7 @@ func (d *directRun) filterTargets(keep func(*saltpeter.Target) bool) (targets []
 }
 
 func (d *directRun) unfinishedTargets() []saltpeter.Target {
-	return d.filterTargets(func(t *saltpeter.Target) bool { return !t.State.Final() })
+	return d.targetsAwaitingResult(func(t *saltpeter.Target) bool { return !t.State.Final() })
 }
 
 // recordContact records a sign of life for the launch's targets on the given machines.
@@ -364,12 +366,12 @@ func (d *directRun) recordContact(machines []string) {
 	}
 }
 
-// pollRunning periodically asks the machines whether they are still running the command. A positive response counts as
-// a heartbeat, and the first such response marks the target as started.
+// pollRunningMachines periodically asks the machines whether they are still running the command. A positive response
+// counts as a heartbeat, and the first one marks the target as started.
 //
-// If the query fails, all machines count as alive. The exception is a launcher that no longer supports direct
-// execution, because the run would then never end.
-func (d *directRun) pollRunning(ctx context.Context) {
+// A failed query normally counts as a heartbeat for all machines. It does not if the launcher now requires a wrapper,
+// because the run would then never end.
+func (d *directRun) pollRunningMachines(ctx context.Context) {
 	for ctx.Err() == nil {
 		interval := min(d.leader.state.View().Settings().LostAfter/4, maxRunningCheckInterval)
 		sleep.For(ctx, interval)
@@ -388,7 +390,7 @@ func (d *directRun) pollRunning(ctx context.Context) {
 		if err == nil {
 			d.recordContact(running)
 			d.proposeReports(ctx, d.startedReports(unfinished, running))
-		} else if !errors.Is(err, errNotDirect) {
+		} else if !errors.Is(err, errLauncherNeedsWrapper) {
 			d.recordContact(names)
 		}
 	}

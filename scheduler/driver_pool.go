@@ -12,8 +12,8 @@ import (
 // errNoLauncher is used in place of a launcher's error when no launcher is configured.
 var errNoLauncher = errors.New("no launcher is set up: see launcher in saltpeter_config")
 
-// driverPool runs one goroutine for each run that needs work. It finds runs in the replicated state, so it treats runs
-// inherited from an earlier leader like any other.
+// driverPool runs a goroutine, called a driver, for each run that the leader must advance. It finds runs in the
+// replicated state, so it treats runs inherited from an earlier leader like any other.
 type driverPool struct {
 	leader  *leadership
 	pending *inbox[uint64] // numbers of changed runs that have no driver
@@ -31,7 +31,7 @@ func (p *driverPool) driveRuns(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	start := func(run *saltpeter.Run) bool {
-		p.startOrWake(ctx, &wg, run.Num)
+		p.startOrWakeDriver(ctx, &wg, run.Num)
 		return true
 	}
 	p.leader.state.View().Unfinished(start)
@@ -46,12 +46,12 @@ func (p *driverPool) driveRuns(ctx context.Context) {
 	})
 }
 
-// needsDriver reports whether the leader may still have to propose something for run. That is the case if the run is
+// needsDriver reports whether the leader must keep advancing or watching a run. That is the case if the run is
 // unfinished, or if one of its targets reconnected and may go silent again.
 func needsDriver(run *saltpeter.Run) bool { return !run.State.Final() || run.Backs > 0 }
 
-// startOrWake starts a driver for the run, or wakes the existing driver.
-func (p *driverPool) startOrWake(ctx context.Context, wg *sync.WaitGroup, num uint64) {
+// startOrWakeDriver starts the goroutine that advances a run, or wakes that goroutine if it exists.
+func (p *driverPool) startOrWakeDriver(ctx context.Context, wg *sync.WaitGroup, num uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.drivers[num] != nil {

@@ -6,10 +6,12 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// unreportedByLaunch returns, for each launch, the machines that responded to a ping after the launch was published but
-// whose wrapper has not reported. It examines only the targets that selectTargets returns, because it holds t.mu and so
-// blocks every connecting wrapper. It calls selectTargets with t.mu held.
-func (t *silenceTracker) unreportedByLaunch(selectTargets func() []*watchedTarget) map[saltpeter.LaunchID][]string {
+// upMachinesWithoutWrapper returns, for each launch, the machines that answered a ping after receiving the launch but
+// whose wrapper has made no contact.
+//
+// It calls selectTargets with t.mu held and examines only those targets, because holding the lock blocks every
+// connecting wrapper.
+func (t *silenceTracker) upMachinesWithoutWrapper(selectTargets func() []*watchedTarget) map[saltpeter.LaunchID][]string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	unreported := make(map[saltpeter.LaunchID][]string)
@@ -24,8 +26,8 @@ func (t *silenceTracker) unreportedByLaunch(selectTargets func() []*watchedTarge
 	return unreported
 }
 
-// recordRefusals records the reasons that machines gave for not starting a wrapper for launch.
-func (t *silenceTracker) recordRefusals(
+// recordLaunchRefusals records the reasons that machines gave for not starting the wrapper of a launch.
+func (t *silenceTracker) recordLaunchRefusals(
 	launch saltpeter.LaunchID, refusals []saltpeter.DirectResult, now time.Duration,
 ) {
 	t.mu.Lock()
@@ -35,25 +37,26 @@ func (t *silenceTracker) recordRefusals(
 		if refusals[i].Unmatched {
 			outcome = saltpeter.Unmatched
 		}
-		t.failTargetLocked(launchMachine{launch, refusals[i].Machine}, outcome, refusals[i].Text, now)
+		t.failTargetLocked(launchMachineKey{launch, refusals[i].Machine}, outcome, refusals[i].Text, now)
 	}
 }
 
-// recordFailures marks the launch's targets on the machines in reasons to be ended with outcome.
-func (t *silenceTracker) recordFailures(
-	launch saltpeter.LaunchID, outcome saltpeter.TargetState, reasons map[string]string, now time.Duration,
+// recordLaunchFailures records why a launch failed on some machines. The next check ends their targets with the given
+// outcome.
+func (t *silenceTracker) recordLaunchFailures(
+	launch saltpeter.LaunchID, outcome saltpeter.TargetState, reasonByMachine map[string]string, now time.Duration,
 ) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for name, text := range reasons {
-		t.failTargetLocked(launchMachine{launch, name}, outcome, text, now)
+	for name, text := range reasonByMachine {
+		t.failTargetLocked(launchMachineKey{launch, name}, outcome, text, now)
 	}
 }
 
-// failTargetLocked marks a target without a wrapper to be ended with outcome, and schedules an immediate check. The
-// caller must hold t.mu.
+// failTargetLocked records why a target got no wrapper, and schedules an immediate check that ends the target with the
+// given outcome. The caller must hold t.mu.
 func (t *silenceTracker) failTargetLocked(
-	key launchMachine, outcome saltpeter.TargetState, reason string, now time.Duration,
+	key launchMachineKey, outcome saltpeter.TargetState, reason string, now time.Duration,
 ) {
 	target := t.byLaunch[key]
 	if target == nil {

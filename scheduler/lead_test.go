@@ -323,7 +323,7 @@ func TestNoMatchTextTruncatesLongList(t *testing.T) {
 	job := newTestJob("j")
 	job.TargetType, job.Targets = "list", machineNames(1000)
 	text := noMatchText(&saltpeter.Run{}, job)
-	if len(text) > maxExpressionBytes+50 ||
+	if len(text) > maxQuotedExpressionBytes+50 ||
 		!strings.HasPrefix(text, `no machine matches list "m00000,m00001,`) || !strings.HasSuffix(text, `…"`) {
 		t.Error(text)
 	}
@@ -371,14 +371,14 @@ func TestPublishLimitsPendingLaunchesPerMachine(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			sent[l.ID] = true
-			if connected < maxPendingLaunches { // the wrappers of later launches never connect
+			if connected < maxPendingLaunchesPerMachine { // the wrappers of later launches never connect
 				connected++
 				time.AfterFunc(time.Second, func() {
 					h.sched.WrapperConnected(saltpeter.WrapperInfo{Launch: l.ID, Machine: l.Machines[0]})
 				})
 			}
 		}
-		for i := range 10 * maxPendingLaunches {
+		for i := range 10 * maxPendingLaunchesPerMachine {
 			h.model.putJob(newTestJob(fmt.Sprint("j", i)), time.Now().Unix())
 		}
 		h.lead()
@@ -387,12 +387,12 @@ func TestPublishLimitsPendingLaunchesPerMachine(t *testing.T) {
 			after time.Duration
 			want  int
 		}{
-			{900 * time.Millisecond, maxPendingLaunches},
-			{1900 * time.Millisecond, 2 * maxPendingLaunches},
-			{5900 * time.Millisecond, 2 * maxPendingLaunches},
-			{7 * time.Second, 3 * maxPendingLaunches},
-			{29 * time.Second, 7 * maxPendingLaunches},
-			{32 * time.Second, 10 * maxPendingLaunches},
+			{900 * time.Millisecond, maxPendingLaunchesPerMachine},
+			{1900 * time.Millisecond, 2 * maxPendingLaunchesPerMachine},
+			{5900 * time.Millisecond, 2 * maxPendingLaunchesPerMachine},
+			{7 * time.Second, 3 * maxPendingLaunchesPerMachine},
+			{29 * time.Second, 7 * maxPendingLaunchesPerMachine},
+			{32 * time.Second, 10 * maxPendingLaunchesPerMachine},
 		} {
 			time.Sleep(time.Until(due.Add(c.after)))
 			mu.Lock()
@@ -572,7 +572,7 @@ func TestLongResolveErrorIsTruncated(t *testing.T) {
 		h.lead()
 		time.Sleep(3 * time.Minute)
 		r, ok := modelView{h.model}.Run(1)
-		if !ok || r.State != saltpeter.RunLaunchFailed || len(r.Text) > 2*maxReasonBytes || !utf8.ValidString(r.Text) ||
+		if !ok || r.State != saltpeter.RunLaunchFailed || len(r.Text) > 2*maxLauncherErrorBytes || !utf8.ValidString(r.Text) ||
 			!strings.Contains(r.Text, "Invalid compound target: web-ü") {
 			t.Errorf("run is %s: %.100q", r.State, r.Text)
 		}

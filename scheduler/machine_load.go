@@ -6,25 +6,25 @@ import (
 )
 
 const (
-	// busyPeriod is how long after a wrapper connects its machine is considered to be working through its launches. A
+	// busyAfterConnectPeriod is how long a machine counts as busy with launches after one of its wrappers connects. A
 	// busy machine starts more than ten wrappers per second.
-	busyPeriod = 2 * time.Second
-	// maxLaunchReorder is the largest time between two launches that a machine may still start out of order.
-	maxLaunchReorder = time.Second
+	busyAfterConnectPeriod = 2 * time.Second
+	// launchReorderTolerance is the largest time between two launches that a machine may still start out of order.
+	launchReorderTolerance = time.Second
 )
 
-// busyTargets returns the indexes of the targets in batch whose machines have received the launch, but are still
-// starting launches of the same age or slightly older. A machine that is already starting newer launches has missed
-// this launch, and does not count as busy.
-func (t *silenceTracker) busyTargets(batch *watchedBatch, now time.Duration) map[uint32]bool {
+// targetsOnBusyMachines returns the indexes of a batch's targets whose machines have received the launch, but are still
+// starting wrappers for slightly older or equally old launches. A machine that is already starting newer launches has
+// missed this one, and does not count as busy.
+func (t *silenceTracker) targetsOnBusyMachines(batch *watchedBatch, now time.Duration) map[uint32]bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	busy := make(map[uint32]bool)
 	for _, target := range batch.targets {
 		m := target.machine
-		recentlyConnected := m.lastConnect != never && now < m.lastConnect+busyPeriod
+		recentlyConnected := m.lastConnect != never && now < m.lastConnect+busyAfterConnectPeriod
 		lag := batch.launch.Time().Sub(m.lastLaunch.Time())
-		catchingUp := lag >= -maxLaunchReorder && lag < time.Minute
+		catchingUp := lag >= -launchReorderTolerance && lag < time.Minute
 		if target.reachedAt != never && recentlyConnected && catchingUp {
 			busy[target.ref.Target] = true
 		}
@@ -33,22 +33,23 @@ func (t *silenceTracker) busyTargets(batch *watchedBatch, now time.Duration) map
 }
 
 const (
-	// maxPendingLaunches is the number of launches that are sent to one machine at a time. The minion forks for each
-	// launch and works for 0.2 s, so this many keep eight cores busy. Many more slow each other down. With 300 at once,
-	// each cost the host 280 to 310 ms of CPU time, compared with 165 to 230 ms with 4 to 16 in flight.
-	maxPendingLaunches = 8
-	// maxQueuedBatchSize is the largest batch that waits for a machine to have capacity. In a larger batch, some
-	// machine soon has capacity anyway, and searching for it would block every connecting wrapper.
-	maxQueuedBatchSize = 16
+	// maxPendingLaunchesPerMachine is the number of launches that are sent to one machine at a time. The minion forks
+	// for each launch and works for 0.2 s, so this many keep eight cores busy. Many more slow each other down: a launch
+	// cost the host 280 to 310 ms of CPU time with 300 in flight, but only 165 to 230 ms with 4 to 16.
+	maxPendingLaunchesPerMachine = 8
+	// maxThrottledBatchSize is the largest batch that is held back until one of its machines can accept another launch.
+	// In a larger batch, some machine is soon ready anyway, and searching for that machine would block every connecting
+	// wrapper.
+	maxThrottledBatchSize = 16
 )
 
-// admit reports whether batch may be published now, and if so marks its targets as admitted. A small batch is admitted
-// only if at least one of its machines has capacity for another launch.
-func (t *silenceTracker) admit(batch *watchedBatch, now, timeout time.Duration) bool {
+// tryAdmitBatch reports whether a batch may be published now without overloading its machines, and if so marks its
+// targets as admitted. A small batch is admitted only if at least one of its machines can accept another launch.
+func (t *silenceTracker) tryAdmitBatch(batch *watchedBatch, now, timeout time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	hasCapacity := func(target *watchedTarget) bool { return target.machine.hasCapacity(now, timeout) }
-	mayWait := len(batch.targets) > 0 && len(batch.targets) <= maxQueuedBatchSize
+	hasCapacity := func(target *watchedTarget) bool { return target.machine.canAcceptLaunch(now, timeout) }
+	mayWait := len(batch.targets) > 0 && len(batch.targets) <= maxThrottledBatchSize
 	if mayWait && !slices.ContainsFunc(batch.targets, hasCapacity) {
 		return false
 	}
@@ -58,13 +59,14 @@ func (t *silenceTracker) admit(batch *watchedBatch, now, timeout time.Duration) 
 	return true
 }
 
-// hasCapacity reports whether the machine has fewer than maxPendingLaunches pending launches.
-func (m *watchedMachine) hasCapacity(now, timeout time.Duration) bool {
+// canAcceptLaunch reports whether fewer than maxPendingLaunchesPerMachine wrappers are still expected to connect from
+// the machine.
+func (m *watchedMachine) canAcceptLaunch(now, timeout time.Duration) bool {
 	pending := 0
 	for _, target := range m.targets {
-		if target.isPending(now, timeout) {
+		if target.isAwaitingWrapper(now, timeout) {
 			pending++
-			if pending == maxPendingLaunches {
+			if pending == maxPendingLaunchesPerMachine {
 				return false
 			}
 		}
@@ -72,12 +74,13 @@ func (m *watchedMachine) hasCapacity(now, timeout time.Duration) bool {
 	return true
 }
 
-// isPending reports whether the target was admitted and its wrapper is still expected to connect.
+// isAwaitingWrapper reports whether the launch was admitted to the target's machine and the wrapper is still expected
+// to connect.
 //
-// The wrapper may take longer than timeout while other wrappers that were admitted at about the same time keep
-// connecting, because the machine is then just busy. If wrappers that were admitted much later connect, this launch has
-// probably failed and must not hold up the others.
-func (w *watchedTarget) isPending(now, timeout time.Duration) bool {
+// The timeout is extended while other wrappers that were admitted at about the same time keep connecting, because the
+// machine is then just busy. If wrappers that were admitted much later connect, this launch has probably failed and
+// must not hold up the others.
+func (w *watchedTarget) isAwaitingWrapper(now, timeout time.Duration) bool {
 	if w.admittedAt == never || w.reported || w.failReason != "" {
 		return false
 	}

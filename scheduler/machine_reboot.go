@@ -20,20 +20,21 @@ import (
 const (
 	// rebootText is the explanation that is stored with a target whose machine rebooted.
 	rebootText = "the machine was restarted while the command ran"
-	// minProbeInterval is the shortest time between two probes of a machine. A machine is first probed when its wrapper
-	// goes silent. The interval then grows to a quarter of the time that has passed since.
-	minProbeInterval = 10 * time.Second
-	// maxProbeInterval is the longest time between two probes of a machine.
-	maxProbeInterval = 2 * time.Minute
+	// minRebootProbeInterval is the shortest time between two checks of whether a machine has rebooted. The first check
+	// is made when its wrapper goes silent. The interval then grows to a quarter of the time since that first check.
+	minRebootProbeInterval = 10 * time.Second
+	// maxRebootProbeInterval is the longest time between two checks of whether a machine has rebooted.
+	maxRebootProbeInterval = 2 * time.Minute
 	// rebootCheckPeriod is how long after the end of a run its lost machines are still checked for a reboot.
 	rebootCheckPeriod = time.Hour
-	// minSuspectSilence is the minimum silence before a reboot is suspected, however short lost_after is.
-	minSuspectSilence = 5 * time.Second
-	// maxProbesPerRound is the maximum number of targets that are probed at a time.
-	maxProbesPerRound = 500
+	// minSilenceToSuspectReboot is how long a wrapper must be silent before a reboot is suspected, however short
+	// lost_after is.
+	minSilenceToSuspectReboot = 5 * time.Second
+	// maxRebootProbesAtOnce is the maximum number of targets that are checked for a reboot at a time.
+	maxRebootProbesAtOnce = 500
 )
 
-// rebootSuspect is a target whose grant holder is silent, so its machine may have rebooted.
+// rebootSuspect is a target whose machine may have rebooted, because the wrapper that runs its command is silent.
 type rebootSuspect struct {
 	target      saltpeter.Target
 	newBootID   string        // boot ID that the machine last sent since the silence; empty if it sent none
@@ -56,9 +57,9 @@ func newRebootDetector(l *leadership) *rebootDetector {
 	}
 }
 
-// recordWrapper records the boot ID of a wrapper that connected. It reports whether the grant for the wrapper's launch
-// is held by a silent wrapper. In that case the new connection is not a sign of life for the target.
-func (r *rebootDetector) recordWrapper(info *saltpeter.WrapperInfo) (isSuspectLaunch bool) {
+// recordBootID records the boot ID of a newly connected wrapper. It reports whether another, silent wrapper already has
+// permission to run the same launch on that machine. If so, the new connection is not a sign of life for the target.
+func (r *rebootDetector) recordBootID(info *saltpeter.WrapperInfo) (isSuspectLaunch bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, suspect := range r.suspects {
@@ -86,7 +87,7 @@ func (r *rebootDetector) run(ctx context.Context) {
 	defer probes.Wait()
 	// Only one round of probes runs at a time, because a machine that is down makes a round last the full ping timeout.
 	probing := make(chan struct{}, 1)
-	ticker := time.NewTicker(minProbeInterval / 2)
+	ticker := time.NewTicker(minRebootProbeInterval / 2)
 	defer ticker.Stop()
 	for {
 		select {
@@ -110,7 +111,7 @@ func (r *rebootDetector) run(ctx context.Context) {
 		case probing <- struct{}{}:
 			probes.Go(func() {
 				defer func() { <-probing }()
-				r.probe(ctx, view, r.takeDueProbes(r.leader.clock.now()))
+				r.probeBootIDs(ctx, view, r.takeDueProbes(r.leader.clock.now()))
 			})
 		default:
 		}
@@ -177,9 +178,9 @@ func (r *rebootDetector) takeDueProbes(now time.Duration) (targets []saltpeter.T
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, suspect := range r.suspects {
-		interval := min(max((now-suspect.suspectedAt)/4, minProbeInterval), maxProbeInterval)
+		interval := min(max((now-suspect.suspectedAt)/4, minRebootProbeInterval), maxRebootProbeInterval)
 		due := suspect.lastProbe == never || now >= suspect.lastProbe+interval
-		if due && len(targets) < maxProbesPerRound {
+		if due && len(targets) < maxRebootProbesAtOnce {
 			suspect.lastProbe = now
 			targets = append(targets, suspect.target)
 		}
@@ -187,9 +188,9 @@ func (r *rebootDetector) takeDueProbes(now time.Duration) (targets []saltpeter.T
 	return targets
 }
 
-// probe pings the targets' machines and publishes their launches again to those that are up. The new wrappers then
-// report their boot IDs.
-func (r *rebootDetector) probe(ctx context.Context, view View, targets []saltpeter.Target) {
+// probeBootIDs finds out whether the targets' machines have rebooted. It pings them, and publishes their launches again
+// to the machines that are up. The new wrappers then report their boot IDs.
+func (r *rebootDetector) probeBootIDs(ctx context.Context, view View, targets []saltpeter.Target) {
 	settings := view.Settings()
 	launcher := r.leader.launcherFor(settings)
 	if len(targets) == 0 || launcher == nil {

@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	// pingSlack is extra time, in addition to the ping timeout, for a query that also checks which machines are up.
-	pingSlack = time.Second
+	// resolvePingMargin is extra time, in addition to the ping timeout, for a query that also checks which machines are
+	// up.
+	resolvePingMargin = time.Second
 	// minResolveTimeout is the minimum timeout for one query to the launcher, however short resolve_retry is. With a
 	// resolve_retry of 0, the launcher is queried once.
 	minResolveTimeout = 5 * time.Second
@@ -28,7 +29,7 @@ func (r *runDriver) matchMachines(
 	ctx context.Context, settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job, needUp bool,
 ) ([]saltpeter.ResolvedMachine, error) {
 	if run.Tick == 0 || len(run.Machines) > 0 {
-		return r.leader.queryLauncher(ctx, settings, job, run.Machines, needUp)
+		return r.leader.resolveWithLauncher(ctx, settings, job, run.Machines, needUp)
 	}
 	matched, ok, unresponsive := r.leader.prefetcher.cachedTargets(job)
 	if ok && (!needUp || r.allHaveStandby(settings, job, matched)) {
@@ -39,7 +40,7 @@ func (r *runDriver) matchMachines(
 			"run", run.ID, "machines", len(last))
 		return last, nil
 	}
-	matched, err := r.leader.queryLauncher(ctx, settings, job, nil, needUp)
+	matched, err := r.leader.resolveWithLauncher(ctx, settings, job, nil, needUp)
 	if last := r.lastRunMachines(settings, run, job); err != nil && !isPermanentError(err) && len(last) > 0 {
 		r.leader.log.Warn("targets can't be matched: using those of the last run",
 			"run", run.ID, "machines", len(last), "err", err)
@@ -60,9 +61,9 @@ func (r *runDriver) allHaveStandby(
 	return wrapperPath != "" && !prestarter.Judged(job) && !slices.ContainsFunc(matched, lacksStandby)
 }
 
-// recentRun returns the job's last finished run if that run still indicates which machines the job matches. It must
-// have the same definition as run, and be at most maxFallbackAge older. Otherwise the result is nil.
-func recentRun(view View, run *saltpeter.Run) *saltpeter.Run {
+// recentRunWithSameDefinition returns the job's last finished run as a hint of which machines the job matches. It
+// returns nil if that run used another job definition than the given run, or is more than maxFallbackAge older.
+func recentRunWithSameDefinition(view View, run *saltpeter.Run) *saltpeter.Run {
 	status, ok := view.Job(run.Job)
 	last := status.LastEnd
 	if !ok || last == nil || last.Digest != run.Digest ||
@@ -72,13 +73,14 @@ func recentRun(view View, run *saltpeter.Run) *saltpeter.Run {
 	return last
 }
 
-// lastRunMachines returns the machines of the job's last run, if at least one of them has a standby wrapper. The list
-// lacks machines that were added since, so it is used only for maxFallbackAge.
+// lastRunMachines returns the machines of the job's last run, for use when the launcher is unavailable. It returns nil
+// unless at least one of them has a standby wrapper. The list lacks newly added machines, so it is used only for
+// maxFallbackAge.
 func (r *runDriver) lastRunMachines(
 	settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job,
 ) []saltpeter.ResolvedMachine {
 	view := r.leader.state.View()
-	last := recentRun(view, run)
+	last := recentRunWithSameDefinition(view, run)
 	_, wrapperPath := r.leader.prestarterFor(settings, job)
 	if wrapperPath == "" || last == nil || len(last.Machines) > 0 || job.NumberOfTargets > 0 {
 		return nil
@@ -98,9 +100,9 @@ func (r *runDriver) lastRunMachines(
 	return matched
 }
 
-// queryLauncher asks the launcher once which machines job matches. It uses a timeout, so that a hanging query leaves
-// time for a retry.
-func (l *leadership) queryLauncher(
+// resolveWithLauncher asks the launcher once which machines a job matches. It uses a timeout, so that a hanging query
+// leaves time for a retry.
+func (l *leadership) resolveWithLauncher(
 	ctx context.Context, settings *saltpeter.Settings, job *saltpeter.Job, subset []string, needUp bool,
 ) ([]saltpeter.ResolvedMachine, error) {
 	launcher := l.launcherFor(settings)
@@ -117,7 +119,7 @@ func (l *leadership) queryLauncher(
 	}
 	timeout := max(settings.ResolveRetry/3, minResolveTimeout)
 	if needUp {
-		timeout += settings.PingTimeout + pingSlack // the ping starts only after the machines are matched
+		timeout += settings.PingTimeout + resolvePingMargin // the ping starts only after the machines are matched
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// pingCollectDelay is how long ping responses are collected before the launcher is asked for those machines' launch
-// errors. Batching reduces the number of queries to the launcher.
+// pingCollectDelay is how long to collect ping responses before asking the launcher why the responding machines started
+// no wrapper. Batching reduces the number of queries to the launcher.
 const pingCollectDelay = 100 * time.Millisecond
 
 // pingRound tracks the responses to one ping of several machines. If the launcher supports it, each response is handled
@@ -51,18 +51,18 @@ func (r *pingRound) unresponsive(machines []string) []string {
 	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !r.pending[m] })
 }
 
-// checkResponders asks the launcher why no wrapper has connected from the machines that responded to the ping. It
-// returns when the responders channel is closed and drained.
-func (r *pingRound) checkResponders(ctx context.Context) {
+// fetchResponderLaunchErrors asks the launcher why no wrapper has connected from the machines that responded to the
+// ping. It returns when the responders channel is closed and drained.
+func (r *pingRound) fetchResponderLaunchErrors(ctx context.Context) {
 	for first := range r.responders {
 		machines := r.collectResponders(first)
-		r.leader.fetchLaunchErrors(ctx, func() []*watchedTarget { return r.leader.silence.targetsOnLocked(machines) })
+		r.leader.fetchLaunchErrors(ctx, func() []*watchedTarget { return r.leader.silence.targetsOnMachinesLocked(machines) })
 	}
 }
 
-// collectResponders returns first together with the machines that respond within pingCollectDelay.
-func (r *pingRound) collectResponders(first string) []string {
-	machines := []string{first}
+// collectResponders returns firstResponder and all further machines that respond within pingCollectDelay.
+func (r *pingRound) collectResponders(firstResponder string) []string {
+	machines := []string{firstResponder}
 	timeout := time.After(pingCollectDelay)
 	for {
 		select {

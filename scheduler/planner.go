@@ -12,13 +12,16 @@ const (
 	// onTimeTolerance is how late a tick may be claimed and still count as on time, regardless of the job's
 	// misfire_grace.
 	onTimeTolerance = 2 * time.Second
-	// maxMarkLead is how far in the future a high-water mark may be. A later mark must have come from a wrong clock.
-	maxMarkLead = 5 * time.Second
+	// maxHighWaterMarkLead is how far in the future a job's last handled tick may be. A later one must have come from a
+	// wrong clock.
+	maxHighWaterMarkLead = 5 * time.Second
 
-	// maxClaims is the maximum number of claims in one plan. The remaining ticks go into the next plan.
-	maxClaims = 20_000
-	// maxSkippedTicks is the maximum number of ticks that one plan skips. The remaining ticks go into the next plan.
-	maxSkippedTicks = 1_000_000
+	// maxClaimsPerPlan is the maximum number of claims that are proposed together. The remaining ticks go into the next
+	// plan.
+	maxClaimsPerPlan = 20_000
+	// maxSkippedTicksPerPlan is the maximum number of ticks that one plan skips. The remaining ticks go into the next
+	// plan.
+	maxSkippedTicksPerPlan = 1_000_000
 )
 
 // plannedJob is the planner's state for one active job.
@@ -41,17 +44,19 @@ func (j *plannedJob) less(other *plannedJob) bool {
 
 func (j *plannedJob) indexPtr() *int { return &j.heapIndex }
 
-// advance moves the high-water mark to nextTick and computes the following tick. It returns false if there is none.
-func (j *plannedJob) advance() (ok bool) {
+// advanceToNextTick marks the job's next tick as handled and computes the tick after it. It returns false if there is
+// none.
+func (j *plannedJob) advanceToNextTick() (ok bool) {
 	j.mark = j.nextTick
 	j.nextTick, ok = j.schedule.NextUnix(j.mark)
 	return ok
 }
 
-// planner computes which ticks are due. It reads no clock, starts no goroutines and changes only its own state. It
-// advances its high-water marks as soon as it plans a claim, and applyResults corrects them if the claim is rejected.
+// planner computes which scheduled times (ticks) are due. It reads no clock, starts no goroutines and changes only its
+// own state. It treats a tick as handled as soon as it plans a claim for it, and applyResults corrects this if the
+// claim is rejected.
 //
-// The cost of a plan depends on the number of ticks that are due, and not on the number of jobs that are not due.
+// The cost of a plan depends only on the number of ticks that are due, not on the total number of jobs.
 type planner struct {
 	jobs       map[string]*plannedJob
 	heap       heap[*plannedJob]
@@ -67,28 +72,30 @@ func (p *planner) sync(view View, onBadSchedule func(job string, err error)) (la
 	p.generation++
 	view.Jobs("", func(status saltpeter.JobStatus) bool {
 		latest = max(latest, status.Mark)
-		p.loadIfChanged(status, onBadSchedule)
+		p.loadJobIfChanged(status, onBadSchedule)
 		return true
 	})
 	for name, j := range p.jobs {
 		if j.generation != p.generation {
-			p.drop(name, j)
+			p.removeJob(name, j)
 		}
 	}
 	return latest
 }
 
-// reload updates one job from view. It enqueues the job again even if the planner's high-water mark is already correct.
-func (p *planner) reload(view View, name string, onBadSchedule func(job string, err error)) {
+// reloadJob refreshes the planner's copy of one job from the replicated state. It enqueues the job again even if
+// nothing has changed.
+func (p *planner) reloadJob(view View, name string, onBadSchedule func(job string, err error)) {
 	if status, ok := view.Job(name); ok {
 		p.setJob(status, onBadSchedule)
 	} else if j := p.jobs[name]; j != nil {
-		p.drop(name, j)
+		p.removeJob(name, j)
 	}
 }
 
-// loadIfChanged updates a job from status, unless its definition and high-water mark are unchanged.
-func (p *planner) loadIfChanged(status saltpeter.JobStatus, onBadSchedule func(job string, err error)) {
+// loadJobIfChanged refreshes the planner's copy of a job, unless the job's definition and high-water mark are
+// unchanged.
+func (p *planner) loadJobIfChanged(status saltpeter.JobStatus, onBadSchedule func(job string, err error)) {
 	if j := p.jobs[status.Job.Name]; j != nil && j.digest == status.Digest && j.mark == status.Mark {
 		j.generation = p.generation
 		return
@@ -127,7 +134,7 @@ func (p *planner) enqueue(j *plannedJob) {
 	}
 }
 
-func (p *planner) drop(name string, j *plannedJob) {
+func (p *planner) removeJob(name string, j *plannedJob) {
 	p.heap.remove(j)
 	delete(p.jobs, name)
 }
@@ -142,16 +149,17 @@ func (p *planner) nextDue() (tick int64, job string, ok bool) {
 	return j.nextTick, j.name, true
 }
 
-// upcomingTicks returns the next tick of each job that is due at or before until. It returns each job at most once per
-// prefetchIntervalSeconds, and does not visit jobs that are due later. Both arguments are in Unix seconds.
-func (p *planner) upcomingTicks(now, until int64) (ticks []*upcomingTick) {
+// upcomingTicks returns the ticks to prepare for: the next tick of each job that is due by horizonUnix. It returns each
+// job at most once per prefetchIntervalSeconds, and does not visit jobs that are due later. Both arguments are in Unix
+// seconds.
+func (p *planner) upcomingTicks(nowUnix, horizonUnix int64) (ticks []*upcomingTick) {
 	var visit func(i int)
 	visit = func(i int) {
-		if i >= len(p.heap.items) || p.heap.items[i].nextTick > until {
+		if i >= len(p.heap.items) || p.heap.items[i].nextTick > horizonUnix {
 			return
 		}
-		if j := p.heap.items[i]; now >= j.lastPrefetch+prefetchIntervalSeconds || now < j.lastPrefetch {
-			j.lastPrefetch = now
+		if j := p.heap.items[i]; nowUnix >= j.lastPrefetch+prefetchIntervalSeconds || nowUnix < j.lastPrefetch {
+			j.lastPrefetch = nowUnix
 			ticks = append(ticks, &upcomingTick{digest: j.digest, tick: j.nextTick})
 		}
 		visit(2*i + 1)
@@ -161,44 +169,45 @@ func (p *planner) upcomingTicks(now, until int64) (ticks []*upcomingTick) {
 	return ticks
 }
 
-// planDue returns the claims for the ticks that are due at now. If there is no launcher, the claims skip the ticks.
-func (p *planner) planDue(now time.Time, hasLauncher bool) []saltpeter.Claim {
+// planDueClaims returns the claims for the ticks that are due by the given time. Without a launcher, the claims skip
+// the ticks.
+func (p *planner) planDueClaims(now time.Time, hasLauncher bool) []saltpeter.Claim {
 	if !hasLauncher {
 		return p.plan(now, saltpeter.SkipNoLauncher)
 	}
 	return p.plan(now, 0)
 }
 
-// plan returns up to maxClaims claims for the ticks that are due at now, in tick order. If skipReason is not 0, the
-// claims skip the ticks instead of creating runs.
+// plan returns up to maxClaimsPerPlan claims for the ticks that are due by the given time, in tick order. If skipReason
+// is not 0, the claims skip the ticks instead of creating runs.
 //
-// After a series of skipped ticks, the job's later ticks are not planned until applyResults has seen the result. A
-// leader with a wrong clock may already have claimed the first tick of the series. The other ticks then remain
-// undecided, and a later claim would move the high-water mark past them.
+// After a claim that skips consecutive ticks, planning for that job pauses until applyResults has seen the result. The
+// claim may be rejected, because a leader with a wrong clock may already have claimed its first tick. A later claim
+// would then move the job's high-water mark past ticks that were never run or skipped.
 func (p *planner) plan(now time.Time, skipReason saltpeter.SkipReason) []saltpeter.Claim {
 	var claims []saltpeter.Claim
 	skipped := 0
-	for len(claims) < maxClaims && skipped < maxSkippedTicks {
+	for len(claims) < maxClaimsPerPlan && skipped < maxSkippedTicksPerPlan {
 		j, ok := p.heap.peek()
 		if !ok || time.Unix(j.nextTick, 0).After(now) {
 			return claims
 		}
 		claim := saltpeter.Claim{Job: j.name, Digest: j.digest, Tick: j.nextTick}
-		cutoff := j.missedCutoff(now)
+		cutoff := j.missedTickCutoff(now)
 		var hasNext bool
 		switch {
 		case j.nextTick <= cutoff:
 			claim.Skip = saltpeter.SkipMissed
-			j.extendSkip(&claim, cutoff, maxSkippedTicks-skipped)
+			j.extendSkipClaim(&claim, cutoff, maxSkippedTicksPerPlan-skipped)
 		case skipReason != 0:
 			claim.Skip = skipReason
-			j.extendSkip(&claim, now.Unix(), maxSkippedTicks-skipped)
+			j.extendSkipClaim(&claim, now.Unix(), maxSkippedTicksPerPlan-skipped)
 		default:
 			claim.Cause = saltpeter.CauseTick
 			if now.Sub(time.Unix(j.nextTick, 0)) > onTimeTolerance {
 				claim.Cause = saltpeter.CauseMisfire
 			}
-			hasNext = j.advance()
+			hasNext = j.advanceToNextTick()
 		}
 		skipped += int(claim.Count)
 		claims = append(claims, claim)
@@ -211,9 +220,9 @@ func (p *planner) plan(now time.Time, skipReason saltpeter.SkipReason) []saltpet
 	return claims
 }
 
-// missedCutoff returns the latest Unix second whose tick counts as missed at now. A tick is missed once it is as old as
-// misfire_grace, but never while it is within onTimeTolerance.
-func (j *plannedJob) missedCutoff(now time.Time) int64 {
+// missedTickCutoff returns the Unix second up to which the job's ticks count as missed at the given time. A tick is
+// missed once it is as old as misfire_grace, but never while it is within onTimeTolerance.
+func (j *plannedJob) missedTickCutoff(now time.Time) int64 {
 	if j.misfireGrace <= onTimeTolerance {
 		return ceilUnix(now.Add(-onTimeTolerance)) - 1
 	}
@@ -228,19 +237,19 @@ func ceilUnix(t time.Time) int64 {
 	return t.Unix()
 }
 
-// extendSkip extends a skip claim over the job's ticks up to and including until, but over at most limit ticks.
-func (j *plannedJob) extendSkip(claim *saltpeter.Claim, until int64, limit int) {
+// extendSkipClaim makes a claim skip the job's ticks up to and including the time lastUnix. The claim covers at most
+// maxTicks ticks.
+func (j *plannedJob) extendSkipClaim(claim *saltpeter.Claim, lastUnix int64, maxTicks int) {
 	hasNext := true
-	for hasNext && j.nextTick <= until && claim.Count < uint64(limit) {
+	for hasNext && j.nextTick <= lastUnix && claim.Count < uint64(maxTicks) {
 		claim.Last = j.nextTick
 		claim.Count++
-		hasNext = j.advance()
+		hasNext = j.advanceToNextTick()
 	}
 }
 
 // applyResults corrects the planner with the results of claims, and reports whether a claim was rejected and must be
-// planned again. It does not start drivers for new runs, which are announced through [Scheduler.Changed] like any other
-// change.
+// planned again. It does not start the new runs; the scheduler learns of them through [Scheduler.Changed].
 func (p *planner) applyResults(
 	view View, claims []saltpeter.Claim, results []saltpeter.ClaimResult, onBadSchedule func(job string, err error),
 ) (replan bool) {
@@ -249,11 +258,11 @@ func (p *planner) applyResults(
 		case saltpeter.ClaimRun, saltpeter.ClaimSkipped:
 			// After a series of skipped ticks, continue from the committed high-water mark.
 			if claims[i].Count > 0 {
-				p.reload(view, claims[i].Job, onBadSchedule)
+				p.reloadJob(view, claims[i].Job, onBadSchedule)
 			}
 		default:
 			// The planner's copy of the job is out of date.
-			p.reload(view, claims[i].Job, onBadSchedule)
+			p.reloadJob(view, claims[i].Job, onBadSchedule)
 			replan = true
 		}
 	}

@@ -49,7 +49,7 @@ func TestPlanAges(t *testing.T) {
 		j := newTestJob("j")
 		j.Schedule.Year, j.MisfireGrace = "2026", c.grace
 		m.putJob(j, tick-1)
-		claims := newSyncedPlanner(t, m).planDue(c.now, true)
+		claims := newSyncedPlanner(t, m).planDueClaims(c.now, true)
 		got := "none"
 		for _, claim := range claims {
 			if claim.Tick != tick {
@@ -78,7 +78,7 @@ func TestPlanOrder(t *testing.T) {
 	var got []string
 	p := newSyncedPlanner(t, m)
 	now := timeAfterTick(1300, 0)
-	for claims := p.planDue(now, true); len(claims) > 0; claims = p.planDue(now, true) {
+	for claims := p.planDueClaims(now, true); len(claims) > 0; claims = p.planDueClaims(now, true) {
 		for _, c := range claims {
 			got = append(got,
 				fmt.Sprintf("%s %d-%d %d %s%s", c.Job, c.Tick, c.Last, c.Count, c.Cause, skipName(c.Skip)))
@@ -133,9 +133,9 @@ func TestPlanSplitsLargeBacklog(t *testing.T) {
 	now := timeAfterTick(2_500_000, 0)
 	marks := map[string]int64{"missed": 0, "caught up 0": 2_490_999, "caught up 1": 2_490_999, "caught up 2": 2_490_999}
 	plans := 0
-	for claims := p.planDue(now, true); len(claims) > 0; claims = p.planDue(now, true) {
+	for claims := p.planDueClaims(now, true); len(claims) > 0; claims = p.planDueClaims(now, true) {
 		plans++
-		if len(claims) > maxClaims {
+		if len(claims) > maxClaimsPerPlan {
 			t.Fatalf("%d claims in one plan", len(claims))
 		}
 		for _, c := range claims {
@@ -143,7 +143,7 @@ func TestPlanSplitsLargeBacklog(t *testing.T) {
 				t.Fatalf("%s: %d after %d", c.Job, c.Tick, marks[c.Job])
 			}
 			marks[c.Job] = max(c.Tick, c.Last)
-			if c.Count > maxSkippedTicks || (c.Skip != 0 && int64(c.Count) != c.Last-c.Tick+1) {
+			if c.Count > maxSkippedTicksPerPlan || (c.Skip != 0 && int64(c.Count) != c.Last-c.Tick+1) {
 				t.Fatalf("series %+v", c)
 			}
 		}
@@ -209,7 +209,7 @@ func TestPlanIgnoresJobsWithoutTicks(t *testing.T) {
 	var reported []string
 	p := newPlanner()
 	p.sync(modelView{m}, func(job string, err error) { reported = append(reported, job) })
-	if claims := p.planDue(timeAfterTick(1_767_225_660, 0), true); len(claims) != 1 || claims[0].Job != "good" {
+	if claims := p.planDueClaims(timeAfterTick(1_767_225_660, 0), true); len(claims) != 1 || claims[0].Job != "good" {
 		t.Errorf("claims %+v", claims)
 	}
 	if !slices.Equal(reported, []string{"bad"}) {
@@ -219,7 +219,7 @@ func TestPlanIgnoresJobsWithoutTicks(t *testing.T) {
 	repaired := newTestJob("bad")
 	m.putJob(repaired, 1_767_225_600)
 	p.sync(modelView{m}, failOnBadSchedule(t))
-	if claims := p.planDue(timeAfterTick(1_767_225_660, 0), true); len(claims) != 1 || claims[0].Job != "bad" {
+	if claims := p.planDueClaims(timeAfterTick(1_767_225_660, 0), true); len(claims) != 1 || claims[0].Job != "bad" {
 		t.Errorf("claims after the repair %+v", claims)
 	}
 }
@@ -234,7 +234,7 @@ func TestApplyResultsReloadsRejectedJobs(t *testing.T) {
 		j.MisfireGrace = 2 * time.Minute
 		m.putJob(j, 1199)
 		p := newSyncedPlanner(t, m)
-		claims := p.planDue(timeAfterTick(1260, 0), true)
+		claims := p.planDueClaims(timeAfterTick(1260, 0), true)
 		if len(claims) != 2 {
 			t.Fatalf("claims %+v", claims)
 		}
@@ -261,7 +261,7 @@ func TestApplyResultsReloadsRejectedJobs(t *testing.T) {
 	m := newModel(time.Now)
 	m.putJob(newTestJob("j"), 1199)
 	p := newSyncedPlanner(t, m)
-	claims := p.planDue(timeAfterTick(1200, 0), true)
+	claims := p.planDueClaims(timeAfterTick(1200, 0), true)
 	delete(m.jobs, "j")
 	p.applyResults(modelView{m}, claims, []saltpeter.ClaimResult{{Outcome: saltpeter.ClaimStale}}, failOnBadSchedule(t))
 	if _, _, ok := p.nextDue(); ok || len(p.jobs) > 0 {
@@ -275,20 +275,20 @@ func TestApplyResultsContinuesPartlyDecidedSkip(t *testing.T) {
 	m := newModel(time.Now)
 	m.putJob(newTestJob("j"), 1199)
 	p := newSyncedPlanner(t, m)
-	claims := p.planDue(timeAfterTick(1400, 0), true)
+	claims := p.planDueClaims(timeAfterTick(1400, 0), true)
 	if len(claims) != 1 || claims[0].Last <= claims[0].Tick {
 		t.Fatalf("claims %+v", claims)
 	}
 	m.jobs["j"].mark = claims[0].Tick
 	p.applyResults(modelView{m}, claims, []saltpeter.ClaimResult{{Outcome: saltpeter.ClaimRun, Run: 7}},
 		failOnBadSchedule(t))
-	rest := p.planDue(timeAfterTick(1400, 0), true)
+	rest := p.planDueClaims(timeAfterTick(1400, 0), true)
 	if len(rest) != 1 || rest[0].Tick <= claims[0].Tick || rest[0].Last != claims[0].Last ||
 		rest[0].Count != claims[0].Count-1 {
 		t.Fatalf("rest %+v of %+v", rest, claims)
 	}
 	acceptClaims(t, p, m, rest)
-	if next := p.planDue(timeAfterTick(1400, 0), true); len(next) == 0 || next[0].Tick <= rest[0].Last {
+	if next := p.planDueClaims(timeAfterTick(1400, 0), true); len(next) == 0 || next[0].Tick <= rest[0].Last {
 		t.Errorf("then %+v", next)
 	}
 }

@@ -11,35 +11,39 @@ import (
 )
 
 const (
-	// prefetchLead is how long before a job is due its targets are resolved and its standby wrappers are started.
-	prefetchLead = 15 * time.Second
+	// prefetchLeadTime is how far ahead of a job's scheduled time the leader resolves its targets and starts its
+	// standby wrappers.
+	prefetchLeadTime = 15 * time.Second
 	// prefetchIntervalSeconds is the minimum time between two prefetches for the same job.
 	prefetchIntervalSeconds = 10
-	// matchRefreshAge triggers a new query for a cached match that would be older than this when its job is due.
+	// matchRefreshAge is the age at which a cached list of matching machines is fetched again. The age is measured at
+	// the time when the job is due.
 	matchRefreshAge = 20 * time.Second
-	// maxMatchAge is the maximum age of a cached match that a run may use.
-	maxMatchAge = 30 * time.Second
+	// maxCachedMatchAge is the maximum age at which a run may use a cached list of matching machines.
+	maxCachedMatchAge = 30 * time.Second
 	// maxFallbackAge is how long old information, such as the machines of a job's last run, may be used as the job's
 	// targets while the launcher is unavailable.
 	maxFallbackAge = time.Hour
-	// confirmRefreshAge is how often machines are asked to confirm that their own grains or pillar match a job.
-	confirmRefreshAge = 8 * time.Minute
-	// maxConfirmAge is how long a machine's confirmation of its grains or pillar is valid while the launcher responds.
-	maxConfirmAge = 10 * time.Minute
+	// grainsConfirmationInterval is how often machines are asked to confirm that their own grains or pillar match a
+	// job.
+	grainsConfirmationInterval = 8 * time.Minute
+	// maxGrainsConfirmationAge is how long a machine's confirmation of its grains or pillar is valid while the launcher
+	// responds.
+	maxGrainsConfirmationAge = 10 * time.Minute
 	// maxConcurrentPrefetches is the number of target expressions that are prefetched at the same time.
 	maxConcurrentPrefetches = 8
-	// maxConnectSpread is the longest period over which standby wrappers that start together spread their connections.
-	maxConnectSpread = 5 * time.Second
-	// spreadPerWrapper is how much each standby wrapper adds to the period over which they all connect.
-	spreadPerWrapper = 2 * time.Millisecond
-	// maxSubsetPrestarts applies to jobs that run on only some of their matching machines. If such a job matches more
-	// machines than this, no standby wrappers are started for it.
-	maxSubsetPrestarts = 50
+	// maxStandbyConnectSpread is the longest period over which newly started standby wrappers spread their connections.
+	maxStandbyConnectSpread = 5 * time.Second
+	// connectSpreadPerStandby is how much each standby wrapper adds to the period over which they all connect.
+	connectSpreadPerStandby = 2 * time.Millisecond
+	// maxStandbysForSubsetJob limits standby wrappers for a job that runs on only some of its matching machines. If
+	// such a job matches more machines than this, no standby wrappers are started for it.
+	maxStandbysForSubsetJob = 50
 )
 
-// prestartDelays is the backoff between attempts to start a standby wrapper on one machine. Attempts fail when the
-// machine is down or its wrapper has no standby mode.
-var prestartDelays = [...]time.Duration{30 * time.Second, 2 * time.Minute, 10 * time.Minute, 30 * time.Minute}
+// standbyStartBackoffs lists the delays between attempts to start a standby wrapper on one machine. Attempts fail when
+// the machine is down or its wrapper has no standby mode.
+var standbyStartBackoffs = [...]time.Duration{30 * time.Second, 2 * time.Minute, 10 * time.Minute, 30 * time.Minute}
 
 // prefetcher prepares for runs shortly before they are due, by resolving their targets and starting standby wrappers.
 // It is only an optimization. If its results are missing or wrong, the run falls back to the launcher.
@@ -48,8 +52,8 @@ type prefetcher struct {
 	upcoming  *inbox[*upcomingTick]
 	semaphore chan struct{}
 
-	mu         sync.Mutex             // guards the fields below
-	matches    map[string]*matchEntry // keyed by expressionKey
+	mu         sync.Mutex                  // guards the fields below
+	matches    map[string]*matchCacheEntry // keyed by expressionKey
 	backoffs   map[standbyKey]*prestartBackoff
 	lastPruned time.Time // when unused entries were last removed
 }
@@ -60,8 +64,8 @@ type upcomingTick struct {
 	tick   int64
 }
 
-// matchEntry caches the machines that one target expression matches.
-type matchEntry struct {
+// matchCacheEntry caches the machines that one target expression matches.
+type matchCacheEntry struct {
 	machines     []saltpeter.ResolvedMachine
 	resolvedAt   time.Time // start of the last successful query; zero if there was none
 	lastQueryAt  time.Time // start of the most recent query
@@ -80,7 +84,7 @@ type matchEntry struct {
 	confirmFailed bool
 }
 
-// standbyKey identifies a standby wrapper by its machine and its [Prestarter.Place].
+// standbyKey identifies a standby wrapper by its machine and its install path (see [Prestarter.Place]).
 type standbyKey struct{ machine, wrapperPath string }
 
 // prestartBackoff tracks the attempts to start a standby wrapper on one machine.
@@ -94,7 +98,7 @@ func newPrefetcher(l *leadership) *prefetcher {
 		leader:    l,
 		upcoming:  newInbox[*upcomingTick](),
 		semaphore: make(chan struct{}, maxConcurrentPrefetches),
-		matches:   make(map[string]*matchEntry),
+		matches:   make(map[string]*matchCacheEntry),
 		backoffs:  make(map[standbyKey]*prestartBackoff),
 	}
 }
@@ -185,29 +189,29 @@ func (p *prefetcher) runTask(ctx context.Context, key string, task *prefetchTask
 	}
 	prestarter, wrapperPath := p.leader.prestarterFor(p.leader.state.View().Settings(), anyJob)
 	if wrapperPath != "" && prestarter.Judged(anyJob) {
-		matched = p.confirmOnMinions(ctx, prestarter, key, anyJob, matched)
+		matched = p.confirmMatchOnMinions(ctx, prestarter, key, anyJob, matched)
 	}
 	for wrapperPath, job := range task.jobs {
-		if wrapperPath != "" && (job.NumberOfTargets == 0 || len(matched) <= maxSubsetPrestarts) {
+		if wrapperPath != "" && (job.NumberOfTargets == 0 || len(matched) <= maxStandbysForSubsetJob) {
 			p.prestartWrappers(ctx, job, wrapperPath, matched)
 		}
 	}
 }
 
-// resolveTargets returns the machines that job matches, and whether they are known. It queries the launcher unless the
-// cached result will still be fresh at due, or another query is in progress.
+// resolveTargets returns the machines that a job matches, and whether they are known. It queries the launcher, unless a
+// query is already in progress or the cached result will still be fresh when the job is due.
 func (p *prefetcher) resolveTargets(
-	ctx context.Context, key string, job *saltpeter.Job, due time.Time,
+	ctx context.Context, key string, job *saltpeter.Job, dueAt time.Time,
 ) (matched []saltpeter.ResolvedMachine, ok bool) {
 	p.mu.Lock()
 	entry := p.matches[key]
 	if entry == nil {
-		entry = new(matchEntry)
+		entry = new(matchCacheEntry)
 		p.matches[key] = entry
 	}
 	now := time.Now()
 	cached := !entry.resolvedAt.IsZero()
-	ageWhenDue := func() time.Duration { return now.Sub(entry.resolvedAt) + max(0, due.Sub(p.leader.options.Wall())) }
+	ageWhenDue := func() time.Duration { return now.Sub(entry.resolvedAt) + max(0, dueAt.Sub(p.leader.options.Wall())) }
 	if entry.querying || (cached && ageWhenDue() <= matchRefreshAge) {
 		defer p.mu.Unlock()
 		return entry.machines, cached
@@ -215,7 +219,7 @@ func (p *prefetcher) resolveTargets(
 	entry.querying = true
 	entry.lastQueryAt = now
 	p.mu.Unlock()
-	matched, err := p.leader.queryLauncher(ctx, p.leader.state.View().Settings(), job, nil, false)
+	matched, err := p.leader.resolveWithLauncher(ctx, p.leader.state.View().Settings(), job, nil, false)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	entry.querying = false
@@ -235,21 +239,21 @@ func (p *prefetcher) resolveTargets(
 	return matched, true
 }
 
-// confirmOnMinions returns the matched machines whose own grains or pillar match the job's targets. It queries the
+// confirmMatchOnMinions returns the matched machines whose own grains or pillar match the job's targets. It queries the
 // machines again if their last confirmation is too old.
-func (p *prefetcher) confirmOnMinions(
+func (p *prefetcher) confirmMatchOnMinions(
 	ctx context.Context, prestarter Prestarter, key string, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
 ) (result []saltpeter.ResolvedMachine) {
 	p.mu.Lock()
 	entry := p.matches[key]
-	stale := entry != nil && time.Since(entry.confirmedAt) > confirmRefreshAge
+	stale := entry != nil && time.Since(entry.confirmedAt) > grainsConfirmationInterval
 	p.mu.Unlock()
 	if stale && len(matched) > 0 {
 		machines := make([]string, len(matched))
 		for i := range matched {
 			machines[i] = matched[i].Machine
 		}
-		callCtx, cancel := context.WithTimeout(ctx, prefetchLead)
+		callCtx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
 		defer cancel()
 		start := time.Now()
 		p.mu.Lock()
@@ -274,9 +278,9 @@ func (p *prefetcher) confirmOnMinions(
 	return result
 }
 
-// confirmedMachines returns the machines that confirmed that their own grains or pillar match the job's targets, or nil
-// if there is no recent confirmation. An older confirmation is accepted while the launcher is unresponsive. The caller
-// must not modify the map.
+// confirmedMachines returns the machines whose own grains or pillar were recently confirmed to match the job's targets,
+// or nil if there is no recent confirmation. An older confirmation is accepted while the launcher is unresponsive. The
+// caller must not modify the map.
 func (p *prefetcher) confirmedMachines(job *saltpeter.Job) map[string]bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -284,29 +288,29 @@ func (p *prefetcher) confirmedMachines(job *saltpeter.Job) map[string]bool {
 	if entry == nil || time.Since(entry.confirmedAt) > maxFallbackAge {
 		return nil
 	}
-	if time.Since(entry.confirmedAt) > maxConfirmAge && !entry.unresponsive() {
+	if time.Since(entry.confirmedAt) > maxGrainsConfirmationAge && !entry.isLauncherUnresponsive() {
 		return nil
 	}
 	return entry.confirmed
 }
 
-// confirmUnavailable reports whether the job's machines can't currently confirm that their own grains or pillar match,
-// because the launcher is failing or overdue.
-func (p *prefetcher) confirmUnavailable(job *saltpeter.Job) bool {
+// isMatchConfirmationUnavailable reports whether a failing or slow launcher prevents asking the machines if their own
+// grains or pillar match the job.
+func (p *prefetcher) isMatchConfirmationUnavailable(job *saltpeter.Job) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	entry := p.matches[expressionKey(job)]
 	if entry == nil {
 		return false
 	}
-	if entry.confirmFailed || entry.unresponsive() {
+	if entry.confirmFailed || entry.isLauncherUnresponsive() {
 		return true
 	}
 	return !entry.confirmingSince.IsZero() && time.Since(entry.confirmingSince) >= minResolveTimeout
 }
 
-// unresponsive reports whether the last query to the launcher failed, or the current query is overdue.
-func (e *matchEntry) unresponsive() bool {
+// isLauncherUnresponsive reports whether the last query to the launcher failed, or the current query is overdue.
+func (e *matchCacheEntry) isLauncherUnresponsive() bool {
 	return e.failed || (e.querying && time.Since(e.lastQueryAt) >= minResolveTimeout)
 }
 
@@ -319,7 +323,7 @@ func (p *prefetcher) prune() {
 		return
 	}
 	p.lastPruned = time.Now()
-	maps.DeleteFunc(p.matches, func(_ string, entry *matchEntry) bool {
+	maps.DeleteFunc(p.matches, func(_ string, entry *matchCacheEntry) bool {
 		return !entry.querying && time.Since(entry.lastQueryAt) > maxFallbackAge
 	})
 	maps.DeleteFunc(p.backoffs, func(_ standbyKey, backoff *prestartBackoff) bool {
@@ -327,19 +331,19 @@ func (p *prefetcher) prune() {
 	})
 }
 
-// cachedTargets returns the machines that job matches, if the cached result is fresh. Otherwise, unresponsive reports
-// whether the prefetch was attempted and the launcher did not respond.
-func (p *prefetcher) cachedTargets(job *saltpeter.Job) (matched []saltpeter.ResolvedMachine, ok, unresponsive bool) {
+// cachedTargets returns the cached list of machines that a job matches, if the list is fresh. If it is not,
+// launcherDown reports whether a prefetch was attempted and the launcher did not respond.
+func (p *prefetcher) cachedTargets(job *saltpeter.Job) (matched []saltpeter.ResolvedMachine, ok, launcherDown bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	entry := p.matches[expressionKey(job)]
 	if entry == nil {
 		return nil, false, false
 	}
-	if !entry.resolvedAt.IsZero() && time.Since(entry.resolvedAt) < maxMatchAge {
+	if !entry.resolvedAt.IsZero() && time.Since(entry.resolvedAt) < maxCachedMatchAge {
 		return entry.machines, true, false
 	}
-	if !entry.unresponsive() {
+	if !entry.isLauncherUnresponsive() {
 		return nil, false, false
 	}
 	return nil, false, entry.failingSince.IsZero() || time.Since(entry.failingSince) < maxFallbackAge
@@ -357,23 +361,24 @@ func (p *prefetcher) prestartWrappers(
 	var machines []string
 	for i := range matched {
 		name := matched[i].Machine
-		if p.reservePrestart(name, wrapperPath) && view.KeptFrom(name, p.leader.options.Wall().UnixMilli()) == "" {
+		if p.reserveStandbyStart(name, wrapperPath) && view.KeptFrom(name, p.leader.options.Wall().UnixMilli()) == "" {
 			machines = append(machines, name)
 		}
 	}
 	if len(machines) == 0 {
 		return
 	}
-	callCtx, cancel := context.WithTimeout(ctx, prefetchLead)
+	callCtx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
 	defer cancel()
-	spread := min(maxConnectSpread, time.Duration(len(machines))*spreadPerWrapper)
+	spread := min(maxStandbyConnectSpread, time.Duration(len(machines))*connectSpreadPerStandby)
 	if err := prestarter.Summon(callCtx, job, machines, spread); err != nil && ctx.Err() == nil {
 		p.leader.log.Info("can't start waiting wrappers", "job", job.Name, "machines", len(machines), "err", err)
 	}
 }
 
-// reservePrestart reports whether machine needs a standby wrapper now. If so, it also advances the backoff.
-func (p *prefetcher) reservePrestart(machine, wrapperPath string) bool {
+// reserveStandbyStart reports whether to start a standby wrapper on a machine now. If so, it also delays the next
+// attempt.
+func (p *prefetcher) reserveStandbyStart(machine, wrapperPath string) bool {
 	key := standbyKey{machine, wrapperPath}
 	connected := p.leader.options.Waiters.Waits(machine, wrapperPath)
 	p.mu.Lock()
@@ -389,7 +394,7 @@ func (p *prefetcher) reservePrestart(machine, wrapperPath string) bool {
 	case time.Now().Before(backoff.notBefore):
 		return false
 	}
-	backoff.notBefore = time.Now().Add(prestartDelays[min(backoff.attempts, len(prestartDelays)-1)])
+	backoff.notBefore = time.Now().Add(standbyStartBackoffs[min(backoff.attempts, len(standbyStartBackoffs)-1)])
 	backoff.attempts++
 	return true
 }

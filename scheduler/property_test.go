@@ -89,7 +89,7 @@ func (s *plannerSim) recordExpectedTicks(name string, oracle *tickOracle) {
 //   - "unknown" changes the leader after the claims are committed.
 func (s *plannerSim) claimDue(t *rapid.T, fault string) {
 	for {
-		claims := s.planner.planDue(s.now, true)
+		claims := s.planner.planDueClaims(s.now, true)
 		if len(claims) == 0 {
 			return
 		}

@@ -39,10 +39,10 @@ func (p *publisher) stop() {
 	<-p.done
 }
 
-// waitForCapacity blocks until one of the batch's machines can accept another launch, but for at most half of the start
-// window. It does not wait if the launcher batches launches, or if the launcher is certain, because such a launcher
-// starts the wrappers itself within milliseconds.
-func (p *publisher) waitForCapacity(ctx context.Context) {
+// waitForMachineCapacity blocks until one of the batch's machines can accept another launch, but for at most half of
+// the start window. It returns at once for a launcher that combines launches (see [BatchLauncher]). It also does for a
+// launcher that starts the wrappers itself within milliseconds (see [Launcher.Certain]).
+func (p *publisher) waitForMachineCapacity(ctx context.Context) {
 	leader := p.driver.leader
 	start := leader.clock.now()
 	for ctx.Err() == nil {
@@ -55,27 +55,27 @@ func (p *publisher) waitForCapacity(ctx context.Context) {
 		if launcher == nil || launcher.Certain() || now >= p.batch.startedAt+settings.StartWindow/2 {
 			return
 		}
-		if leader.silence.admit(p.batch, now, settings.SilenceToPing) {
+		if leader.silence.tryAdmitBatch(p.batch, now, settings.SilenceToPing) {
 			return
 		}
 		sleep.For(ctx, min(max((now-start)/8, 50*time.Millisecond), time.Second))
 	}
 }
 
-// republishFactors lists the delays, as multiples of silence_to_ping, after which a published launch is sent again to
-// machines whose wrapper has not reported. They apply only if the launcher can't be certain of delivery.
-var republishFactors = [...]time.Duration{1, 2, 4}
+// republishDelayFactors lists the delays before a launch is sent again to machines whose wrapper has made no contact.
+// They are multiples of silence_to_ping, and apply only if the launcher can't guarantee delivery.
+var republishDelayFactors = [...]time.Duration{1, 2, 4}
 
-// publishWithRetry publishes part of the launch through the launcher, and repeats it for machines whose wrapper has not
-// reported.
+// publishWithRetry publishes the given part of the launch through the launcher, and publishes it again to machines
+// whose wrapper makes no contact.
 func (p *publisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch) {
-	p.waitForCapacity(ctx)
+	p.waitForMachineCapacity(ctx)
 	leader := p.driver.leader
 	repeated := 0
 	for attempt := 1; ctx.Err() == nil; attempt++ {
 		settings := leader.state.View().Settings()
 		now := leader.clock.now()
-		launch := p.unreportedPart(part)
+		launch := p.narrowToUnreportedTargets(part)
 		if launch == nil || now >= p.batch.startedAt+settings.StartWindow {
 			return
 		}
@@ -92,10 +92,10 @@ func (p *publisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch
 		}
 		_, partial := errors.AsType[saltpeter.UnreachedError](err)
 		reachedAny := err == nil || partial
-		isLast := certain || repeated == len(republishFactors)
+		isLast := certain || repeated == len(republishDelayFactors)
 		switch {
 		case reachedAny && !isLast:
-			sleep.For(ctx, republishFactors[repeated]*settings.SilenceToPing)
+			sleep.For(ctx, republishDelayFactors[repeated]*settings.SilenceToPing)
 			repeated++
 			// Check for launch errors again, because a busy machine responds late.
 			leader.fetchLaunchErrors(ctx, func() []*watchedTarget { return p.batch.targets })
@@ -130,11 +130,11 @@ func (p *publisher) publishOnce(
 	defer cancel()
 	err = launcher.Publish(callCtx, launch, p.job, settings.StartWindow)
 	if unstarted, ok := errors.AsType[*saltpeter.UnstartedError](err); ok {
-		leader.silence.recordFailures(launch.ID, saltpeter.NotStarted, unstarted.Why, leader.clock.now())
+		leader.silence.recordLaunchFailures(launch.ID, saltpeter.NotStarted, unstarted.Why, leader.clock.now())
 		err = unstarted.Rest
 	}
 	if unknown, ok := errors.AsType[UnknownMachinesError](err); ok {
-		leader.silence.recordFailures(launch.ID, saltpeter.Unreachable, unknown.Unknown(), leader.clock.now())
+		leader.silence.recordLaunchFailures(launch.ID, saltpeter.Unreachable, unknown.Unknown(), leader.clock.now())
 		err = nil
 	}
 	if errors.Is(err, context.DeadlineExceeded) && callCtx.Err() != nil {
@@ -143,12 +143,12 @@ func (p *publisher) publishOnce(
 	return launcher.Certain(), err
 }
 
-// unreportedPart narrows part to the targets that are still launched and whose wrapper has not reported. The result has
-// the same launch ID. It is nil if there are no such targets.
-func (p *publisher) unreportedPart(part *saltpeter.Launch) *saltpeter.Launch {
+// narrowToUnreportedTargets returns a copy of a launch with only the targets that are still waiting for their wrapper
+// to make contact. The copy has the same launch ID. It is nil if there are no such targets.
+func (p *publisher) narrowToUnreportedTargets(launch *saltpeter.Launch) *saltpeter.Launch {
 	view := p.driver.leader.state.View()
 	reported := p.driver.leader.silence.reportedTargets(p.batch)
-	remaining := filterLaunch(part, func(target uint32) bool {
+	remaining := filterLaunch(launch, func(target uint32) bool {
 		t, ok := view.Target(saltpeter.TargetRef{Run: p.launch.Run, Target: target})
 		return ok && !reported[target] && t.State == saltpeter.Launched
 	})
@@ -158,11 +158,12 @@ func (p *publisher) unreportedPart(part *saltpeter.Launch) *saltpeter.Launch {
 	return remaining
 }
 
-// withoutBusyMachines returns launch without the machines that have received it but are still working through earlier
-// launches. Sending it again could start a second wrapper there and delay them further. If any machine is removed,
-// AllMatched is cleared, because publishing to the expression would reach that machine too.
+// withoutBusyMachines returns a copy of a launch without the machines that have received it but are still working
+// through earlier launches. A repeat could start a second wrapper on those machines and delay them further. If any
+// machine is removed, AllMatched is cleared, because publishing to the job's target expression would reach that machine
+// too.
 func (p *publisher) withoutBusyMachines(launch *saltpeter.Launch) *saltpeter.Launch {
-	busy := p.driver.leader.silence.busyTargets(p.batch, p.driver.leader.clock.now())
+	busy := p.driver.leader.silence.targetsOnBusyMachines(p.batch, p.driver.leader.clock.now())
 	remaining := filterLaunch(launch, func(target uint32) bool { return !busy[target] })
 	remaining.AllMatched = remaining.AllMatched && len(remaining.Targets) == len(launch.Targets)
 	return remaining

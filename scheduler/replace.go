@@ -23,7 +23,7 @@ func (s *Scheduler) Replace(
 	p := newPlanner()
 	state.View().Jobs("", func(status saltpeter.JobStatus) bool {
 		if schedule, exists := newSchedule(status.Job.Name); !exists || schedule != status.Job.Schedule {
-			p.loadIfChanged(status, logBadSchedule)
+			p.loadJobIfChanged(status, logBadSchedule)
 		}
 		return true
 	})
@@ -49,8 +49,8 @@ func (s *Scheduler) Replace(
 	})
 }
 
-// endRunsOfDeletedJobs ends the parts of deleted jobs' runs that have not started yet, such as later batches. Commands
-// that have already started are allowed to finish.
+// endRunsOfDeletedJobs cancels everything that has not started yet, such as later batches, in the runs of deleted jobs.
+// Commands that have already started are allowed to finish.
 func endRunsOfDeletedJobs(ctx context.Context, state ReplicatedState, exists func(job string) bool) (err error) {
 	const reason = "the job was deleted while no node led"
 	view := state.View()

@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// runDriver advances one run that is unfinished, or that has a reconnected target. Its goroutine takes one step at a
-// time, and derives each step from the replicated state.
+// runDriver takes one run from its creation to its end, and keeps watching it if a lost target reconnects. Its
+// goroutine takes one step at a time, and derives each step from the replicated state.
 type runDriver struct {
 	leader *leadership
 	num    uint64
@@ -85,7 +85,7 @@ func (r *runDriver) backOffAfterError(ctx context.Context, err error) {
 	if saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
 		r.leader.log.Error("failed to advance run", "run", r.num, "err", err)
 	}
-	r.errorDelay = min(max(2*r.errorDelay, sweepInterval), 30*time.Second)
+	r.errorDelay = min(max(2*r.errorDelay, silenceSweepInterval), 30*time.Second)
 	sleep.For(ctx, r.errorDelay)
 }
 
@@ -97,7 +97,7 @@ func (r *runDriver) step(ctx context.Context) (stepResult, error) {
 		return stepDone, nil
 	}
 	if run.State.Final() {
-		return r.stepFinished(ctx)
+		return r.stepFinishedRun(ctx)
 	}
 	job, ok := view.Definition(run.Digest)
 	if !ok {
@@ -111,12 +111,12 @@ func (r *runDriver) step(ctx context.Context) (stepResult, error) {
 		}
 		if late {
 			err := r.leader.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, reason)
-			return stepAgain, r.checkLeftClaimed(err)
+			return stepAgain, r.checkRunAdvanced(err)
 		}
 		return stepIdle, nil
 	}
 	if !r.watchingInherited {
-		r.watchInherited(view)
+		r.watchInheritedTargets(view)
 		for _, batch := range r.batches {
 			r.setSplayDeadlines(batch, job)
 		}
@@ -140,7 +140,7 @@ func (r *runDriver) step(ctx context.Context) (stepResult, error) {
 		return stepIdle, nil
 	case counts[saltpeter.Granted]+counts[saltpeter.Started] > 0:
 		r.publisher.stop() // every wrapper of the batch has connected
-		r.adoptDirectRun(ctx, run, job)
+		r.adoptInheritedDirectRun(ctx, run, job)
 		if len(view.UsesOf(r.num)) > 0 && view.FindsPlace(r.num) {
 			return r.launchNextBatch(ctx, run, job)
 		}
@@ -148,7 +148,7 @@ func (r *runDriver) step(ctx context.Context) (stepResult, error) {
 	case counts[saltpeter.Waiting] > 0 && len(view.UsesOf(r.num)) > 0 && !view.FindsPlace(r.num):
 		return stepIdle, nil
 	case counts[saltpeter.Waiting] > 0 && r.leader.directLauncherFor(job) != nil:
-		return r.launchDirect(ctx, run, job)
+		return r.launchWithoutWrappers(ctx, run, job)
 	case counts[saltpeter.Waiting] > 0:
 		return r.launchNextBatch(ctx, run, job)
 	default:
@@ -168,7 +168,7 @@ func (r *runDriver) startDeadlineTimer() <-chan time.Time {
 	if run.State != saltpeter.RunClaimed && run.Counts[saltpeter.Waiting] == 0 {
 		return nil
 	}
-	return time.After(max(time.UnixMilli(deadline).Sub(r.leader.options.Wall()), sweepInterval))
+	return time.After(max(time.UnixMilli(deadline).Sub(r.leader.options.Wall()), silenceSweepInterval))
 }
 
 // splayTimer returns a channel that fires when the splay delay of the run's next machine ends. It returns nil if there
@@ -178,11 +178,12 @@ func (r *runDriver) splayTimer() <-chan time.Time {
 	if !ok || run.Splay == nil || run.Splay.NextMillis == 0 || run.Counts[saltpeter.Launched] > 0 {
 		return nil
 	}
-	return time.After(max(time.UnixMilli(run.Splay.NextMillis).Sub(r.leader.options.Wall()), minSplayDelay))
+	return time.After(max(time.UnixMilli(run.Splay.NextMillis).Sub(r.leader.options.Wall()), minSplayTimerDelay))
 }
 
-// minSplayDelay keeps a driver from spinning if the leader's clock is ahead of the times in its log entries.
-const minSplayDelay = 20 * time.Millisecond
+// minSplayTimerDelay is the shortest wait for the next machine's staggered start. It prevents a busy loop if the
+// leader's clock is ahead of the times in its log entries.
+const minSplayTimerDelay = 20 * time.Millisecond
 
 // notStartedEnds returns a NotStarted outcome for each of the run's targets that is in one of the given states.
 func notStartedEnds(
@@ -199,9 +200,9 @@ func notStartedEnds(
 	return ends
 }
 
-// stepFinished is the step for a finished run that has reconnected targets. It only proposes outcomes for those that
-// went silent again.
-func (r *runDriver) stepFinished(ctx context.Context) (stepResult, error) {
+// stepFinishedRun handles a finished run in which lost targets have reconnected. It only proposes outcomes for the
+// targets that went silent again.
+func (r *runDriver) stepFinishedRun(ctx context.Context) (stepResult, error) {
 	r.publisher.stop()
 	if ends := r.ends.drain(); len(ends) > 0 {
 		return stepAgain, r.leader.state.EndTargets(ctx, r.num, ends)

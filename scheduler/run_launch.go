@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// watchInherited starts watching the targets that were already in progress when this leader took over the run.
-func (r *runDriver) watchInherited(view View) {
+// watchInheritedTargets starts watching the targets that were already in progress when this leader took over the run.
+func (r *runDriver) watchInheritedTargets(view View) {
 	r.watchingInherited = true
 	launches := make(map[saltpeter.LaunchID]*saltpeter.Launch)
 	view.TargetsOf(r.num, 0, func(t saltpeter.Target) bool {
@@ -32,8 +32,8 @@ func (r *runDriver) watchInherited(view View) {
 	}
 }
 
-// setSplayDeadlines passes the splay delays of a batch's machines to the silence tracker. It does nothing if the job
-// has no splay, or if the run launches each machine only after its delay.
+// setSplayDeadlines tells the silence tracker when each machine of a batch ends its staggered start delay (splay). It
+// does nothing if the job has no splay, or if the run launches each machine only after its delay.
 func (r *runDriver) setSplayDeadlines(batch *watchedBatch, job *saltpeter.Job) {
 	run, ok := r.leader.state.View().Run(r.num)
 	if job.Splay == 0 || !ok || run.Splay != nil {
@@ -56,16 +56,16 @@ func (r *runDriver) launchNextBatch(ctx context.Context, run *saltpeter.Run, job
 		return stepAgain, fmt.Errorf("launch batch %d: %w", len(run.Batches), err)
 	}
 	if launch == nil {
-		return r.afterEmptyLaunch(run), nil
+		return r.nextStepAfterEmptyLaunch(run), nil
 	}
 	r.startPublishing(ctx, launch, job)
 	return stepAgain, nil
 }
 
-// afterEmptyLaunch returns the step result for a launch that had no machines left. If applying the launch ended some
-// targets, the driver continues immediately. If the run's counts have not changed, the driver waits.
-func (r *runDriver) afterEmptyLaunch(before *saltpeter.Run) stepResult {
-	if current, ok := r.leader.state.View().Run(r.num); ok && current.Counts == before.Counts {
+// nextStepAfterEmptyLaunch decides how to continue after a launch that had no machines left. The run advances
+// immediately if the launch changed its target counts, and otherwise waits for a change.
+func (r *runDriver) nextStepAfterEmptyLaunch(runBeforeLaunch *saltpeter.Run) stepResult {
+	if current, ok := r.leader.state.View().Run(r.num); ok && current.Counts == runBeforeLaunch.Counts {
 		return stepIdle
 	}
 	return stepAgain
@@ -89,7 +89,7 @@ func (r *runDriver) ensurePublished(ctx context.Context, run *saltpeter.Run, job
 
 // startPublishing watches the targets of a launch and publishes it in the background. It stops the previous publisher.
 func (r *runDriver) startPublishing(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) {
-	batch := r.batchFor(launch.ID)
+	batch := r.getOrAddWatchedBatch(launch.ID)
 	r.leader.silence.watch(batch, r.num, launch.Targets, launch.Machines, batch.startedAt)
 	r.setSplayDeadlines(batch, job)
 	r.publisher.stop()
@@ -98,8 +98,8 @@ func (r *runDriver) startPublishing(ctx context.Context, launch *saltpeter.Launc
 	r.publisher.start(ctx)
 }
 
-// batchFor returns the watched batch for a launch, creating it if necessary.
-func (r *runDriver) batchFor(id saltpeter.LaunchID) *watchedBatch {
+// getOrAddWatchedBatch returns the record that tracks a launch's targets for silence, and creates it if necessary.
+func (r *runDriver) getOrAddWatchedBatch(id saltpeter.LaunchID) *watchedBatch {
 	for _, batch := range r.batches {
 		if batch.launch == id {
 			return batch

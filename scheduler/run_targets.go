@@ -31,11 +31,11 @@ func (r *runDriver) resolveTargets(ctx context.Context, run *saltpeter.Run, job 
 		sleep.For(ctx, min(retryDelay(r.resolveFailures, r.num), retryTimeLeft))
 		return stepAgain, nil
 	case err != nil:
-		err = r.leader.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, "resolve targets: "+errorText(err))
-		return stepAgain, r.checkLeftClaimed(err)
+		err = r.leader.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, "resolve targets: "+truncatedErrorText(err))
+		return stepAgain, r.checkRunAdvanced(err)
 	case len(machines) == 0:
 		err = r.leader.state.EndRun(ctx, r.num, saltpeter.RunNoTargets, noMatchText(run, job))
-		return stepAgain, r.checkLeftClaimed(err)
+		return stepAgain, r.checkRunAdvanced(err)
 	}
 	switch {
 	case len(run.Machines) > 0:
@@ -51,7 +51,7 @@ func (r *runDriver) resolveTargets(ctx context.Context, run *saltpeter.Run, job 
 		// If the list was only used to kill an earlier run's commands, the run stays claimed and is resolved again.
 		return stepAgain, nil
 	}
-	return stepAgain, r.checkLeftClaimed(err)
+	return stepAgain, r.checkRunAdvanced(err)
 }
 
 // mayEndEarly reports whether a run of job can end before all its machines have had a turn.
@@ -59,7 +59,7 @@ func mayEndEarly(job *saltpeter.Job) bool {
 	return job.Queue == saltpeter.QueueReplace || job.StartWithin > 0
 }
 
-// sortByNameOrder sorts machines into the order in which they appear in names.
+// sortByNameOrder sorts machines into the order of the given list of names.
 func sortByNameOrder(machines []saltpeter.ResolvedMachine, names []string) {
 	position := make(map[string]int, len(names))
 	for i, name := range names {
@@ -70,12 +70,12 @@ func sortByNameOrder(machines []saltpeter.ResolvedMachine, names []string) {
 	})
 }
 
-// checkLeftClaimed checks the result of a proposal that should have moved the run out of RunClaimed. It returns an
-// error if the run is still claimed, so that the driver does not query the launcher in a tight loop.
+// checkRunAdvanced verifies that a proposal moved the run out of the state RunClaimed. It returns an error otherwise,
+// so that the caller backs off instead of querying the launcher in a tight loop.
 //
-// A run that is waiting for another run may stay claimed. This can happen when a lost machine reconnects during the
+// It is not an error if the run is waiting for another run. This can happen when a lost machine reconnects during the
 // proposal.
-func (r *runDriver) checkLeftClaimed(err error) error {
+func (r *runDriver) checkRunAdvanced(err error) error {
 	view := r.leader.state.View()
 	blocked := view.Held(r.num) != nil
 	expectedConflict := blocked && saltpeter.CodeOf(err) == saltpeter.CodeConflict

@@ -6,17 +6,17 @@ import (
 )
 
 const (
-	// sweepInterval is how often the running clock is advanced and the silence deadlines are checked.
-	sweepInterval = 250 * time.Millisecond
-	// maxClockStep is the most time that the running clock counts between two advances.
+	// silenceSweepInterval is how often the leader checks for silent targets and advances its runningClock.
+	silenceSweepInterval = 250 * time.Millisecond
+	// maxClockStep is the most time that one advance adds to a runningClock.
 	maxClockStep = time.Second
 )
 
 // runningClock counts only the time during which this process was running and able to receive heartbeats. It starts at
-// 0 when the leadership begins, just after the barrier.
+// 0 when this node becomes leader and has applied all earlier log entries.
 //
-// A process that was suspended resumes with the wrappers' heartbeats still unread. This clock keeps it from mistaking
-// its own pause for their silence.
+// A process that was suspended resumes with the wrappers' heartbeats still unread. This clock keeps the process from
+// mistaking its own pause for silent wrappers.
 type runningClock struct {
 	mu          sync.Mutex // guards the fields below
 	elapsed     time.Duration

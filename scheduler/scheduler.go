@@ -22,10 +22,10 @@ type View interface {
 	// Run returns the run with the given number. It returns a different pointer whenever the run has changed.
 	Run(num uint64) (*saltpeter.Run, bool)
 	Unfinished(yield func(*saltpeter.Run) bool)
-	// Retries returns up to limit runs whose retry is due at millis. It also returns the time when the next retry is
-	// due, or 0 if there is none.
-	Retries(millis int64, limit int) (due []uint64, next int64)
-	// Backs yields the runs that have a target whose grant holder reconnected after an assumed result.
+	// Retries returns the runs whose retry is due by nowMillis, up to the given limit. It also returns the time when
+	// the next retry is due, or 0 if there is none.
+	Retries(nowMillis int64, limit int) (due []uint64, next int64)
+	// Backs yields the runs in which a wrapper reconnected after the leader had assumed its result.
 	Backs(yield func(*saltpeter.Run) bool)
 	// Held returns the earlier run that the given run is waiting for, or nil if it is not waiting.
 	Held(run uint64) *saltpeter.Run
@@ -37,15 +37,15 @@ type View interface {
 	// reason is the text to record for machines that miss the deadline.
 	StartBy(run uint64) (millis int64, reason string)
 	// Doubtful yields the runs that have assumed results and ended after the given time, in Unix milliseconds.
-	Doubtful(after int64, yield func(*saltpeter.Run) bool)
+	Doubtful(sinceMillis int64, yield func(*saltpeter.Run) bool)
 	// EndsRestarted reports whether the cluster's current rules allow ending a target because its machine rebooted.
 	EndsRestarted() bool
 	Target(ref saltpeter.TargetRef) (saltpeter.Target, bool)
 	TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool)
-	// KeptFrom describes the maintenance window that prevents starts on machine at millis. It returns "" if there is
-	// none.
+	// KeptFrom describes the maintenance window that prevents starts on a machine at the given time. It returns "" if
+	// there is none.
 	KeptFrom(machine string, millis int64) string
-	// Keeps reports whether a maintenance window or a pause prevents job from running at millis.
+	// Keeps reports whether a maintenance window or a pause prevents a job from running at the given time.
 	Keeps(job *saltpeter.Job, millis int64) bool
 }
 
@@ -59,7 +59,8 @@ type ReplicatedState interface {
 	View() View
 	// Claim proposes the claims, and returns one result for each in the same order.
 	Claim(ctx context.Context, claims []saltpeter.Claim) ([]saltpeter.ClaimResult, error)
-	// ApplyConfig activates a configuration as of now. All ticks up to now must have been claimed, and no later ticks.
+	// ApplyConfig activates a configuration as of the given time. All ticks up to that time must have been claimed, and
+	// no later ticks.
 	ApplyConfig(ctx context.Context, candidate PendingConfig, now time.Time) error
 	// SetTargets records the run's machines in the order in which they were selected. The first complete list wins.
 	SetTargets(ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine) error
@@ -77,15 +78,15 @@ type ReplicatedState interface {
 	EndRun(ctx context.Context, run uint64, state saltpeter.RunState, text string) error
 	// Retry starts the retries that are due for the given runs.
 	Retry(ctx context.Context, runs []uint64) error
-	// PullMarks moves all high-water marks that are later than tick back to tick.
+	// PullMarks moves the jobs' high-water marks back to the given tick if they are later.
 	PullMarks(ctx context.Context, tick int64) error
 }
 
 // Launcher resolves target expressions and starts wrappers on machines. All methods return when their context is done.
 type Launcher interface {
-	// Resolve returns the machines that the job's target expression matches, limited to subset unless that is empty.
-	// The Up field must be accurate only if needUp is set. An empty result without an error means that no machine
-	// matches. An invalid expression causes an error with CodeInvalid.
+	// Resolve returns the machines that the job's target expression matches. A non-empty subset restricts the result to
+	// those machines. [saltpeter.ResolvedMachine.Up] has to be accurate only if needUp is true. An empty result without
+	// an error means that no machine matches. An invalid expression causes an error with CodeInvalid.
 	Resolve(ctx context.Context, job saltpeter.Job, subset []string, needUp bool) ([]saltpeter.ResolvedMachine, error)
 	// Publish starts wrappers on the launch's machines under the launch's ID, and passes them the start window. It may
 	// be called again with the same ID and fewer machines.
@@ -112,7 +113,7 @@ type UnknownMachinesError interface {
 
 // StreamingPinger is implemented by launchers that can report each ping response as it arrives.
 type StreamingPinger interface {
-	// PingEach is like [Launcher.Ping], but calls answered for each machine that responds. It may do so from any
+	// PingEach is like [Launcher.Ping], but invokes the callback for each machine that responds. It may do so from any
 	// goroutine, but not after it has returned.
 	PingEach(ctx context.Context, machines []string, answered func(machine string)) error
 }
@@ -143,7 +144,7 @@ type PendingConfig any
 
 // Options configures a [Scheduler]. State, Launcher and Clocks are required.
 type Options struct {
-	// State returns the replicated state for one leadership. Its proposals are fenced by term.
+	// State returns the replicated state for one term as leader. Its proposals are rejected in any other term.
 	State func(term uint64) ReplicatedState
 	// Launcher returns the launcher that the settings select, or nil if there is none. It is called often and must be
 	// fast.
@@ -182,9 +183,9 @@ func New(options Options) *Scheduler {
 	return &Scheduler{options: options}
 }
 
-// Lead does the leader's work for term until ctx is done, and then returns nil. If it returns an error, another node
-// should take over as leader. The caller must have waited for the term's initial barrier. Calls to Lead must not
-// overlap.
+// Lead does the leader's work for one Raft term until ctx is done, and then returns nil. If it returns an error,
+// another node should take over as leader. The caller must have waited until all log entries of earlier terms are
+// applied. Calls to Lead must not overlap.
 func (s *Scheduler) Lead(ctx context.Context, term uint64) error {
 	l := newLeadership(s, term)
 	s.current.Store(l)
@@ -214,17 +215,18 @@ func (s *Scheduler) Contact(ref saltpeter.TargetRef) {
 	}
 }
 
-// WrapperConnected records that a wrapper for a launch connected from a machine. If a different, silent wrapper holds
-// the grant, the connection is not a sign of life for the target, and only shows whether the machine rebooted.
+// WrapperConnected records that a wrapper for a launch connected from a machine. Normally this is a sign of life for
+// the target. If a different, silent wrapper already has permission to run the command, the connection only shows
+// whether the machine rebooted.
 func (s *Scheduler) WrapperConnected(info saltpeter.WrapperInfo) {
 	l := s.current.Load()
-	if l != nil && !l.reboots.recordWrapper(&info) {
+	if l != nil && !l.reboots.recordBootID(&info) {
 		l.silence.recordConnect(info.Launch, info.Machine, l.clock.now())
 	}
 }
 
-// Doubts reports whether the target's grant holder is silent. If so, a different boot ID may come from the same machine
-// after a reboot, rather than from a second host.
+// Doubts reports whether the wrapper that runs a target's command has gone silent. If so, a different boot ID may come
+// from the same machine after a reboot, rather than from a second host.
 func (s *Scheduler) Doubts(ref saltpeter.TargetRef) bool {
 	l := s.current.Load()
 	return l != nil && l.reboots.isSuspect(ref)

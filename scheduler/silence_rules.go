@@ -15,17 +15,17 @@ type silenceDecision struct {
 	nextCheck time.Duration
 }
 
-// endRetryDelay is how long to wait for a proposed target outcome to be applied before proposing it again.
-const endRetryDelay = 5 * time.Second
+// outcomeRetryDelay is how long to wait for a proposed target outcome to be applied before proposing it again.
+const outcomeRetryDelay = 5 * time.Second
 
-// evaluateSilence decides what to do about a target's silence. A target that has the grant is assumed lost after it has
-// been silent for lostAfter. The function is pure. All times are on the running clock, so none is earlier than the
-// start of this leadership.
+// evaluateSilence decides whether a silent target should be ended, pinged or checked again later. A target that has
+// permission to start is assumed lost once its silence lasts for the lostAfter duration. The function is pure. All
+// times are runningClock readings, so none is earlier than the start of this leadership.
 func evaluateSilence(
 	target *watchedTarget, state saltpeter.TargetState, settings *saltpeter.Settings, lostAfter, now time.Duration,
 ) silenceDecision {
 	if state == saltpeter.Launched {
-		return evaluateLaunched(target, settings, lostAfter, now)
+		return evaluateSilenceBeforeGrant(target, settings, lostAfter, now)
 	}
 	if deadline := target.lastContact + lostAfter; now < deadline {
 		return silenceDecision{nextCheck: deadline}
@@ -41,21 +41,22 @@ func evaluateSilence(
 	}
 	if state.Final() {
 		// The grant holder had reconnected and is silent again, so it no longer counts as running.
-		return endDecision(target, state, state, now, text)
+		return endTargetDecision(target, state, state, now, text)
 	}
-	return endDecision(target, state, saltpeter.Lost, now, text)
+	return endTargetDecision(target, state, saltpeter.Lost, now, text)
 }
 
-// evaluateLaunched is the part of evaluateSilence for a target that was launched but has no grant yet.
-func evaluateLaunched(
+// evaluateSilenceBeforeGrant is the part of evaluateSilence for a target that was launched but has no permission to
+// start yet.
+func evaluateSilenceBeforeGrant(
 	target *watchedTarget, settings *saltpeter.Settings, lostAfter, now time.Duration,
 ) silenceDecision {
 	if target.failReason != "" && !target.reported {
-		return endDecision(target, saltpeter.Launched, target.failState, now, target.failReason)
+		return endTargetDecision(target, saltpeter.Launched, target.failState, now, target.failReason)
 	}
 	windowEnd := max(target.batch.startedAt, target.lastContact, target.splayEnd) + settings.StartWindow
 	if now >= windowEnd {
-		return endDecision(target, saltpeter.Launched, saltpeter.NotStarted, now, notStartedReason(target, settings))
+		return endTargetDecision(target, saltpeter.Launched, saltpeter.NotStarted, now, notStartedReason(target, settings))
 	}
 	// The target may get the grant and then go silent, so check again within lostAfter.
 	latestCheck := min(windowEnd, now+lostAfter)
@@ -70,9 +71,9 @@ func evaluateLaunched(
 	case now < pingAt:
 		return silenceDecision{nextCheck: min(pingAt, latestCheck)}
 	case ping.running:
-		return silenceDecision{nextCheck: min(max(ping.startedAt+settings.PingTimeout, now)+sweepInterval, latestCheck)}
+		return silenceDecision{nextCheck: min(max(ping.startedAt+settings.PingTimeout, now)+silenceSweepInterval, latestCheck)}
 	case ping.startedAt < target.reachedAt:
-		return silenceDecision{ping: true, nextCheck: min(unreachableAt+sweepInterval, latestCheck)}
+		return silenceDecision{ping: true, nextCheck: min(unreachableAt+silenceSweepInterval, latestCheck)}
 	case ping.answered:
 		// The machine is up, so only the end of the start window can end the target.
 		return silenceDecision{nextCheck: latestCheck}
@@ -80,22 +81,22 @@ func evaluateLaunched(
 		if now < ping.endedAt+settings.SilenceToPing {
 			return silenceDecision{nextCheck: min(ping.endedAt+settings.SilenceToPing, latestCheck)}
 		}
-		return silenceDecision{ping: true, nextCheck: min(now+settings.PingTimeout+sweepInterval, latestCheck)}
+		return silenceDecision{ping: true, nextCheck: min(now+settings.PingTimeout+silenceSweepInterval, latestCheck)}
 	case now < unreachableAt:
 		return silenceDecision{nextCheck: min(unreachableAt, latestCheck)}
 	default:
-		return endDecision(target, saltpeter.Launched, saltpeter.Unreachable, now, fmt.Sprintf(
+		return endTargetDecision(target, saltpeter.Launched, saltpeter.Unreachable, now, fmt.Sprintf(
 			"%s did not respond: no answer to ping within %s, no sign of any kind for %s",
 			target.machine.name, settings.PingTimeout, settings.SilenceToPing+settings.PingTimeout))
 	}
 }
 
-// endDecision returns a decision that moves target to a final state.
-func endDecision(
+// endTargetDecision returns a decision that moves a target to a final state.
+func endTargetDecision(
 	target *watchedTarget, from, to saltpeter.TargetState, now time.Duration, text string,
 ) silenceDecision {
 	return silenceDecision{
-		nextCheck: now + endRetryDelay,
+		nextCheck: now + outcomeRetryDelay,
 		end:       &saltpeter.TargetEnd{Target: target.ref.Target, From: from, State: to, Text: text},
 	}
 }

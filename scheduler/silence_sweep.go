@@ -8,15 +8,15 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// maxPingClockLag is how much longer a ping may take in real time than on the running clock. A larger difference means
-// that this process was suspended during the ping, so missing responses prove nothing.
+// maxPingClockLag is the longest that this process may be suspended during a ping for missing responses to still count.
+// It is measured as the difference between real time and the runningClock.
 const maxPingClockLag = 2 * time.Second
 
 // watchSilence advances the running clock, and ends or pings silent targets, until ctx is done.
 func (l *leadership) watchSilence(ctx context.Context) {
 	var pings sync.WaitGroup
 	defer pings.Wait()
-	ticker := time.NewTicker(sweepInterval)
+	ticker := time.NewTicker(silenceSweepInterval)
 	defer ticker.Stop()
 	var seen map[uint64]*saltpeter.Run
 	for {
@@ -27,7 +27,7 @@ func (l *leadership) watchSilence(ctx context.Context) {
 		}
 		view := l.state.View()
 		now := l.clock.advance()
-		seen = l.watchReconnected(view, seen, now)
+		seen = l.watchReconnectedTargets(view, seen, now)
 		result := l.silence.sweep(view, now)
 		for run, ends := range result.ends {
 			l.drivers.proposeEnds(run, ends)
@@ -38,13 +38,13 @@ func (l *leadership) watchSilence(ctx context.Context) {
 	}
 }
 
-// watchReconnected watches the grant holders that reconnected after an assumed result. If such a wrapper went silent
-// again unnoticed, it would block a job without overlap forever.
+// watchReconnectedTargets starts watching the wrappers that reconnected after the leader had assumed their result. If
+// such a wrapper went silent again unnoticed, a job that forbids overlap would be blocked forever.
 //
-// It scans a run's targets only if the run differs from its entry in seen, so even a run with 10,000 targets is scanned
-// at most once per sweep. It returns the map to pass as seen in the next call.
-func (l *leadership) watchReconnected(
-	view View, seen map[uint64]*saltpeter.Run, now time.Duration,
+// It skips runs that are unchanged from their entry in scannedRuns, so even a run with 10,000 targets is scanned at
+// most once per call. The caller passes the returned map to the next call.
+func (l *leadership) watchReconnectedTargets(
+	view View, scannedRuns map[uint64]*saltpeter.Run, now time.Duration,
 ) map[uint64]*saltpeter.Run {
 	var current map[uint64]*saltpeter.Run
 	view.Backs(func(run *saltpeter.Run) bool {
@@ -52,12 +52,12 @@ func (l *leadership) watchReconnected(
 			current = make(map[uint64]*saltpeter.Run)
 		}
 		current[run.Num] = run
-		if seen[run.Num] == run {
+		if scannedRuns[run.Num] == run {
 			return true
 		}
 		view.TargetsOf(run.Num, 0, func(t saltpeter.Target) bool {
 			if t.Back {
-				l.silence.watchReconnected(&t, now)
+				l.silence.watchReconnectedTarget(&t, now)
 			}
 			return true
 		})
@@ -73,7 +73,7 @@ func (l *leadership) ping(ctx context.Context, machines []string) {
 	round := &pingRound{leader: l, pending: toSet(machines), responders: make(chan string, len(machines))}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { round.checkResponders(ctx) })
+	wg.Go(func() { round.fetchResponderLaunchErrors(ctx) })
 	defer close(round.responders)
 	start := l.clock.now()
 	realStart := time.Now()
@@ -100,12 +100,12 @@ func (l *leadership) fetchLaunchErrors(ctx context.Context, selectTargets func()
 	if !ok {
 		return
 	}
-	unreported := l.silence.unreportedByLaunch(selectTargets)
+	unreported := l.silence.upMachinesWithoutWrapper(selectTargets)
 	ctx, cancel := context.WithTimeout(ctx, settings.SilenceToPing)
 	defer cancel()
 	var wg sync.WaitGroup
 	for launch, machines := range unreported {
-		wg.Go(func() { l.silence.recordRefusals(launch, source.Refused(ctx, launch, machines), l.clock.now()) })
+		wg.Go(func() { l.silence.recordLaunchRefusals(launch, source.Refused(ctx, launch, machines), l.clock.now()) })
 	}
 	wg.Wait()
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// never is the running clock value for an event that has not happened.
+// never is the runningClock time of an event that has not happened.
 const never = time.Duration(-1)
 
 // watchedTarget holds the liveness information for one launched target. All times are on the running clock.
@@ -73,21 +73,22 @@ type watchedBatch struct {
 	publisher   *publisher // nil if this leader is not publishing the launch
 }
 
-// launchMachine identifies a target by the two values that its wrapper sends when it connects.
-type launchMachine struct {
+// launchMachineKey identifies a target by its launch and machine, the two values that its wrapper sends when it
+// connects.
+type launchMachineKey struct {
 	launch  saltpeter.LaunchID
 	machine string
 }
 
-// silenceTracker watches each target from its launch until its outcome, and again if its grant holder reconnects after
-// an assumed result.
+// silenceTracker detects targets whose wrapper or machine has gone silent. It watches each target from its launch until
+// its outcome, and again if the wrapper reconnects after an assumed result.
 //
 // A heartbeat only records its time, and the target is not evaluated until its previous deadline arrives. So a
 // heartbeat costs two map lookups, and a sweep with no due deadlines costs almost nothing.
 type silenceTracker struct {
 	mu       sync.Mutex // guards the fields below and everything that they point to
 	targets  map[saltpeter.TargetRef]*watchedTarget
-	byLaunch map[launchMachine]*watchedTarget
+	byLaunch map[launchMachineKey]*watchedTarget
 	machines map[string]*watchedMachine
 	heap     heap[*watchedTarget]
 }
@@ -95,7 +96,7 @@ type silenceTracker struct {
 func newSilenceTracker() *silenceTracker {
 	return &silenceTracker{
 		targets:  make(map[saltpeter.TargetRef]*watchedTarget),
-		byLaunch: make(map[launchMachine]*watchedTarget),
+		byLaunch: make(map[launchMachineKey]*watchedTarget),
 		machines: make(map[string]*watchedMachine),
 	}
 }
@@ -116,7 +117,7 @@ func (t *silenceTracker) recordContact(ref saltpeter.TargetRef, now time.Duratio
 func (t *silenceTracker) recordConnect(launch saltpeter.LaunchID, name string, now time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	target := t.byLaunch[launchMachine{launch, name}]
+	target := t.byLaunch[launchMachineKey{launch, name}]
 	target.recordContact(now)
 	if target != nil {
 		target.machine.connectedUpTo = max(target.machine.connectedUpTo, target.admittedAt)
@@ -128,8 +129,8 @@ func (t *silenceTracker) recordConnect(launch saltpeter.LaunchID, name string, n
 	}
 }
 
-// recordContact records a sign of life for the target and its machine. It does nothing if w is nil, which represents a
-// target that is not watched.
+// recordContact records a sign of life for the target and its machine. A nil receiver stands for a target that is not
+// watched, and is ignored.
 func (w *watchedTarget) recordContact(now time.Duration) {
 	if w == nil {
 		return
@@ -146,20 +147,20 @@ func (t *silenceTracker) setPublisher(batch *watchedBatch, p *publisher) {
 	batch.publisher = p
 }
 
-// markDirect records that the command of batch runs without a wrapper.
-func (t *silenceTracker) markDirect(batch *watchedBatch) {
+// markBatchWrapperless records that a batch's command runs without a wrapper.
+func (t *silenceTracker) markBatchWrapperless(batch *watchedBatch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	batch.direct = true
 }
 
-// unreportedByPublisher returns the indexes of the targets on the given machines whose wrapper has not reported,
-// grouped by the publisher of their launch.
-func (t *silenceTracker) unreportedByPublisher(machines []string) map[*publisher][]uint32 {
+// unreportedTargetsByPublisher returns the indexes of the targets on the given machines whose wrapper has made no
+// contact. They are grouped by the publisher of their launch.
+func (t *silenceTracker) unreportedTargetsByPublisher(machines []string) map[*publisher][]uint32 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	found := make(map[*publisher][]uint32)
-	for _, target := range t.targetsOnLocked(machines) {
+	for _, target := range t.targetsOnMachinesLocked(machines) {
 		if p := target.batch.publisher; p != nil && !target.reported && !target.batch.direct {
 			found[p] = append(found[p], target.ref.Target)
 		}
@@ -203,13 +204,13 @@ func (t *silenceTracker) watch(
 		batch.targets = append(batch.targets, target)
 		m.targets = append(m.targets, target)
 		t.targets[ref] = target
-		t.byLaunch[launchMachine{batch.launch, m.name}] = target
+		t.byLaunch[launchMachineKey{batch.launch, m.name}] = target
 		t.heap.push(target)
 	}
 }
 
-// setSplayDelays makes the silence of each target in batch count from the end of its splay delay. remainingDelay
-// returns how much of a machine's delay is left at now.
+// setSplayDelays makes each target's silence count only from the end of its staggered start delay (splay). The
+// remainingDelay function returns how much of a machine's delay is left.
 func (t *silenceTracker) setSplayDelays(
 	batch *watchedBatch, now time.Duration, remainingDelay func(machine string) time.Duration,
 ) {
@@ -220,9 +221,9 @@ func (t *silenceTracker) setSplayDelays(
 	}
 }
 
-// watchReconnected starts watching a target whose grant holder reconnected after an assumed result. Its silence is
-// measured from now, and earlier information about it is discarded.
-func (t *silenceTracker) watchReconnected(target *saltpeter.Target, now time.Duration) {
+// watchReconnectedTarget starts watching a target whose wrapper reconnected after the leader had assumed its result.
+// The target's silence is measured from the given time, and earlier information about it is discarded.
+func (t *silenceTracker) watchReconnectedTarget(target *saltpeter.Target, now time.Duration) {
 	t.mu.Lock()
 	old := t.targets[target.Ref]
 	alreadyWatched := old != nil && old.batch.reconnected
@@ -236,8 +237,9 @@ func (t *silenceTracker) watchReconnected(target *saltpeter.Target, now time.Dur
 	}
 }
 
-// silentTargets returns the targets that have been silent for at least their run's maxSilence, and at least
-// minSuspectSilence. It omits direct launches, which have no wrapper that could make contact.
+// silentTargets returns the targets that have been silent long enough to suspect a reboot. The threshold is what
+// maxSilence returns for the target's run, but at least minSilenceToSuspectReboot. Targets that run without a wrapper
+// are omitted.
 func (t *silenceTracker) silentTargets(
 	now time.Duration, maxSilence func(run uint64) time.Duration,
 ) (refs []saltpeter.TargetRef) {
@@ -245,7 +247,7 @@ func (t *silenceTracker) silentTargets(
 	defer t.mu.Unlock()
 	limits := make(map[uint64]time.Duration)
 	for ref, target := range t.targets {
-		if now < target.lastContact+minSuspectSilence || target.batch.direct {
+		if now < target.lastContact+minSilenceToSuspectReboot || target.batch.direct {
 			continue
 		}
 		if _, known := limits[ref.Run]; !known {
@@ -287,7 +289,7 @@ func (t *silenceTracker) removeLocked(target *watchedTarget) {
 		return
 	}
 	delete(t.targets, target.ref)
-	if key := (launchMachine{target.batch.launch, target.machine.name}); t.byLaunch[key] == target {
+	if key := (launchMachineKey{target.batch.launch, target.machine.name}); t.byLaunch[key] == target {
 		delete(t.byLaunch, key)
 	}
 	t.heap.remove(target)
@@ -304,16 +306,17 @@ func (t *silenceTracker) pruneMachineLocked(m *watchedMachine) {
 	}
 }
 
-// recordPublish records the result of an attempt to publish part of batch, or all of it if part is nil. It updates only
-// the targets that no earlier attempt reached, and reports whether this attempt reached any of them.
+// recordPublish records the result of an attempt to publish a batch. A nil publishedPart means that the attempt covered
+// the whole batch. Only targets that no earlier attempt reached are updated, and the result reports whether this
+// attempt reached any of them.
 func (t *silenceTracker) recordPublish(
-	batch *watchedBatch, part *saltpeter.Launch, now time.Duration, err error,
+	batch *watchedBatch, publishedPart *saltpeter.Launch, now time.Duration, err error,
 ) (reachedAny bool) {
 	unreached, partial := errors.AsType[saltpeter.UnreachedError](err)
 	var inPart map[uint32]bool // nil means all targets
-	if part != nil && len(part.Targets) < len(batch.targets) {
-		inPart = make(map[uint32]bool, len(part.Targets))
-		for _, index := range part.Targets {
+	if publishedPart != nil && len(publishedPart.Targets) < len(batch.targets) {
+		inPart = make(map[uint32]bool, len(publishedPart.Targets))
+		for _, index := range publishedPart.Targets {
 			inPart[index] = true
 		}
 	}
@@ -324,10 +327,10 @@ func (t *silenceTracker) recordPublish(
 			continue
 		}
 		if err != nil && !partial {
-			target.publishFailure = errorText(err)
+			target.publishFailure = truncatedErrorText(err)
 			continue
 		}
-		target.publishFailure = truncate(unreached[target.machine.name], maxReasonBytes)
+		target.publishFailure = truncate(unreached[target.machine.name], maxLauncherErrorBytes)
 		if target.publishFailure != "" {
 			continue
 		}
@@ -342,8 +345,8 @@ func (t *silenceTracker) recordPublish(
 	return reachedAny
 }
 
-// popDue removes the targets whose next check is due from the heap, and returns them.
-func (t *silenceTracker) popDue(now time.Duration) []*watchedTarget {
+// popDueTargets removes and returns the targets in the heap whose next check is due.
+func (t *silenceTracker) popDueTargets(now time.Duration) []*watchedTarget {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var due []*watchedTarget
@@ -365,7 +368,7 @@ type sweepResult struct {
 
 // sweep evaluates every target whose next check is due, using the settings and target states in view.
 func (t *silenceTracker) sweep(view View, now time.Duration) (result sweepResult) {
-	due := t.popDue(now)
+	due := t.popDueTargets(now)
 	if len(due) == 0 {
 		return result
 	}
@@ -426,8 +429,8 @@ func (t *silenceTracker) recordPing(machines []string, answered map[string]bool,
 	}
 }
 
-// targetsOnLocked returns the watched targets on the named machines. The caller must hold t.mu.
-func (t *silenceTracker) targetsOnLocked(names []string) (targets []*watchedTarget) {
+// targetsOnMachinesLocked returns the watched targets on the named machines. The caller must hold t.mu.
+func (t *silenceTracker) targetsOnMachinesLocked(names []string) (targets []*watchedTarget) {
 	for _, name := range names {
 		if m := t.machines[name]; m != nil {
 			targets = append(targets, m.targets...)

@@ -129,12 +129,12 @@ func TestAdmitLimitsPendingLaunches(t *testing.T) {
 	}
 	assertAdmit := func(b *watchedBatch, now time.Duration, want bool) {
 		t.Helper()
-		if got := tracker.admit(b, now, timeout); got != want {
+		if got := tracker.tryAdmitBatch(b, now, timeout); got != want {
 			t.Errorf("room for launch %d after %s: %v", b.launch, now, got)
 		}
 	}
 	var sent []*watchedBatch
-	for i := range maxPendingLaunches {
+	for i := range maxPendingLaunchesPerMachine {
 		sent = append(sent, launch(uint64(i+1), "a"))
 		assertAdmit(sent[i], time.Second, true)
 	}
@@ -145,7 +145,7 @@ func TestAdmitLimitsPendingLaunches(t *testing.T) {
 	tracker.recordConnect(sent[0].launch, "a", 2*time.Second)
 	// The launch for both machines is still pending too.
 	assertAdmit(queued, 2*time.Second, false)
-	tracker.recordRefusals(sent[1].launch, []saltpeter.DirectResult{{Machine: "a", Text: "no such file"}},
+	tracker.recordLaunchRefusals(sent[1].launch, []saltpeter.DirectResult{{Machine: "a", Text: "no such file"}},
 		2*time.Second)
 	assertAdmit(queued, 2*time.Second, true)
 	last := launch(53, "a")
@@ -160,11 +160,11 @@ func TestAdmitLimitsPendingLaunches(t *testing.T) {
 	tracker.unwatchBatch(last)
 	// The batch has ended, so it has no machines to wait for.
 	assertAdmit(last, time.Second, true)
-	fleet := machineNames(maxQueuedBatchSize + 1)
-	for i := range 2 * maxPendingLaunches {
+	fleet := machineNames(maxThrottledBatchSize + 1)
+	for i := range 2 * maxPendingLaunchesPerMachine {
 		assertAdmit(launch(uint64(100+i), fleet...), time.Minute, true)
 	}
-	assertAdmit(launch(200, fleet[:maxQueuedBatchSize]...), time.Minute, false)
+	assertAdmit(launch(200, fleet[:maxThrottledBatchSize]...), time.Minute, false)
 }
 
 // The tracker keeps no state for targets and machines that it no longer watches.
@@ -275,7 +275,7 @@ func TestRunningClockExcludesSuspendedTime(t *testing.T) {
 		}
 		for range 8 {
 			clock.advance()
-			time.Sleep(sweepInterval)
+			time.Sleep(silenceSweepInterval)
 		}
 		if got := clock.now(); got != 2600*time.Millisecond {
 			t.Errorf("after beats %s", got)
@@ -304,7 +304,7 @@ func TestPingIsInconclusiveAfterSuspension(t *testing.T) {
 			done := make(chan struct{})
 			go func() { l.ping(t.Context(), []string{"a"}); close(done) }()
 			for range 60 {
-				time.Sleep(sweepInterval)
+				time.Sleep(silenceSweepInterval)
 				if clockAdvances {
 					l.clock.advance()
 				}
@@ -368,20 +368,20 @@ func TestBusyTargets(t *testing.T) {
 		b.launch = launchIDAt(0)
 		tracker.recordPublish(b, nil, 0, nil)
 		tracker.recordConnect(launchIDAt(c.launchOffset), "a", time.Minute-c.connectedAgo)
-		if busy := tracker.busyTargets(b, time.Minute); len(busy) > 0 != c.busy {
+		if busy := tracker.targetsOnBusyMachines(b, time.Minute); len(busy) > 0 != c.busy {
 			t.Errorf("%+v: %v", c, busy)
 		}
 	}
 	tracker, b := newTrackerWithBatch("a")
 	tracker.recordPublish(b, nil, 0, nil)
-	if busy := tracker.busyTargets(b, time.Second); len(busy) > 0 {
+	if busy := tracker.targetsOnBusyMachines(b, time.Second); len(busy) > 0 {
 		t.Errorf("nothing came: %v", busy)
 	}
 	tracker, b = newTrackerWithBatch("a")
 	b.launch = launchIDAt(0)
 	tracker.recordPublish(b, nil, 0, saltpeter.UnreachedError{"a": "its master fails"})
 	tracker.recordConnect(launchIDAt(0)-1, "a", time.Second)
-	if busy := tracker.busyTargets(b, time.Second); len(busy) > 0 {
+	if busy := tracker.targetsOnBusyMachines(b, time.Second); len(busy) > 0 {
 		t.Errorf("it is busy and has not got this launch: %v", busy)
 	}
 }
@@ -398,9 +398,9 @@ func TestUnreportedByLaunchScansOnlySelectedTargets(t *testing.T) {
 	tracker.targets[saltpeter.TargetRef{Run: 2}] = nil
 	for name, selectTargets := range map[string]func() []*watchedTarget{
 		"a batch":  func() []*watchedTarget { return b.targets },
-		"machines": func() []*watchedTarget { return tracker.targetsOnLocked([]string{"a", "b", "unknown"}) },
+		"machines": func() []*watchedTarget { return tracker.targetsOnMachinesLocked([]string{"a", "b", "unknown"}) },
 	} {
-		unreported := tracker.unreportedByLaunch(selectTargets)
+		unreported := tracker.upMachinesWithoutWrapper(selectTargets)
 		if len(unreported) != 1 || !slices.Equal(unreported[7], []string{"a"}) {
 			t.Errorf("of %s: %v", name, unreported)
 		}

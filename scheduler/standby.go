@@ -10,11 +10,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// StandbyWrappers provides access to the standby wrappers, which are connected to any node and wait for launches. A
-// standby wrapper must still request the grant for each launch. Dispatching to it only saves the time that the launcher
-// would take.
+// StandbyWrappers provides access to the wrappers that were started in advance and wait for launches, on a connection
+// to any node. A standby wrapper must still ask for permission to start each command. Using one only saves the time
+// that the launcher would take.
 type StandbyWrappers interface {
-	// Waits reports whether machine has a standby wrapper that accepts the launches for place. See [Prestarter.Place].
+	// Waits reports whether a machine has a standby wrapper with the given key. See [Prestarter.Place].
 	Waits(machine, place string) bool
 	// Hand dispatches launch to the standby wrappers on its machines. It returns the indexes of the targets that it
 	// certainly did not dispatch.
@@ -23,21 +23,21 @@ type StandbyWrappers interface {
 
 // Prestarter is implemented by launchers that can start standby wrappers before a job is due.
 type Prestarter interface {
-	// Place returns a key, usually the wrapper's path, that determines which standby wrappers can run job. These are
-	// the wrappers that Summon started for any job with the same key. It returns "" if job can't use standby wrappers.
+	// Place returns a key, usually the wrapper's path, that determines which standby wrappers can run a job. Jobs with
+	// the same key share standby wrappers. It returns "" if the job can't use standby wrappers.
 	Place(job *saltpeter.Job) string
 	// Summon starts standby wrappers on machines. The wrappers spread their connections over the given duration.
 	// Success does not guarantee that a wrapper will connect.
 	Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error
 	// Judged reports whether machines must check their own grains or pillar to know if they match the job's targets. If
-	// so, launches are dispatched only to the standby wrappers on machines that Judge returned.
+	// so, only machines confirmed by [Prestarter.Judge] get the job's launches through their standby wrappers.
 	Judged(job *saltpeter.Job) bool
 	// Judge returns the machines whose own grains or pillar match the job's targets.
 	Judge(ctx context.Context, job *saltpeter.Job, machines []string) (confirmed []string, err error)
 }
 
-// standbyRequestTimeout is how long a standby wrapper may take to request the grant before the launcher starts another
-// wrapper. The request counts rather than the grant, because many simultaneous grants can be slow.
+// standbyRequestTimeout is how long a standby wrapper may take to ask for permission to start, before the launcher
+// starts another wrapper. The time to answer is not included, because many simultaneous answers can be slow.
 const standbyRequestTimeout = time.Second
 
 // prestarterFor returns the launcher that starts standby wrappers for job, and the job's [Prestarter.Place]. It returns
@@ -69,14 +69,14 @@ func (p *publisher) deliver(ctx context.Context) {
 	if dispatched == nil || !sleep.For(ctx, standbyRequestTimeout) {
 		return
 	}
-	if late := p.unreportedPart(dispatched); late != nil {
+	if late := p.narrowToUnreportedTargets(dispatched); late != nil {
 		p.driver.leader.log.Debug("waiting wrappers did not ask", "run", p.launch.RunID, "machines", len(late.Machines))
 		p.publishWithRetry(ctx, late)
 	}
 }
 
-// dispatchToStandby sends launch to the standby wrappers on its machines. It returns the part that was dispatched and
-// the rest. An empty part is returned as nil.
+// dispatchToStandby sends a launch to the standby wrappers on its machines. It splits the launch into the machines that
+// were served this way and the rest. Either result is nil if it has no machines.
 func (p *publisher) dispatchToStandby(
 	ctx context.Context, launch *saltpeter.Launch,
 ) (dispatched, rest *saltpeter.Launch) {
@@ -92,8 +92,8 @@ func (p *publisher) dispatchToStandby(
 	var restTargets []uint32
 	if prestarter.Judged(p.job) {
 		confirmed := leader.prefetcher.confirmedMachines(p.job)
-		if confirmed == nil && leader.prefetcher.confirmUnavailable(p.job) {
-			confirmed = lastCompletedMachines(view, run)
+		if confirmed == nil && leader.prefetcher.isMatchConfirmationUnavailable(p.job) {
+			confirmed = machinesThatCompletedLastRun(view, run)
 		}
 		eligible = filterLaunch(launch, func(uint32) bool { return false })
 		for i, machine := range launch.Machines {
@@ -137,10 +137,10 @@ func (p *publisher) dispatchToStandby(
 	return dispatched, rest
 }
 
-// lastCompletedMachines returns the machines on which the command of the job's last run succeeded, failed or timed out.
-// Their own grains or pillar must have matched the job's targets at that time.
-func lastCompletedMachines(view View, run *saltpeter.Run) map[string]bool {
-	last := recentRun(view, run)
+// machinesThatCompletedLastRun returns the machines on which the command of the job's last run succeeded, failed or
+// timed out. Their own grains or pillar must have matched the job's targets during that run.
+func machinesThatCompletedLastRun(view View, run *saltpeter.Run) map[string]bool {
+	last := recentRunWithSameDefinition(view, run)
 	if last == nil {
 		return nil
 	}
@@ -154,20 +154,20 @@ func lastCompletedMachines(view View, run *saltpeter.Run) map[string]bool {
 	return ran
 }
 
-// dispatchToNewStandbys sends each newly connected standby wrapper the launches on its machine for which no wrapper has
-// reported, until ctx is done. Such a launch may have been lost with the node that the wrapper was connected to, or the
-// launcher may be unable to deliver it.
+// dispatchToNewStandbys sends each newly connected standby wrapper the launches that are still waiting for a wrapper on
+// its machine. Such a launch may have been lost with the node that the wrapper was connected to, or the launcher may be
+// unable to deliver it. The method runs until ctx is done.
 func (l *leadership) dispatchToNewStandbys(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	l.newStandbys.consume(ctx, func(machines []string) {
-		for p, targets := range l.silence.unreportedByPublisher(machines) {
+		for p, targets := range l.silence.unreportedTargetsByPublisher(machines) {
 			slices.Sort(targets)
 			inTargets := func(target uint32) bool {
 				_, ok := slices.BinarySearch(targets, target)
 				return ok
 			}
-			part := p.unreportedPart(filterLaunch(p.launch, inTargets))
+			part := p.narrowToUnreportedTargets(filterLaunch(p.launch, inTargets))
 			if part != nil {
 				wg.Go(func() { p.dispatchToStandby(ctx, part) })
 			}
