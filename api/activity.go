@@ -5,8 +5,8 @@ type Action struct {
 	Time Time `json:"time"`
 	// Kind is one of the values in [ActionKinds].
 	Kind string `json:"kind"`
-	// Person is the user's name, or empty if it was not recorded. If a change in a node's files activated a
-	// configuration, it is the node's name.
+	// Person is the user's name, or empty if it was not recorded. For a configuration that became active because a
+	// node's files changed, Person is the node's name.
 	Person string `json:"person"`
 	// Verb and Subject form a sentence together with Person, such as "mira" "paused" "backup".
 	Verb    string `json:"verb"`
@@ -42,9 +42,9 @@ type Activity struct {
 	Items []Action `json:"items"`
 	// NextCursor requests the next page, with older actions. It is empty on the last page.
 	NextCursor string `json:"next_cursor"`
-	// EventsFrom is null if all events since the cluster was created were read. Otherwise, pauses, maintenance windows
-	// and known failures from before this time may be missing, because the replicated state drops them a day after they
-	// end.
+	// EventsFrom is the time before which pauses, maintenance windows and known failures may be missing from the log,
+	// because the replicated state drops them a day after they end. It is null if all events since the cluster was
+	// created were read.
 	EventsFrom Time `json:"events_from"`
 	// Before is the value that the server encodes in NextCursor. This page omits actions before this time.
 	Before Time `json:"-"`

@@ -49,15 +49,15 @@ type (
 		// After continues a diagnosis of all machines. Pass [Diagnosis.Next] from the previous response.
 		After string `json:"after,omitempty"`
 	}
-	// PauseBody is the request to pause a job. If neither For nor Until is set, the job stays paused until a user
-	// resumes it.
+	// PauseBody is the request to pause a job. If the body has neither a duration ("for") nor an end time ("until"),
+	// the job stays paused until a user resumes it.
 	PauseBody struct {
 		Reason string   `json:"reason,omitempty"`
 		For    Duration `json:"for,omitempty"`
 		Until  Time     `json:"until,omitempty"`
 	}
-	// MaintenanceBody is the request to set a maintenance window. Exactly one of For, Until and Forever must be set.
-	// Without From, the window starts immediately.
+	// MaintenanceBody is the request to set a maintenance window. It must have exactly one of the keys "for", "until"
+	// and "forever". If the key "from" is omitted, the window starts immediately.
 	MaintenanceBody struct {
 		PauseBody
 		From    Time `json:"from,omitempty"`
@@ -110,7 +110,7 @@ type (
 	ForceBody struct {
 		Force bool `json:"force,omitempty"`
 	}
-	// ToBody is the request to transfer leadership to the node To. If To is empty, the most up-to-date member is
+	// ToBody is the request to transfer leadership to another node. If it names no node, the most up-to-date member is
 	// chosen.
 	ToBody struct {
 		To string `json:"to,omitempty"`

@@ -21,27 +21,27 @@ type Certificate struct {
 const CertificateHint = "renew the files that api_tls_cert and api_tls_key name; no restart is needed"
 
 const (
-	// expiryWarningPeriod is how long before a certificate expires users are normally warned.
+	// expiryWarningPeriod is how long before a certificate's expiry the warning normally starts.
 	expiryWarningPeriod = 21 * 24 * time.Hour
-	// shortLivedThreshold is the lifetime below which a certificate is assumed to be renewed automatically.
-	shortLivedThreshold = 60 * 24 * time.Hour
+	// shortLivedCertThreshold is the lifetime below which a certificate is assumed to be renewed automatically.
+	shortLivedCertThreshold = 60 * 24 * time.Hour
 )
 
-// warningPeriodFor returns how long before cert expires users should be warned.
+// expiryWarningPeriodFor returns how long before the certificate's expiry the warning starts.
 //
-// Short-lived certificates are renewed automatically while at least a tenth of their lifetime remains, so the warning
-// starts only then. A self-signed certificate is assumed to be renewed manually, however short its lifetime is.
-func warningPeriodFor(cert *x509.Certificate) time.Duration {
+// A short-lived certificate gets a warning only in the last tenth of its lifetime, because it is renewed automatically
+// before then. This does not apply to self-signed certificates, which are assumed to be renewed manually.
+func expiryWarningPeriodFor(cert *x509.Certificate) time.Duration {
 	lifetime := cert.NotAfter.Sub(cert.NotBefore)
 	selfSigned := bytes.Equal(cert.RawIssuer, cert.RawSubject)
-	if lifetime < shortLivedThreshold && !selfSigned {
+	if lifetime < shortLivedCertThreshold && !selfSigned {
 		return lifetime / 10
 	}
 	return expiryWarningPeriod
 }
 
-// Check loads the files and returns the status of their certificate. It is for callers that have not started a server
-// with them.
+// Check loads the certificate and key files, and returns the certificate's status. Use it when no running server has
+// loaded the files.
 func (f TLSFiles) Check(now time.Time) Certificate {
 	pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)
 	if err != nil {
@@ -50,12 +50,13 @@ func (f TLSFiles) Check(now time.Time) Certificate {
 	return CertificateOf(&pair, now)
 }
 
-// CertificateOf returns the status of a certificate at now. A nil pair means that the certificate could not be loaded.
+// CertificateOf returns the status of a certificate at the given time. A nil pair means that the certificate could not
+// be loaded.
 func CertificateOf(pair *tls.Certificate, now time.Time) Certificate {
 	if pair == nil {
 		return Certificate{Level: LevelFail}
 	}
-	first, label := firstToExpire(pair)
+	first, label := firstCertToExpire(pair)
 	expiry := first.NotAfter
 	status := Certificate{Until: TimeOf(expiry)}
 	switch {
@@ -65,7 +66,7 @@ func CertificateOf(pair *tls.Certificate, now time.Time) Certificate {
 	case now.Before(pair.Leaf.NotBefore):
 		status.Level = LevelFail
 		status.Problem = fmt.Sprintf("%s isn't valid before %s", label, formatUTC(pair.Leaf.NotBefore))
-	case expiry.Sub(now) < warningPeriodFor(first):
+	case expiry.Sub(now) < expiryWarningPeriodFor(first):
 		status.Level = LevelWarn
 		status.Problem = fmt.Sprintf("%s expires on %s", label, formatUTC(expiry))
 	}
@@ -74,9 +75,9 @@ func CertificateOf(pair *tls.Certificate, now time.Time) Certificate {
 
 func formatUTC(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }
 
-// firstToExpire returns the leaf certificate or its issuer, whichever expires first, and a label for it in messages.
-// Clients need both to be valid. The issuer counts only if the chain includes it.
-func firstToExpire(pair *tls.Certificate) (first *x509.Certificate, label string) {
+// firstCertToExpire returns the leaf certificate or its issuer, whichever expires first, because clients need both to
+// be valid. The issuer counts only if the chain includes it. The label names the returned certificate in messages.
+func firstCertToExpire(pair *tls.Certificate) (first *x509.Certificate, label string) {
 	var issuer *x509.Certificate
 	for _, raw := range pair.Certificate[1:] {
 		candidate, err := x509.ParseCertificate(raw)

@@ -51,8 +51,8 @@ type Schedules struct {
 	// leader did not report them.
 	Next    *Time  `json:"next"`
 	NextJob string `json:"next_job,omitempty"`
-	// LagMillis is the delay between a run's scheduled time and its claim, in milliseconds. It is the 99th percentile
-	// of the leader's last 1,000 claims, or null if this leader has not claimed any runs.
+	// LagMillis is the delay from a run's scheduled time until the leader claims (creates) the run, in milliseconds.
+	// The value is the 99th percentile of the leader's last 1,000 claims, or null if this leader has claimed no runs.
 	LagMillis *int64 `json:"lag_p99_ms"`
 }
 
@@ -124,7 +124,7 @@ type Removed struct {
 	Voters int    `json:"voters"` // number of remaining voters
 }
 
-// Transferred is the response to a leadership transfer. From and To name the old and the new leader.
+// Transferred is the response to a leadership transfer. It names the old and the new leader.
 type Transferred struct {
 	From string `json:"from"`
 	To   string `json:"to"`

@@ -17,14 +17,15 @@ type FilesRead struct {
 	// Here describes the responding node's own files. It is set only if they differ from the active ones.
 	Here   *OwnFiles `json:"here,omitempty"`
 	Digest string    `json:"digest,omitempty"`
-	// Changes and Others are set when switching back from a pushed configuration. Changes lists how the leader's files
-	// differ from the pushed ones.
+	// Changes lists how the leader's files differ from the pushed ones. Both Changes and Others are set when switching
+	// back from a pushed configuration.
 	Changes *ConfigChanges `json:"changes,omitempty"`
 	// Others names the nodes whose files differ from the leader's.
 	Others []string `json:"others,omitempty"`
 }
 
-// OwnFiles describes a node's configuration files that are not active, and what activating them would change.
+// OwnFiles describes a node's own configuration files when they differ from the active configuration, and lists what
+// activating them would change.
 type OwnFiles struct {
 	Node string `json:"node"`
 	// Valid reports whether the files have no errors. If they have errors, the changes are unknown.
@@ -45,8 +46,8 @@ type Revision struct {
 	Revision uint64 `json:"revision"`
 	// Since is when the revision became active.
 	Since Time `json:"since"`
-	// Node is the node whose files the revision came from. If Pushed is set, it is the name of the user who pushed
-	// them.
+	// Node names the node whose files the revision came from. For a pushed revision, it names the user who pushed the
+	// files instead.
 	Node   string `json:"node"`
 	Pushed bool   `json:"pushed,omitempty"`
 	Digest string `json:"digest"` // digest of the configuration files
@@ -55,7 +56,8 @@ type Revision struct {
 	Added   int `json:"added"`
 	Changed int `json:"changed"`
 	Removed int `json:"removed"`
-	// By is the user who activated the node's files. It is empty if they became active just because they changed.
+	// By is the user who activated the node's files. It is empty if the files were activated automatically after a
+	// change.
 	By string `json:"by,omitempty"`
 }
 
@@ -78,7 +80,7 @@ func (c *ConfigChanges) Empty() bool {
 	return len(c.Added)+len(c.Changed)+len(c.Removed) == 0 && !c.Settings && !c.Maintenance
 }
 
-// maxJobsNamed is the maximum number of added, changed or removed jobs that [ConfigChanges.String] names.
+// maxJobsNamed limits how many job names [ConfigChanges.String] lists for each kind of change.
 const maxJobsNamed = 5
 
 // String returns a summary for users, such as "add a, b; change c, saltpeter_config; remove d".
@@ -162,8 +164,8 @@ type ConfigPushed struct {
 	// InForce reports whether the pushed files are active now.
 	InForce bool `json:"in_force"`
 	Valid   bool `json:"valid"` // true if the files have no errors
-	// Revision is the active revision. If the files were not activated, it is the revision that they were compared
-	// with.
+	// Revision is the active revision. If the pushed files were not activated, this is the revision that the files were
+	// compared with.
 	Revision uint64              `json:"revision"`
 	Jobs     int                 `json:"jobs"` // number of jobs in the files
 	Problems []saltpeter.Problem `json:"problems"`

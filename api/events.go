@@ -2,8 +2,8 @@ package api
 
 // Event is the JSON form of an event in the change feed. Fields that don't apply to its type are omitted.
 type Event struct {
-	// ID consists of the cluster's epoch and the event's number in that epoch. Send it as Last-Event-ID to resume the
-	// stream.
+	// ID consists of the cluster's epoch, which changes when a backup is restored, and the event's number in that
+	// epoch. Send it as Last-Event-ID to resume the stream.
 	ID      string `json:"id"`
 	Type    string `json:"type"`
 	Time    Time   `json:"time"`
@@ -21,8 +21,8 @@ type Event struct {
 	// Again reports whether this is a confirmed result that replaces an assumed one.
 	Again bool   `json:"again,omitempty"`
 	Text  string `json:"text,omitempty"`
-	// Retry is set in a run-finished event if the run will be retried, and is the time of the retry. The retry then
-	// decides the final result.
+	// Retry is the time at which the run will be retried. It is set only in run-finished events. If there is a retry,
+	// its result is the final one.
 	Retry Time `json:"retry,omitempty"`
 	// Request is the ID of the API request that caused the event.
 	Request string `json:"request_id,omitempty"`

@@ -9,13 +9,13 @@ type RunCounts struct {
 	// HistoryFrom is when the history begins. If the filter names a job, it refers to that job's history. It is null if
 	// no runs are stored.
 	HistoryFrom Time `json:"history_from"`
-	// Shorter maps job names to the start of their history. It lists only jobs whose history begins after HistoryFrom,
-	// because they reached the limit on stored runs or skips.
+	// Shorter lists the jobs whose own history begins later than HistoryFrom, because they reached the limit on stored
+	// runs or skips. It maps each job's name to the start of its history.
 	Shorter map[string]Time `json:"shorter"`
 }
 
-// Trend reports when a job last succeeded and how its usual duration has changed. A duration is 0 if the history has no
-// successful run from that time.
+// Trend reports when a job last succeeded and how its usual duration has changed. The duration for a point in time is 0
+// if the history has no successful run from around then.
 type Trend struct {
 	// LastOK is the last successful run, however old it is. It is null if there is none.
 	LastOK *RunSummary `json:"last_ok"`
@@ -58,11 +58,11 @@ type JobFailures struct {
 	FailureCount
 }
 
-// FailureCount counts the runs that failed on a machine. This includes runs in which the machine was lost, unreachable,
-// not started or timed out.
+// FailureCount counts the runs that failed on a machine. A run also counts if it timed out or did not start there, or
+// if the machine was lost or unreachable.
 type FailureCount struct {
 	Failed int `json:"failed"`
-	// Alone is the number of failed runs that succeeded on at least 90% of their other machines.
+	// Alone is the number of runs that failed on this machine but succeeded on at least 90% of their other machines.
 	Alone   int    `json:"alone"`
 	LastRun string `json:"last_run"` // the most recent failed run
 	Last    Time   `json:"last"`     // when LastRun was claimed

@@ -84,8 +84,8 @@ type Job struct {
 	Active int `json:"active"`
 	// LastRun is the newest run, or null if the history has none.
 	LastRun *Run `json:"last_run"`
-	// LastEnd is the finished run that determines the job's status. While the job is failing, it is the newest failed
-	// run, unless the newest run was killed or had no machines. In that case it is that run.
+	// LastEnd is the finished run that determines the job's status. If the newest run was killed or had no machines,
+	// LastEnd is the newest run. Otherwise, while the job is failing, LastEnd is the newest failed run.
 	LastEnd *Run `json:"last_end"`
 	// FailsOn names up to 200 machines on which the job has failed and not succeeded since.
 	FailsOn []string `json:"fails_on,omitempty"`
@@ -126,8 +126,8 @@ type JobRetry struct {
 	Lost bool `json:"lost"`
 }
 
-// Skip is a series of consecutive scheduled starts that were skipped for the same reason. First and Last are their
-// first and last scheduled times.
+// Skip is a series of consecutive scheduled starts that were skipped for the same reason. It records the scheduled
+// times of the first and the last start.
 type Skip struct {
 	Reason string `json:"reason"`
 	First  Time   `json:"first"`
@@ -136,7 +136,7 @@ type Skip struct {
 	Detail string `json:"detail,omitempty"`
 }
 
-// HasText reports whether name contains text, or matches text as a wildcard pattern.
+// HasText reports whether a name matches a search text. The text may be a substring of the name or a wildcard pattern.
 func HasText(name, text string) bool {
 	return strings.Contains(name, text) || (saltpeter.IsPattern(text) && saltpeter.MatchPattern(text, name))
 }

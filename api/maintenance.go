@@ -1,6 +1,7 @@
 package api
 
-// Window is a maintenance window or a job's pause. Nothing that it covers starts while it is active.
+// Window is a maintenance window or a job's pause. While it is active, it blocks starts for the jobs or machines that
+// it covers.
 type Window struct {
 	// Scope is "all", "group", "job" or "machine".
 	Scope string `json:"scope"`
@@ -20,7 +21,8 @@ type Window struct {
 	Planned bool `json:"planned,omitempty"`
 }
 
-// Maintenance is the response to setting a maintenance window. The embedded Window is the first of Windows.
+// Maintenance is the response to setting one or more maintenance windows. The embedded Window repeats the first entry
+// of the list.
 type Maintenance struct {
 	Window
 	Windows []Window `json:"windows"` // one window for each name in the request

@@ -16,7 +16,7 @@ type Notifications struct {
 	Heartbeats []Heartbeat `json:"heartbeats,omitempty"`
 }
 
-// Heartbeat reports that the calls to a job's heartbeat_url, which are made after each success, are failing.
+// Heartbeat reports that the calls to a job's heartbeat_url are failing. The URL is called after each successful run.
 type Heartbeat struct {
 	Job     string `json:"job"`
 	Problem string `json:"problem"`
@@ -42,8 +42,8 @@ type Channel struct {
 	Refused uint64 `json:"refused"`
 	// Refusal is the reason why the last abandoned notification was not delivered.
 	Refusal string `json:"refusal,omitempty"`
-	// RefusedAt is when a notification was last abandoned. It is null if that happened before all nodes supported this
-	// field.
+	// RefusedAt is when a notification was last abandoned. It is null if, at that time, some nodes were too old to
+	// record this field.
 	RefusedAt Time `json:"refused_at"`
 	// Dropped is the number of events that were deleted because of feed_total before the channel read them.
 	Dropped uint64 `json:"dropped"`

@@ -36,33 +36,34 @@ type Stretch struct {
 	Remark string
 }
 
-// Stretches splits a chunk of output at its gaps, so that the text before and after a gap is not read as one line. The
-// chunk begins at byte offset from. A gap at the very end of the chunk belongs to the next chunk, unless last is true.
-func Stretches(text []byte, from int64, gaps []saltpeter.Gap, last bool) (parts []Stretch) {
+// Stretches splits a chunk of output at its gaps, so that the text before and after a gap is not read as one line.
+// chunkOffset is the chunk's byte offset in the whole output. A gap at the very end of the chunk is included only if
+// isLastChunk is true, because it otherwise belongs to the next chunk.
+func Stretches(text []byte, chunkOffset int64, gaps []saltpeter.Gap, isLastChunk bool) (parts []Stretch) {
 	for _, gap := range gaps {
-		n := gap.Offset - from
+		n := gap.Offset - chunkOffset
 		inside := n >= 0 && n < int64(len(text))
-		atEndOfOutput := last && n == int64(len(text))
+		atEndOfOutput := isLastChunk && n == int64(len(text))
 		if inside || atEndOfOutput {
 			parts = append(parts, Stretch{text[:n:n], gap.Bytes, gap.Placeholder()})
 			text = text[n:]
-			from = gap.Offset
+			chunkOffset = gap.Offset
 		}
 	}
 	return append(parts, Stretch{Text: text})
 }
 
-// Marked returns a chunk of output with a line inserted at each gap that reports the missing bytes. The parameters are
-// the same as for [Stretches].
-func Marked(text []byte, from int64, gaps []saltpeter.Gap, last bool) []byte {
+// Marked returns a chunk of output with a marker line inserted at each gap. The marker says how many bytes are missing.
+// The parameters are the same as for [Stretches].
+func Marked(text []byte, chunkOffset int64, gaps []saltpeter.Gap, isLastChunk bool) []byte {
 	var out []byte
-	for _, part := range Stretches(text, from, gaps, last) {
+	for _, part := range Stretches(text, chunkOffset, gaps, isLastChunk) {
 		out = append(out, part.Text...)
 		if part.LeftOut == 0 {
 			continue
 		}
 		endsMidLine := len(out) > 0 && !bytes.HasSuffix(out, []byte("\n"))
-		followsEarlierChunk := len(out) == 0 && from > 0
+		followsEarlierChunk := len(out) == 0 && chunkOffset > 0
 		if endsMidLine || followsEarlierChunk {
 			out = append(out, '\n')
 		}

@@ -9,7 +9,7 @@ type Plan struct {
 	// Blocked is the number of jobs that are due, but whose starts are all skipped because of a maintenance window or
 	// pause.
 	Blocked int `json:"blocked"`
-	// Hours divides the period into hours, counted from From. Hours that are already over are omitted.
+	// Hours divides the period into hours, counted from its start. Hours that are already over are omitted.
 	Hours []PlanHour `json:"hours"`
 	// Frequent lists up to 200 jobs that start too often to be listed in Hours. FrequentCount is their total number.
 	Frequent      []FrequentJob `json:"frequent"`

@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// httpErrors maps each error code to its HTTP representation. It is the only such mapping.
-var httpErrors = map[saltpeter.ErrorCode]struct {
+// httpErrorsByCode maps each error code to its HTTP representation. It is the only such mapping.
+var httpErrorsByCode = map[saltpeter.ErrorCode]struct {
 	status    int
 	title     string
 	retryable bool // the same request may succeed a moment later, on this node or another
@@ -69,9 +69,9 @@ func NewProblem(err error) Problem {
 				WithHint("search the node's log for the request id")
 		}
 	}
-	httpErr, ok := httpErrors[apiErr.Code]
+	httpErr, ok := httpErrorsByCode[apiErr.Code]
 	if !ok {
-		httpErr = httpErrors[saltpeter.CodeInternal]
+		httpErr = httpErrorsByCode[saltpeter.CodeInternal]
 	}
 	p := Problem{
 		Type:      "urn:saltpeter:error:" + string(apiErr.Code),
@@ -104,9 +104,9 @@ func (p Problem) Err() *saltpeter.Error {
 	return e
 }
 
-// LookFirst is the hint for a change whose outcome is unknown.
+// LookFirst is the error hint for a write request that may or may not have taken effect.
 const LookFirst = "the request may have taken effect: check before you retry"
 
-// Retryable reports whether a request that failed with code may succeed a moment later. After CodeTimeout, the request
-// may already have taken effect.
-func Retryable(code saltpeter.ErrorCode) bool { return httpErrors[code].retryable }
+// Retryable reports whether a request that failed with the given error code may succeed a moment later. A request that
+// failed with CodeTimeout may already have taken effect.
+func Retryable(code saltpeter.ErrorCode) bool { return httpErrorsByCode[code].retryable }

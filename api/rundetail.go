@@ -21,8 +21,8 @@ type RunDetail struct {
 	KillGrace int64 `json:"kill_grace_ms"`
 	// OutputLimit is the maximum stored output for each machine, in bytes.
 	OutputLimit int64 `json:"output_limit"`
-	// Attempts lists the first run and its retries, oldest first, and Together is their combined result. Both are
-	// omitted if there was no retry.
+	// Attempts lists the first run and its retries, oldest first. The Together field holds their combined result. Both
+	// fields are omitted if there was no retry.
 	Attempts []RunSummary `json:"attempts,omitempty"`
 	Together *Together    `json:"together,omitempty"`
 	// Unread is the number of machines whose output was not read, because that would have taken too long. Repeat the
@@ -46,8 +46,8 @@ type MachineGroup struct {
 	Presumed bool     `json:"presumed"`
 	Count    int      `json:"count"`
 	Machines []string `json:"machines"` // names of the first 200 machines
-	// Same reports whether the output of all the machines ends with the same text, apart from their own names. Unless
-	// the machines succeeded, numbers, IDs and times are ignored too.
+	// Same reports whether the output of all the machines ends with the same text. The comparison ignores each
+	// machine's own name. For machines that did not succeed, it also ignores numbers, IDs and times.
 	Same bool `json:"same"`
 	// Line is the last line of the first machine's output, or else the reason why the run ended there.
 	Line string `json:"line"`

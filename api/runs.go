@@ -40,8 +40,8 @@ type Run struct {
 	// Counts maps each state to the number of machines in it. It also has the keys "total", "counted" (finished
 	// machines that decide the result) and "ignored" (unreachable machines that don't).
 	Counts map[string]int `json:"counts"`
-	// Text explains why the run ended without machines, or how its result was decided if not all machines had to
-	// succeed.
+	// Text explains why the run ended without machines. For a job that needs only some machines to succeed, it explains
+	// how the result was decided.
 	Text     string `json:"text,omitempty"`
 	KilledBy string `json:"killed_by,omitempty"`
 	Killed   Time   `json:"killed"`
@@ -50,8 +50,8 @@ type Run struct {
 	// Digest identifies the version of the job definition that the run executes.
 	Digest string `json:"digest"`
 	Term   uint64 `json:"term"`
-	// OutputDropped reports whether the run's output is no longer stored. It was deleted to free space, unless
-	// OutputNotRestored is set.
+	// OutputDropped reports whether the run's output is no longer stored. The output was either deleted to free space
+	// or, if OutputNotRestored is true, missing from a backup.
 	OutputDropped bool `json:"output_dropped,omitempty"`
 	// OutputNotRestored reports whether the run was restored from a backup that lacked its output.
 	OutputNotRestored bool `json:"output_not_restored,omitempty"`
@@ -59,7 +59,8 @@ type Run struct {
 	Machine *Machine `json:"machine,omitempty"`
 }
 
-// Attempt links a run into the chain of a first run and its retries. The last attempt decides the result.
+// Attempt describes a run's place in a retry chain, which consists of a first run and its retries. The last attempt
+// decides the result.
 type Attempt struct {
 	Number int    `json:"number"` // 0 for the first run, 1 for the first retry, and so on
 	First  string `json:"first"`  // ID of the first run in the chain

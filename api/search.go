@@ -27,7 +27,8 @@ type SearchEnd struct {
 	Complete bool `json:"complete"`
 	// NextCursor continues the search with older runs. It is empty if there are none.
 	NextCursor string `json:"next_cursor"`
-	// Reached is when the newest run that was not searched was claimed. It is null if no runs remain.
+	// Reached is how far back the search got: the creation time of the newest unsearched run. It is null if no runs
+	// remain.
 	Reached Time `json:"reached"`
 	// Unreadable is the number of damaged output files on the responding node.
 	Unreadable int `json:"unreadable"`

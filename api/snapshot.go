@@ -26,15 +26,15 @@ type Restored struct {
 	Unfinished int             `json:"unfinished"` // number of runs in progress before the restore
 	// Index is the log index at which the restored state became active. It is 0 for a dry run.
 	Index uint64 `json:"index"`
-	Epoch uint64 `json:"epoch"` // the cluster's current epoch
+	Epoch uint64 `json:"epoch"` // the cluster's current epoch; a restore starts a new one
 	// Ended is the number of machines that were unfinished in the backup, and that the restore therefore ended.
 	Ended int `json:"ended"`
 	// LeftOut is the number of bytes of output that neither the backup nor the cluster has.
 	LeftOut uint64 `json:"left_out"`
 	Members int    `json:"members"`
 	Reached int    `json:"reached"` // number of members that have applied the restore so far
-	// Deletes estimates how much of the backup's history will be deleted, once history_delay has passed, by the limits
-	// that are active after the restore.
+	// Deletes estimates how much of the backup's history exceeds the limits that are active after the restore. That
+	// history is deleted once history_delay has passed.
 	Deletes Deletion `json:"deletes,omitzero"`
 	// Pushed reports whether the backup's configuration was pushed. If so, it stays active instead of the nodes' files.
 	Pushed bool `json:"pushed,omitempty"`

@@ -73,8 +73,8 @@ type NodeInfo struct {
 	// Role is "leader", "follower" or "candidate".
 	Role    string `json:"role"`
 	Started Time   `json:"started"`
-	// Applied and Commit are the indexes of the last log entry that the node has applied, and that it knows to be
-	// committed.
+	// Applied is the index of the last log entry that the node has applied. Commit is the index of the last entry that
+	// the node knows to be committed.
 	Applied uint64 `json:"applied"`
 	Commit  uint64 `json:"commit"`
 }
@@ -110,8 +110,8 @@ type SaltMaster struct {
 	Silent bool `json:"silent,omitempty"`
 	// Waiting is the number of the leader's calls, including launches, that are queued because of the master's limits.
 	Waiting int `json:"waiting"`
-	// InFlight is the number of the leader's calls that are in progress. If the leader does not report Waiting and
-	// InFlight, they count the responding node's own calls.
+	// InFlight is the number of the leader's calls that are in progress. If the leader reports no counts, both InFlight
+	// and Waiting refer to the responding node's own calls.
 	InFlight int `json:"in_flight"`
 }
 
@@ -145,7 +145,7 @@ type RunsInfo struct {
 	DroppedEarly uint64 `json:"dropped_early"`
 }
 
-// FeedInfo describes the change feed, from which job logs are written.
+// FeedInfo describes the change feed, which is the sequence of events that job logs are written from.
 type FeedInfo struct {
 	First   uint64 `json:"first"`   // number of the oldest stored event
 	Next    uint64 `json:"next"`    // number that the next event will get

@@ -13,7 +13,8 @@ type Timeline struct {
 	// Events lists up to 200 groups of failed runs or skipped starts, newest first.
 	Events []TimelineEvent `json:"events"`
 
-	// Later is the number of jobs in Quiet that will still start during the period.
+	// Later is the number of jobs that have not started yet but will start during the period. The Quiet count includes
+	// them.
 	Later int `json:"later"`
 	// Troubled is the number of jobs with a failed run or a skipped start, including those without a lane.
 	Troubled int `json:"troubled"`
@@ -36,7 +37,7 @@ type Lane struct {
 	Off     []Span `json:"off"` // maintenance windows and pauses
 }
 
-// Span is a time range in a [Lane]. It represents N runs, starts or windows, which are merged if they are too close
+// Span is a time range in a [Lane]. It represents one run, start or maintenance window, or several that are too close
 // together to be drawn separately.
 type Span struct {
 	From Time `json:"from"`
@@ -44,7 +45,7 @@ type Span struct {
 	N    int  `json:"n"`
 }
 
-// TimelineEvent is a group of N similar failed runs or skipped starts.
+// TimelineEvent is a group of similar failed runs, or of similar skipped starts.
 type TimelineEvent struct {
 	// State is the failure state of the runs, or the reason why the starts were skipped.
 	State    string   `json:"state"`

@@ -6,8 +6,8 @@ type Triage struct {
 	// Problems groups the new failures by common cause, largest group first. It covers at most 300 jobs.
 	Problems []Trouble `json:"problems"`
 	NewJobs  int       `json:"new_jobs"` // number of jobs with a new failure
-	// Old lists up to 100 jobs: first those that were already failing before Since, then those whose failure is marked
-	// as known. OldJobs is their total number.
+	// Old lists up to 100 jobs: first those whose failure is not new, then those whose failure is marked as known.
+	// OldJobs is their total number.
 	Old     []FailingJob `json:"old"`
 	OldJobs int          `json:"old_jobs"`
 	// Known is the number of jobs in OldJobs whose failure a user marked as known.
@@ -45,7 +45,7 @@ type FailingJob struct {
 	Read int `json:"read"`
 }
 
-// MachineLine is a failure message that Count machines of one run have in common.
+// MachineLine is a failure message, together with the number of machines that reported it in one run.
 type MachineLine struct {
 	// Line is the message as Machine printed it. It is empty if the machines printed nothing.
 	Line    string `json:"line"`

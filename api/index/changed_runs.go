@@ -23,15 +23,15 @@ func NewChangeTracker() *ChangeTracker {
 	return t
 }
 
-// Record records the runs that one entry changed. If all is set, any run may have changed. It must be called for every
-// entry, in order, after the entry is applied. Its cost is proportional to len(runs).
-func (t *ChangeTracker) Record(index uint64, runs []uint64, all bool) {
+// Record notes which runs one log entry changed. If allChanged is true, any run may have changed. Record must be called
+// for every entry, in order, after the entry is applied. Its cost is proportional to len(runs).
+func (t *ChangeTracker) Record(index uint64, runs []uint64, allChanged bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, num := range runs {
 		t.runs[num] = struct{}{}
 	}
-	t.all = t.all || all || len(t.runs) > maxChangedRuns
+	t.all = t.all || allChanged || len(t.runs) > maxChangedRuns
 	if t.all {
 		clear(t.runs)
 	}
@@ -44,7 +44,8 @@ func (t *ChangeTracker) Record(index uint64, runs []uint64, all bool) {
 	}
 }
 
-// Advance is like Record for an entry that changed nothing, such as the barrier of a read.
+// Advance is like Record, but for a log entry that changed nothing, such as the barrier that a consistent read waits
+// for.
 func (t *ChangeTracker) Advance(index uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -63,8 +64,8 @@ func (t *ChangeTracker) LastChange() (index uint64, next <-chan struct{}) {
 	return t.lastChange, t.changed
 }
 
-// takeChanges returns and clears the changes since the last call. It first waits until the entry with the given index
-// is recorded, because a view can be visible shortly before that happens.
+// takeChanges returns and clears the changes since the last call. It first waits until the log entry with the given
+// index is recorded, because readers can see an entry's effect shortly before the tracker does.
 func (t *ChangeTracker) takeChanges(index uint64) (runs map[uint64]struct{}, all bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -41,7 +41,7 @@ type Result struct {
 func (x *Index) Fleet(ctx context.Context, index uint64, yield func(*Machine)) error {
 	x.fleetMu.Lock()
 	defer x.fleetMu.Unlock()
-	if err := x.syncFleet(ctx, index); err != nil {
+	if err := x.updateMachineSummaries(ctx, index); err != nil {
 		return err
 	}
 	for _, m := range x.fleet {
@@ -54,17 +54,17 @@ func (x *Index) Fleet(ctx context.Context, index uint64, yield func(*Machine)) e
 func (x *Index) Machine(ctx context.Context, name string, index uint64, yield func(*Machine)) error {
 	x.fleetMu.Lock()
 	defer x.fleetMu.Unlock()
-	err := x.syncFleet(ctx, index)
+	err := x.updateMachineSummaries(ctx, index)
 	if m := x.fleet[name]; m != nil && err == nil {
 		yield(m)
 	}
 	return err
 }
 
-// syncFleet updates the machine summaries. x.fleetMu must be held.
-func (x *Index) syncFleet(ctx context.Context, index uint64) error {
+// updateMachineSummaries applies the recorded changes to the summaries of all machines. x.fleetMu must be held.
+func (x *Index) updateMachineSummaries(ctx context.Context, index uint64) error {
 	x.mu.Lock()
-	view, err := x.sync(ctx, index)
+	view, err := x.discardOutdated(ctx, index)
 	changes := x.fleetChanges
 	if err == nil {
 		x.fleetChanges = changeSet{}
@@ -92,8 +92,8 @@ func (x *Index) syncFleet(ctx context.Context, index uint64) error {
 	return nil
 }
 
-// loadOlderRuns adds the next step of the history to the fleet, newest run first. It unpacks only the results that a
-// machine's summary needs. x.fleetMu must be held.
+// loadOlderRuns adds the next batch of older runs to the machine summaries, newest run first. It unpacks only the
+// results that a machine's summary needs. x.fleetMu must be held.
 func (x *Index) loadOlderRuns(view View) {
 	before := x.unloadedBelow
 	work := 0
@@ -134,8 +134,9 @@ func (m *Machine) needsOlderResult(state saltpeter.TargetState) bool {
 	return m.Heard == 0 && state == saltpeter.OK
 }
 
-// loadNextStep loads one more step of the history, and reports whether any history remains.
-func (x *Index) loadNextStep(ctx context.Context) bool {
+// loadNextHistoryBatch loads one more batch of older runs into the machine summaries, and reports whether any runs
+// remain.
+func (x *Index) loadNextHistoryBatch(ctx context.Context) bool {
 	x.fleetMu.Lock()
 	defer x.fleetMu.Unlock()
 	if x.unloadedBelow == 0 {
@@ -167,8 +168,8 @@ func (m *Machine) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
 		At:     t.EndedMillis,
 		State:  t.State,
 	}
-	m.Results = updateRecent(m.Results, res, true)
-	m.Failed = updateRecent(m.Failed, res, IsFailure(t.State))
+	m.Results = updateRecentResults(m.Results, res, true)
+	m.Failed = updateRecentResults(m.Failed, res, IsFailure(t.State))
 	if seen := lastSeenMillis(t); seen >= m.Heard && seen != 0 {
 		m.Heard = seen
 		m.Version = cmp.Or(t.WrapperVersion, m.Version)
@@ -194,9 +195,9 @@ func lastSeenMillis(t *saltpeter.Target) int64 {
 	return at
 }
 
-// updateRecent inserts or replaces res in a list of recent results that is sorted by run. If include is false, it
-// removes that run's result instead. The list holds at most maxRecent results.
-func updateRecent(list []Result, res Result, include bool) []Result {
+// updateRecentResults inserts or replaces res in a list of recent results that is sorted by run. If include is false,
+// it removes that run's result instead. The list holds at most maxRecent results.
+func updateRecentResults(list []Result, res Result, include bool) []Result {
 	i, found := slices.BinarySearchFunc(list, res.Run, func(r Result, num uint64) int {
 		return cmp.Compare(r.Run, num)
 	})

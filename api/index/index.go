@@ -35,7 +35,7 @@ type Index struct {
 	mu           sync.Mutex // guards the following fields; held while summaries are built
 	jobs         map[string]*Job
 	minutes      minuteCounter
-	lastIndex    uint64    // index of the view at the last sync; used only without a tracker
+	lastIndex    uint64    // index of the view at the last discardOutdated; used only without a tracker
 	fleetChanges changeSet // changes that are not yet applied to fleet
 
 	fleetMu       sync.Mutex // guards the following fields; must be locked before mu
@@ -43,7 +43,7 @@ type Index struct {
 	unloadedBelow uint64 // runs below this number are not in fleet yet; 0 if all are loaded
 }
 
-// changeSet is a set of changed runs. If all is set, everything counts as changed.
+// changeSet is a set of changed runs. It can also represent that every run has changed.
 type changeSet struct {
 	runs map[uint64]struct{}
 	all  bool
@@ -55,9 +55,9 @@ func New(tracker *ChangeTracker, readView func(context.Context) (View, error)) *
 	return &Index{tracker: tracker, readView: readView, jobs: map[string]*Job{}, fleetChanges: changeSet{all: true}}
 }
 
-// sync discards outdated summaries and returns the view from which to rebuild them. The view includes at least the
-// entry with the given index. x.mu must be held.
-func (x *Index) sync(ctx context.Context, index uint64) (View, error) {
+// discardOutdated discards outdated summaries and returns the view from which to rebuild them. The view includes at
+// least the log entry with the given index. x.mu must be held.
+func (x *Index) discardOutdated(ctx context.Context, index uint64) (View, error) {
 	if x.tracker == nil {
 		view, err := x.readView(ctx)
 		if err == nil && view.Index() != x.lastIndex {
@@ -130,7 +130,7 @@ type RecentRun struct {
 // MaxInARow is the limit at which Job.InARow stops counting.
 const MaxInARow = 100
 
-// Job returns the summary of a job. It reflects at least the entry with the given index.
+// Job returns the summary of a job. The summary is at least as recent as the log entry with the given index.
 func (x *Index) Job(ctx context.Context, name string, index uint64) (*Job, error) {
 	jobs, err := x.Jobs(ctx, []string{name}, index)
 	if err != nil {
@@ -143,7 +143,7 @@ func (x *Index) Job(ctx context.Context, name string, index uint64) (*Job, error
 func (x *Index) Jobs(ctx context.Context, names []string, index uint64) ([]*Job, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	view, err := x.sync(ctx, index)
+	view, err := x.discardOutdated(ctx, index)
 	if err != nil {
 		return nil, err
 	}

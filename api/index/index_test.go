@@ -207,7 +207,7 @@ func TestFleetLoadsHistoryInSteps(t *testing.T) {
 	if err := x.Fleet(t.Context(), 0, func(*Machine) {}); err != nil || len(x.fleet) != 1 {
 		t.Fatalf("the first step finds %d machines (%v)", len(x.fleet), err)
 	}
-	if more, last := x.loadNextStep(t.Context()), x.loadNextStep(t.Context()); !more || last {
+	if more, last := x.loadNextHistoryBatch(t.Context()), x.loadNextHistoryBatch(t.Context()); !more || last {
 		t.Errorf("more is left after the second step: %t, after the third: %t", more, last)
 	}
 	if busy := x.fleet["busy"]; x.fleet["rare"] == nil || len(busy.Failed) != 1 || len(busy.Results) != maxRecent ||

@@ -35,19 +35,19 @@ type countedRun struct {
 	failed bool
 }
 
-// Minutes returns the run counts for each minute of the last hour, ending with the minute of now, which is in Unix
-// seconds. It counts only the groups for which includeGroup returns true.
+// Minutes returns the run counts for each minute of the last hour. The last element is the minute that contains
+// nowUnix, a time in seconds. Only the job groups accepted by includeGroup are counted.
 func (x *Index) Minutes(
-	ctx context.Context, now int64, index uint64, includeGroup func(group string) bool,
+	ctx context.Context, nowUnix int64, index uint64, includeGroup func(group string) bool,
 ) ([MinutesBack + 1]Minute, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	var out [MinutesBack + 1]Minute
-	view, err := x.sync(ctx, index)
+	view, err := x.discardOutdated(ctx, index)
 	if err != nil {
 		return out, err
 	}
-	firstMinute := now/60 - MinutesBack
+	firstMinute := nowUnix/60 - MinutesBack
 	x.minutes.advance(view, firstMinute)
 	for key, count := range x.minutes.counts {
 		if i := key.minute - firstMinute; i >= 0 && i <= MinutesBack && includeGroup(key.group) {

@@ -22,7 +22,7 @@ func (x *Index) RefreshLoop(ctx context.Context) error {
 		select {
 		case <-nextStep:
 			nextStep = nil
-			if x.loadNextStep(ctx) {
+			if x.loadNextHistoryBatch(ctx) {
 				nextStep = time.After(loadStepDelay)
 			}
 			continue

@@ -14,8 +14,9 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// confirmTimeout limits how long a request waits for the leader when it confirms a token or reads back a write.
-const confirmTimeout = 2 * time.Second
+// leaderConfirmTimeout limits how long a request waits for the leader, either to confirm a token or to read back a
+// write.
+const leaderConfirmTimeout = 2 * time.Second
 
 // Need identifies the permission that a route or page requires.
 type Need int
@@ -130,7 +131,7 @@ func (c *call) checkAccess(need Need) error {
 			return rateLimitError(wait, "%s makes more than %d changes a second", c.caller.name, writeRate)
 		}
 	}
-	return c.confirmToken(perm)
+	return c.confirmTokenWithLeader(perm)
 }
 
 // authenticate identifies the caller by its socket credentials, bearer token or cookie.
@@ -146,7 +147,7 @@ func (c *call) authenticate(view summary.View) (principal, error) {
 			return caller, nil
 		}
 	}
-	hash, present, err := c.credentials()
+	hash, present, err := c.requestTokenHash()
 	if view.Settings().Auth == "none" { // the token only supplies the caller's name
 		caller.role = saltpeter.RoleAdmin
 		caller.authMethod = "auth: none"
@@ -158,7 +159,7 @@ func (c *call) authenticate(view summary.View) (principal, error) {
 	if !present {
 		return caller, err
 	}
-	token, err := c.lookupToken(view, hash, caller.limitKey, err)
+	token, err := c.lookupValidToken(view, hash, caller.limitKey, err)
 	// A browser whose session has ended may still read anonymously.
 	if err != nil && c.fromCookie && view.Settings().APIRead == "open" {
 		return caller, nil
@@ -185,12 +186,12 @@ func (c *call) authenticate(view summary.View) (principal, error) {
 	}, nil
 }
 
-// lookupToken returns the token with the given hash, or an error if it is not valid. If parseErr is not nil, it returns
-// parseErr.
+// lookupValidToken returns the token with the given hash, or an error if the token is unknown, revoked or expired. If
+// the credentials could not be parsed, it just returns parseErr.
 //
-// A token that this node doesn't know may be new, so lookupToken checks with the leader. It skips that check for
+// A token that this node doesn't know may be new, so it is also looked up with the leader. That step is skipped for
 // callers that have failed too often, because they are guessing.
-func (c *call) lookupToken(
+func (c *call) lookupValidToken(
 	view summary.View, hash saltpeter.Digest, limitKey string, parseErr error,
 ) (saltpeter.Token, error) {
 	if parseErr != nil {
@@ -221,21 +222,21 @@ func (c *call) checkTokenValid(token *saltpeter.Token) error {
 	switch {
 	case token.RevokedMillis != 0:
 		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "token %s was revoked at %s",
-			token.Name, formatMillis(token.RevokedMillis)).WithHint("%s", c.tokenHint())
+			token.Name, formatUnixMillis(token.RevokedMillis)).WithHint("%s", c.tokenHint())
 	case !token.ValidAt(c.srv.cfg.Now().UnixMilli()):
 		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "token %s expired at %s",
-			token.Name, formatMillis(token.ExpiresMillis)).WithHint("%s", c.tokenHint())
+			token.Name, formatUnixMillis(token.ExpiresMillis)).WithHint("%s", c.tokenHint())
 	default:
 		return nil
 	}
 }
 
-func formatMillis(millis int64) string { return api.Time(millis).Time().Format(time.RFC3339) }
+func formatUnixMillis(millis int64) string { return api.Time(millis).Time().Format(time.RFC3339) }
 
-// readAfterBarrier reads the replicated state after a barrier and caches the view for the next strong read. It waits at
-// most confirmTimeout.
+// readAfterBarrier waits until this node has applied all acknowledged writes (a barrier), and then reads the replicated
+// state. It waits at most leaderConfirmTimeout. The request's next strongly consistent read reuses the view.
 func (c *call) readAfterBarrier() (summary.View, error) {
-	ctx, cancel := context.WithTimeout(c.r.Context(), confirmTimeout)
+	ctx, cancel := context.WithTimeout(c.r.Context(), leaderConfirmTimeout)
 	defer cancel()
 	view, err := c.srv.cfg.Node.Read(ctx, false)
 	if err == nil {
@@ -244,10 +245,10 @@ func (c *call) readAfterBarrier() (summary.View, error) {
 	return view, err
 }
 
-// confirmToken checks with the leader that the caller's token was not revoked on another node. A write fails if the
-// leader does not respond. A read proceeds, so that a node that is cut off still serves its state to the tokens it
-// knows.
-func (c *call) confirmToken(perm permission) error {
+// confirmTokenWithLeader checks that the caller's token was not revoked on another node. If the leader does not
+// respond, write requests fail but read requests proceed. This lets an isolated node keep serving its state to callers
+// whose tokens it knows.
+func (c *call) confirmTokenWithLeader(perm permission) error {
 	if !c.caller.hasToken {
 		return nil
 	}
@@ -286,8 +287,8 @@ func (c *call) recheckToken(view summary.View) error {
 	return c.checkTokenValid(&token)
 }
 
-// tokenInvalidated reports whether a stream must end because its token is no longer valid.
-func (c *call) tokenInvalidated() bool {
+// isTokenInvalidated reports whether the request's token is no longer valid, so that its stream must end.
+func (c *call) isTokenInvalidated() bool {
 	view, err := c.srv.cfg.Node.Read(c.r.Context(), true)
 	return err == nil && c.recheckToken(view) != nil
 }
@@ -315,15 +316,15 @@ func (c *call) accessDeniedError(view summary.View, perm permission) error {
 		WithHint("%s", c.tokenHint())
 }
 
-// notMemberError is the error for unauthenticated callers while this node is not a working cluster member. It explains
-// how to find the reason, but does not reveal it.
+// notMemberError returns the error that unauthenticated callers get while this node is not a working cluster member.
+// The error does not reveal why the node is in that state, only how to find out.
 func (c *call) notMemberError() error {
 	return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node is not part of a cluster").
 		WithHint("as root or a member of the group saltpeter, check the status or create a cluster:\n"+
-			"SPCTL_ADDR=%[1]s spctl status\nSPCTL_ADDR=%[1]s spctl cluster init", c.socketURL())
+			"SPCTL_ADDR=%[1]s spctl status\nSPCTL_ADDR=%[1]s spctl cluster init", c.adminSocketURL())
 }
 
-func (c *call) socketURL() string {
+func (c *call) adminSocketURL() string {
 	return "unix://" + cmp.Or(c.srv.cfg.Socket, "/run/saltpeter/admin.sock")
 }
 
@@ -331,7 +332,7 @@ func (c *call) socketURL() string {
 func (c *call) tokenHint() string {
 	return "send Authorization: Bearer sp_… (spctl: SPCTL_TOKEN, SPCTL_TOKEN_FILE or --token-file); " +
 		"to make a token, on a node as root or in the group saltpeter:\n" +
-		"SPCTL_ADDR=" + c.socketURL() + " spctl token create NAME --role " + c.minRole.String()
+		"SPCTL_ADDR=" + c.adminSocketURL() + " spctl token create NAME --role " + c.minRole.String()
 }
 
 // rateLimitError returns the error for a caller that must wait before it tries again.
@@ -340,11 +341,11 @@ func rateLimitError(wait time.Duration, format string, args ...any) error {
 	return &httpError{retryAfter: wait, err: e.WithHint("wait %s and try again", wait.Round(time.Second)+time.Second)}
 }
 
-// checkLoopbackHost protects against DNS rebinding. It rejects a request without a token that arrives over loopback and
-// names another host in its Host header. A web page whose domain was pointed at 127.0.0.1 could send such a request,
-// because the browser would treat the page and the API as one origin.
+// checkLoopbackHost protects against DNS rebinding. It rejects loopback requests that carry no token and whose Host
+// header names another host. A malicious web page could send such requests by pointing its domain at 127.0.0.1, because
+// the browser would then treat the page and the API as one origin.
 func (c *call) checkLoopbackHost() error {
-	if c.origin == OriginSocket || c.caller.hasToken || c.caller.role == 0 || !overLoopback(c.r) {
+	if c.origin == OriginSocket || c.caller.hasToken || c.caller.role == 0 || !arrivedOverLoopback(c.r) {
 		return nil
 	}
 	host := c.r.Host
@@ -364,7 +365,7 @@ func (c *call) checkLoopbackHost() error {
 			"a proxy on this host can connect to another address of the node")
 }
 
-func overLoopback(r *http.Request) bool {
+func arrivedOverLoopback(r *http.Request) bool {
 	addr, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	return ok && addr.IP.IsLoopback()
 }

@@ -17,22 +17,22 @@ func (c *call) parseActivityQuery() summary.ActivityQuery {
 		Group:  c.params["group"],
 		Tokens: c.caller.role >= permissions[needTokens].minRole,
 	}
-	limit, before := c.numericPageParams(cursorActivity, 63)
+	limit, before := c.parseNumericPagination(cursorActivity, 63)
 	query.Limit = limit
 	query.Before = api.Time(before)
 	for _, kind := range query.Kinds {
 		if !slices.Contains(api.ActionKinds(), kind) {
-			c.rejectParam(invalidParamError("kind", kind, "one of "+strings.Join(api.ActionKinds(), ", ")))
+			c.recordParamError(invalidParamError("kind", kind, "one of "+strings.Join(api.ActionKinds(), ", ")))
 		}
 		if kind == api.ActionToken && !query.Tokens {
-			c.rejectParam(saltpeter.Errorf(saltpeter.CodeForbidden, "listing tokens needs the role %s",
+			c.recordParamError(saltpeter.Errorf(saltpeter.CodeForbidden, "listing tokens needs the role %s",
 				permissions[needTokens].minRole))
 		}
 	}
 	return query
 }
 
-func (c *call) activityPage(summarizer *summary.Summarizer, query summary.ActivityQuery) (api.Activity, error) {
+func (c *call) buildActivityPage(summarizer *summary.Summarizer, query summary.ActivityQuery) (api.Activity, error) {
 	out, err := summarizer.Activity(c.r.Context(), query)
 	if out.Before != 0 {
 		out.NextCursor = encodeNumericCursor(cursorActivity, uint64(out.Before))
@@ -42,7 +42,7 @@ func (c *call) activityPage(summarizer *summary.Summarizer, query summary.Activi
 
 func (c *call) getActivity() error {
 	query := c.parseActivityQuery()
-	return c.respondOnce(func(view summary.View) (any, error) {
-		return c.activityPage(c.srv.summaries.At(view), query)
+	return c.respondFromView(func(view summary.View) (any, error) {
+		return c.buildActivityPage(c.srv.summaries.At(view), query)
 	})
 }

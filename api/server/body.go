@@ -27,8 +27,8 @@ const (
 	maxMachines          = 10_000 // machine names in one request
 )
 
-// decodeBody decodes the request body, which must be a JSON object or empty, into the struct that dst points to. If dst
-// is nil, no keys are allowed. The error lists all invalid fields at once.
+// decodeBody decodes the JSON request body into dst, a pointer to a struct. The body may be empty. If dst is nil, no
+// keys are allowed. The error lists all invalid fields at once.
 func (c *call) decodeBody(dst any) error { return c.decodeBodyWithLimit(dst, maxBodySize) }
 
 // decodeBodyWithLimit is like decodeBody, but accepts a body of up to limit bytes.
@@ -43,14 +43,15 @@ func (c *call) decodeBodyWithLimit(dst any, limit int64) error {
 	if len(bytes.TrimSpace(raw)) == 0 {
 		return nil
 	}
-	if err := checkContentType(c.r.Header.Get("Content-Type")); err != nil {
+	if err := requireJSONContentType(c.r.Header.Get("Content-Type")); err != nil {
 		return err
 	}
-	return decodeObject(raw, dst)
+	return decodeJSONObject(raw, dst)
 }
 
-// checkContentType accepts only JSON, because browsers don't send JSON to another origin without a preflight request.
-func checkContentType(contentType string) error {
+// requireJSONContentType returns an error unless the content type is JSON. This protects against cross-origin requests,
+// because browsers don't send JSON to another origin without a preflight request.
+func requireJSONContentType(contentType string) error {
 	mediaType, _, err := mime.ParseMediaType(contentType)
 	if err == nil && mediaType == "application/json" {
 		return nil
@@ -77,7 +78,7 @@ func fieldsByJSONKey(dst any) map[string]any {
 	return fields
 }
 
-func decodeObject(raw []byte, dst any) error {
+func decodeJSONObject(raw []byte, dst any) error {
 	var object map[string]json.RawMessage
 	if err := json.Unmarshal(raw, &object); err != nil {
 		return malformedJSONError(raw, err)
@@ -96,7 +97,7 @@ func decodeObject(raw []byte, dst any) error {
 		}
 		if err := json.Unmarshal(object[key], field); err != nil {
 			bodyErr.Problems = append(bodyErr.Problems, saltpeter.Problem{
-				Path: "/" + escapeJSONPointer(key), Message: describeTypeError(err),
+				Path: "/" + escapeJSONPointer(key), Message: describeJSONTypeError(err),
 			})
 		}
 		// Treat null as an empty list, so that it differs from an omitted key.
@@ -124,8 +125,8 @@ func malformedJSONError(raw []byte, err error) error {
 	return saltpeter.Errorf(saltpeter.CodeInvalid, "the body is not a JSON object")
 }
 
-// describeTypeError describes a JSON decoding error without naming Go types.
-func describeTypeError(err error) string {
+// describeJSONTypeError describes a JSON decoding error without naming Go types.
+func describeJSONTypeError(err error) string {
 	typeErr, ok := errors.AsType[*json.UnmarshalTypeError](err)
 	if !ok {
 		return err.Error()
@@ -143,24 +144,24 @@ func escapeJSONPointer(key string) string {
 	return strings.NewReplacer("~", "~0", "/", "~1").Replace(key)
 }
 
-// checkText returns an error if user-supplied text is longer than limit bytes, is not UTF-8, or contains control
+// checkTextField returns an error if user-supplied text is longer than limit bytes, is not UTF-8, or contains control
 // characters other than line feeds and tabs.
-func checkText(key, text string, limit int) error {
+func checkTextField(key, text string, limit int) error {
 	switch {
 	case len(text) > limit:
-		return fieldError(key, fmt.Sprintf("has %d bytes", len(text)), fmt.Sprintf("at most %d", limit))
+		return invalidFieldError(key, fmt.Sprintf("has %d bytes", len(text)), fmt.Sprintf("at most %d", limit))
 	case !utf8.ValidString(text):
-		return fieldError(key, "is not UTF-8", "")
+		return invalidFieldError(key, "is not UTF-8", "")
 	case strings.ContainsFunc(text, func(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\t' }):
-		return fieldError(key, "has a control character", "only line feeds and tabs are allowed")
+		return invalidFieldError(key, "has a control character", "only line feeds and tabs are allowed")
 	}
 	return nil
 }
 
-// checkMachines validates a list of machine names and returns it without duplicates.
-func checkMachines(names []string) ([]string, error) {
+// checkMachineNames validates a list of machine names and returns it without duplicates.
+func checkMachineNames(names []string) ([]string, error) {
 	if len(names) > maxMachines {
-		return nil, fieldError("machines", fmt.Sprintf("has %d names", len(names)),
+		return nil, invalidFieldError("machines", fmt.Sprintf("has %d names", len(names)),
 			fmt.Sprintf("at most %d", maxMachines))
 	}
 	seen := map[string]bool{}
@@ -168,9 +169,9 @@ func checkMachines(names []string) ([]string, error) {
 	for i, name := range names {
 		key := fmt.Sprintf("machines/%d", i)
 		if name == "" {
-			return nil, fieldError(key, "is empty", "give a machine name")
+			return nil, invalidFieldError(key, "is empty", "give a machine name")
 		}
-		if err := checkText(key, name, maxNameLen); err != nil {
+		if err := checkTextField(key, name, maxNameLen); err != nil {
 			return nil, err
 		}
 		if !seen[name] {
@@ -182,15 +183,16 @@ func checkMachines(names []string) ([]string, error) {
 }
 
 // checkMachineSelection validates the list of machines in a request body. An omitted list means all machines. An empty
-// list is rejected, because a client that searched for failed machines and found none does not mean the whole fleet.
+// list is rejected, so that a client whose search for failed machines found none can't select the whole fleet by
+// accident.
 func checkMachineSelection(names []string) ([]string, error) {
 	if names != nil && len(names) == 0 {
-		return nil, fieldError("machines", "is empty", "leave it out to mean all")
+		return nil, invalidFieldError("machines", "is empty", "leave it out to mean all")
 	}
-	return checkMachines(names)
+	return checkMachineNames(names)
 }
 
-func fieldError(key, message, hint string) error {
+func invalidFieldError(key, message, hint string) error {
 	e := saltpeter.Errorf(saltpeter.CodeInvalid, "%s %s", strings.ReplaceAll(key, "/", " "), message).
 		WithHint("%s", hint)
 	e.Problems = []saltpeter.Problem{{Path: "/" + key, Message: message, Hint: hint}}

@@ -27,16 +27,17 @@ type call struct {
 	minRole    saltpeter.Role // lowest role that has the permission
 	caller     principal
 	fromCookie bool // the token came from a cookie
-	// barrierView is the view that the token check read after a barrier, or nil. The first strong read reuses it.
+	// barrierView is the up-to-date view that was read to check the token, or nil. The request's first strongly
+	// consistent read reuses it.
 	barrierView summary.View
 }
 
-// handler serves one route. An error that it returns is sent to the client as an api.Problem.
-type handler func(*call) error
+// routeFunc serves one route. If it returns an error, the client gets the error as an api.Problem.
+type routeFunc func(*call) error
 
-// readView reads the replicated state with the consistency that the request specifies. It fails if a parameter parsed
-// so far was invalid.
-func (c *call) readView() (summary.View, error) {
+// readRequestedView reads the replicated state with the consistency that the request specifies. It fails if any query
+// parameter that was parsed earlier is invalid.
+func (c *call) readRequestedView() (summary.View, error) {
 	consistency := c.enumParam("consistency", "strong", "stale")
 	minIndex := c.parseMinIndex()
 	if c.paramErr != nil {
@@ -89,20 +90,20 @@ func (c *call) setLeaderHeaders() {
 	}
 }
 
-// readLocal reads this node's copy of the replicated state, without a barrier.
-func (c *call) readLocal() (summary.View, error) { return c.readState(c.r.Context(), true) }
+// readLocalState reads this node's copy of the replicated state, without waiting for the leader.
+func (c *call) readLocalState() (summary.View, error) { return c.readState(c.r.Context(), true) }
 
-// readAfterWrite reads the replicated state after a write, so that the index in the response covers the write. If no
-// leader responds, it returns this node's copy, which may lack the write, and omits the index header.
+// readAfterWrite reads the replicated state after a write, so that the response's index header covers the write. If no
+// leader responds, it omits that header and returns this node's local state, which may lack the write.
 func (c *call) readAfterWrite() (summary.View, error) {
-	ctx, cancel := context.WithTimeout(c.r.Context(), confirmTimeout)
+	ctx, cancel := context.WithTimeout(c.r.Context(), leaderConfirmTimeout)
 	defer cancel()
 	c.barrierView = nil // the cached view predates the write
 	view, err := c.readState(ctx, false)
 	if err == nil {
 		return view, nil
 	}
-	view, err = c.readLocal()
+	view, err = c.readLocalState()
 	c.w.Header().Del("X-Saltpeter-Index")
 	return view, err
 }
@@ -116,18 +117,18 @@ func (c *call) respond(status int, v any) error {
 	return err
 }
 
-// respondOnce reads the replicated state and responds with the result of build. Routes that support long polling use
-// watch instead.
-func (c *call) respondOnce(build func(summary.View) (any, error)) error {
-	view, err := c.readView()
+// respondFromView reads the replicated state, builds a response from it, and sends the response. Routes that support
+// long polling use respondWithLongPoll instead.
+func (c *call) respondFromView(build func(summary.View) (any, error)) error {
+	view, err := c.readRequestedView()
 	if err != nil {
 		return err
 	}
-	return c.respondOK(build(view))
+	return c.respondOrError(build(view))
 }
 
-// respondOK sends result with status 200. If err is not nil, it returns err instead.
-func (c *call) respondOK(result any, err error) error {
+// respondOrError sends result with status 200. If err is not nil, it sends nothing and returns err.
+func (c *call) respondOrError(result any, err error) error {
 	if err != nil {
 		return err
 	}
@@ -139,11 +140,11 @@ func (c *call) sendJSON(status int, body []byte) {
 	h.Set("Content-Type", "application/json")
 	h.Set("Content-Length", strconv.Itoa(len(body)))
 	c.w.WriteHeader(status)
-	c.write(body)
+	c.writeBody(body)
 }
 
-// write writes p to the response. A failure only means that the client has disconnected, so it is just logged.
-func (c *call) write(p []byte) {
+// writeBody writes p to the response body. A failure only means that the client has disconnected, so it is just logged.
+func (c *call) writeBody(p []byte) {
 	if _, err := c.w.Write(p); err != nil {
 		c.srv.cfg.Log.Debug("client is gone", "request", c.actor.Request, "err", err)
 	}

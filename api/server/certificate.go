@@ -37,16 +37,16 @@ func (c *certReloader) tlsConfig() *tls.Config {
 func (c *certReloader) getCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.refresh()
+	c.refreshActiveCert()
 	if c.active == nil {
 		return nil, c.loadErr
 	}
 	return c.active, nil
 }
 
-// refresh switches to the certificate on disk, unless only the active certificate is valid. The files may be half
-// written, or contain an expired certificate. c.mu must be held.
-func (c *certReloader) refresh() {
+// refreshActiveCert starts serving the certificate that is on disk. The files may be half written or hold an expired
+// certificate, so a valid certificate is never replaced by an invalid one. c.mu must be held.
+func (c *certReloader) refreshActiveCert() {
 	now := time.Now()
 	if now.Sub(c.lastCheck) > certCheckInterval {
 		c.lastCheck = now
@@ -93,7 +93,7 @@ func (c *certReloader) loadIfChanged(now time.Time) {
 func (c *certReloader) status() api.Certificate {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.refresh()
+	c.refreshActiveCert()
 	now := time.Now()
 	if c.active == nil {
 		return api.Certificate{Level: api.LevelFail, Problem: "no TLS connection works: " + c.loadErr.Error()}

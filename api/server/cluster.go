@@ -31,5 +31,5 @@ func (c *call) removeMember() error {
 	if c.paramErr != nil {
 		return c.paramErr
 	}
-	return c.respondOK(c.srv.cfg.Cluster.Remove(c.r.Context(), c.actor, c.r.PathValue("node"), force))
+	return c.respondOrError(c.srv.cfg.Cluster.Remove(c.r.Context(), c.actor, c.r.PathValue("node"), force))
 }

@@ -11,8 +11,8 @@ import (
 
 // listRevisions lists the revisions of the configuration, newest first.
 func (c *call) listRevisions() error {
-	limit, before := c.numericPageParams(cursorConfig, 64)
-	return c.watch(func(view summary.View) (any, error) {
+	limit, before := c.parseNumericPagination(cursorConfig, 64)
+	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		page := listPage[api.Revision]{Items: []api.Revision{}, Index: view.Index()}
 		for _, revision := range slices.Backward(view.History()) {
 			if before != 0 && revision.Number >= before {
@@ -33,8 +33,8 @@ func (c *call) reloadConfig(body api.ForceBody) error {
 	return c.respondReloaded(c.srv.cfg.Node.Reload(c.r.Context(), c.actor, body.Force))
 }
 
-// respondReloaded responds with the result of reloading the leader's files and with the active revision. If err is not
-// nil, it returns err instead.
+// respondReloaded sends the response to a configuration reload: the outcome of reading the leader's files, and the
+// active revision. If err is not nil, it sends nothing and returns err.
 func (c *call) respondReloaded(result api.FilesRead, err error) error {
 	if err != nil {
 		return err

@@ -8,12 +8,13 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// maxPushSize limits the request body of a configuration push, in bytes.
-const maxPushSize = 64 << 20
+// maxConfigPushSize limits the request body of a configuration push, in bytes.
+const maxConfigPushSize = 64 << 20
 
-// getConfigSource responds with the active configuration's source, and with whether each node's files match it.
+// getConfigSource responds with where the active configuration came from, and whether each node's own files match that
+// configuration.
 func (c *call) getConfigSource() error {
-	return c.watch(func(view summary.View) (any, error) {
+	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		rev := view.Revision()
 		out := api.ConfigSource{
 			Source:   cmp.Or(api.SourceOf(rev), api.SourceFiles),
@@ -39,7 +40,7 @@ func (c *call) getConfigSource() error {
 // again.
 func (c *call) pushConfig() error {
 	var body api.PushBody
-	if err := c.decodeBodyWithLimit(&body, maxPushSize); err != nil {
+	if err := c.decodeBodyWithLimit(&body, maxConfigPushSize); err != nil {
 		return err
 	}
 	push := api.ConfigPush{Files: body.Files, DryRun: body.DryRun}
@@ -47,15 +48,15 @@ func (c *call) pushConfig() error {
 	case body.From != nil:
 		push.From = *body.From
 	case !push.DryRun:
-		return fieldError("from", "is missing",
+		return invalidFieldError("from", "is missing",
 			"the revision that the files are based on; GET /api/v1/config shows the active one")
 	}
 	result, err := c.srv.cfg.Node.PushConfig(c.r.Context(), c.actor, push)
 	result.Problems = append([]saltpeter.Problem{}, result.Problems...)
-	return c.respondOK(result, err)
+	return c.respondOrError(result, err)
 }
 
-// useNodeFiles switches back to the nodes' own configuration files after a push.
-func (c *call) useNodeFiles(body api.BackBody) error {
+// revertToNodeFiles switches from a pushed configuration back to the nodes' own configuration files.
+func (c *call) revertToNodeFiles(body api.BackBody) error {
 	return c.respondReloaded(c.srv.cfg.Node.UseFiles(c.r.Context(), c.actor, body.From, body.DryRun))
 }

@@ -64,7 +64,7 @@ func (c *connLimiter) onConnState(conn net.Conn, state http.ConnState) {
 		c.idleQueue = slices.DeleteFunc(c.idleQueue, func(old net.Conn) bool { return !c.isIdle(old) })
 	}
 	if len(c.states) > c.limit {
-		c.evictIdle(conn)
+		c.evictOldestIdleConn(conn)
 	}
 }
 
@@ -73,16 +73,16 @@ func (c *connLimiter) isIdle(conn net.Conn) bool {
 	return open && (state == http.StateNew || state == http.StateIdle)
 }
 
-// evictIdle closes the connection that has been idle longest. If only the newest connection is idle, evictIdle sends it
-// a 503 response first. c.mu must be held.
-func (c *connLimiter) evictIdle(newest net.Conn) {
+// evictOldestIdleConn closes the connection that has been idle longest. If newConn is the only idle connection, it gets
+// a 503 response before it is closed. c.mu must be held.
+func (c *connLimiter) evictOldestIdleConn(newConn net.Conn) {
 	for len(c.idleQueue) > 0 {
 		oldest := c.idleQueue[0]
 		c.idleQueue = c.idleQueue[1:]
 		if !c.isIdle(oldest) {
 			continue
 		}
-		if oldest == newest {
+		if oldest == newConn {
 			// A short write to an empty socket buffer does not block.
 			_, _ = oldest.Write([]byte(serverFullResponse))
 		}

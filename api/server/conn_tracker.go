@@ -58,15 +58,15 @@ func (t *connTracker) signalIfDrainedLocked() {
 	}
 }
 
-// drain waits up to timeout for all connections to close, and reports whether they did. It closes connections that send
-// no request within grace. When only HTTP/2 connections remain, it calls closeHTTP2 once, which must start their
-// graceful shutdown.
-func (t *connTracker) drain(grace, timeout time.Duration, closeHTTP2 func()) bool {
+// drain waits up to timeout for all connections to close, and reports whether they did. New connections that send no
+// request within gracePeriod are closed. When only HTTP/2 connections remain, drain calls closeHTTP2 once to start
+// their graceful shutdown.
+func (t *connTracker) drain(gracePeriod, timeout time.Duration, closeHTTP2 func()) bool {
 	t.mu.Lock()
 	t.drained = make(chan struct{}, 1)
 	t.signalIfDrainedLocked()
 	t.mu.Unlock()
-	defer time.AfterFunc(grace, t.closeNewConns).Stop()
+	defer time.AfterFunc(gracePeriod, t.closeNewConns).Stop()
 	deadline := time.NewTimer(timeout)
 	defer deadline.Stop()
 	for notified := false; ; notified = true {

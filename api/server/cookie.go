@@ -19,9 +19,9 @@ const (
 	defaultCookieLifetime = 90 * 24 * time.Hour // for tokens that don't expire
 )
 
-// credentials returns the hash of the request's token. It tries the Authorization header first, then the cookies.
-func (c *call) credentials() (hash saltpeter.Digest, present bool, err error) {
-	hash, present, err = parseBearer(c.r.Header)
+// requestTokenHash returns the hash of the request's token. It tries the Authorization header first, then the cookies.
+func (c *call) requestTokenHash() (hash saltpeter.Digest, present bool, err error) {
+	hash, present, err = parseBearerToken(c.r.Header)
 	if present {
 		return hash, present, err
 	}
@@ -42,7 +42,7 @@ func (c *call) credentials() (hash saltpeter.Digest, present bool, err error) {
 	return hash, false, nil
 }
 
-// checkSameSite rejects a request that a page of another site made the browser send along with our cookie. Following a
+// checkSameSite rejects cross-site requests, so that another site's page can't use the browser's cookie. Following a
 // link is allowed from any site.
 func (c *call) checkSameSite() error {
 	h := c.r.Header
@@ -64,8 +64,9 @@ func (c *call) checkSameSite() error {
 		WithHint("programs send Authorization: Bearer sp_… and no cookie")
 }
 
-// isSameOrigin reports whether the request's Origin header names the host that the request was sent to. A proxy may
-// have rewritten Host, so X-Forwarded-Host is accepted too. A page of another site can't set that header.
+// isSameOrigin reports whether the request's Origin header names the host that the request was sent to. It also
+// compares with X-Forwarded-Host, because a proxy may have rewritten the Host header. This is safe, because another
+// site's page can't set X-Forwarded-Host.
 func isSameOrigin(r *http.Request) bool {
 	origin, err := url.Parse(r.Header.Get("Origin"))
 	if err != nil || origin.Host == "" {
@@ -79,7 +80,8 @@ func requestedHost(r *http.Request) string {
 	return cmp.Or(firstHeaderValue(r.Header.Get("X-Forwarded-Host")), r.Host)
 }
 
-// firstHeaderValue returns the first element of a comma-separated header, which the first proxy in a chain wrote.
+// firstHeaderValue returns the first element of a comma-separated header value. In a chain of proxies, that element
+// comes from the first proxy.
 func firstHeaderValue(list string) string {
 	first, _, _ := strings.Cut(list, ",")
 	return strings.TrimSpace(first)
@@ -123,12 +125,12 @@ func (s *Server) SignIn(w http.ResponseWriter, r *http.Request, token string) er
 	if stored.ExpiresMillis != 0 {
 		lifetime = time.UnixMilli(stored.ExpiresMillis).Sub(s.cfg.Now())
 	}
-	s.newCall(w, r, OriginNetwork).replaceSession(stored.Hash)
-	setCookie(w, r, token, lifetime)
+	s.newCall(w, r, OriginNetwork).revokePreviousSession(stored.Hash)
+	setTokenCookie(w, r, token, lifetime)
 	return nil
 }
 
-func setCookie(w http.ResponseWriter, r *http.Request, value string, lifetime time.Duration) {
+func setTokenCookie(w http.ResponseWriter, r *http.Request, value string, lifetime time.Duration) {
 	cookie := &http.Cookie{
 		Name:     cookieName,
 		Value:    value,
@@ -140,15 +142,15 @@ func setCookie(w http.ResponseWriter, r *http.Request, value string, lifetime ti
 	if lifetime < 0 {
 		cookie.MaxAge = -1
 	}
-	if overTLS(r) {
+	if browserUsesTLS(r) {
 		cookie.Name = secureCookieName
 		cookie.Secure = true
 	}
 	http.SetCookie(w, cookie)
 }
 
-// overTLS reports whether the browser uses TLS, either directly or through a proxy. A client that forges
-// X-Forwarded-Proto only harms its own cookie.
-func overTLS(r *http.Request) bool {
+// browserUsesTLS reports whether the browser connects over TLS, either directly or through a proxy. A client that
+// forges X-Forwarded-Proto only harms its own cookie.
+func browserUsesTLS(r *http.Request) bool {
 	return r.TLS != nil || strings.EqualFold(firstHeaderValue(r.Header.Get("X-Forwarded-Proto")), "https")
 }

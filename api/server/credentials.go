@@ -17,9 +17,9 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// parseBearer returns the hash of the token in the Authorization header. present reports whether the header exists, and
-// err is set if it is malformed.
-func parseBearer(h http.Header) (hash saltpeter.Digest, present bool, err error) {
+// parseBearerToken returns the hash of the token in the Authorization header, and reports whether that header exists.
+// It returns an error if the header is malformed.
+func parseBearerToken(h http.Header) (hash saltpeter.Digest, present bool, err error) {
 	lines := h.Values("Authorization")
 	if len(lines) == 0 {
 		return hash, false, nil
@@ -49,21 +49,21 @@ func findToken(view summary.View, hash saltpeter.Digest) (saltpeter.Token, bool)
 	return t, ok && subtle.ConstantTimeCompare(t.Hash[:], hash[:]) == 1
 }
 
-// peer is the process at the other end of a unix socket.
-type peer struct {
+// socketPeer is the process at the other end of a unix socket.
+type socketPeer struct {
 	uid    uint32
 	groups []uint32
 }
 
 // isAdmin reports whether the peer is root, the user that this node runs as, or a member of adminGroup.
-func (p *peer) isAdmin(adminGroup int) bool {
+func (p *socketPeer) isAdmin(adminGroup int) bool {
 	if p.uid == 0 || int(p.uid) == os.Geteuid() {
 		return true
 	}
 	return adminGroup > 0 && slices.Contains(p.groups, uint32(adminGroup))
 }
 
-func (p *peer) name() string {
+func (p *socketPeer) name() string {
 	id := strconv.FormatUint(uint64(p.uid), 10)
 	if u, err := user.LookupId(id); err == nil {
 		return u.Username
@@ -95,9 +95,8 @@ func (s *Server) withSocketCaller(ctx context.Context, conn net.Conn) context.Co
 	return context.WithValue(ctx, socketCallerKey{}, caller)
 }
 
-// socketCallerOf returns the caller of a request on the unix socket. Serve identifies callers with withSocketCaller. If
-// the Handler is served another way, every caller is an admin, and the code that serves it is responsible for
-// restricting access.
+// socketCallerOf returns the user who sent a request on the unix socket. Only [Server.Serve] identifies such users. If
+// other code serves the handler, every caller counts as an admin, so that code must restrict access itself.
 func socketCallerOf(r *http.Request) socketCaller {
 	if caller, ok := r.Context().Value(socketCallerKey{}).(socketCaller); ok {
 		return caller

@@ -72,7 +72,7 @@ func (c *call) parseTopics() topicFilter {
 		kind, name, hasName := strings.Cut(topic, ":")
 		isNamedTopic := hasName && name != "" && (kind == "job" || kind == "run")
 		if !isNamedTopic && !slices.Contains(plainTopics, topic) {
-			c.rejectParam(invalidParamError("topics", topic, topicHint))
+			c.recordParamError(invalidParamError("topics", topic, topicHint))
 		}
 		out = append(out, topicUnescaper.Replace(topic))
 	}
@@ -115,28 +115,28 @@ func topicOf(t saltpeter.EventType) string {
 // feedStream streams the change feed to one client.
 type feedStream struct {
 	*eventStream
-	feed   summary.Feed
-	epoch  uint64
-	topics topicFilter
-	next   uint64 // sequence number of the next event
-	since  string // event ID that the client asked to resume after
-	leader string // leader at the time of the last check
+	feed          summary.Feed
+	epoch         uint64
+	topics        topicFilter
+	next          uint64 // sequence number of the next event
+	resumeAfterID string // event ID that the client asked to resume after
+	leader        string // leader at the time of the last check
 }
 
-// getEvents streams the change feed as server-sent events. It starts after the ID in the Last-Event-ID header or the
-// since parameter, where "0" means the oldest available event. Without an ID, it sends only new events. With
-// follow=false, it stops at the end of the feed.
+// getEvents streams the change feed as server-sent events. The client may pass an event ID to resume after, in the
+// Last-Event-ID header or the "since" parameter. The ID "0" starts at the oldest available event. Without an ID, only
+// new events are sent. With follow=false, the stream stops at the end of the feed.
 func (c *call) getEvents() error {
 	_, hasFollow := c.params["follow"]
 	follow := !hasFollow || c.boolParam("follow")
 	s := &feedStream{
-		eventStream: &eventStream{c: c}, feed: c.srv.cfg.Node.Events(), since: c.r.Header.Get("Last-Event-ID"),
+		eventStream: &eventStream{c: c}, feed: c.srv.cfg.Node.Events(), resumeAfterID: c.r.Header.Get("Last-Event-ID"),
 	}
-	if since, present := c.params["since"]; present && s.since == "" {
-		s.since = since
+	if since, present := c.params["since"]; present && s.resumeAfterID == "" {
+		s.resumeAfterID = since
 	}
 	s.topics = c.parseTopics()
-	if err := s.seek(); err != nil {
+	if err := s.seekToStart(); err != nil {
 		return err
 	}
 	release, err := c.beginStream()
@@ -145,7 +145,7 @@ func (c *call) getEvents() error {
 	}
 	defer release()
 	started := startEventStream(c)
-	started.buf.Write(s.buf.Bytes()) // carry over the gap event that seek may have queued
+	started.buf.Write(s.buf.Bytes()) // carry over the gap event that seekToStart may have queued
 	s.eventStream = started
 	if len(s.topics) == 0 || slices.Contains(s.topics, "cluster") {
 		s.pollInterval = leaderPollInterval
@@ -161,16 +161,17 @@ func (c *call) getEvents() error {
 	return nil
 }
 
-// seek sets the position at which the stream starts. Unless the client asked for a stale read, it waits for a barrier,
-// so that a stream of new events excludes everything that the client has already seen happen.
-func (s *feedStream) seek() error {
-	view, err := s.c.readView()
+// seekToStart sets the position at which the stream starts. Unless the client asked for a stale read, it first waits
+// until this node has applied all acknowledged writes. A stream of new events then repeats nothing that the client has
+// already seen happen.
+func (s *feedStream) seekToStart() error {
+	view, err := s.c.readRequestedView()
 	if err != nil {
 		return err
 	}
 	s.epoch = view.Epoch()
 	first, next := s.feed.Bounds()
-	switch s.since {
+	switch s.resumeAfterID {
 	case "":
 		s.next = next
 		return nil
@@ -178,27 +179,27 @@ func (s *feedStream) seek() error {
 		s.next = first
 		return nil
 	}
-	epoch, seq, ok := parseEventID(s.since)
+	epoch, seq, ok := parseEventID(s.resumeAfterID)
 	if !ok {
-		return invalidParamError("since", s.since, "the id of an event, or 0")
+		return invalidParamError("since", s.resumeAfterID, "the id of an event, or 0")
 	}
 	s.next = seq + 1
 	if epoch != s.epoch || s.next < first {
 		s.next = first
-		s.queueGap()
+		s.queueGapEvent()
 	}
 	return nil
 }
 
-func (s *feedStream) queueGap() {
-	s.queueEvent("gap", "", api.EventGap{Since: s.since, Next: eventID(s.epoch, s.next-1)})
+func (s *feedStream) queueGapEvent() {
+	s.queueEvent("gap", "", api.EventGap{Since: s.resumeAfterID, Next: eventID(s.epoch, s.next-1)})
 }
 
 // run sends the available events. If follow is set, it then keeps sending new events as they arrive.
 func (s *feedStream) run(follow bool) {
 	for {
 		changed := s.feed.Moved()
-		more, err := s.queueBatch()
+		more, err := s.queueEventBatch()
 		if err != nil {
 			s.c.srv.cfg.Log.Error("read change feed", "request", s.c.actor.Request, "err", err)
 			return
@@ -212,12 +213,12 @@ func (s *feedStream) run(follow bool) {
 	}
 }
 
-// queueBatch queues the next batch of events for sending, and reports whether more are available.
-func (s *feedStream) queueBatch() (more bool, err error) {
+// queueEventBatch queues the next batch of events for sending, and reports whether more are available.
+func (s *feedStream) queueEventBatch() (more bool, err error) {
 	if first, _ := s.feed.Bounds(); s.next < first {
-		s.since = eventID(s.epoch, s.next-1)
+		s.resumeAfterID = eventID(s.epoch, s.next-1)
 		s.next = first
-		s.queueGap() // the events expired while the client was reading
+		s.queueGapEvent() // the events expired while the client was reading
 	}
 	count := 0
 	err = s.feed.Events(s.next, func(e saltpeter.Event) bool {
@@ -261,8 +262,9 @@ func (s *feedStream) queueLeaderChange() {
 	s.queueEvent(e.Type, "", e)
 }
 
-// waitForMore waits for new events and reports whether the stream should continue. The stream ends at a new epoch,
-// because that starts a different history. The client gets a gap event when it reconnects with its old ID.
+// waitForMore waits for new events and reports whether the stream should continue. The stream ends if the cluster's
+// epoch changes, as it does after a restore, because a different history begins. When the client reconnects with its
+// old event ID, it gets a gap event.
 func (s *feedStream) waitForMore(changed <-chan struct{}) bool {
 	if !s.eventStream.waitForMore(changed) {
 		return false

@@ -17,15 +17,15 @@ const (
 	defaultExecTimeout = time.Hour
 )
 
-// exec starts a run of an ad hoc command.
-func (c *call) exec(body api.ExecBody) error {
+// startExecRun starts a run of an ad hoc command.
+func (c *call) startExecRun(body api.ExecBody) error {
 	if strings.TrimSpace(body.Command) == "" || len(body.Targets) == 0 {
 		return saltpeter.Errorf(saltpeter.CodeInvalid, "command or targets is missing").
 			WithHint("give both a command and its targets")
 	}
 	for _, err := range []error{
-		checkText("command", body.Command, maxCommandLen), checkText("user", body.User, maxNameLen),
-		checkText("cwd", body.Cwd, maxNoteLen), checkText("note", body.Note, maxNoteLen),
+		checkTextField("command", body.Command, maxCommandLen), checkTextField("user", body.User, maxNameLen),
+		checkTextField("cwd", body.Cwd, maxNoteLen), checkTextField("note", body.Note, maxNoteLen),
 		checkVariableSizes("env", body.Env),
 	} {
 		if err != nil {
@@ -33,7 +33,7 @@ func (c *call) exec(body api.ExecBody) error {
 		}
 	}
 	if body.TargetType == "list" {
-		if _, err := checkMachines(body.Targets); err != nil {
+		if _, err := checkMachineNames(body.Targets); err != nil {
 			return err
 		}
 	}
@@ -44,7 +44,7 @@ func (c *call) exec(body api.ExecBody) error {
 	if err != nil {
 		return err
 	}
-	view, err := c.readView()
+	view, err := c.readRequestedView()
 	if err != nil {
 		return err
 	}
@@ -73,17 +73,17 @@ func (c *call) exec(body api.ExecBody) error {
 	if err != nil {
 		return err
 	}
-	if _, err := c.readLocal(); err != nil { // sets the index header of the response
+	if _, err := c.readLocalState(); err != nil { // sets the index header of the response
 		return err
 	}
 	c.w.Header().Set("Location", "/api/v1/runs/"+api.PathEscape(run.ID))
 	return c.respond(http.StatusCreated, summary.RunOf(run))
 }
 
-// checkParameters validates the parameters of a manual run against its job. It records the job's digest in req, so that
-// the replicated state rejects the request if the job changes in the meantime.
-func (c *call) checkParameters(req *saltpeter.StartRequest) error {
-	view, err := c.readView()
+// checkJobParameters validates the parameters of a manual run against its job. It records the job's digest in req, so
+// that the replicated state rejects the request if the job changes in the meantime.
+func (c *call) checkJobParameters(req *saltpeter.StartRequest) error {
+	view, err := c.readRequestedView()
 	if err != nil {
 		return err
 	}
@@ -103,22 +103,22 @@ func (c *call) checkParameters(req *saltpeter.StartRequest) error {
 		return err
 	}
 	if problem := jobparams.Check(status.Job, req.Parameters); problem != nil {
-		return parameterError(shortenMiddle(problem.Message), problem.Hint)
+		return jobParameterError(shortenMiddle(problem.Message), problem.Hint)
 	}
 	req.Digest = status.Digest.String()
 	return nil
 }
 
-// parameterError returns an error about a job parameter. Unlike fieldError, it does not prefix the message with the
-// JSON field, because users know a parameter only by its name.
-func parameterError(message, hint string) error {
+// jobParameterError returns an error about a job parameter. Unlike invalidFieldError, it does not prefix the message
+// with the JSON field, because users know a parameter only by its name.
+func jobParameterError(message, hint string) error {
 	e := saltpeter.Errorf(saltpeter.CodeInvalid, "%s", message).WithHint("%s", hint)
 	e.Problems = []saltpeter.Problem{{Path: "/parameters", Message: message, Hint: hint}}
 	return e
 }
 
 func (c *call) listResources() error {
-	return c.watch(func(view summary.View) (any, error) {
+	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		found := map[string]api.ResourceUse{}
 		for _, r := range view.Resources() {
 			found[r.Name] = api.ResourceUse{
@@ -126,15 +126,15 @@ func (c *call) listResources() error {
 				Most:       r.Most,
 				PerMachine: r.Each,
 				Used:       r.Used,
-				Holders:    toAPISlots(r.Holders),
-				Waiting:    toAPISlots(r.Waiting),
+				Holders:    toAPIResourceSlots(r.Holders),
+				Waiting:    toAPIResourceSlots(r.Waiting),
 			}
 		}
 		return paginate(c, view, cursorResources, found)
 	})
 }
 
-func toAPISlots(list []saltpeter.SlotUsage) []api.PlacesOf {
+func toAPIResourceSlots(list []saltpeter.SlotUsage) []api.PlacesOf {
 	out := make([]api.PlacesOf, len(list))
 	for i, usage := range list {
 		out[i] = api.PlacesOf(usage)

@@ -10,8 +10,9 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// runFilters lists the query parameters that parseRunQuery reads. Routes whose path names the job omit the first one.
-var runFilters = []string{"job", "state", "group", "machine", "outcome", "cause", "person", "since", "until"}
+// runFilterParams lists the query parameters that parseRunQuery reads. Routes that have the job in their path omit the
+// first entry, "job".
+var runFilterParams = []string{"job", "state", "group", "machine", "outcome", "cause", "person", "since", "until"}
 
 // maxFilterNames limits the number of names and patterns in one filter, because each is matched against every machine
 // of a run.
@@ -35,12 +36,12 @@ func (c *call) parseRunQuery() summary.RunQuery {
 		query.State = func(saltpeter.RunState) bool { return false }
 	}
 	if len(query.Machines) > maxFilterNames || strings.Count(query.Job, ",") >= maxFilterNames {
-		c.rejectParam(saltpeter.Errorf(saltpeter.CodeInvalid, "a filter takes at most %d names", maxFilterNames).
+		c.recordParamError(saltpeter.Errorf(saltpeter.CodeInvalid, "a filter takes at most %d names", maxFilterNames).
 			WithHint("a pattern like web-* covers many"))
 	}
 	for _, cause := range query.Causes {
 		if !slices.Contains(api.CauseWords(), cause) {
-			c.rejectParam(invalidParamError("cause", cause, "a cause: "+strings.Join(api.CauseWords(), ", ")))
+			c.recordParamError(invalidParamError("cause", cause, "a cause: "+strings.Join(api.CauseWords(), ", ")))
 		}
 	}
 	return query

@@ -3,7 +3,7 @@ package server
 import "github.com/syscollective/saltpeter/api/summary"
 
 func (c *call) listFleet() error {
-	return c.respondOnce(func(view summary.View) (any, error) {
+	return c.respondFromView(func(view summary.View) (any, error) {
 		machines, err := c.srv.summaries.At(view).Fleet(c.r.Context())
 		if err != nil {
 			return nil, err

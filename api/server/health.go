@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// defaultMaxLag is the default for max_lag: the number of committed entries that a ready node may still have to apply.
-// A node that has just started is not ready until it has replayed its log.
+// defaultMaxLag is the default for the max_lag parameter: how many committed log entries a node may have left to apply
+// and still count as ready. A node that has just started is not ready until it has replayed its log.
 const defaultMaxLag = 1000
 
 // healthz responds with 200 unless this process has a fault.
@@ -45,8 +45,8 @@ func (c *call) readyz() error {
 	return c.respondHealth(problems)
 }
 
-// leaderCheck responds with 200 only on the leader.
-func (c *call) leaderCheck() error {
+// serveLeaderCheck responds with 200 only on the leader.
+func (c *call) serveLeaderCheck() error {
 	node := c.srv.cfg.Node.Status(c.r.Context())
 	if node.Leader == "" || node.Leader != node.Name || node.Role != "leader" {
 		return c.respondHealth([]string{"this node does not lead"})
@@ -54,8 +54,8 @@ func (c *call) leaderCheck() error {
 	return c.respondHealth(nil)
 }
 
-// respondHealth sends the result of a health check as plain text, for load balancers. The route is public and the
-// problems name nodes, addresses and paths, so only callers with read access see them.
+// respondHealth sends the result of a health check as plain text, for load balancers. Anyone may request the result.
+// Only callers with read access see the problems, because those name nodes, addresses and paths.
 func (c *call) respondHealth(problems []string) error {
 	verbose := c.boolParam("verbose")
 	if c.paramErr != nil {
@@ -74,7 +74,7 @@ func (c *call) respondHealth(problems []string) error {
 	}
 	c.w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	c.w.WriteHeader(status)
-	c.write([]byte(text))
+	c.writeBody([]byte(text))
 	return nil
 }
 

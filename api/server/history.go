@@ -3,9 +3,9 @@ package server
 import "github.com/syscollective/saltpeter/api/summary"
 
 func (c *call) countRuns() error {
-	_, before := c.numericPageParams(cursorRuns, 64)
+	_, before := c.parseNumericPagination(cursorRuns, 64)
 	query := c.parseRunQuery()
-	return c.respondOnce(func(view summary.View) (any, error) {
+	return c.respondFromView(func(view summary.View) (any, error) {
 		counts, next := summary.CountRuns(view, &query, before, maxScannedRuns)
 		if next != 0 {
 			counts.NextCursor = encodeNumericCursor(cursorRuns, next)
@@ -17,5 +17,5 @@ func (c *call) countRuns() error {
 func (c *call) rankMachines() error {
 	query := c.parseRunQuery()
 	limit := c.limitParam()
-	return c.respondOnce(func(view summary.View) (any, error) { return summary.RankMachines(view, query, limit), nil })
+	return c.respondFromView(func(view summary.View) (any, error) { return summary.RankMachines(view, query, limit), nil })
 }

@@ -13,10 +13,10 @@ import (
 )
 
 func (c *call) listJobs() error {
-	limit, after := c.pageParams(cursorJobs)
+	limit, after := c.parsePagination(cursorJobs)
 	group, hasGroup := c.params["group"]
 	name := c.params["name"]
-	return c.watch(func(view summary.View) (any, error) {
+	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		page := encodedPage{index: view.Index()}
 		var jobs []*saltpeter.JobStatus
 		view.Jobs(after, func(job saltpeter.JobStatus) bool {
@@ -52,7 +52,7 @@ func (c *call) jobFromPath(view summary.View) (saltpeter.JobStatus, error) {
 }
 
 func (c *call) getJob() error {
-	return c.watch(func(view summary.View) (any, error) {
+	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		job, err := c.jobFromPath(view)
 		if err != nil {
 			return nil, err
@@ -70,9 +70,9 @@ func (c *call) getJob() error {
 }
 
 func (c *call) listSkips() error {
-	limit, after := c.numericPageParams(cursorSkips, 63)
+	limit, after := c.parseNumericPagination(cursorSkips, 63)
 	name := c.r.PathValue("job")
-	return c.watch(func(view summary.View) (any, error) {
+	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		skips := view.Skips(name)
 		if _, err := summary.FindJob(view, name); err != nil && len(skips) == 0 {
 			return nil, err
@@ -98,7 +98,7 @@ func (c *call) listSkips() error {
 func (c *call) listNextTicks() error {
 	count := c.intParam("n", 10, 1, maxNextTicks)
 	after := c.timeParam("after", c.srv.cfg.Now())
-	return c.respondOnce(func(view summary.View) (any, error) {
+	return c.respondFromView(func(view summary.View) (any, error) {
 		job, err := c.jobFromPath(view)
 		if err != nil {
 			return nil, err
@@ -110,18 +110,18 @@ func (c *call) listNextTicks() error {
 func (c *call) pauseJob(body api.PauseBody) error {
 	forever := body.For == 0 && body.Until == 0 // without an end, the pause lasts until the job is resumed
 	window := saltpeter.Window{Scope: saltpeter.ScopeJob, Name: c.r.PathValue("job"), Pause: true}
-	return c.respondOK(c.startWindow(window, api.MaintenanceBody{PauseBody: body, Forever: forever}))
+	return c.respondOrError(c.startMaintenanceOrPause(window, api.MaintenanceBody{PauseBody: body, Forever: forever}))
 }
 
 func (c *call) resumeJob() error {
-	view, err := c.readView()
+	view, err := c.readRequestedView()
 	if err != nil {
 		return err
 	}
 	if _, err := c.jobFromPath(view); err != nil {
 		return err
 	}
-	return c.respondOK(c.endWindows(saltpeter.ScopeJob, c.r.PathValue("job"), true))
+	return c.respondOrError(c.endMaintenanceOrPause(saltpeter.ScopeJob, c.r.PathValue("job"), true))
 }
 
 // jobCacheKey holds everything that a job's JSON depends on, except the current time. The replicated state never
@@ -140,7 +140,7 @@ type jobCacheKey struct {
 	next             api.Time
 }
 
-// encodeJob returns the JSON of a job, from the cache if possible. A cached entry expires at the job's next tick.
+// encodeJob returns the JSON of a job, from the cache if possible. A cached entry expires when the job is next due.
 func (s *Server) encodeJob(job *saltpeter.JobStatus, now time.Time, next api.Time) (*encodedItem, error) {
 	key := jobCacheKey{
 		job: job.Job, digest: job.Digest, revision: job.Revision, active: job.Active, skipped: job.Skipped,

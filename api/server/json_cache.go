@@ -22,15 +22,16 @@ type jsonCache[Name, Key comparable] struct {
 	bytes   int
 }
 
-// cacheEntry is an encoded item with the key that it was built from. It is valid during [from, until), in Unix seconds.
+// cacheEntry is an encoded item, together with the key that the item was built from. The entry is valid during [from,
+// until), in Unix seconds.
 type cacheEntry[Key comparable] struct {
 	key         Key
 	from, until int64
 	item        *encodedItem
 }
 
-// get returns the encoded item for name. It uses the cached entry if its key is equal and it is valid at now. Otherwise
-// it calls build, which returns the item and the time at which it expires.
+// get returns the named item as JSON. It uses the cached entry if that has the same key and has not expired. Otherwise
+// it calls build, which returns the item and its expiry time.
 func (c *jsonCache[Name, Key]) get(
 	name Name, key Key, now int64, build func() (item any, until int64),
 ) (*encodedItem, error) {
@@ -72,7 +73,8 @@ type encodedPage struct {
 	index      uint64
 }
 
-// encodeWithETag returns the same JSON as api.Page would. The ETag is computed from the checksums of the items.
+// encodeWithETag returns the page as JSON, in the same format as api.Page, and its ETag. The ETag is computed from the
+// checksums of the items.
 func (p encodedPage) encodeWithETag() (body []byte, tag string, err error) { //nolint:unparam // one interface with Page
 	size := 64 + len(p.nextCursor)
 	for _, item := range p.items {

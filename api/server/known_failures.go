@@ -15,7 +15,7 @@ func (c *call) deleteKnownFailure() error { return c.updateKnownFailure("", true
 
 func (c *call) updateKnownFailure(remark string, unmark bool) error {
 	name := c.r.PathValue("job")
-	if err := c.markKnown(name, remark, unmark); err != nil {
+	if err := c.markFailureKnown(name, remark, unmark); err != nil {
 		return err
 	}
 	view, err := c.readAfterWrite()
@@ -26,11 +26,11 @@ func (c *call) updateKnownFailure(remark string, unmark bool) error {
 	return c.respond(http.StatusOK, api.KnownJob{Job: name, Known: summary.KnownOf(job.Known)})
 }
 
-func (c *call) markKnown(job, remark string, unmark bool) error {
-	if err := checkText("remark", remark, maxNoteLen); err != nil {
+func (c *call) markFailureKnown(job, remark string, unmark bool) error {
+	if err := checkTextField("remark", remark, maxNoteLen); err != nil {
 		return err
 	}
-	view, err := c.readView()
+	view, err := c.readRequestedView()
 	if err != nil {
 		return err
 	}

@@ -15,10 +15,10 @@ import (
 const (
 	writeRate  = 500 // sustained writes per second for one token, user or address
 	writeBurst = 2500
-	// authFailureInterval is the sustained rate at which one address may fail to authenticate: once per interval.
+	// authFailureInterval limits failed authentications: in the long run, each address may fail once per interval.
 	authFailureInterval = 3 * time.Second
 	authFailureBurst    = 20
-	// rejectionLogInterval is the sustained rate at which rejected requests are logged: once per interval.
+	// rejectionLogInterval limits the logging of rejected requests: in the long run, one is logged per interval.
 	rejectionLogInterval = time.Second
 	rejectionLogBurst    = 20
 )

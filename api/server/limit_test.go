@@ -45,12 +45,12 @@ func TestRejectionLogIsRateLimited(t *testing.T) {
 
 func TestPeerIsAdmin(t *testing.T) {
 	for _, test := range []struct {
-		p     peer
+		p     socketPeer
 		group int
 		want  bool
 	}{
-		{peer{uid: 0}, 0, true}, {peer{uid: 4711}, 0, false}, {peer{uid: 4711, groups: []uint32{0}}, 0, false},
-		{peer{uid: 4711, groups: []uint32{7, 99}}, 99, true}, {peer{uid: 4711, groups: []uint32{7}}, 99, false},
+		{socketPeer{uid: 0}, 0, true}, {socketPeer{uid: 4711}, 0, false}, {socketPeer{uid: 4711, groups: []uint32{0}}, 0, false},
+		{socketPeer{uid: 4711, groups: []uint32{7, 99}}, 99, true}, {socketPeer{uid: 4711, groups: []uint32{7}}, 99, false},
 	} {
 		if got := test.p.isAdmin(test.group); got != test.want {
 			t.Errorf("%+v: %t", test, got)

@@ -6,10 +6,10 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-func (c *call) listMachines() error {
-	limit, from := c.numericPageParams(cursorMachines, 32)
+func (c *call) listRunMachines() error {
+	limit, from := c.parseNumericPagination(cursorMachines, 32)
 	matchesState := stateFilterParam(c, "state", saltpeter.ParseTargetState, api.MachineWords())
-	return c.watch(func(view summary.View) (any, error) {
+	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		run, err := c.runFromPath(view)
 		if err != nil {
 			return nil, err
@@ -40,11 +40,11 @@ func (c *call) targetFromPath(view summary.View) (*saltpeter.Run, saltpeter.Targ
 	return run, target, err
 }
 
-func (c *call) getMachine() error {
-	return c.respondOnce(func(view summary.View) (any, error) {
+func (c *call) getRunMachine() error {
+	return c.respondFromView(func(view summary.View) (any, error) {
 		_, target, err := c.targetFromPath(view)
 		return summary.MachineOf(&target), err
 	})
 }
 
-func (c *call) killMachine() error { return c.killAndRespond([]string{c.r.PathValue("machine")}) }
+func (c *call) killMachine() error { return c.serveKillRequest([]string{c.r.PathValue("machine")}) }

@@ -15,8 +15,9 @@ import (
 // maxWindowDuration is the longest duration of a maintenance window. A longer window must be open-ended.
 const maxWindowDuration = 10 * 365 * 24 * time.Hour
 
-// scopeFromPath returns the maintenance scope and name in the request path. A path without a scope means all jobs.
-func (c *call) scopeFromPath() (saltpeter.Scope, string, error) {
+// windowScopeFromPath returns the scope and name of the maintenance window in the request path. A path without a scope
+// means all jobs.
+func (c *call) windowScopeFromPath() (saltpeter.Scope, string, error) {
 	scopeName := c.r.PathValue("scope")
 	name := c.r.PathValue("name")
 	if scopeName == "" {
@@ -33,9 +34,9 @@ func (c *call) scopeFromPath() (saltpeter.Scope, string, error) {
 	return scope, name, nil
 }
 
-// namedScopeFromPath is like scopeFromPath, but requires a name for every scope except "all".
-func (c *call) namedScopeFromPath() (saltpeter.Scope, string, error) {
-	scope, name, err := c.scopeFromPath()
+// namedWindowScopeFromPath is like windowScopeFromPath, but requires a name for every scope except "all".
+func (c *call) namedWindowScopeFromPath() (saltpeter.Scope, string, error) {
+	scope, name, err := c.windowScopeFromPath()
 	if err == nil && scope != saltpeter.ScopeAll && name == "" {
 		err = saltpeter.Errorf(saltpeter.CodeInvalid, "scope %s needs a name", scope).
 			WithHint("use maintenance/%s/NAME", scope)
@@ -43,20 +44,20 @@ func (c *call) namedScopeFromPath() (saltpeter.Scope, string, error) {
 	return scope, name, err
 }
 
-func (c *call) getWindows() error {
-	scope, name, err := c.scopeFromPath()
+func (c *call) listMaintenanceWindows() error {
+	scope, name, err := c.windowScopeFromPath()
 	if err != nil {
 		return err
 	}
 	includeInactive := c.boolParam("all")
 	hasScope := c.r.PathValue("scope") != ""
-	return c.watch(func(view summary.View) (any, error) {
+	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		windows := map[string]api.Window{}
 		for _, w := range view.Windows() {
 			if hasScope && w.Scope != scope {
 				continue
 			}
-			if hasScope && name != "" && !windowMatches(&w, name) {
+			if hasScope && name != "" && !windowMatchesName(&w, name) {
 				continue
 			}
 			apiWindow := summary.WindowOf(&w, c.srv.cfg.Now())
@@ -68,14 +69,14 @@ func (c *call) getWindows() error {
 	})
 }
 
-// windowSortKey returns a unique key that sorts windows oldest first. The key does not change when the same maintenance
-// is set again.
+// windowSortKey returns a unique key that sorts maintenance windows oldest first. The key does not change when the same
+// window is set again.
 func windowSortKey(w *saltpeter.Window) string {
 	return fmt.Sprintf("%016d %t %s %s", w.FromMillis, w.File, w.Scope, w.Name)
 }
 
-func (c *call) putWindow() error {
-	scope, name, err := c.namedScopeFromPath()
+func (c *call) putMaintenanceWindow() error {
+	scope, name, err := c.namedWindowScopeFromPath()
 	if err != nil {
 		return err
 	}
@@ -83,7 +84,7 @@ func (c *call) putWindow() error {
 	if err := c.decodeBody(&req); err != nil {
 		return err
 	}
-	windows, err := c.setWindows(saltpeter.Window{Scope: scope, Name: name}, req)
+	windows, err := c.setMaintenanceWindows(saltpeter.Window{Scope: scope, Name: name}, req)
 	if err != nil {
 		return err
 	}
@@ -100,10 +101,10 @@ func (c *call) putWindow() error {
 	return c.respond(http.StatusOK, out)
 }
 
-// setWindows atomically sets one maintenance window for each name in template.Name. If template is a pause, it pauses
-// that job.
-func (c *call) setWindows(template saltpeter.Window, req api.MaintenanceBody) ([]saltpeter.Window, error) {
-	if err := checkText("reason", req.Reason, maxNoteLen); err != nil {
+// setMaintenanceWindows atomically sets one maintenance window for each name listed in template.Name. If the template
+// describes a pause, it pauses the named job instead.
+func (c *call) setMaintenanceWindows(template saltpeter.Window, req api.MaintenanceBody) ([]saltpeter.Window, error) {
+	if err := checkTextField("reason", req.Reason, maxNoteLen); err != nil {
 		return nil, err
 	}
 	template.Actor = c.actor.Name
@@ -111,11 +112,11 @@ func (c *call) setWindows(template saltpeter.Window, req api.MaintenanceBody) ([
 	if err := setWindowTimes(&req, &template, c.srv.cfg.Now()); err != nil {
 		return nil, err
 	}
-	view, err := c.readView()
+	view, err := c.readRequestedView()
 	if err != nil {
 		return nil, err
 	}
-	windows, err := expandWindows(view, template, template.Name)
+	windows, err := windowsFromTemplate(view, template, template.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -130,9 +131,9 @@ func (c *call) setWindows(template saltpeter.Window, req api.MaintenanceBody) ([
 	return c.srv.cfg.Node.SetWindows(c.r.Context(), c.actor, windows)
 }
 
-// expandWindows returns a copy of template for each name in nameList. A pause is not expanded, because it applies to
-// exactly one job.
-func expandWindows(view summary.View, template saltpeter.Window, nameList string) ([]saltpeter.Window, error) {
+// windowsFromTemplate returns one maintenance window for each name in nameList, copied from the template. If the
+// template describes a pause, it is returned unchanged, because a pause applies to exactly one job.
+func windowsFromTemplate(view summary.View, template saltpeter.Window, nameList string) ([]saltpeter.Window, error) {
 	if template.Pause {
 		return []saltpeter.Window{template}, nil
 	}
@@ -151,8 +152,9 @@ func expandWindows(view summary.View, template saltpeter.Window, nameList string
 	return windows, nil
 }
 
-// checkWindowNames rejects windows for jobs and groups that don't exist. Otherwise a typo would leave a job running
-// that the operator believes is stopped. Machine names are not checked, because only Salt knows them.
+// checkWindowNames rejects maintenance windows for jobs and groups that don't exist. Otherwise, after a typo, the
+// operator would believe that a job is stopped while it keeps running. Machine names are not checked, because only Salt
+// knows them.
 func checkWindowNames(view summary.View, windows []saltpeter.Window) error {
 	for i := range windows {
 		w := &windows[i]
@@ -173,9 +175,9 @@ func checkWindowNames(view summary.View, windows []saltpeter.Window) error {
 	return nil
 }
 
-// startWindow starts a maintenance or pauses a job, and returns the first window that it set.
-func (c *call) startWindow(w saltpeter.Window, req api.MaintenanceBody) (api.Window, error) {
-	windows, err := c.setWindows(w, req)
+// startMaintenanceOrPause sets maintenance windows or pauses a job. It returns the first window, or the pause.
+func (c *call) startMaintenanceOrPause(w saltpeter.Window, req api.MaintenanceBody) (api.Window, error) {
+	windows, err := c.setMaintenanceWindows(w, req)
 	if err != nil {
 		return api.Window{}, err
 	}
@@ -201,7 +203,7 @@ func setWindowTimes(req *api.MaintenanceBody, w *saltpeter.Window, now time.Time
 		w.Planned = true
 	}
 	if w.FromMillis-now.UnixMilli() > maxWindowDuration.Milliseconds() {
-		return fieldError("from", "is more than ten years ahead", "")
+		return invalidFieldError("from", "is more than ten years ahead", "")
 	}
 	switch {
 	case req.Forever:
@@ -214,45 +216,46 @@ func setWindowTimes(req *api.MaintenanceBody, w *saltpeter.Window, now time.Time
 	length := w.UntilMillis - w.FromMillis
 	switch {
 	case length <= 0 && w.Planned:
-		return fieldError("until", "is before from", "")
+		return invalidFieldError("until", "is before from", "")
 	case length <= 0:
-		return fieldError("until", "is in the past", "give a time in the future")
+		return invalidFieldError("until", "is in the past", "give a time in the future")
 	case length > maxWindowDuration.Milliseconds():
 		if req.For == 0 {
-			return fieldError("until", "is more than ten years after the start", `use "forever": true`)
+			return invalidFieldError("until", "is more than ten years after the start", `use "forever": true`)
 		}
-		return fieldError("for", "is more than ten years", `use "forever": true`)
+		return invalidFieldError("for", "is more than ten years", `use "forever": true`)
 	}
 	return nil
 }
 
-func (c *call) deleteWindow() error {
-	scope, name, err := c.namedScopeFromPath()
+func (c *call) deleteMaintenanceWindow() error {
+	scope, name, err := c.namedWindowScopeFromPath()
 	if err != nil {
 		return err
 	}
 	if err := c.decodeBody(nil); err != nil {
 		return err
 	}
-	return c.respondOK(c.endWindows(scope, name, false))
+	return c.respondOrError(c.endMaintenanceOrPause(scope, name, false))
 }
 
-// endWindows ends the windows of a scope that are named in nameList, except those defined in the configuration files. A
-// pattern ends all windows whose names it matches.
-func (c *call) endWindows(scope saltpeter.Scope, nameList string, pause bool) (api.Lifted, error) {
-	view, err := c.readView()
+// endMaintenanceOrPause ends the maintenance windows that nameList names within a scope. If isPause is true, it ends
+// pauses instead. A pattern in the list ends every window whose name matches. Windows defined in the configuration
+// files are not ended.
+func (c *call) endMaintenanceOrPause(scope saltpeter.Scope, nameList string, isPause bool) (api.Lifted, error) {
+	view, err := c.readRequestedView()
 	if err != nil {
 		return api.Lifted{}, err
 	}
 	names := []string{nameList}
-	if !pause {
+	if !isPause {
 		if names, err = parseWindowNames(view, scope, nameList); err != nil {
 			return api.Lifted{}, err
 		}
 	}
 	result := api.Lifted{Active: []api.Window{}}
-	for _, name := range expandWindowNames(view, scope, names, pause) {
-		n, err := c.srv.cfg.Node.LiftWindow(c.r.Context(), c.actor, scope, name, pause)
+	for _, name := range appendMatchingWindowNames(view, scope, names, isPause) {
+		n, err := c.srv.cfg.Node.LiftWindow(c.r.Context(), c.actor, scope, name, isPause)
 		if err != nil {
 			return result, err
 		}
@@ -263,16 +266,17 @@ func (c *call) endWindows(scope saltpeter.Scope, nameList string, pause bool) (a
 	}
 	for _, w := range view.Windows() {
 		apiWindow := summary.WindowOf(&w, c.srv.cfg.Now())
-		if w.Scope == scope && w.Pause == pause && apiWindow.Active &&
-			slices.ContainsFunc(names, func(name string) bool { return windowMatches(&w, name) }) {
+		if w.Scope == scope && w.Pause == isPause && apiWindow.Active &&
+			slices.ContainsFunc(names, func(name string) bool { return windowMatchesName(&w, name) }) {
 			result.Active = append(result.Active, apiWindow)
 		}
 	}
 	return result, nil
 }
 
-// expandWindowNames returns names, followed by the names of the windows that match a pattern in names.
-func expandWindowNames(view summary.View, scope saltpeter.Scope, names []string, pause bool) []string {
+// appendMatchingWindowNames returns a copy of the given names, extended by the name of every maintenance window or
+// pause that matches a pattern among them.
+func appendMatchingWindowNames(view summary.View, scope saltpeter.Scope, names []string, pause bool) []string {
 	all := slices.Clone(names)
 	for _, w := range view.Windows() {
 		if w.Scope != scope || w.Pause != pause || w.File || w.OffMillis != 0 || slices.Contains(all, w.Name) {
@@ -288,8 +292,8 @@ func expandWindowNames(view summary.View, scope saltpeter.Scope, names []string,
 	return all
 }
 
-// windowMatches reports whether a window applies to name. Both the window's name and name may be patterns.
-func windowMatches(w *saltpeter.Window, name string) bool {
+// windowMatchesName reports whether a maintenance window applies to the given name. Either side may be a pattern.
+func windowMatchesName(w *saltpeter.Window, name string) bool {
 	if w.Name == name {
 		return true
 	}

@@ -8,13 +8,14 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// parseWindowNames splits text into the names that a maintenance applies to. Commas separate the names, and for
-// machines so do semicolons and whitespace. If text is the exact name of a job or group, it is not split.
+// parseWindowNames splits text into the job, group or machine names that a maintenance window applies to. Names are
+// separated by commas. Machine names may also be separated by semicolons and whitespace. The exact name of a job or
+// group is never split.
 func parseWindowNames(view summary.View, scope saltpeter.Scope, text string) ([]string, error) {
 	if scope == saltpeter.ScopeAll || (scope != saltpeter.ScopeMachine && jobOrGroupExists(view, scope, text)) {
 		return []string{text}, nil
 	}
-	if err := checkText("name", text, maxBodySize); err != nil {
+	if err := checkTextField("name", text, maxBodySize); err != nil {
 		return nil, err
 	}
 	if err := rejectTargetExpression(scope, text); err != nil {
@@ -35,19 +36,19 @@ func parseWindowNames(view summary.View, scope saltpeter.Scope, text string) ([]
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%q contains no names", text)
 	}
 	if len(names) > maxMachines {
-		return nil, fieldError("name", "has too many names",
+		return nil, invalidFieldError("name", "has too many names",
 			"at most 10000 at a time; a pattern like web-* covers many")
 	}
 	for _, name := range names {
-		if err := checkText("name", name, maxNameLen); err != nil {
+		if err := checkTextField("name", name, maxNameLen); err != nil {
 			return nil, err
 		}
 	}
 	return names, nil
 }
 
-// rejectTargetExpression rejects machine names that Salt or a shell would expand. Taken literally, they would match no
-// machine.
+// rejectTargetExpression rejects machine names in a syntax that only Salt or a shell can expand. Here such names would
+// be taken literally and match no machine.
 func rejectTargetExpression(scope saltpeter.Scope, text string) error {
 	if scope != saltpeter.ScopeMachine {
 		return nil

@@ -29,8 +29,8 @@ type Node interface {
 	LiftWindow(
 		ctx context.Context, by saltpeter.Actor, scope saltpeter.Scope, name string, pause bool,
 	) (lifted int, err error)
-	// MarkKnown marks a job's failure as known until the job's next success. If off is set, it removes the mark.
-	MarkKnown(ctx context.Context, by saltpeter.Actor, job, remark string, off bool) error
+	// MarkKnown marks a job's failure as known until the job's next success. If unmark is true, it removes the mark.
+	MarkKnown(ctx context.Context, by saltpeter.Actor, job, remark string, unmark bool) error
 	// TestChannel makes every node send a test message to a notification channel.
 	TestChannel(ctx context.Context, by saltpeter.Actor, channel string) ([]api.ChannelTest, error)
 	// PutToken creates a token. Its name must not be in use.
@@ -40,11 +40,12 @@ type Node interface {
 	// Reload makes the leader read its configuration files, and waits until they are activated or rejected. With force,
 	// files that are older than the active configuration are activated too.
 	Reload(ctx context.Context, by saltpeter.Actor, force bool) (api.FilesRead, error)
-	// PushConfig compares a user's files with the active configuration, and activates them if they are based on it.
+	// PushConfig compares a user's files with the active configuration. It activates the files if they are based on the
+	// active revision.
 	PushConfig(ctx context.Context, by saltpeter.Actor, p api.ConfigPush) (api.ConfigPushed, error)
-	// UseFiles is like Reload, but switches back to the nodes' own files after a push. With dryRun, it only reports
-	// what would change. It changes nothing if the pushed revision is not from. A from of 0 accepts any revision.
-	UseFiles(ctx context.Context, by saltpeter.Actor, from uint64, dryRun bool) (api.FilesRead, error)
+	// UseFiles is like Reload, but switches from a pushed configuration back to the nodes' own files. If pushedRevision
+	// is not 0, nothing changes unless that revision is active. With dryRun, it only reports what would change.
+	UseFiles(ctx context.Context, by saltpeter.Actor, pushedRevision uint64, dryRun bool) (api.FilesRead, error)
 	// Changed returns a channel that is closed at the next change of this node's replicated state.
 	Changed() <-chan struct{}
 }

@@ -7,10 +7,10 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// testChannel makes every node send a test message to a channel, because any node may become the leader and have to
-// send notifications.
-func (c *call) testChannel(name string) (api.ChannelTested, error) {
-	view, err := c.readView()
+// testNotificationChannel makes every node send a test message to a channel, because any node may become the leader and
+// have to send notifications.
+func (c *call) testNotificationChannel(name string) (api.ChannelTested, error) {
+	view, err := c.readRequestedView()
 	if err != nil {
 		return api.ChannelTested{}, err
 	}

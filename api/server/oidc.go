@@ -33,28 +33,28 @@ import (
 
 // The paths at which single sign-on starts and ends, and the cookie that holds its state in between.
 const (
-	signOnPath   = "/ui/oidc"
-	callbackPath = "/ui/oidc/callback"
-	signOnCookie = "saltpeter-signing-in"
+	signOnPath         = "/ui/oidc"
+	signOnCallbackPath = "/ui/oidc/callback"
+	signOnCookie       = "saltpeter-signing-in"
 )
 
 // Limits and constants of single sign-on.
 const (
-	sessionLifetime = 12 * time.Hour   // lifetime of the resulting token
-	signOnTimeout   = 10 * time.Minute // time that a user may spend at the provider
-	providerTimeout = 10 * time.Second
-	signOnOrigin    = "sign-on"
-	maxUserNameLen  = saltpeter.MaxTokenName - 8
+	sessionLifetime     = 12 * time.Hour   // lifetime of the resulting token
+	signOnTimeout       = 10 * time.Minute // time that a user may spend at the provider
+	oidcProviderTimeout = 10 * time.Second
+	signOnOrigin        = "sign-on"
+	maxUserNameLen      = saltpeter.MaxTokenName - 8
 
-	maxProviderResponse = 1 << 20 // bytes
-	maxProviderURL      = 4 << 10
+	maxOIDCResponseBytes = 1 << 20 // bytes
+	maxOIDCAuthURLLen    = 4 << 10
 
 	maxShownGroups = 20
 	maxShownText   = 300 // bytes of provider text in an error message
 )
 
-// providerCache caches the discovered OpenID provider and its HTTP client until the settings change.
-type providerCache struct {
+// oidcProviderCache caches the discovered OpenID provider and its HTTP client until the settings change.
+type oidcProviderCache struct {
 	mu       sync.Mutex // guards what follows
 	settings *saltpeter.OIDC
 	provider *oidc.Provider
@@ -87,13 +87,13 @@ func (s *Server) oidcSettings(ctx context.Context) *saltpeter.OIDC {
 }
 
 // get returns the provider and its HTTP client. It runs OpenID discovery unless they are cached for these settings.
-func (p *providerCache) get(ctx context.Context, settings *saltpeter.OIDC) (*oidc.Provider, *http.Client, error) {
+func (p *oidcProviderCache) get(ctx context.Context, settings *saltpeter.OIDC) (*oidc.Provider, *http.Client, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.provider != nil && p.settings == settings {
 		return p.provider, p.client, nil
 	}
-	client, err := newProviderClient(settings)
+	client, err := newOIDCHTTPClient(settings)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -105,10 +105,10 @@ func (p *providerCache) get(ctx context.Context, settings *saltpeter.OIDC) (*oid
 			settings.Issuer, err).
 			WithHint("sign in with a token, and see oidc in saltpeter_config")
 	}
-	if size := len(provider.Endpoint().AuthURL); size > maxProviderURL { // the URL is copied into every redirect
+	if size := len(provider.Endpoint().AuthURL); size > maxOIDCAuthURLLen { // the URL is copied into every redirect
 		return nil, nil, saltpeter.Errorf(saltpeter.CodeUnavailable,
 			"single sign-on at %s failed: authorization_endpoint has %d bytes (limit %d)",
-			settings.Issuer, size, maxProviderURL)
+			settings.Issuer, size, maxOIDCAuthURLLen)
 	}
 	p.settings = settings
 	p.provider = provider
@@ -116,10 +116,10 @@ func (p *providerCache) get(ctx context.Context, settings *saltpeter.OIDC) (*oid
 	return provider, client, nil
 }
 
-func newProviderClient(settings *saltpeter.OIDC) (*http.Client, error) {
+func newOIDCHTTPClient(settings *saltpeter.OIDC) (*http.Client, error) {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.MaxResponseHeaderBytes = bounded.MaxHeaderBytes
-	client := &http.Client{Timeout: providerTimeout, Transport: bounded.Transport(transport, maxProviderResponse)}
+	client := &http.Client{Timeout: oidcProviderTimeout, Transport: bounded.Transport(transport, maxOIDCResponseBytes)}
 	if settings.CAFile == "" {
 		return client, nil
 	}
@@ -135,9 +135,9 @@ func newProviderClient(settings *saltpeter.OIDC) (*http.Client, error) {
 	return client, nil
 }
 
-// oauthConfig returns the OAuth 2.0 configuration of this client. redirectURL is the callback URL under the address
-// that the browser used to reach the cluster.
-func (p *providerCache) oauthConfig(
+// oauthConfig returns this client's OAuth 2.0 configuration. redirectURL is the callback URL, at the same address that
+// the browser used to reach the cluster.
+func (p *oidcProviderCache) oauthConfig(
 	settings *saltpeter.OIDC, provider *oidc.Provider, redirectURL string,
 ) (*oauth2.Config, error) {
 	secret := os.Getenv(settings.SecretEnv)
@@ -163,11 +163,11 @@ func (s *Server) signOnHandler(origin Origin) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c := s.newCall(w, r, origin)
 		step := c.beginSignOn
-		if r.URL.Path == callbackPath {
+		if r.URL.Path == signOnCallbackPath {
 			step = c.finishSignOn
 		}
 		settings := s.oidcSettings(r.Context())
-		knownPath := r.URL.Path == signOnPath || r.URL.Path == callbackPath
+		knownPath := r.URL.Path == signOnPath || r.URL.Path == signOnCallbackPath
 		if settings == nil || r.Method != http.MethodGet || !knownPath {
 			c.respondError(saltpeter.Errorf(saltpeter.CodeNotFound, "single sign-on is not configured").
 				WithHint("see oidc in saltpeter_config"))
@@ -188,7 +188,7 @@ func (c *call) beginSignOn(settings *saltpeter.OIDC) error {
 	// The provider sends the browser back to the configured url. Cookies belong to a host name, so the sign-in must
 	// start there too. Redirect only once, because a proxy may hide the name that the browser requested. Don't redirect
 	// requests on the unix socket, where a proxy always hides it.
-	base := c.baseURL(settings)
+	base := c.clusterBaseURL(settings)
 	if c.origin == OriginNetwork && !c.sharesCookiesWith(base) && !c.r.URL.Query().Has("moved") {
 		query := url.Values{"moved": {"1"}, "next": {next}}
 		http.Redirect(c.w, c.r, base+signOnPath+"?"+query.Encode(), http.StatusSeeOther)
@@ -203,7 +203,7 @@ func (c *call) beginSignOn(settings *saltpeter.OIDC) error {
 		Nonce:    rand.Text(),
 		Verifier: oauth2.GenerateVerifier(),
 		Next:     next,
-		Back:     c.baseURL(settings) + callbackPath,
+		Back:     c.clusterBaseURL(settings) + signOnCallbackPath,
 	}
 	cfg, err := c.srv.oidcProvider.oauthConfig(settings, provider, state.Back)
 	if err != nil {
@@ -219,14 +219,14 @@ func (c *call) beginSignOn(settings *saltpeter.OIDC) error {
 	return nil
 }
 
-// baseURL returns the URL at which browsers reach this cluster: the configured one, or else the one that this request
-// used.
-func (c *call) baseURL(settings *saltpeter.OIDC) string {
+// clusterBaseURL returns the URL at which browsers reach this cluster. If none is configured, it returns the URL that
+// this request used.
+func (c *call) clusterBaseURL(settings *saltpeter.OIDC) string {
 	return cmp.Or(strings.TrimSuffix(settings.URL, "/"), c.requestBaseURL())
 }
 
 func (c *call) requestBaseURL() string {
-	if overTLS(c.r) {
+	if browserUsesTLS(c.r) {
 		return "https://" + requestedHost(c.r)
 	}
 	return "http://" + requestedHost(c.r)
@@ -240,7 +240,7 @@ func (c *call) sharesCookiesWith(otherURL string) bool {
 	if otherErr != nil || currentErr != nil || !strings.EqualFold(other.Hostname(), current.Hostname()) {
 		return false
 	}
-	return other.Scheme == "https" || !overTLS(c.r)
+	return other.Scheme == "https" || !browserUsesTLS(c.r)
 }
 
 func (c *call) setSignInCookie(value string, maxAge int) {
@@ -251,7 +251,7 @@ func (c *call) setSignInCookie(value string, maxAge int) {
 		MaxAge:   maxAge,
 		HttpOnly: true,
 		SameSite: http.SameSiteLaxMode,
-		Secure:   overTLS(c.r),
+		Secure:   browserUsesTLS(c.r),
 	})
 }
 
@@ -281,7 +281,7 @@ func (c *call) finishSignOn(settings *saltpeter.OIDC) error {
 		return saltpeter.Errorf(saltpeter.CodeForbidden, "the provider refused the sign-in: %s",
 			plain.SingleLine(cmp.Or(query.Get("error_description"), errorCode), maxShownText))
 	}
-	claims, err := c.exchangeCode(settings, &state, query.Get("code"))
+	claims, err := c.exchangeCodeForClaims(settings, &state, query.Get("code"))
 	if err != nil {
 		c.srv.authFailures.Take("addr " + addrLimitKey(c.r.RemoteAddr))
 		return err
@@ -305,8 +305,8 @@ func (c *call) readSignInState() (state signInState, err error) {
 	return state, nil
 }
 
-// exchangeCode exchanges the authorization code for the user's verified claims.
-func (c *call) exchangeCode(settings *saltpeter.OIDC, state *signInState, code string) (map[string]any, error) {
+// exchangeCodeForClaims exchanges the authorization code for the user's verified claims.
+func (c *call) exchangeCodeForClaims(settings *saltpeter.OIDC, state *signInState, code string) (map[string]any, error) {
 	provider, client, err := c.srv.oidcProvider.get(c.r.Context(), settings)
 	if err != nil {
 		return nil, err
@@ -353,7 +353,7 @@ func (c *call) exchangeCode(settings *saltpeter.OIDC, state *signInState, code s
 	return claims, nil
 }
 
-// mergeClaims adds the claims that decode returns to claims, without overwriting existing ones.
+// mergeClaims calls decode to get additional OpenID claims, and adds them to the map without overwriting existing ones.
 func mergeClaims(claims map[string]any, settings *saltpeter.OIDC, decode func(any) error) {
 	extra := map[string]any{}
 	if decode(&extra) != nil {
@@ -390,9 +390,10 @@ func findClaim(claims map[string]any, name string) any {
 	return nil
 }
 
-// startSession creates a session token for the user that claims describe, and redirects the browser to next.
-func (c *call) startSession(settings *saltpeter.OIDC, claims map[string]any, next string) error {
-	name := userName(claims, settings.NameClaim)
+// startSession creates a session token for the user identified by the OpenID claims, and sends the browser to
+// redirectPath.
+func (c *call) startSession(settings *saltpeter.OIDC, claims map[string]any, redirectPath string) error {
+	name := userNameFromClaims(claims, settings.NameClaim)
 	groups := claimStrings(findClaim(claims, settings.GroupsClaim))
 	role, allowedGroups := roleForGroups(settings.Roles, groups)
 	withheldErr := withheldGroupsError(settings, claims, name)
@@ -416,8 +417,8 @@ func (c *call) startSession(settings *saltpeter.OIDC, claims map[string]any, nex
 	if _, err := c.srv.cfg.Node.PutToken(c.r.Context(), c.actor, token); err != nil {
 		return err
 	}
-	c.replaceSession(token.Hash)
-	setCookie(c.w, c.r, secret, sessionLifetime)
+	c.revokePreviousSession(token.Hash)
+	setTokenCookie(c.w, c.r, secret, sessionLifetime)
 	maxRole, maxAllowedGroups := roleForGroups(settings.Roles, slices.Collect(maps.Keys(settings.Roles)))
 	if withheldErr != nil && c.srv.cfg.ProblemPage != nil &&
 		saltpeter.FormatRoleSpec(maxRole, maxAllowedGroups) != token.RoleSpec() {
@@ -427,7 +428,7 @@ func (c *call) startSession(settings *saltpeter.OIDC, claims map[string]any, nex
 		c.srv.cfg.ProblemPage(c.w, c.r, problem)
 		return nil
 	}
-	http.Redirect(c.w, c.r, next, http.StatusSeeOther)
+	http.Redirect(c.w, c.r, redirectPath, http.StatusSeeOther)
 	return nil
 }
 
@@ -465,8 +466,8 @@ func noRoleError(settings *saltpeter.OIDC, groups []string, name string) error {
 		WithHint("an admin maps groups to roles with oidc: {roles: …} in saltpeter_config")
 }
 
-// userName derives a name that is valid in a token from the user's claims.
-func userName(claims map[string]any, claim string) string {
+// userNameFromClaims derives the user's name from the OpenID claims. The result is valid as part of a token name.
+func userNameFromClaims(claims map[string]any, claim string) string {
 	for _, key := range []string{claim, "preferred_username", "email", "sub"} {
 		text, _ := findClaim(claims, key).(string)
 		name := strings.Map(func(r rune) rune {
@@ -497,9 +498,9 @@ func claimStrings(claim any) (list []string) {
 	return list
 }
 
-// roleForGroups returns the highest role that the user's groups map to, or 0 if there is none. For an operator, allowed
-// is the union of the job groups that the user's groups grant, or nil for all job groups.
-func roleForGroups(roles map[string]string, groups []string) (role saltpeter.Role, allowed []string) {
+// roleForGroups returns the highest role that the user's groups at the OpenID provider map to, or 0 if there is none.
+// For an operator, it also returns all the job groups that the user may act on, where nil means no restriction.
+func roleForGroups(roles map[string]string, groups []string) (role saltpeter.Role, jobGroupNames []string) {
 	unrestricted := false
 	for _, group := range slices.Sorted(maps.Keys(roles)) {
 		// Keycloak prefixes group names with a slash.
@@ -512,16 +513,16 @@ func roleForGroups(roles map[string]string, groups []string) (role saltpeter.Rol
 			continue
 		case groupRole > role:
 			role = groupRole
-			allowed = nil
+			jobGroupNames = nil
 			unrestricted = false
 		}
 		unrestricted = unrestricted || len(granted) == 0
 		if unrestricted {
-			allowed = nil
+			jobGroupNames = nil
 			continue
 		}
-		allowed = append(allowed, granted...)
+		jobGroupNames = append(jobGroupNames, granted...)
 	}
-	slices.Sort(allowed)
-	return role, slices.Compact(allowed)
+	slices.Sort(jobGroupNames)
+	return role, slices.Compact(jobGroupNames)
 }

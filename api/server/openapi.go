@@ -21,10 +21,10 @@ type jsonObject = map[string]any
 func (s *Server) openAPIDocument() jsonObject {
 	builder := &schemaBuilder{components: jsonObject{}}
 	paths := jsonObject{}
-	for path, methods := range groupByPath(s.routes()) {
+	for path, methods := range groupRoutesByPath(s.routes()) {
 		item := jsonObject{}
 		for method, rt := range methods {
-			item[strings.ToLower(method)] = builder.operation(method, path, rt)
+			item[strings.ToLower(method)] = builder.buildOperation(method, path, rt)
 		}
 		if !strings.HasPrefix(path, "/") {
 			path = "/api/v1/" + path
@@ -54,9 +54,9 @@ func (s *Server) openAPIDocument() jsonObject {
 
 var pathParamPattern = regexp.MustCompile(`{(\w+)}`)
 
-func (b *schemaBuilder) operation(method, path string, rt route) jsonObject {
+func (b *schemaBuilder) buildOperation(method, path string, rt route) jsonObject {
 	op := jsonObject{
-		"summary": rt.summary, "operationId": operationID(method, path), "responses": b.responses(method, path, rt),
+		"summary": rt.summary, "operationId": operationID(method, path), "responses": b.buildResponses(method, path, rt),
 	}
 	if rt.need == needNone {
 		op["security"] = []jsonObject{}
@@ -89,7 +89,7 @@ func (b *schemaBuilder) operation(method, path string, rt route) jsonObject {
 	}
 	op["parameters"] = params
 	if rt.requestType != nil {
-		content := b.content(rt.requestType)
+		content := b.buildContent(rt.requestType)
 		if example := json.RawMessage(rt.example); json.Valid(example) {
 			content["application/json"].(jsonObject)["example"] = example
 		}
@@ -118,13 +118,13 @@ var successStatuses = map[string]string{
 	"POST runs/{run}/machines/{machine}/kill": "202",
 }
 
-func (b *schemaBuilder) responses(method, path string, rt route) jsonObject {
+func (b *schemaBuilder) buildResponses(method, path string, rt route) jsonObject {
 	status := "200"
 	if other := successStatuses[method+" "+path]; other != "" {
 		status = other
 	}
 	out := jsonObject{
-		status: jsonObject{"description": "done", "content": b.content(rt.responseType)},
+		status: jsonObject{"description": "done", "content": b.buildContent(rt.responseType)},
 		"default": jsonObject{
 			"description": "an error",
 			"content": jsonObject{
@@ -148,7 +148,7 @@ func (b *schemaBuilder) responses(method, path string, rt route) jsonObject {
 	return out
 }
 
-func (b *schemaBuilder) content(v any) jsonObject {
+func (b *schemaBuilder) buildContent(v any) jsonObject {
 	if mediaType, ok := v.(mediaType); ok {
 		return jsonObject{string(mediaType): jsonObject{}}
 	}
@@ -192,7 +192,7 @@ func (b *schemaBuilder) schemaFor(t reflect.Type) jsonObject {
 	case reflect.Map:
 		return jsonObject{"type": "object", "additionalProperties": b.schemaFor(t.Elem())}
 	case reflect.Struct:
-		return b.structRef(t)
+		return b.structSchemaRef(t)
 	case reflect.String:
 		return jsonObject{"type": "string"}
 	case reflect.Bool:
@@ -206,10 +206,10 @@ func (b *schemaBuilder) schemaFor(t reflect.Type) jsonObject {
 	}
 }
 
-var invalidNameChars = regexp.MustCompile(`[^a-zA-Z0-9.]+`)
+var invalidSchemaNameChars = regexp.MustCompile(`[^a-zA-Z0-9.]+`)
 
-// structRef returns a reference to the schema of a struct type. It builds the schema on first use.
-func (b *schemaBuilder) structRef(t reflect.Type) jsonObject {
+// structSchemaRef returns a reference to the schema of a struct type. It builds the schema on first use.
+func (b *schemaBuilder) structSchemaRef(t reflect.Type) jsonObject {
 	name := t.Name()
 	if inner, ok := strings.CutPrefix(name, "Page["); ok {
 		name = "PageOf" + inner[strings.LastIndexByte(inner, '.')+1:]
@@ -223,7 +223,7 @@ func (b *schemaBuilder) structRef(t reflect.Type) jsonObject {
 	case strings.HasSuffix(name, "Body"):
 		name = strings.ToLower(name[:1]) + name[1:]
 	}
-	name = strings.Trim(invalidNameChars.ReplaceAllString(name, "."), ".")
+	name = strings.Trim(invalidSchemaNameChars.ReplaceAllString(name, "."), ".")
 	ref := jsonObject{"$ref": "#/components/schemas/" + name}
 	if _, known := b.components[name]; known {
 		return ref

@@ -31,13 +31,13 @@ func (c *call) getOutput() error {
 	format := c.enumParam("format", "json", "raw", "sse")
 	follow := c.boolParam("follow")
 	if _, present := c.params["format"]; follow && present && format == "json" {
-		c.rejectParam(invalidParamError("format", format, "raw or sse (required with follow)"))
+		c.recordParamError(invalidParamError("format", format, "raw or sse (required with follow)"))
 	}
 	limit := c.intParam("limit", -1, 1, 1<<62)
 	if limit >= 0 && format == "sse" {
-		c.rejectParam(invalidParamError("limit", c.params["limit"], "allowed with format=sse"))
+		c.recordParamError(invalidParamError("limit", c.params["limit"], "allowed with format=sse"))
 	}
-	view, err := c.readView()
+	view, err := c.readRequestedView()
 	if err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func (c *call) getOutput() error {
 	if err != nil {
 		return err
 	}
-	offset, err := c.outputOffset(out)
+	offset, err := c.requestedOutputOffset(out)
 	if err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (c *call) sendJSONOutput(
 	if limit < 0 {
 		limit = defaultJSONOutputSize
 	}
-	return c.respondOK(readOutputChunk(run, target, out, offset, min(limit, maxJSONOutputSize)))
+	return c.respondOrError(readOutputChunk(run, target, out, offset, min(limit, maxJSONOutputSize)))
 }
 
 // readOutputChunk reads up to limit bytes of output, starting at offset.
@@ -169,14 +169,15 @@ func (c *call) sendRawOutput(out summary.Output, offset, limit int64) error {
 	return nil
 }
 
-// copyOutput sends up to length bytes of stored output. It returns the offset that it reached, and false if reading or
-// writing failed. An error can't be reported once the body has started, so the response is just shorter than announced.
+// copyOutput sends up to length bytes of stored output and returns the offset that it reached. It returns false if
+// reading or writing failed. The client then just gets a shorter response than announced, because an error can't be
+// reported once the body has started.
 func (c *call) copyOutput(out summary.Output, offset, length int64, buf []byte) (int64, bool) {
 	rc := http.NewResponseController(c.w)
 	for length > 0 {
 		n, err := out.ReadAt(buf[:min(length, int64(len(buf)))], offset)
 		if n > 0 {
-			if !c.writeChunk(rc, buf[:n]) {
+			if !c.writeStreamChunk(rc, buf[:n]) {
 				return offset, false
 			}
 			offset += int64(n)
@@ -193,8 +194,8 @@ func (c *call) copyOutput(out summary.Output, offset, length int64, buf []byte) 
 	return offset, true
 }
 
-// writeChunk writes one chunk of a stream with a new write deadline, and reports whether the write succeeded.
-func (c *call) writeChunk(rc *http.ResponseController, p []byte) bool {
+// writeStreamChunk writes one chunk of a stream with a new write deadline, and reports whether the write succeeded.
+func (c *call) writeStreamChunk(rc *http.ResponseController, p []byte) bool {
 	err := ignoreUnsupported(rc.SetWriteDeadline(time.Now().Add(streamWriteTimeout)))
 	if err == nil {
 		_, err = c.w.Write(p)
@@ -205,8 +206,9 @@ func (c *call) writeChunk(rc *http.ResponseController, p []byte) bool {
 	return err == nil
 }
 
-// followOutput streams output until the machine has a result. In that case, the X-Saltpeter-Output-Final trailer is
-// "true". Otherwise the client should resume from its offset, on any node.
+// followOutput streams a machine's output until the machine has a result. If the whole output was sent, the
+// X-Saltpeter-Output-Final trailer is "true". Otherwise the client should resume at the offset that it reached, on any
+// node.
 func (c *call) followOutput(out summary.Output, offset, limit int64) error {
 	release, err := c.beginStream()
 	if err != nil {
@@ -230,33 +232,33 @@ func (c *call) followOutput(out summary.Output, offset, limit int64) error {
 	return nil
 }
 
-// streamOutput sends output as it arrives, up to the offset end. It reports whether the output is final and all of it
-// was sent.
-func (c *call) streamOutput(out summary.Output, offset, end int64) bool {
+// streamOutput sends output as it arrives, up to endOffset. It reports whether the output is final and was sent
+// completely.
+func (c *call) streamOutput(out summary.Output, offset, endOffset int64) bool {
 	rc := http.NewResponseController(c.w)
 	buf := make([]byte, outputChunkSize)
 	for {
 		// Call More and Final before reading, so that the next iteration sees any output that arrives in between.
 		more, final := out.More(), out.Final()
 		var ok bool
-		offset, ok = c.copyOutput(out, offset, end-offset, buf)
+		offset, ok = c.copyOutput(out, offset, endOffset-offset, buf)
 		if !ok {
 			return false
 		}
 		if err := rc.Flush(); err != nil {
 			return false
 		}
-		if final || offset >= end {
+		if final || offset >= endOffset {
 			return final && offset >= out.Size()
 		}
 		select {
 		case <-more:
 		case <-c.r.Context().Done():
 			return false
-		case <-c.stopping():
+		case <-c.shutdownChan():
 			return false
 		}
-		if c.tokenInvalidated() {
+		if c.isTokenInvalidated() {
 			return false
 		}
 	}

@@ -17,11 +17,11 @@ func (p *PageRequest) withContext(ctx context.Context) *call {
 	return p.c
 }
 
-// Start starts a manual run on req.Machines, or on all machines that the job matches if none are named. Repeating a key
-// returns the same run.
+// Start starts a manual run on req.Machines, or on all of the job's machines if none are named. Repeating an
+// idempotency key returns the same run.
 func (p *PageRequest) Start(ctx context.Context, req saltpeter.StartRequest) (api.Run, error) {
 	var err error
-	if req.Machines, err = checkMachines(req.Machines); err != nil {
+	if req.Machines, err = checkMachineNames(req.Machines); err != nil {
 		return api.Run{}, err
 	}
 	r, err := p.withContext(ctx).startManualRun(req)
@@ -33,7 +33,7 @@ func (p *PageRequest) Start(ctx context.Context, req saltpeter.StartRequest) (ap
 
 // FailedMachines returns the machines on which a run failed.
 func (p *PageRequest) FailedMachines(ctx context.Context, run string) ([]string, error) {
-	view, err := p.withContext(ctx).readView()
+	view, err := p.withContext(ctx).readRequestedView()
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func (p *PageRequest) FailedMachines(ctx context.Context, run string) ([]string,
 
 // RerunFailed starts a failing job on the machines where it is failing, with the parameters of its last failed run.
 func (p *PageRequest) RerunFailed(ctx context.Context, job, key, note string) (api.Run, error) {
-	view, err := p.withContext(ctx).readView()
+	view, err := p.withContext(ctx).readRequestedView()
 	if err != nil {
 		return api.Run{}, err
 	}
@@ -59,19 +59,19 @@ func (p *PageRequest) RerunFailed(ctx context.Context, job, key, note string) (a
 
 // Kill kills a run on the given machines, or on all of them if machines is empty.
 func (p *PageRequest) Kill(ctx context.Context, run string, machines []string) (api.Killed, error) {
-	return p.withContext(ctx).kill(run, machines)
+	return p.withContext(ctx).killRunOnMachines(run, machines)
 }
 
-// SetWindow starts a maintenance window or, if pause is set, pauses a job. If until is 0, the window is open-ended.
+// SetWindow starts a maintenance window, or pauses a job if isPause is true. An endTime of 0 means open-ended.
 func (p *PageRequest) SetWindow(
-	ctx context.Context, scope, name string, pause bool, reason string, until api.Time,
+	ctx context.Context, scope, name string, isPause bool, reason string, endTime api.Time,
 ) (api.Window, error) {
 	parsedScope, ok := saltpeter.ParseScope(scope)
 	if !ok {
 		return api.Window{}, saltpeter.Errorf(saltpeter.CodeInvalid, "there is no scope %q", scope)
 	}
-	return p.withContext(ctx).startWindow(saltpeter.Window{Scope: parsedScope, Name: name, Pause: pause},
-		api.MaintenanceBody{PauseBody: api.PauseBody{Reason: reason, Until: until}, Forever: until == 0})
+	return p.withContext(ctx).startMaintenanceOrPause(saltpeter.Window{Scope: parsedScope, Name: name, Pause: isPause},
+		api.MaintenanceBody{PauseBody: api.PauseBody{Reason: reason, Until: endTime}, Forever: endTime == 0})
 }
 
 // EndWindow ends a maintenance window or pause that SetWindow started.
@@ -80,7 +80,7 @@ func (p *PageRequest) EndWindow(ctx context.Context, scope, name string, pause b
 	if !ok {
 		return api.Lifted{}, saltpeter.Errorf(saltpeter.CodeInvalid, "there is no scope %q", scope)
 	}
-	return p.withContext(ctx).endWindows(parsedScope, name, pause)
+	return p.withContext(ctx).endMaintenanceOrPause(parsedScope, name, pause)
 }
 
 // Cluster returns the status of every member.
@@ -99,12 +99,12 @@ func (p *PageRequest) Health(ctx context.Context) (api.Health, error) {
 	return p.c.srv.cfg.Cluster.Health(ctx)
 }
 
-// TransferLeader transfers leadership to the named member, or to the most up-to-date member if to is empty.
-func (p *PageRequest) TransferLeader(ctx context.Context, to string) (api.Transferred, error) {
+// TransferLeader transfers leadership to the named member, or to the most up-to-date member if memberName is empty.
+func (p *PageRequest) TransferLeader(ctx context.Context, memberName string) (api.Transferred, error) {
 	if p.c.srv.cfg.Cluster == nil {
 		return api.Transferred{}, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node is not part of a cluster")
 	}
-	return p.c.srv.cfg.Cluster.Transfer(ctx, p.c.actor, to)
+	return p.c.srv.cfg.Cluster.Transfer(ctx, p.c.actor, memberName)
 }
 
 // DiagnoseMachine checks for problems in reaching a machine.
@@ -112,7 +112,7 @@ func (p *PageRequest) DiagnoseMachine(ctx context.Context, machine string) ([]ap
 	if p.c.srv.cfg.Machines == nil {
 		return nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node can't start commands on machines")
 	}
-	machines, err := checkMachines([]string{machine})
+	machines, err := checkMachineNames([]string{machine})
 	if err != nil {
 		return nil, err
 	}
@@ -125,16 +125,16 @@ func (p *PageRequest) Leader() string { return p.c.srv.cfg.Node.Contact().Leader
 
 // MarkKnown marks a job's failure as known until the job's next success. An empty remark removes the mark.
 func (p *PageRequest) MarkKnown(ctx context.Context, job, remark string) error {
-	return p.withContext(ctx).markKnown(job, remark, remark == "")
+	return p.withContext(ctx).markFailureKnown(job, remark, remark == "")
 }
 
 // TestChannel makes every node send a test message to a notification channel.
 func (p *PageRequest) TestChannel(ctx context.Context, name string) (api.ChannelTested, error) {
-	return p.withContext(ctx).testChannel(name)
+	return p.withContext(ctx).testNotificationChannel(name)
 }
 
-// Impact returns the runs that a maintenance window would block. If until is 0, the window is open-ended.
-func (p *PageRequest) Impact(ctx context.Context, scope, name string, until api.Time) (api.Impact, error) {
+// Impact returns the runs that a maintenance window would block. An endTime of 0 means open-ended.
+func (p *PageRequest) Impact(ctx context.Context, scope, name string, endTime api.Time) (api.Impact, error) {
 	parsedScope, ok := saltpeter.ParseScope(scope)
 	if !ok {
 		return api.Impact{}, saltpeter.Errorf(saltpeter.CodeInvalid, "there is no scope %q", scope)
@@ -143,8 +143,8 @@ func (p *PageRequest) Impact(ctx context.Context, scope, name string, until api.
 	if err != nil {
 		return api.Impact{}, err
 	}
-	template := saltpeter.Window{Scope: parsedScope, UntilMillis: int64(until)}
-	windows, err := expandWindows(summarizer.View, template, name)
+	template := saltpeter.Window{Scope: parsedScope, UntilMillis: int64(endTime)}
+	windows, err := windowsFromTemplate(summarizer.View, template, name)
 	if err == nil {
 		err = checkWindowNames(summarizer.View, windows)
 	}

@@ -39,7 +39,7 @@ func (p *PageRequest) Activity(summarizer *summary.Summarizer, query url.Values)
 	if p.c.paramErr != nil {
 		return api.Activity{}, p.c.paramErr
 	}
-	return p.c.activityPage(summarizer, q)
+	return p.c.buildActivityPage(summarizer, q)
 }
 
 // MayListTokens reports whether the caller may list tokens.

@@ -69,15 +69,15 @@ func (p *PageRequest) Summarizer(ctx context.Context) (*summary.Summarizer, erro
 	return p.summarizer, nil
 }
 
-// BeginStream reserves a stream slot and removes the deadlines that are meant for short responses. The caller must call
-// release to free the slot.
+// BeginStream prepares the request for a long streaming response. It counts the request against the limit on open
+// streams, and removes the connection's deadlines. The caller must call release when the stream ends.
 func (p *PageRequest) BeginStream() (release func(), err error) { return p.c.beginStream() }
 
 // TokenInvalidated reports whether a live page must stop streaming because its token is no longer valid.
-func (p *PageRequest) TokenInvalidated() bool { return p.c.tokenInvalidated() }
+func (p *PageRequest) TokenInvalidated() bool { return p.c.isTokenInvalidated() }
 
 // Stopping returns a channel that is closed when the server begins to shut down.
-func (p *PageRequest) Stopping() <-chan struct{} { return p.c.stopping() }
+func (p *PageRequest) Stopping() <-chan struct{} { return p.c.shutdownChan() }
 
 // Index returns the index of the last entry that changed this node's replicated state. It is cheap to call.
 func (p *PageRequest) Index() uint64 {

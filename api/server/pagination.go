@@ -31,8 +31,8 @@ func (p listPage[T]) encodeWithETag() (body []byte, tag string, err error) {
 	return append(strconv.AppendUint(body, p.Index, 10), "}\n"...), tag, nil
 }
 
-// Cursor kinds. A cursor consists of one of these letters, which identifies the list, and the key of the last item of a
-// page. It is opaque to clients, works on every node, and stays valid while items are added or removed.
+// Cursor kinds. Each letter identifies a list. A cursor consists of its list's letter and the key of the last item on a
+// page. Cursors are opaque to clients, work on every node, and stay valid while items are added or removed.
 const (
 	cursorActivity  = 'a' // key: time of the action
 	cursorJobs      = 'j' // key: job name
@@ -46,26 +46,26 @@ const (
 	cursorTokens    = 't' // key: token name and creation time
 )
 
-// pageParams returns the requested page size, and the key after which the page starts.
-func (c *call) pageParams(kind byte) (limit int, after string) {
+// parsePagination returns the requested page size, and the key after which the page starts.
+func (c *call) parsePagination(kind byte) (limit int, after string) {
 	limit = c.limitParam()
 	after, err := decodeCursor(kind, c.params["cursor"])
-	c.rejectParam(err)
+	c.recordParamError(err)
 	return limit, after
 }
 
-// numericPageParams is like pageParams for lists whose keys are numbers with the given bit size.
-func (c *call) numericPageParams(kind byte, bits int) (limit int, after uint64) {
+// parseNumericPagination is like parsePagination, but for lists whose keys are numbers with the given bit size.
+func (c *call) parseNumericPagination(kind byte, bits int) (limit int, after uint64) {
 	limit = c.limitParam()
 	after, err := decodeNumericCursor(kind, c.params["cursor"], bits)
-	c.rejectParam(err)
+	c.recordParamError(err)
 	return limit, after
 }
 
-// paginate returns the requested page of a short list, sorted by the keys of items.
+// paginate returns the requested page of a short list. The list is given as a map, and is sorted by the map's keys.
 func paginate[T any](c *call, view summary.View, kind byte, items map[string]T) (listPage[T], error) {
 	page := listPage[T]{Items: []T{}, Index: view.Index()}
-	limit, after := c.pageParams(kind)
+	limit, after := c.parsePagination(kind)
 	if c.paramErr != nil {
 		return page, c.paramErr
 	}

@@ -45,7 +45,7 @@ func FuzzBody(f *testing.F) {
 			api.StartBody
 			api.PauseBody
 		}
-		err := decodeObject(raw, &body)
+		err := decodeJSONObject(raw, &body)
 		if err == nil && body.For < 0 {
 			t.Fatalf("%q gave the duration %v", raw, time.Duration(body.For))
 		}

@@ -10,10 +10,10 @@ import (
 )
 
 // peerOf returns the user and groups of the process that opened the other end of a unix socket.
-func peerOf(conn syscall.Conn) (p peer, ok bool) {
+func peerOf(conn syscall.Conn) (p socketPeer, ok bool) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
-		return peer{}, false
+		return socketPeer{}, false
 	}
 	var cred *unix.Ucred
 	var sockoptErr error
@@ -23,7 +23,7 @@ func peerOf(conn syscall.Conn) (p peer, ok bool) {
 		}
 	})
 	if err != nil || sockoptErr != nil {
-		return peer{}, false
+		return socketPeer{}, false
 	}
 	p.uid = cred.Uid
 	p.groups = append(p.groups, cred.Gid)

@@ -50,7 +50,7 @@ func (c *call) respondError(err error) {
 	}
 	// A request for the callback without a query is not a user signing in, but a program probing the URL, so it gets
 	// JSON instead of a page.
-	isProbe := c.r.URL.Path == callbackPath && c.r.URL.RawQuery == ""
+	isProbe := c.r.URL.Path == signOnCallbackPath && c.r.URL.RawQuery == ""
 	if c.srv.cfg.ProblemPage != nil && strings.HasPrefix(c.r.URL.Path, "/ui/") && !isProbe {
 		c.srv.cfg.ProblemPage(c.w, c.r, problem)
 		return
@@ -65,7 +65,7 @@ func (c *call) respondError(err error) {
 	}
 	h.Set("Content-Length", strconv.Itoa(len(body)))
 	c.w.WriteHeader(problem.Status)
-	c.write(body)
+	c.writeBody(body)
 }
 
 // logInternalError logs an error that is the server's fault.

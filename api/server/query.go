@@ -47,9 +47,10 @@ func parseQuery(raw string, allowed []string) (queryParams, error) {
 	return params, nil
 }
 
-// rejectParam records that a parameter is invalid. Only the first error is kept, and readView, respondOnce and watch
-// return it. A handler that calls none of them afterwards must check c.paramErr itself.
-func (c *call) rejectParam(err error) { c.paramErr = cmp.Or(c.paramErr, err) }
+// recordParamError records that a query parameter is invalid. Only the first error is kept. It is later returned by
+// readRequestedView, respondFromView and respondWithLongPoll. A handler that calls none of these must check c.paramErr
+// itself.
+func (c *call) recordParamError(err error) { c.paramErr = cmp.Or(c.paramErr, err) }
 
 func invalidParamError(name, value, want string) error {
 	return saltpeter.Errorf(saltpeter.CodeInvalid, "parameter %s: %q is not %s", name, value, want)
@@ -63,7 +64,7 @@ func (c *call) intParam(name string, fallback, lo, hi int64) int64 {
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || n < lo || n > hi {
-		c.rejectParam(invalidParamError(name, text,
+		c.recordParamError(invalidParamError(name, text,
 			"a whole number from "+strconv.FormatInt(lo, 10)+" to "+strconv.FormatInt(hi, 10)))
 		return fallback
 	}
@@ -80,7 +81,7 @@ func (c *call) boolParam(name string) bool {
 	text, present := c.params[name]
 	isTrue := present && slices.Contains([]string{"", "true", "1", "yes"}, text)
 	if present && !isTrue && !slices.Contains([]string{"false", "0", "no"}, text) {
-		c.rejectParam(invalidParamError(name, text, "true or false"))
+		c.recordParamError(invalidParamError(name, text, "true or false"))
 	}
 	return isTrue
 }
@@ -93,7 +94,7 @@ func (c *call) timeParam(name string, fallback time.Time) time.Time {
 	}
 	t, err := time.Parse(time.RFC3339, text)
 	if err != nil {
-		c.rejectParam(invalidParamError(name, text, "a time like 2026-01-02T15:04:05Z"))
+		c.recordParamError(invalidParamError(name, text, "a time like 2026-01-02T15:04:05Z"))
 	}
 	return t
 }
@@ -105,7 +106,7 @@ func (c *call) enumParam(name string, allowed ...string) string {
 		return allowed[0]
 	}
 	if !slices.Contains(allowed, text) {
-		c.rejectParam(invalidParamError(name, text, "one of "+strings.Join(allowed, ", ")))
+		c.recordParamError(invalidParamError(name, text, "one of "+strings.Join(allowed, ", ")))
 	}
 	return text
 }
@@ -129,7 +130,7 @@ func stateFilterParam[S interface {
 		}
 		s, ok := parse(stateName)
 		if !ok {
-			c.rejectParam(invalidParamError(name, stateName, "a state: "+strings.Join(stateNames, ", ")+", unfinished"))
+			c.recordParamError(invalidParamError(name, stateName, "a state: "+strings.Join(stateNames, ", ")+", unfinished"))
 		}
 		wanted[s] = true
 	}

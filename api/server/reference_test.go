@@ -14,7 +14,7 @@ import (
 
 // allRoutes returns the routes of a server that has all optional backends.
 func allRoutes() map[string]map[string]route {
-	return groupByPath((&Server{
+	return groupRoutesByPath((&Server{
 		cfg: Config{
 			Cluster:  struct{ Members }{},
 			Machines: struct{ Machines }{},

@@ -13,7 +13,7 @@ import (
 
 // route describes one HTTP method of a resource.
 type route struct {
-	handle      handler
+	handle      routeFunc
 	params      []string // query parameters in addition to commonParams
 	need        Need
 	longRunning bool // exempt from callTimeout; the handler sets its own limits
@@ -34,49 +34,49 @@ const (
 	mediaEvents mediaType = "text/event-stream"
 )
 
-// doc returns rt with its OpenAPI summary, response type and optional example request.
-func (rt route) doc(text string, responseType any, example ...string) route {
+// withDoc returns a copy of the route with the given OpenAPI summary, response type and optional example request.
+func (rt route) withDoc(text string, responseType any, example ...string) route {
 	rt.summary = text
 	rt.responseType = responseType
 	rt.example = strings.Join(example, "")
 	return rt
 }
 
-// requires returns rt with a different required permission.
-func (rt route) requires(need Need) route {
+// withPermission returns a copy of the route that requires the given permission.
+func (rt route) withPermission(need Need) route {
 	rt.need = need
 	return rt
 }
 
 // publicRoute returns a GET route that needs no permission. Its response must not reveal anything sensitive.
-func publicRoute(h handler, params ...string) route {
+func publicRoute(h routeFunc, params ...string) route {
 	return route{handle: h, params: params, need: needNone}
 }
 
 // readRoute returns a GET route that requires read access.
-func readRoute(h handler, params ...string) route {
+func readRoute(h routeFunc, params ...string) route {
 	return route{handle: h, params: params, need: NeedRead}
 }
 
-// watchRoute is like readRoute, but the client may also wait for a change. See watch.go.
-func watchRoute(h handler, params ...string) route {
-	return route{handle: h, params: append(params, waitParams...), need: NeedRead, longRunning: true}
+// longPollRoute is like readRoute, but the client may also wait for a change. See watch.go.
+func longPollRoute(h routeFunc, params ...string) route {
+	return route{handle: h, params: append(params, longPollParams...), need: NeedRead, longRunning: true}
 }
 
 // streamRoute is like readRoute, but the response may stream for a long time.
-func streamRoute(h handler, params ...string) route {
+func streamRoute(h routeFunc, params ...string) route {
 	return route{handle: h, params: params, need: NeedRead, longRunning: true}
 }
 
-// summaryRoute returns a watchRoute whose response is built with a summary.Summarizer.
+// summaryRoute returns a longPollRoute whose response is built with a summary.Summarizer.
 func summaryRoute(build func(c *call, summarizer *summary.Summarizer) (any, error), params ...string) route {
-	return watchRoute(func(c *call) error {
-		return c.watch(func(view summary.View) (any, error) { return build(c, c.srv.summaries.At(view)) })
+	return longPollRoute(func(c *call) error {
+		return c.respondWithLongPoll(func(view summary.View) (any, error) { return build(c, c.srv.summaries.At(view)) })
 	}, params...)
 }
 
-// actionRoute returns a route for a write that takes no request body.
-func actionRoute(need Need, h handler) route {
+// bodylessWriteRoute returns a route for a write that takes no request body.
+func bodylessWriteRoute(need Need, h routeFunc) route {
 	return route{need: need, handle: func(c *call) error {
 		if err := c.decodeBody(nil); err != nil {
 			return err
@@ -85,8 +85,8 @@ func actionRoute(need Need, h handler) route {
 	}}
 }
 
-// bodyRoute returns a route for a write that takes a JSON request body of type B.
-func bodyRoute[B any](need Need, handle func(*call, B) error) route {
+// jsonWriteRoute returns a route for a write that takes a JSON request body of type B.
+func jsonWriteRoute[B any](need Need, handle func(*call, B) error) route {
 	var zero B
 	return route{need: need, requestType: zero, handle: func(c *call) error {
 		var body B
@@ -97,11 +97,12 @@ func bodyRoute[B any](need Need, handle func(*call, B) error) route {
 	}}
 }
 
-// paged returns params together with the pagination parameters.
-func paged(params ...string) []string { return append([]string{"limit", "cursor"}, params...) }
+// withPageParams returns the given query parameter names together with those for pagination.
+func withPageParams(params ...string) []string { return append([]string{"limit", "cursor"}, params...) }
 
-// groupByPath regroups routes that are keyed by "METHOD path" into a map by path, then by method.
-func groupByPath(all map[string]route) map[string]map[string]route {
+// groupRoutesByPath converts a map of routes keyed by "METHOD path" into a nested map, keyed by path and then by
+// method.
+func groupRoutesByPath(all map[string]route) map[string]map[string]route {
 	byPath := map[string]map[string]route{}
 	for name, rt := range all {
 		method, path, _ := strings.Cut(name, " ")
@@ -116,24 +117,25 @@ func groupByPath(all map[string]route) map[string]map[string]route {
 // router matches the escaped request path segment by segment. It unescapes each segment separately, so a name may
 // contain any character. http.ServeMux does the same, but fails for a name that is a single slash.
 type router struct {
-	bySegmentCount map[int][]resource
+	bySegmentCount map[int][]pathRoutes
 }
 
-type resource struct {
+type pathRoutes struct {
 	segments []string // a name in braces matches any non-empty segment
 	methods  map[string]route
 }
 
 func newRouter(all map[string]map[string]route) *router {
-	rt := &router{bySegmentCount: map[int][]resource{}}
+	rt := &router{bySegmentCount: map[int][]pathRoutes{}}
 	for pattern, methods := range all {
 		segments := strings.Split(pattern, "/")
-		rt.bySegmentCount[len(segments)] = append(rt.bySegmentCount[len(segments)], resource{segments, methods})
+		rt.bySegmentCount[len(segments)] = append(rt.bySegmentCount[len(segments)], pathRoutes{segments, methods})
 	}
 	return rt
 }
 
-// find returns the routes of the resource that r addresses, by method, and sets the path values of r.
+// find looks up the request's path and returns its routes, keyed by HTTP method. It also sets the request's path
+// values.
 func (rt *router) find(r *http.Request) (map[string]route, error) {
 	path := r.URL.EscapedPath()
 	if rest, ok := strings.CutPrefix(path, "/api/v1/"); ok {
@@ -149,7 +151,7 @@ func (rt *router) find(r *http.Request) (map[string]route, error) {
 			"a slash in a name is written %%2F, which nginx decodes if proxy_pass ends with a slash")
 }
 
-func (res *resource) match(r *http.Request, segments []string) bool {
+func (res *pathRoutes) match(r *http.Request, segments []string) bool {
 	for i, want := range res.segments {
 		name, isWildcard := strings.CutPrefix(want, "{")
 		if !isWildcard && want != segments[i] {

@@ -13,157 +13,157 @@ import (
 func (s *Server) routes() map[string]route {
 	all := map[string]route{
 		// Jobs.
-		"GET jobs": watchRoute((*call).listJobs, paged("group", "name")...).
-			doc("List the active jobs", api.Page[api.Job]{}),
-		"GET jobs/{job}": watchRoute((*call).getJob).
-			doc("Show a job", api.Job{}),
+		"GET jobs": longPollRoute((*call).listJobs, withPageParams("group", "name")...).
+			withDoc("List the active jobs", api.Page[api.Job]{}),
+		"GET jobs/{job}": longPollRoute((*call).getJob).
+			withDoc("Show a job", api.Job{}),
 		"GET jobs/{job}/next": readRoute((*call).listNextTicks, "n", "after").
-			doc("List a job's next scheduled times", cronexpr.Explanation{}),
-		"GET jobs/{job}/skips": watchRoute((*call).listSkips, paged()...).
-			doc("List a job's skipped times, with reasons", api.Page[api.Skip]{}),
-		"GET jobs/{job}/runs": watchRoute((*call).listRuns, paged(runFilters[1:]...)...).
-			doc("List the runs of a job, newest first", api.Page[api.Run]{}),
-		"POST jobs/{job}/runs": bodyRoute(NeedStart, (*call).startRun).
-			doc("Start a run", api.Run{}, `{"note": "again", "machines": ["db07"]}`),
-		"POST jobs/{job}/pause": bodyRoute(NeedMaintenance, (*call).pauseJob).
-			doc("Pause a job", api.Window{}, `{"for": "2h", "reason": "why"}`),
-		"POST jobs/{job}/resume": actionRoute(NeedMaintenance, (*call).resumeJob).
-			doc("Resume a paused job", api.Lifted{}),
-		"PUT jobs/{job}/known": bodyRoute(NeedMaintenance, (*call).putKnownFailure).
-			doc("Mark a job's failure as known until its next success",
+			withDoc("List a job's next scheduled times", cronexpr.Explanation{}),
+		"GET jobs/{job}/skips": longPollRoute((*call).listSkips, withPageParams()...).
+			withDoc("List a job's skipped times, with reasons", api.Page[api.Skip]{}),
+		"GET jobs/{job}/runs": longPollRoute((*call).listRuns, withPageParams(runFilterParams[1:]...)...).
+			withDoc("List the runs of a job, newest first", api.Page[api.Run]{}),
+		"POST jobs/{job}/runs": jsonWriteRoute(NeedStart, (*call).postRun).
+			withDoc("Start a run", api.Run{}, `{"note": "again", "machines": ["db07"]}`),
+		"POST jobs/{job}/pause": jsonWriteRoute(NeedMaintenance, (*call).pauseJob).
+			withDoc("Pause a job", api.Window{}, `{"for": "2h", "reason": "why"}`),
+		"POST jobs/{job}/resume": bodylessWriteRoute(NeedMaintenance, (*call).resumeJob).
+			withDoc("Resume a paused job", api.Lifted{}),
+		"PUT jobs/{job}/known": jsonWriteRoute(NeedMaintenance, (*call).putKnownFailure).
+			withDoc("Mark a job's failure as known until its next success",
 				api.KnownJob{}, `{"remark": "disk is ordered"}`),
-		"DELETE jobs/{job}/known": actionRoute(NeedMaintenance, (*call).deleteKnownFailure).
-			doc("Clear a job's known failure", api.KnownJob{}),
-		"GET skips": watchRoute((*call).listAllSkips, paged("group", "reason", "since", "until")...).
-			doc("List the skipped times of all jobs, newest first", api.Page[api.JobSkip]{}),
+		"DELETE jobs/{job}/known": bodylessWriteRoute(NeedMaintenance, (*call).deleteKnownFailure).
+			withDoc("Clear a job's known failure", api.KnownJob{}),
+		"GET skips": longPollRoute((*call).listAllSkips, withPageParams("group", "reason", "since", "until")...).
+			withDoc("List the skipped times of all jobs, newest first", api.Page[api.JobSkip]{}),
 		"POST schedule/explain": route{handle: (*call).explainSchedule, requestType: api.ExplainBody{}, need: NeedRead}.
-			doc("Explain a schedule", cronexpr.Explanation{}, `{"expr": "0 2 * * *"}`),
+			withDoc("Explain a schedule", cronexpr.Explanation{}, `{"expr": "0 2 * * *"}`),
 
 		// Runs.
-		"GET runs": watchRoute((*call).listRuns, paged(runFilters...)...).
-			doc("List runs, newest first", api.Page[api.Run]{}),
-		"GET runs/{run}": watchRoute((*call).getRun).
-			doc("Show a run", api.Run{}),
+		"GET runs": longPollRoute((*call).listRuns, withPageParams(runFilterParams...)...).
+			withDoc("List runs, newest first", api.Page[api.Run]{}),
+		"GET runs/{run}": longPollRoute((*call).getRun).
+			withDoc("Show a run", api.Run{}),
 		"GET runs/{run}/groups": summaryRoute(func(c *call, sum *summary.Summarizer) (any, error) {
 			return sum.Run(c.r.Context(), c.r.PathValue("run"), c.params["q"])
-		}, "q").doc("List a run's machines, grouped by outcome and output", api.RunDetail{}),
+		}, "q").withDoc("List a run's machines, grouped by outcome and output", api.RunDetail{}),
 		"GET runs/{run}/machines/{machine}/new-lines": summaryRoute(
 			func(c *call, sum *summary.Summarizer) (any, error) {
 				return sum.NewLines(c.r.Context(), c.r.PathValue("run"), c.r.PathValue("machine"))
 			},
-		).doc("List the lines of a machine's output that the job's last success did not print", api.NewLines{}),
-		"POST runs/{run}/kill": bodyRoute(NeedKill, (*call).killRun).
-			doc("Kill a run, on all or some of its machines", api.Killed{}, `{}`),
-		"GET runs/{run}/machines": watchRoute((*call).listMachines, paged("state")...).
-			doc("List the machines of a run", api.Page[api.Machine]{}),
-		"GET runs/{run}/machines/{machine}": readRoute((*call).getMachine).
-			doc("Show a machine of a run", api.Machine{}),
-		"POST runs/{run}/machines/{machine}/kill": actionRoute(NeedKill, (*call).killMachine).
-			doc("Kill the command on one machine", api.Killed{}),
+		).withDoc("List the lines of a machine's output that the job's last success did not print", api.NewLines{}),
+		"POST runs/{run}/kill": jsonWriteRoute(NeedKill, (*call).postKillRun).
+			withDoc("Kill a run, on all or some of its machines", api.Killed{}, `{}`),
+		"GET runs/{run}/machines": longPollRoute((*call).listRunMachines, withPageParams("state")...).
+			withDoc("List the machines of a run", api.Page[api.Machine]{}),
+		"GET runs/{run}/machines/{machine}": readRoute((*call).getRunMachine).
+			withDoc("Show a machine of a run", api.Machine{}),
+		"POST runs/{run}/machines/{machine}/kill": bodylessWriteRoute(NeedKill, (*call).killMachine).
+			withDoc("Kill the command on one machine", api.Killed{}),
 		"GET runs/{run}/machines/{machine}/output": streamRoute((*call).getOutput,
 			"format", "offset", "tail", "limit", "follow").
-			doc("Get a machine's output", api.OutputPiece{}),
-		"POST exec": bodyRoute(needExec, (*call).exec).
-			doc("Run a single command on machines", api.Run{}, `{"command": "uptime", "targets": ["web-*"]}`),
-		"GET resources": watchRoute((*call).listResources, paged()...).
-			doc("Show which runs hold or wait for each resource", api.Page[api.ResourceUse]{}),
-		"GET machines": readRoute((*call).listFleet, paged()...).
-			doc("List the known machines", api.Page[api.FleetMachine]{}),
+			withDoc("Get a machine's output", api.OutputPiece{}),
+		"POST exec": jsonWriteRoute(needExec, (*call).startExecRun).
+			withDoc("Run a single command on machines", api.Run{}, `{"command": "uptime", "targets": ["web-*"]}`),
+		"GET resources": longPollRoute((*call).listResources, withPageParams()...).
+			withDoc("Show which runs hold or wait for each resource", api.Page[api.ResourceUse]{}),
+		"GET machines": readRoute((*call).listFleet, withPageParams()...).
+			withDoc("List the known machines", api.Page[api.FleetMachine]{}),
 
 		// Searching the output of many runs.
 		"GET search": streamRoute((*call).getSearch, searchParams("lines", "format")...).
-			doc("Find the runs whose output matches, newest first", api.Found{}),
+			withDoc("Find the runs whose output matches, newest first", api.Found{}),
 		"GET messages": streamRoute((*call).getMessages, searchParams()...).
-			doc("Group matching lines, or the last lines of failed machines, by message", api.Messages{}),
+			withDoc("Group matching lines, or the last lines of failed machines, by message", api.Messages{}),
 
 		// User activity and name search.
-		"GET activity": readRoute((*call).getActivity, paged("person", "kind", "group")...).
-			doc("List user actions, newest first; token actions only if the caller may list tokens", api.Activity{}),
+		"GET activity": readRoute((*call).getActivity, withPageParams("person", "kind", "group")...).
+			withDoc("List user actions, newest first; token actions only if the caller may list tokens", api.Activity{}),
 		"GET summaries/names": summaryRoute(func(c *call, sum *summary.Summarizer) (any, error) {
 			return sum.Names(c.r.Context(), c.params["q"])
-		}, "q").doc("Find jobs, machines and runs by part of their name", api.Names{}),
+		}, "q").withDoc("Find jobs, machines and runs by part of their name", api.Names{}),
 
 		// Summaries, which the web pages also show.
-		"GET overview": watchRoute((*call).getOverview, "group", "new_since").
-			doc("Summarize the current state", api.Overview{}),
-		"GET summaries/jobs": watchRoute((*call).getJobSummaries, paged("q", "state", "group")...).
-			doc("Summarize the recent runs of each job", api.JobList{}),
+		"GET overview": longPollRoute((*call).getOverview, "group", "new_since").
+			withDoc("Summarize the current state", api.Overview{}),
+		"GET summaries/jobs": longPollRoute((*call).getJobSummaries, withPageParams("q", "state", "group")...).
+			withDoc("Summarize the recent runs of each job", api.JobList{}),
 		"GET summaries/jobs/{job}": summaryRoute(func(c *call, sum *summary.Summarizer) (any, error) {
 			return sum.Job(c.r.Context(), c.r.PathValue("job"))
-		}).doc("Summarize a job's recent runs", api.JobDetail{}),
-		"GET summaries/machines": watchRoute((*call).getMachineSummaries, "q", "state", "group").
-			doc("Summarize the recent runs on each machine", api.MachineList{}),
+		}).withDoc("Summarize a job's recent runs", api.JobDetail{}),
+		"GET summaries/machines": longPollRoute((*call).getMachineSummaries, "q", "state", "group").
+			withDoc("Summarize the recent runs on each machine", api.MachineList{}),
 		"GET summaries/machines/{machine}": summaryRoute(func(c *call, sum *summary.Summarizer) (any, error) {
 			return sum.Machine(c.r.Context(), c.r.PathValue("machine"), c.params["group"])
-		}, "group").doc("Summarize the recent runs on a machine", api.MachineSummary{}),
-		"GET summaries/runs": readRoute((*call).countRuns, append([]string{"cursor"}, runFilters...)...).
-			doc("Count runs by state, and show how far back the history goes", api.RunCounts{}),
-		"GET summaries/failures": readRoute((*call).rankMachines, append([]string{"limit"}, runFilters...)...).
-			doc("Rank the machines that fail where others don't", api.MachineRanking{}),
-		"GET summaries/maintenance": watchRoute((*call).listWindowDetails).
-			doc("List maintenance windows and pauses, with what they cover", api.Page[api.WindowDetail]{}),
+		}, "group").withDoc("Summarize the recent runs on a machine", api.MachineSummary{}),
+		"GET summaries/runs": readRoute((*call).countRuns, append([]string{"cursor"}, runFilterParams...)...).
+			withDoc("Count runs by state, and show how far back the history goes", api.RunCounts{}),
+		"GET summaries/failures": readRoute((*call).rankMachines, append([]string{"limit"}, runFilterParams...)...).
+			withDoc("Rank the machines that fail where others don't", api.MachineRanking{}),
+		"GET summaries/maintenance": longPollRoute((*call).listWindowDetails).
+			withDoc("List maintenance windows and pauses, with what they cover", api.Page[api.WindowDetail]{}),
 		"GET summaries/config": summaryRoute(func(c *call, sum *summary.Summarizer) (any, error) {
 			return sum.Config(c.r.Context()), nil
-		}).doc("Show the configuration and any problems in its files", api.ConfigDetail{}),
-		"GET summaries/timeline": watchRoute((*call).getTimeline, "from", "to", "q", "group").
-			doc("Summarize past and upcoming runs in a time range", api.Timeline{}),
+		}).withDoc("Show the configuration and any problems in its files", api.ConfigDetail{}),
+		"GET summaries/timeline": longPollRoute((*call).getTimeline, "from", "to", "q", "group").
+			withDoc("Summarize past and upcoming runs in a time range", api.Timeline{}),
 		"GET summaries/plan": readRoute((*call).getPlan, "from", "to", "q", "group").
-			doc("List upcoming runs by hour, with collisions; by default for the next 24 hours", api.Plan{}),
+			withDoc("List upcoming runs by hour, with collisions; by default for the next 24 hours", api.Plan{}),
 		"GET coverage/{scope}": readRoute((*call).getImpact, "until").
-			doc("Preview which runs a maintenance would block", api.Impact{}),
+			withDoc("Preview which runs a maintenance would block", api.Impact{}),
 		"GET coverage/{scope}/{name}": readRoute((*call).getImpact, "until").
-			doc("Preview which runs a maintenance would block", api.Impact{}),
+			withDoc("Preview which runs a maintenance would block", api.Impact{}),
 
 		// The node, its configuration and access control.
 		"GET status": readRoute((*call).getStatus).
-			doc("Show this node's status", api.Status{}),
+			withDoc("Show this node's status", api.Status{}),
 		"GET version": readRoute((*call).getVersion).
-			doc("Show this node's version", api.Version{}),
+			withDoc("Show this node's version", api.Version{}),
 		"GET openapi.json": publicRoute((*call).getOpenAPI).
-			doc("Get this API description", map[string]any{}),
+			withDoc("Get this API description", map[string]any{}),
 		"GET events": streamRoute((*call).getEvents, "topics", "since", "follow").
-			doc("Stream events", mediaEvents),
+			withDoc("Stream events", mediaEvents),
 		"GET notifications": summaryRoute(func(_ *call, sum *summary.Summarizer) (any, error) {
 			return sum.Notifications(), nil
-		}).doc("Show notifications and their delivery status", api.Notifications{}),
-		"POST notifications/{channel}/test": actionRoute(NeedDiagnose, func(c *call) error {
-			return c.respondOK(c.testChannel(c.r.PathValue("channel")))
-		}).doc("Have every node send a test message to a channel", api.ChannelTested{}),
-		"GET config": watchRoute((*call).getConfigSource).
-			doc("Show the active configuration and its source", api.ConfigSource{}),
+		}).withDoc("Show notifications and their delivery status", api.Notifications{}),
+		"POST notifications/{channel}/test": bodylessWriteRoute(NeedDiagnose, func(c *call) error {
+			return c.respondOrError(c.testNotificationChannel(c.r.PathValue("channel")))
+		}).withDoc("Have every node send a test message to a channel", api.ChannelTested{}),
+		"GET config": longPollRoute((*call).getConfigSource).
+			withDoc("Show the active configuration and its source", api.ConfigSource{}),
 		"PUT config": route{handle: (*call).pushConfig, requestType: api.PushBody{}, need: NeedCluster}.
-			doc("Activate pushed files instead of the nodes' own", api.ConfigPushed{},
+			withDoc("Activate pushed files instead of the nodes' own", api.ConfigPushed{},
 				`{"files": [{"name": "jobs.yaml", "text": "saltpeter_config: {}"}], "from": 7, "dry_run": true}`),
-		"POST config/files": bodyRoute(NeedCluster, (*call).useNodeFiles).
-			doc("Return to the nodes' own files after a push", api.Reloaded{}, `{"from": 7, "dry_run": true}`),
-		"GET config/history": watchRoute((*call).listRevisions, paged()...).
-			doc("List the revisions of the configuration, newest first", api.Page[api.Revision]{}),
-		"POST config/reload": bodyRoute(NeedCluster, (*call).reloadConfig).
-			doc("Make the leader reload its files now", api.Reloaded{}, `{}`),
+		"POST config/files": jsonWriteRoute(NeedCluster, (*call).revertToNodeFiles).
+			withDoc("Return to the nodes' own files after a push", api.Reloaded{}, `{"from": 7, "dry_run": true}`),
+		"GET config/history": longPollRoute((*call).listRevisions, withPageParams()...).
+			withDoc("List the revisions of the configuration, newest first", api.Page[api.Revision]{}),
+		"POST config/reload": jsonWriteRoute(NeedCluster, (*call).reloadConfig).
+			withDoc("Make the leader reload its files now", api.Reloaded{}, `{}`),
 		"GET auth/me": readRoute((*call).whoami).
-			doc("Show the caller's identity", api.Whoami{}),
-		"GET tokens": watchRoute((*call).listTokens, paged("all")...).requires(needTokens).
-			doc("List the tokens", api.Page[api.Token]{}),
-		"POST tokens": bodyRoute(needTokens, (*call).createToken).
-			doc("Create a token", api.Token{}, `{"name": "ci", "role": "viewer"}`),
-		"DELETE tokens/{token}": actionRoute(needTokens, (*call).revokeToken).
-			doc("Revoke a token; any role may revoke its own", api.Token{}),
+			withDoc("Show the caller's identity", api.Whoami{}),
+		"GET tokens": longPollRoute((*call).listTokens, withPageParams("all")...).withPermission(needTokens).
+			withDoc("List the tokens", api.Page[api.Token]{}),
+		"POST tokens": jsonWriteRoute(needTokens, (*call).createToken).
+			withDoc("Create a token", api.Token{}, `{"name": "ci", "role": "viewer"}`),
+		"DELETE tokens/{token}": bodylessWriteRoute(needTokens, (*call).revokeToken).
+			withDoc("Revoke a token; any role may revoke its own", api.Token{}),
 
 		// Routes outside /api/v1, for load balancers and Prometheus.
 		"GET /healthz": publicRoute((*call).healthz, "verbose").
-			doc("Check that this process is alive", mediaText),
+			withDoc("Check that this process is alive", mediaText),
 		"GET /readyz": publicRoute((*call).readyz, "verbose", "max_lag", "leaderless").
-			doc("Check that this node is ready for requests", mediaText),
-		"GET /leader": publicRoute((*call).leaderCheck, "verbose").
-			doc("Check that this node is the leader", mediaText),
+			withDoc("Check that this node is ready for requests", mediaText),
+		"GET /leader": publicRoute((*call).serveLeaderCheck, "verbose").
+			withDoc("Check that this node is the leader", mediaText),
 	}
 	maintenance := map[string]route{
-		"GET ": watchRoute((*call).getWindows, paged("all")...).
-			doc("List the active maintenance windows", api.Page[api.Window]{}),
-		"PUT ": route{handle: (*call).putWindow, requestType: api.MaintenanceBody{}, need: NeedMaintenance}.
-			doc("Start or schedule a maintenance", api.Maintenance{}, `{"for": "2h"}`),
-		"DELETE ": route{handle: (*call).deleteWindow, need: NeedMaintenance}.
-			doc("End a maintenance", api.Lifted{}),
+		"GET ": longPollRoute((*call).listMaintenanceWindows, withPageParams("all")...).
+			withDoc("List the active maintenance windows", api.Page[api.Window]{}),
+		"PUT ": route{handle: (*call).putMaintenanceWindow, requestType: api.MaintenanceBody{}, need: NeedMaintenance}.
+			withDoc("Start or schedule a maintenance", api.Maintenance{}, `{"for": "2h"}`),
+		"DELETE ": route{handle: (*call).deleteMaintenanceWindow, need: NeedMaintenance}.
+			withDoc("End a maintenance", api.Lifted{}),
 	}
 	for method, rt := range maintenance {
 		for _, path := range []string{"maintenance", "maintenance/{scope}", "maintenance/{scope}/{name}"} {
@@ -173,59 +173,59 @@ func (s *Server) routes() map[string]route {
 	if s.cfg.Cluster != nil {
 		maps.Copy(all, map[string]route{
 			"GET cluster": readRoute(func(c *call) error {
-				return c.respondOK(s.cfg.Cluster.Cluster(c.r.Context()))
-			}).doc("Show the status of all nodes", api.Cluster{}),
+				return c.respondOrError(s.cfg.Cluster.Cluster(c.r.Context()))
+			}).withDoc("Show the status of all nodes", api.Cluster{}),
 			"GET cluster/health": readRoute(func(c *call) error {
-				return c.respondOK(s.cfg.Cluster.Health(c.r.Context()))
-			}).doc("List problems that need attention", api.Health{}),
-			"POST cluster/init": bodyRoute(NeedCluster, func(c *call, body api.ForceBody) error {
-				return c.respondOK(s.cfg.Cluster.Init(c.r.Context(), c.actor, body.Force))
-			}).doc("Start a new cluster with this node", api.ClusterBegun{}, `{}`),
-			"POST cluster/moved": actionRoute(NeedCluster, func(c *call) error {
-				return c.respondOK(s.cfg.Cluster.Moved(c.r.Context(), c.actor))
-			}).doc("Confirm that this node has moved and that no copy of its data directory is running", api.Member{}),
-			"POST cluster/leave": bodyRoute(NeedCluster, func(c *call, body api.ForceBody) error {
-				return c.respondOK(s.cfg.Cluster.Leave(c.r.Context(), c.actor, body.Force))
-			}).doc("Remove this node from its cluster", api.Removed{}, `{}`),
-			"POST cluster/transfer-leader": bodyRoute(NeedCluster, func(c *call, body api.ToBody) error {
-				return c.respondOK(s.cfg.Cluster.Transfer(c.r.Context(), c.actor, body.To))
-			}).doc("Transfer leadership to another node", api.Transferred{}, `{}`),
+				return c.respondOrError(s.cfg.Cluster.Health(c.r.Context()))
+			}).withDoc("List problems that need attention", api.Health{}),
+			"POST cluster/init": jsonWriteRoute(NeedCluster, func(c *call, body api.ForceBody) error {
+				return c.respondOrError(s.cfg.Cluster.Init(c.r.Context(), c.actor, body.Force))
+			}).withDoc("Start a new cluster with this node", api.ClusterBegun{}, `{}`),
+			"POST cluster/moved": bodylessWriteRoute(NeedCluster, func(c *call) error {
+				return c.respondOrError(s.cfg.Cluster.Moved(c.r.Context(), c.actor))
+			}).withDoc("Confirm that this node has moved and that no copy of its data directory is running", api.Member{}),
+			"POST cluster/leave": jsonWriteRoute(NeedCluster, func(c *call, body api.ForceBody) error {
+				return c.respondOrError(s.cfg.Cluster.Leave(c.r.Context(), c.actor, body.Force))
+			}).withDoc("Remove this node from its cluster", api.Removed{}, `{}`),
+			"POST cluster/transfer-leader": jsonWriteRoute(NeedCluster, func(c *call, body api.ToBody) error {
+				return c.respondOrError(s.cfg.Cluster.Transfer(c.r.Context(), c.actor, body.To))
+			}).withDoc("Transfer leadership to another node", api.Transferred{}, `{}`),
 			"DELETE cluster/members/{node}": route{
 				handle: (*call).removeMember,
 				params: []string{"force"},
 				need:   NeedCluster,
-			}.doc("Remove a node from the cluster", api.Removed{}),
+			}.withDoc("Remove a node from the cluster", api.Removed{}),
 		})
 	}
 	if s.cfg.Machines != nil {
 		maps.Copy(all, map[string]route{
 			"GET jobs/{job}/targets": readRoute(func(c *call) error {
 				return c.listJobTargets(false)
-			}).doc("List the machines that a job matches now", api.JobTargets{}),
-			"POST jobs/{job}/targets": actionRoute(NeedDiagnose, func(c *call) error {
+			}).withDoc("List the machines that a job matches now", api.JobTargets{}),
+			"POST jobs/{job}/targets": bodylessWriteRoute(NeedDiagnose, func(c *call) error {
 				return c.listJobTargets(true)
-			}).doc("List the machines that a job matches now, and ping them", api.JobTargets{}),
+			}).withDoc("List the machines that a job matches now, and ping them", api.JobTargets{}),
 			"POST targets": route{handle: (*call).matchTargets, requestType: api.TargetsBody{}, need: needMatch}.
-				doc("List the machines that an expression matches", api.Matched{}, `{"targets": ["db*"]}`),
-			"POST doctor": bodyRoute(NeedDiagnose, (*call).diagnose).
-				doc("Diagnose problems in reaching machines", api.Diagnosis{}, `{}`),
+				withDoc("List the machines that an expression matches", api.Matched{}, `{"targets": ["db*"]}`),
+			"POST doctor": jsonWriteRoute(NeedDiagnose, (*call).diagnoseMachines).
+				withDoc("Diagnose problems in reaching machines", api.Diagnosis{}, `{}`),
 		})
 	}
 	if s.cfg.Backups != nil {
 		maps.Copy(all, map[string]route{
-			"GET snapshot": streamRoute((*call).saveSnapshot, "output").requires(NeedCluster).
-				doc("Save a backup", mediaBytes),
+			"GET snapshot": streamRoute((*call).saveSnapshot, "output").withPermission(NeedCluster).
+				withDoc("Save a backup", mediaBytes),
 			"PUT snapshot": route{
 				handle:      (*call).restoreSnapshot,
 				params:      []string{"dry_run", "foreign"},
 				requestType: mediaBytes,
 				need:        NeedCluster,
 				longRunning: true,
-			}.doc("Restore a backup", api.Restored{}, "backup"),
+			}.withDoc("Restore a backup", api.Restored{}, "backup"),
 		})
 	}
 	if s.cfg.Metrics != nil {
-		all["GET /metrics"] = readRoute((*call).serveMetrics).doc("Get Prometheus metrics", mediaText)
+		all["GET /metrics"] = readRoute((*call).serveMetrics).withDoc("Get Prometheus metrics", mediaText)
 	}
 	return all
 }

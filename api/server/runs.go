@@ -17,10 +17,10 @@ const maxScannedRuns = 100_000
 
 // listRuns lists runs, newest first. The path or the query may restrict the list to one job.
 func (c *call) listRuns() error {
-	limit, before := c.numericPageParams(cursorRuns, 64)
+	limit, before := c.parseNumericPagination(cursorRuns, 64)
 	query := c.parseRunQuery()
 	query.Job = cmp.Or(c.r.PathValue("job"), query.Job)
-	return c.watch(func(view summary.View) (any, error) {
+	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		runs, next := summary.ListRuns(view, &query, before, limit, maxScannedRuns)
 		page := listPage[api.Run]{Items: runs, Index: view.Index()}
 		if next != 0 {
@@ -36,7 +36,7 @@ func (c *call) runFromPath(view summary.View) (*saltpeter.Run, error) {
 }
 
 func (c *call) getRun() error {
-	return c.watch(func(view summary.View) (any, error) {
+	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		run, err := c.runFromPath(view)
 		if err != nil {
 			return nil, err
@@ -45,8 +45,8 @@ func (c *call) getRun() error {
 	})
 }
 
-// startRun starts a manual run and responds with it.
-func (c *call) startRun(body api.StartBody) error {
+// postRun starts a manual run and responds with it.
+func (c *call) postRun(body api.StartBody) error {
 	req := saltpeter.StartRequest{
 		Job: c.r.PathValue("job"), Note: body.Note, Parent: body.Parent, Parameters: body.Parameters,
 	}
@@ -76,7 +76,7 @@ func (c *call) selectFailedMachines(req *saltpeter.StartRequest, runID string) e
 		return saltpeter.Errorf(saltpeter.CodeInvalid,
 			"failed_of already selects the run and its machines: leave out machines and parent")
 	}
-	view, err := c.readView()
+	view, err := c.readRequestedView()
 	if err != nil {
 		return err
 	}
@@ -97,25 +97,25 @@ func (c *call) selectFailedMachines(req *saltpeter.StartRequest, runID string) e
 
 // startManualRun validates req and starts a manual run. When it returns, this node's replicated state contains the run.
 func (c *call) startManualRun(req saltpeter.StartRequest) (*saltpeter.Run, error) {
-	if err := checkText("note", req.Note, maxNoteLen); err != nil {
+	if err := checkTextField("note", req.Note, maxNoteLen); err != nil {
 		return nil, err
 	}
-	if err := checkText("parent", req.Parent, maxNoteLen); err != nil {
+	if err := checkTextField("parent", req.Parent, maxNoteLen); err != nil {
 		return nil, err
 	}
-	if err := c.checkParameters(&req); err != nil {
+	if err := c.checkJobParameters(&req); err != nil {
 		return nil, err
 	}
 	run, err := c.srv.cfg.Node.Start(c.r.Context(), c.actor, req)
 	if err != nil {
 		return nil, err
 	}
-	_, err = c.readLocal() // sets the index header of the response
+	_, err = c.readLocalState() // sets the index header of the response
 	return run, err
 }
 
-// parseIdempotencyKey validates the Idempotency-Key header and returns the key. The quotes of a structured field are
-// optional.
+// parseIdempotencyKey validates the Idempotency-Key header and returns the key. The key may be enclosed in double
+// quotes, as in an HTTP structured field.
 func parseIdempotencyKey(values []string) (string, error) {
 	if len(values) == 0 {
 		return "", nil
@@ -132,26 +132,26 @@ func parseIdempotencyKey(values []string) (string, error) {
 	return key, nil
 }
 
-// killRun kills a run on the machines that the body names, or on all of them.
-func (c *call) killRun(body api.MachinesBody) error {
+// postKillRun kills a run on the machines that the body names, or on all of them.
+func (c *call) postKillRun(body api.MachinesBody) error {
 	machines, err := checkMachineSelection(body.Machines)
 	if err != nil {
 		return err
 	}
-	return c.killAndRespond(machines)
+	return c.serveKillRequest(machines)
 }
 
-func (c *call) killAndRespond(machines []string) error {
-	killed, err := c.kill(c.r.PathValue("run"), machines)
+func (c *call) serveKillRequest(machines []string) error {
+	killed, err := c.killRunOnMachines(c.r.PathValue("run"), machines)
 	if err != nil {
 		return err
 	}
 	return c.respond(http.StatusAccepted, killed)
 }
 
-// kill kills a run on the given machines, or on all of them if machines is empty.
-func (c *call) kill(runID string, machines []string) (api.Killed, error) {
-	view, err := c.readView()
+// killRunOnMachines kills a run on the given machines, or on all of its machines if the list is empty.
+func (c *call) killRunOnMachines(runID string, machines []string) (api.Killed, error) {
+	view, err := c.readRequestedView()
 	if err != nil {
 		return api.Killed{}, err
 	}

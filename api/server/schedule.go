@@ -18,9 +18,9 @@ func (c *call) explainSchedule() error {
 	}
 	switch {
 	case body.N < 1 || body.N > maxNextTicks:
-		return fieldError("n", "is out of range", "1 to 1000")
+		return invalidFieldError("n", "is out of range", "1 to 1000")
 	case body.DayMatch != "" && body.DayMatch != "or" && body.DayMatch != "and":
-		return fieldError("day_match", "is not a valid choice", "and, or")
+		return invalidFieldError("day_match", "is not a valid choice", "and, or")
 	}
 	texts := cronexpr.Definition{Expr: body.Expr, Zone: body.Timezone, Match: body.DayMatch}
 	return c.respond(http.StatusOK, cronexpr.Explain(texts, body.After.Time(), body.N))

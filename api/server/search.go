@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// searchBudget is how long a search with a JSON response runs before it returns a cursor.
+	// searchBudget is how long a non-streaming search may run. After that, it responds with a cursor to continue from.
 	searchBudget = 5 * time.Second
 	// searchProgressInterval is how often a streaming search reports its position while it finds nothing.
 	searchProgressInterval = time.Second
@@ -18,9 +18,9 @@ const (
 	defaultSearchLines = 10
 )
 
-// searchParams returns the query parameters of a search route, including extra.
+// searchParams returns the names of the query parameters that a search route accepts, plus any extra names.
 func searchParams(extra ...string) []string {
-	return paged(slices.Concat([]string{"q", "regexp", "ignore_case"}, extra, runFilters)...)
+	return withPageParams(slices.Concat([]string{"q", "regexp", "ignore_case"}, extra, runFilterParams)...)
 }
 
 // parseSearch parses the query parameters of a search.
@@ -33,14 +33,15 @@ func (c *call) parseSearch() summary.Search {
 		Lines:      int(c.intParam("lines", defaultSearchLines, 0, summary.MaxFoundLines)),
 		Budget:     searchBudget,
 	}
-	search.Limit, search.Before = c.numericPageParams(cursorRuns, 63)
+	search.Limit, search.Before = c.parseNumericPagination(cursorRuns, 63)
 	return search
 }
 
-// withSearch parses the search, reserves a stream slot, and calls respond to run the search.
-func (c *call) withSearch(respond func(*summary.Summarizer, summary.Search) error) error {
+// serveSearch parses the search parameters and calls respond to run the search. The search counts against the limit on
+// open streams.
+func (c *call) serveSearch(respond func(*summary.Summarizer, summary.Search) error) error {
 	search := c.parseSearch()
-	view, err := c.readView()
+	view, err := c.readRequestedView()
 	if err != nil {
 		return err
 	}
@@ -52,11 +53,12 @@ func (c *call) withSearch(respond func(*summary.Summarizer, summary.Search) erro
 	return respond(c.srv.summaries.At(view), search)
 }
 
-// respondSearch sets the cursor in end, which must point into result, and responds with result.
-func (c *call) respondSearch(result any, end *api.SearchEnd, err error) error {
+// respondWithSearchResult adds the cursor for the next page to a search result, and sends the result. searchEnd must
+// point to the SearchEnd that is embedded in the result.
+func (c *call) respondWithSearchResult(result any, searchEnd *api.SearchEnd, err error) error {
 	c.resetWriteDeadline()
-	setSearchCursor(end)
-	return c.respondOK(result, err)
+	setSearchCursor(searchEnd)
+	return c.respondOrError(result, err)
 }
 
 func setSearchCursor(end *api.SearchEnd) {
@@ -66,9 +68,9 @@ func setSearchCursor(end *api.SearchEnd) {
 }
 
 func (c *call) getMessages() error {
-	return c.withSearch(func(summarizer *summary.Summarizer, search summary.Search) error {
+	return c.serveSearch(func(summarizer *summary.Summarizer, search summary.Search) error {
 		messages, err := summarizer.Messages(c.r.Context(), search)
-		return c.respondSearch(&messages, &messages.SearchEnd, err)
+		return c.respondWithSearchResult(&messages, &messages.SearchEnd, err)
 	})
 }
 
@@ -77,12 +79,12 @@ func (c *call) getSearch() error {
 	if last := c.r.Header.Get("Last-Event-ID"); last != "" && format == "sse" {
 		c.params["cursor"] = last
 	}
-	return c.withSearch(func(summarizer *summary.Summarizer, search summary.Search) error {
+	return c.serveSearch(func(summarizer *summary.Summarizer, search summary.Search) error {
 		if format == "sse" {
 			return c.sendSearchEvents(summarizer, search)
 		}
 		found, err := summarizer.Search(c.r.Context(), search)
-		return c.respondSearch(&found, &found.SearchEnd, err)
+		return c.respondWithSearchResult(&found, &found.SearchEnd, err)
 	})
 }
 
@@ -105,10 +107,10 @@ func (c *call) sendSearchEvents(summarizer *summary.Summarizer, search summary.S
 			events.queueID(encodeNumericCursor(cursorRuns, before))
 		}
 		select {
-		case <-c.stopping():
+		case <-c.shutdownChan():
 			return false
 		default:
-			return events.flush() && c.r.Method != http.MethodHead && !c.tokenInvalidated()
+			return events.flush() && c.r.Method != http.MethodHead && !c.isTokenInvalidated()
 		}
 	})
 	if events == nil && err != nil {

@@ -61,11 +61,11 @@ type Config struct {
 	Group int
 	// Now is the clock for maintenance windows and upcoming ticks. The default is time.Now.
 	Now func() time.Time
-	// Pages returns the handler for the web UI, which must pass all other requests to next, the API. Cross-origin
-	// writes are rejected before they reach it. If Pages is nil, there is no web UI.
+	// Pages returns the handler for the web UI. That handler must pass requests that are not for the UI to next, which
+	// serves the API. Cross-origin writes are rejected before they reach the UI. If Pages is nil, there is no web UI.
 	Pages func(s *Server, origin Origin, next http.Handler) http.Handler
-	// ProblemPage renders an error as a page when a request under /ui/ fails outside Pages, as in single sign-on. If it
-	// is nil, such errors are sent as JSON.
+	// ProblemPage renders an error as a web page. It is used for requests under /ui/ that the web UI's handler doesn't
+	// serve, such as single sign-on. If it is nil, their errors are sent as JSON.
 	ProblemPage func(w http.ResponseWriter, r *http.Request, p api.Problem)
 	// TLS enables TLS on the network listeners. If it is nil, they use plain HTTP.
 	TLS *api.TLSFiles
@@ -92,11 +92,11 @@ type Server struct {
 
 	mounted map[string]func(Origin) http.Handler // by ServeMux pattern
 
-	oidcProvider providerCache
+	oidcProvider oidcProviderCache
 
 	certs *certReloader // nil for plain HTTP
 
-	startupErr func() error // set only by Starting
+	startupErr func() error // set only in the placeholder server that [Starting] returns
 
 	summaries *summary.Service
 	jobCache  jsonCache[string, jobCacheKey]
@@ -214,8 +214,9 @@ func shutdownHTTP2(srv *http.Server) {
 
 type serveContextKey struct{}
 
-// stopping returns a channel that is closed when the server begins to shut down. Outside Serve, it returns nil.
-func (c *call) stopping() <-chan struct{} {
+// shutdownChan returns a channel that is closed when the server begins to shut down. It returns nil if the request did
+// not come through [Server.Serve].
+func (c *call) shutdownChan() <-chan struct{} {
 	if serveCtx, ok := c.r.Context().Value(serveContextKey{}).(context.Context); ok {
 		return serveCtx.Done()
 	}
@@ -228,7 +229,7 @@ func (s *Server) Handler(origin Origin) http.Handler {
 		return s.startingHandler(origin)
 	}
 	mux := http.NewServeMux()
-	all := groupByPath(s.routes())
+	all := groupRoutesByPath(s.routes())
 	for path, methods := range all {
 		if strings.HasPrefix(path, "/") {
 			mux.Handle(path,
@@ -239,7 +240,7 @@ func (s *Server) Handler(origin Origin) http.Handler {
 	router := newRouter(all)
 	mux.Handle("/", s.routeHandler(origin, router.find))
 	mux.Handle(signOnPath, s.signOnHandler(origin))
-	mux.Handle(callbackPath, s.signOnHandler(origin))
+	mux.Handle(signOnCallbackPath, s.signOnHandler(origin))
 	for pattern, newHandler := range s.mounted {
 		mux.Handle(pattern, newHandler(origin))
 	}
@@ -248,7 +249,7 @@ func (s *Server) Handler(origin Origin) http.Handler {
 		root = http.NewServeMux()
 		root.Handle("/", s.cfg.Pages(s, origin, mux))
 		root.Handle(signOnPath, mux)
-		root.Handle(callbackPath, mux)
+		root.Handle(signOnCallbackPath, mux)
 	}
 	crossOrigin := http.NewCrossOriginProtection()
 	crossOrigin.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -275,14 +276,14 @@ func (s *Server) newCall(w http.ResponseWriter, r *http.Request, origin Origin) 
 	return c
 }
 
-// routeHandler returns a handler for the routes that find returns. It selects the route by method, checks access, and
-// sends errors as problem responses.
-func (s *Server) routeHandler(origin Origin, find func(*http.Request) (map[string]route, error)) http.Handler {
+// routeHandler returns an HTTP handler that looks up each request's path with findRoutes and selects the route by
+// method. The handler checks access, and sends errors as problem responses.
+func (s *Server) routeHandler(origin Origin, findRoutes func(*http.Request) (map[string]route, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		tracked := &trackingWriter{ResponseWriter: w}
+		tracked := &startTrackingWriter{ResponseWriter: w}
 		c := s.newCall(tracked, r, origin)
 		defer c.recoverPanic(tracked)
-		methods, err := find(r)
+		methods, err := findRoutes(r)
 		if err != nil {
 			c.respondError(err)
 			return
@@ -292,34 +293,34 @@ func (s *Server) routeHandler(origin Origin, find func(*http.Request) (map[strin
 			c.respondAllowedMethods(methods)
 			return
 		}
-		if err := c.serve(rt); err != nil {
+		if err := c.serveRoute(rt); err != nil {
 			c.respondError(err)
 		}
 	})
 }
 
-// trackingWriter records whether a handler has started its response.
-type trackingWriter struct {
+// startTrackingWriter records whether a handler has started its response.
+type startTrackingWriter struct {
 	http.ResponseWriter
 	started bool
 }
 
-func (w *trackingWriter) WriteHeader(status int) {
+func (w *startTrackingWriter) WriteHeader(status int) {
 	w.started = true
 	w.ResponseWriter.WriteHeader(status)
 }
 
-func (w *trackingWriter) Write(p []byte) (int, error) {
+func (w *startTrackingWriter) Write(p []byte) (int, error) {
 	w.started = true
 	return w.ResponseWriter.Write(p)
 }
 
 // Unwrap returns the underlying writer, for http.ResponseController.
-func (w *trackingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+func (w *startTrackingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // recoverPanic turns a panic in a handler into an error response, because net/http would just close the connection. If
 // the response has already started, it is aborted, so that the client can't mistake it for complete.
-func (c *call) recoverPanic(w *trackingWriter) {
+func (c *call) recoverPanic(w *startTrackingWriter) {
 	value := recover()
 	if value == nil {
 		return
@@ -340,7 +341,7 @@ func routeMethod(r *http.Request) string {
 	return r.Method
 }
 
-func (c *call) serve(rt route) error {
+func (c *call) serveRoute(rt route) error {
 	if err := c.authorize(rt.need); err != nil {
 		return err
 	}
@@ -371,8 +372,8 @@ func (c *call) respondAllowedMethods(methods map[string]route) {
 	})
 }
 
-// beginStream reserves a stream slot and removes the deadlines that are meant for short responses. The caller must call
-// release to free the slot.
+// beginStream prepares the request for a long streaming response. It counts the request against the limit on open
+// streams, and removes the connection's deadlines. The caller must call release when the stream ends.
 func (c *call) beginStream() (release func(), err error) {
 	limiter := c.srv.readerStreams
 	if c.caller.role == saltpeter.RoleAdmin {

@@ -16,16 +16,18 @@ import (
 
 const (
 	maxSessionsPerUser = 20 // a further session revokes the oldest
-	// reservedTokens is the number of token slots that are kept free by revoking sessions, so that several nodes can
-	// create tokens at the same time.
-	reservedTokens = 10
-	// maxEvictedTokens limits how many tokens are revoked before creating a new one, because each takes a write to the
-	// replicated state.
+	// tokenHeadroom is how far below the limit the number of tokens is kept, by revoking sessions. It lets several
+	// nodes create tokens at the same time.
+	tokenHeadroom = 10
+	// maxEvictedTokens limits how many tokens are revoked before a new one is created, because each revocation takes a
+	// write to the replicated state.
 	maxEvictedTokens = 20
 	signOutTimeout   = 5 * time.Second // how long signing out waits for the leader
 )
 
-func isSession(token *saltpeter.Token) bool { return strings.HasPrefix(token.Origin, signOnOrigin+" ") }
+func isSignOnSession(token *saltpeter.Token) bool {
+	return strings.HasPrefix(token.Origin, signOnOrigin+" ")
+}
 
 // sessionName returns the token name for a user's new session. sessionUser extracts the user from that name.
 func sessionName(user, random string) string {
@@ -36,9 +38,11 @@ func sessionUser(session *saltpeter.Token) string {
 	return session.Name[:max(strings.LastIndexByte(session.Name, '-'), 0)]
 }
 
-// evictTokens revokes tokens before a new one is created. It always revokes expired sessions, and user's oldest
-// sessions if user has too many. Near the token limit, it also revokes other expired tokens, and then the oldest
-// sessions of other users.
+// evictTokens makes room for a new token by revoking:
+//
+//   - expired sessions,
+//   - the given user's oldest sessions, if the user has too many,
+//   - near the token limit, other expired tokens and then the oldest sessions of other users.
 func (c *call) evictTokens(user string) error {
 	view, err := c.srv.cfg.Node.Read(c.r.Context(), false)
 	if err != nil {
@@ -50,7 +54,7 @@ func (c *call) evictTokens(user string) error {
 	now := c.srv.cfg.Now().UnixMilli()
 	userExcess := 1 - maxSessionsPerUser
 	for i := range active {
-		if token := &active[i]; user != "" && isSession(token) && token.ValidAt(now) && sessionUser(token) == user {
+		if token := &active[i]; user != "" && isSignOnSession(token) && token.ValidAt(now) && sessionUser(token) == user {
 			userExcess++
 		}
 	}
@@ -63,11 +67,11 @@ func (c *call) evictTokens(user string) error {
 		}
 		return cmp.Compare(a.CreatedMillis, b.CreatedMillis)
 	})
-	totalExcess := len(active) + reservedTokens - saltpeter.MaxTokens
+	totalExcess := len(active) + tokenHeadroom - saltpeter.MaxTokens
 	revoked := 0
 	for i := range active {
 		token := &active[i]
-		isSessionToken := isSession(token)
+		isSessionToken := isSignOnSession(token)
 		valid := token.ValidAt(now)
 		overUserLimit := userExcess > 0 && isSessionToken && valid && sessionUser(token) == user
 		expiredSession := isSessionToken && !valid
@@ -93,14 +97,14 @@ func (c *call) evictTokens(user string) error {
 // SignOut deletes the browser's cookie, and revokes its token if it is a session. A token that the user pasted in is
 // not revoked, because it may be in use elsewhere.
 func (s *Server) SignOut(w http.ResponseWriter, r *http.Request) error {
-	setCookie(w, r, "", -1)
-	return s.newCall(w, r, OriginNetwork).endSession(saltpeter.Digest{})
+	setTokenCookie(w, r, "", -1)
+	return s.newCall(w, r, OriginNetwork).revokeCookieSession(saltpeter.Digest{})
 }
 
-// endSession revokes the session in the browser's cookie, unless its hash equals keep.
-func (c *call) endSession(keep saltpeter.Digest) error {
-	hash, present, err := c.credentials()
-	if err != nil || !present || !c.fromCookie || hash == keep {
+// revokeCookieSession revokes the session token in the browser's cookie, unless the token's hash is keepHash.
+func (c *call) revokeCookieSession(keepHash saltpeter.Digest) error {
+	hash, present, err := c.requestTokenHash()
+	if err != nil || !present || !c.fromCookie || hash == keepHash {
 		return nil //nolint:nilerr // there is nothing to end
 	}
 	ctx, cancel := context.WithTimeout(c.r.Context(), signOutTimeout)
@@ -116,7 +120,7 @@ func (c *call) endSession(keep saltpeter.Digest) error {
 	if !ok {
 		return err
 	}
-	if !isSession(&token) || !token.ValidAt(c.srv.cfg.Now().UnixMilli()) {
+	if !isSignOnSession(&token) || !token.ValidAt(c.srv.cfg.Now().UnixMilli()) {
 		return nil
 	}
 	if err == nil {
@@ -126,16 +130,16 @@ func (c *call) endSession(keep saltpeter.Digest) error {
 	if err != nil {
 		return saltpeter.Errorf(saltpeter.CodeUnavailable,
 			"this browser is signed out, but the cluster could not revoke its token, which stays valid until %s: %w",
-			formatMillis(token.ExpiresMillis), err).
+			formatUnixMillis(token.ExpiresMillis), err).
 			WithHint("once the cluster has a leader, an admin can end it: spctl token revoke %s", token.Name)
 	}
 	return nil
 }
 
-// replaceSession revokes the browser's previous session when it gets the token newHash. If that fails, the old session
-// just expires later.
-func (c *call) replaceSession(newHash saltpeter.Digest) {
-	if err := c.endSession(newHash); err != nil {
+// revokePreviousSession revokes the browser's old session when the browser gets a new token, whose hash is newHash. If
+// that fails, the old session just expires later.
+func (c *call) revokePreviousSession(newHash saltpeter.Digest) {
+	if err := c.revokeCookieSession(newHash); err != nil {
 		c.srv.cfg.Log.Warn("the browser's previous session could not be revoked",
 			"request", c.actor.Request, "err", err)
 	}

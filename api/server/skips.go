@@ -31,13 +31,13 @@ func (c *call) listAllSkips() error {
 		reasons = strings.Split(text, ",")
 		for _, reason := range reasons {
 			if !slices.Contains(skipReasonNames(), reason) {
-				c.rejectParam(invalidParamError("reason", reason, "a reason: "+strings.Join(skipReasonNames(), ", ")))
+				c.recordParamError(invalidParamError("reason", reason, "a reason: "+strings.Join(skipReasonNames(), ", ")))
 			}
 		}
 	}
-	limit, after := c.pageParams(cursorSkips)
+	limit, after := c.parsePagination(cursorSkips)
 	group, hasGroup := c.params["group"]
-	return c.watch(func(view summary.View) (any, error) {
+	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		found := map[string]api.JobSkip{}
 		view.Jobs("", func(job saltpeter.JobStatus) bool {
 			if job.Skipped == 0 || (hasGroup && job.Job.Group != group) {

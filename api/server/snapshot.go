@@ -83,7 +83,7 @@ func (c *call) restoreSnapshot() error {
 	result, err := c.srv.cfg.Backups.Restore(c.r.Context(), c.actor, &deadlineReader{c: c},
 		api.RestoreOptions{DryRun: dryRun, Foreign: foreign})
 	c.resetWriteDeadline()
-	return c.respondOK(result, err)
+	return c.respondOrError(result, err)
 }
 
 // deadlineReader reads the request body with a new deadline for each read.

@@ -58,13 +58,13 @@ func (s *eventStream) flush() bool {
 		return true
 	}
 	s.lastSent = time.Now()
-	ok := s.c.writeChunk(s.rc, s.buf.Bytes())
+	ok := s.c.writeStreamChunk(s.rc, s.buf.Bytes())
 	s.buf.Reset()
 	return ok && ignoreUnsupported(s.rc.Flush()) == nil
 }
 
-// waitForMore waits until changed is closed, the poll interval passes, or a keep-alive is due, which it queues. It
-// reports whether the stream should continue.
+// waitForMore blocks until the channel is closed, the poll interval passes, or a keep-alive comment is due. In the last
+// case, it queues the comment. It reports whether the stream should continue.
 func (s *eventStream) waitForMore(changed <-chan struct{}) bool {
 	keepAlive := time.NewTimer(keepAliveInterval - time.Since(s.lastSent))
 	defer keepAlive.Stop()
@@ -81,8 +81,8 @@ func (s *eventStream) waitForMore(changed <-chan struct{}) bool {
 		s.buf.WriteString(": still here\n\n")
 	case <-s.c.r.Context().Done():
 		return false
-	case <-s.c.stopping():
+	case <-s.c.shutdownChan():
 		return false
 	}
-	return !s.c.tokenInvalidated()
+	return !s.c.isTokenInvalidated()
 }

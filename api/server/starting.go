@@ -9,13 +9,13 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// Starting returns a placeholder server for the time before the node is available. It responds to every request with
-// the error that reason returns. It uses only Log, TLS and ProblemPage from cfg.
-func Starting(reason func() error, cfg Config) *Server {
+// Starting returns a placeholder server to use while the node is starting. The server responds to every request with
+// the error from startupErr. Only cfg.Log, cfg.TLS and cfg.ProblemPage are used.
+func Starting(startupErr func() error, cfg Config) *Server {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	s := &Server{startupErr: reason, cfg: cfg}
+	s := &Server{startupErr: startupErr, cfg: cfg}
 	if cfg.TLS != nil {
 		s.certs = &certReloader{files: *cfg.TLS, log: cfg.Log}
 	}

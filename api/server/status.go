@@ -24,7 +24,7 @@ func (c *call) getStatus() error {
 	view, err := c.readState(ctx, stale)
 	if err != nil && c.r.Context().Err() == nil {
 		stale = true
-		view, err = c.readLocal()
+		view, err = c.readLocalState()
 	}
 	if err != nil {
 		return err

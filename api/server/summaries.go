@@ -12,7 +12,7 @@ import (
 
 func (c *call) getOverview() error {
 	since := c.timeParam("new_since", time.Time{})
-	return c.watch(func(view summary.View) (any, error) {
+	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		return c.srv.summaries.At(view).Overview(c.r.Context(), c.params["group"], since)
 	})
 }
@@ -22,8 +22,8 @@ func (c *call) getJobSummaries() error {
 	if filter.State != "" && !slices.Contains(summary.JobStates, filter.State) {
 		return invalidParamError("state", filter.State, "one of "+strings.Join(summary.JobStates, ", "))
 	}
-	limit, after := c.pageParams(cursorJobs)
-	return c.watch(func(view summary.View) (any, error) {
+	limit, after := c.parsePagination(cursorJobs)
+	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		list, err := c.srv.summaries.At(view).Jobs(c.r.Context(), filter, after, limit)
 		if list.NextCursor != "" {
 			list.NextCursor = encodeCursor(cursorJobs, list.NextCursor)
@@ -37,13 +37,13 @@ func (c *call) getMachineSummaries() error {
 	if state != "" && !slices.Contains(summary.MachineStates, state) {
 		return invalidParamError("state", state, "one of "+strings.Join(summary.MachineStates, ", "))
 	}
-	return c.watch(func(view summary.View) (any, error) {
+	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		return c.srv.summaries.At(view).Machines(c.r.Context(), c.params["q"], state, c.params["group"])
 	})
 }
 
 func (c *call) listWindowDetails() error {
-	return c.watch(func(view summary.View) (any, error) {
+	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		return listPage[api.WindowDetail]{
 			Items: c.srv.summaries.At(view).Maintenance(c.r.Context()), Index: view.Index(),
 		}, nil
@@ -60,7 +60,7 @@ func (c *call) getTimeline() error {
 	from := c.timeParam("from", c.srv.cfg.Now().Add(-defaultTimelinePast))
 	to := c.timeParam("to", c.srv.cfg.Now().Add(defaultTimelineFuture))
 	filter := summary.JobFilter{Query: c.params["q"], Group: c.params["group"]}
-	return c.watch(func(view summary.View) (any, error) {
+	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		return c.srv.summaries.At(view).Timeline(c.r.Context(), from, to, filter)
 	})
 }
@@ -69,13 +69,13 @@ func (c *call) getPlan() error {
 	from := c.timeParam("from", c.srv.cfg.Now().Truncate(time.Hour))
 	to := c.timeParam("to", from.Add(24*time.Hour))
 	filter := summary.JobFilter{Query: c.params["q"], Group: c.params["group"]}
-	return c.respondOnce(func(view summary.View) (any, error) {
+	return c.respondFromView(func(view summary.View) (any, error) {
 		return c.srv.summaries.At(view).Plan(c.r.Context(), from, to, filter)
 	})
 }
 
 func (c *call) getImpact() error {
-	scope, name, err := c.namedScopeFromPath()
+	scope, name, err := c.namedWindowScopeFromPath()
 	if err != nil {
 		return err
 	}
@@ -84,8 +84,8 @@ func (c *call) getImpact() error {
 	if !until.IsZero() { // otherwise the window is open-ended
 		template.UntilMillis = until.UnixMilli()
 	}
-	return c.respondOnce(func(view summary.View) (any, error) {
-		windows, err := expandWindows(view, template, name)
+	return c.respondFromView(func(view summary.View) (any, error) {
+		windows, err := windowsFromTemplate(view, template, name)
 		if err != nil {
 			// No maintenance can have such a name, so report an empty impact with a warning.
 			return api.Impact{Next: []api.Next{}, Warnings: []string{api.NewProblem(err).Detail}}, nil

@@ -13,8 +13,9 @@ import (
 // maxTailLines is the largest value of the tail parameter.
 const maxTailLines = 1_000_000
 
-// outputOffset returns the offset at which an output response starts, based on the offset or tail parameter.
-func (c *call) outputOffset(out summary.Output) (int64, error) {
+// requestedOutputOffset returns the offset at which an output response starts, based on the "offset" or "tail" query
+// parameter.
+func (c *call) requestedOutputOffset(out summary.Output) (int64, error) {
 	offset := c.intParam("offset", 0, 0, 1<<62)
 	lines := c.intParam("tail", 0, 0, maxTailLines)
 	if _, hasTail := c.params["tail"]; c.paramErr != nil || !hasTail {
@@ -24,15 +25,15 @@ func (c *call) outputOffset(out summary.Output) (int64, error) {
 		return 0, saltpeter.Errorf(saltpeter.CodeInvalid, "tail and offset can't be combined").
 			WithHint("leave out one of them")
 	}
-	return tailOffset(out, lines)
+	return offsetOfLastLines(out, lines)
 }
 
-// tailOffset reads out backward to find the offset of its last lines. A final line without a line feed counts as a
-// line.
-func tailOffset(out summary.Output, lines int64) (int64, error) {
+// offsetOfLastLines returns the offset at which the last lineCount lines of the output begin. A final line without a
+// line feed counts as a line.
+func offsetOfLastLines(out summary.Output, lineCount int64) (int64, error) {
 	end := out.Size()
 	buf := make([]byte, outputChunkSize)
-	if lines == 0 {
+	if lineCount == 0 {
 		return end, nil
 	}
 	isLastChunk := true
@@ -47,8 +48,8 @@ func tailOffset(out summary.Output, lines int64) (int64, error) {
 		}
 		isLastChunk = false
 		for i := bytes.LastIndexByte(chunk, '\n'); i >= 0; i = bytes.LastIndexByte(chunk[:i], '\n') {
-			lines--
-			if lines == 0 {
+			lineCount--
+			if lineCount == 0 {
 				return from + int64(i) + 1, nil
 			}
 		}

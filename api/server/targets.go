@@ -20,14 +20,14 @@ type Machines interface {
 	Match(ctx context.Context, kind string, targets []string, ping bool) (api.Matched, error)
 	// Diagnose checks for problems in reaching machines, both in general and for the named machines.
 	Diagnose(ctx context.Context, machines []string) (api.Health, error)
-	// DiagnoseFleet checks as many machines as time allows, in name order, starting after the given name. If after is
-	// empty, it also runs the general checks.
-	DiagnoseFleet(ctx context.Context, after string) (api.Diagnosis, error)
+	// DiagnoseFleet checks as many machines as time allows, in name order, starting with the one that follows
+	// afterName. If afterName is empty, it also runs the general checks.
+	DiagnoseFleet(ctx context.Context, afterName string) (api.Diagnosis, error)
 }
 
 // listJobTargets responds with the machines that a job currently matches. If ping is set, it also pings them.
 func (c *call) listJobTargets(ping bool) error {
-	return c.respondOnce(func(view summary.View) (any, error) {
+	return c.respondFromView(func(view summary.View) (any, error) {
 		job, err := c.jobFromPath(view)
 		if err != nil {
 			return nil, err
@@ -44,28 +44,28 @@ func (c *call) matchTargets() error {
 		return err
 	}
 	if len(body.Targets) == 0 {
-		return fieldError("targets", "is missing", "give a list of strings")
+		return invalidFieldError("targets", "is missing", "give a list of strings")
 	}
 	if body.TargetType == "" || strings.TrimSpace(body.TargetType) != body.TargetType {
-		return fieldError("target_type", "is not a target type", "glob, list, compound, …")
+		return invalidFieldError("target_type", "is not a target type", "glob, list, compound, …")
 	}
-	return c.respondOK(c.srv.cfg.Machines.Match(c.r.Context(), body.TargetType, body.Targets, false))
+	return c.respondOrError(c.srv.cfg.Machines.Match(c.r.Context(), body.TargetType, body.Targets, false))
 }
 
-// diagnose checks for problems between this node, Salt and the machines.
-func (c *call) diagnose(body api.DoctorBody) error {
-	machines, err := checkMachines(body.Machines)
+// diagnoseMachines checks for problems between this node, Salt and the machines.
+func (c *call) diagnoseMachines(body api.DoctorBody) error {
+	machines, err := checkMachineNames(body.Machines)
 	switch {
 	case err != nil:
 		return err
 	case len(machines) > maxDiagnosedMachines:
-		return fieldError("machines", "has too many names", "give at most 100, or set all to check every machine")
+		return invalidFieldError("machines", "has too many names", "give at most 100, or set all to check every machine")
 	case body.All && len(machines) > 0:
-		return fieldError("machines", "can't be combined with all", "give one of them")
+		return invalidFieldError("machines", "can't be combined with all", "give one of them")
 	case body.After != "" && !body.All:
-		return fieldError("after", "requires all", "pass the value of next from the previous answer")
+		return invalidFieldError("after", "requires all", "pass the value of next from the previous answer")
 	case body.All:
-		return c.respondOK(c.srv.cfg.Machines.DiagnoseFleet(c.r.Context(), body.After))
+		return c.respondOrError(c.srv.cfg.Machines.DiagnoseFleet(c.r.Context(), body.After))
 	}
-	return c.respondOK(c.srv.cfg.Machines.Diagnose(c.r.Context(), machines))
+	return c.respondOrError(c.srv.cfg.Machines.Diagnose(c.r.Context(), machines))
 }

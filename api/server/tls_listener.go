@@ -25,7 +25,7 @@ func newSniffingListener(ln net.Listener, config *tls.Config) *sniffingListener 
 	return &sniffingListener{Listener: ln, config: config, ready: make(chan net.Conn), closed: make(chan struct{})}
 }
 
-// run accepts connections until the listener is closed, then waits for all sniff goroutines to finish.
+// run accepts connections until the listener is closed, then waits for all sniffProtocol goroutines to finish.
 func (l *sniffingListener) run() {
 	for {
 		conn, err := l.Listener.Accept()
@@ -34,7 +34,7 @@ func (l *sniffingListener) run() {
 			l.sniffers.Wait()
 			return
 		}
-		l.sniffers.Go(func() { l.sniff(conn) })
+		l.sniffers.Go(func() { l.sniffProtocol(conn) })
 	}
 }
 
@@ -45,9 +45,9 @@ func (l *sniffingListener) stop(err error) {
 	})
 }
 
-// sniff passes conn to Accept as a TLS connection, unless it is a loopback connection whose first byte shows that it is
-// plain HTTP.
-func (l *sniffingListener) sniff(conn net.Conn) {
+// sniffProtocol decides whether a new connection uses TLS, and hands the connection to Accept. A loopback connection
+// may use plain HTTP, which its first byte reveals. All other connections are treated as TLS.
+func (l *sniffingListener) sniffProtocol(conn net.Conn) {
 	peeked := &peekedConn{Conn: conn, r: bufio.NewReaderSize(conn, 512)}
 	var out net.Conn = tls.Server(peeked, l.config)
 	if remote, ok := conn.RemoteAddr().(*net.TCPAddr); ok && remote.IP.IsLoopback() {

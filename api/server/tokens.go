@@ -47,7 +47,7 @@ func (c *call) whoami() error {
 // listTokens lists the tokens by name. With all=1, it includes recently revoked tokens.
 func (c *call) listTokens() error {
 	all := c.boolParam("all")
-	return c.watch(func(view summary.View) (any, error) {
+	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		tokens := map[string]api.Token{}
 		for _, t := range view.Tokens() {
 			if all || t.RevokedMillis == 0 {
@@ -60,16 +60,16 @@ func (c *call) listTokens() error {
 
 func (c *call) createToken(body api.TokenBody) error {
 	if err := saltpeter.CheckTokenName(body.Name); err != nil {
-		return fieldError("name", err.Error(), "")
+		return invalidFieldError("name", err.Error(), "")
 	}
 	token := saltpeter.Token{Name: body.Name}
 	var err error
 	if token.Role, token.Groups, err = saltpeter.ParseRoleSpec(body.Role); err != nil {
-		return fieldError("role", err.Error(),
+		return invalidFieldError("role", err.Error(),
 			"such as viewer, operator, admin, or operator:db,web for the jobs of two groups")
 	}
 	if lifetime := time.Duration(body.Expires); lifetime > maxTokenLifetime {
-		return fieldError("expires", "is more than ten years", "leave it out for a token that does not expire")
+		return invalidFieldError("expires", "is more than ten years", "leave it out for a token that does not expire")
 	} else if lifetime > 0 {
 		token.ExpiresMillis = c.srv.cfg.Now().Add(max(lifetime, time.Millisecond)).UnixMilli()
 	}
@@ -95,7 +95,7 @@ func (c *call) revokesOwnToken() bool {
 }
 
 func (c *call) revokeToken() error {
-	view, err := c.readView()
+	view, err := c.readRequestedView()
 	if err != nil {
 		return err
 	}

@@ -11,13 +11,14 @@ import (
 const (
 	// maxVariableSize is the longest NAME=VALUE that Linux passes to a program, in bytes, without the final NUL.
 	maxVariableSize = 128<<10 - 1
-	// maxVariablesSize limits the total size of a request's variables, in bytes, so that they fit into one log entry.
-	maxVariablesSize = 240 << 10
+	// maxTotalVariablesSize limits the total size of a request's variables, in bytes, so that they fit into one log
+	// entry.
+	maxTotalVariablesSize = 240 << 10
 	// maxVariablesJSONSize limits the size of a request's variables as JSON, so that they fit into one wrapper message
 	// together with the largest job.
 	maxVariablesJSONSize = 512 << 10
 
-	variableHint = "put the data in a file on the machines, and pass its path"
+	oversizedVariableHint = "put the data in a file on the machines, and pass its path"
 )
 
 // checkVariableSizes rejects parameters or environment variables that can't be passed to a command unchanged. key is
@@ -26,23 +27,23 @@ func checkVariableSizes(key string, values map[string]string) error {
 	total := 0
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if name == "" || strings.ContainsAny(name, "=\x00") {
-			return fieldError(key, fmt.Sprintf("has the invalid name %.100q", name), "use letters, digits and _")
+			return invalidFieldError(key, fmt.Sprintf("has the invalid name %.100q", name), "use letters, digits and _")
 		}
 		size := len(name) + len("=") + len(values[name])
 		if size > maxVariableSize {
 			message := fmt.Sprintf("is too long: %d bytes with its name (at most %d)", size, maxVariableSize)
-			return fieldError(key+"/"+shortenMiddle(name), message, variableHint)
+			return invalidFieldError(key+"/"+shortenMiddle(name), message, oversizedVariableHint)
 		}
 		total += size
 	}
-	if total > maxVariablesSize {
-		message := fmt.Sprintf("has %d bytes in total (at most %d)", total, maxVariablesSize)
-		return fieldError(key, message, variableHint)
+	if total > maxTotalVariablesSize {
+		message := fmt.Sprintf("has %d bytes in total (at most %d)", total, maxTotalVariablesSize)
+		return invalidFieldError(key, message, oversizedVariableHint)
 	}
 	if escaped, _ := json.Marshal(values); len(escaped) > maxVariablesJSONSize { // strings always encode
 		message := fmt.Sprintf("has %d bytes when <, >, & and control characters count six times (at most %d)",
 			len(escaped), maxVariablesJSONSize)
-		return fieldError(key, message, variableHint)
+		return invalidFieldError(key, message, oversizedVariableHint)
 	}
 	return nil
 }

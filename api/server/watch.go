@@ -9,20 +9,22 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// This file implements long polling. With wait and If-None-Match, a read blocks until its response differs from the
-// client's copy. With wait and index, it blocks until the replicated state is newer than that index. If the wait times
-// out, the client gets the same response again, or 304.
+// This file implements long polling, which a client requests with the "wait" parameter. If the client also sends
+// If-None-Match, the read blocks until the response differs from the client's copy. If it sends the "index" parameter,
+// the read blocks until the replicated state is newer than that index. If the wait times out, the client gets the same
+// response again, or 304.
 
 // minRebuildInterval is the minimum time between two rebuilds of a long poll's response.
 const minRebuildInterval = 50 * time.Millisecond
 
-// maxWait is the longest time that a request may wait for a change.
-const maxWait = time.Minute
+// maxLongPollWait is the longest time that a request may wait for a change.
+const maxLongPollWait = time.Minute
 
-// waitParams lists the query parameters of routes that support long polling.
-var waitParams = []string{"wait", "index"}
+// longPollParams lists the query parameters of routes that support long polling.
+var longPollParams = []string{"wait", "index"}
 
-// waitParam parses the wait parameter, which is a number of seconds or a duration such as 30s, up to maxWait.
+// waitParam parses the "wait" query parameter, which is a number of seconds or a duration such as 30s, up to
+// maxLongPollWait.
 func (c *call) waitParam() time.Duration {
 	text, present := c.params["wait"]
 	if !present {
@@ -32,9 +34,9 @@ func (c *call) waitParam() time.Duration {
 		text = strconv.FormatUint(n, 10) + "s"
 	}
 	d, err := time.ParseDuration(text)
-	if err != nil || d < 0 || d > maxWait {
-		c.rejectParam(invalidParamError("wait", text,
-			"a time of 0 to "+strconv.Itoa(int(maxWait/time.Second))+" seconds, like 30s"))
+	if err != nil || d < 0 || d > maxLongPollWait {
+		c.recordParamError(invalidParamError("wait", text,
+			"a time of 0 to "+strconv.Itoa(int(maxLongPollWait/time.Second))+" seconds, like 30s"))
 	}
 	return d
 }
@@ -45,12 +47,13 @@ type etagEncoder interface {
 	encodeWithETag() (body []byte, tag string, err error)
 }
 
-// watch responds with the result of build. If the request has a wait parameter, watch first waits until the result is
-// new to the client. The caller must validate the request beforehand, because build may run many times.
-func (c *call) watch(build func(summary.View) (any, error)) error {
+// respondWithLongPoll builds a response from the replicated state and sends it. If the request has a "wait" parameter,
+// it first waits until the response is new to the client. The caller must validate the request beforehand, because
+// build may run many times.
+func (c *call) respondWithLongPoll(build func(summary.View) (any, error)) error {
 	wait := c.waitParam()
 	afterIndex := c.intParam("index", -1, 0, 1<<62)
-	view, err := c.readView()
+	view, err := c.readRequestedView()
 	if err != nil {
 		return err
 	}
@@ -107,15 +110,15 @@ func buildWithETag(view summary.View, build func(summary.View) (any, error)) (bo
 	return body, computeETag(body), err
 }
 
-// longPoll rebuilds the response after every change, until it is new to the client or wait has passed.
+// longPoll rebuilds the response after every change, until the response is new to the client or maxDuration has passed.
 func (c *call) longPoll(
-	build func(summary.View) (any, error), clientTags etagList, afterIndex int64, wait time.Duration,
+	build func(summary.View) (any, error), clientTags etagList, afterIndex int64, maxDuration time.Duration,
 ) (body []byte, tag string, err error) {
-	timeout := time.NewTimer(wait)
+	timeout := time.NewTimer(maxDuration)
 	defer timeout.Stop()
 	for {
 		changed := c.srv.cfg.Node.Changed()
-		view, err := c.readLocal()
+		view, err := c.readLocalState()
 		if err != nil {
 			return nil, "", err
 		}
@@ -141,7 +144,7 @@ func (c *call) waitForChange(changed <-chan struct{}, timeout <-chan time.Time) 
 		return false
 	case <-c.r.Context().Done():
 		return false
-	case <-c.stopping():
+	case <-c.shutdownChan():
 		return false
 	}
 	debounce := time.NewTimer(minRebuildInterval)
@@ -158,7 +161,8 @@ func (c *call) waitForChange(changed <-chan struct{}, timeout <-chan time.Time) 
 // the write's response.
 const minIndexHeader = "X-Saltpeter-Min-Index"
 
-// minIndexTimeout is how long a stale read waits for this node to reach the client's index before it asks the leader.
+// minIndexTimeout is how long a stale read waits for this node to catch up with the client's minimum index. After that,
+// the read goes through the leader.
 const minIndexTimeout = 2 * time.Second
 
 // parseMinIndex returns the lowest index that the response may have, or 0 if the client set none.
@@ -169,7 +173,7 @@ func (c *call) parseMinIndex() uint64 {
 	}
 	n, err := strconv.ParseUint(strings.TrimSpace(text), 10, 63)
 	if err != nil {
-		c.rejectParam(invalidParamError("header "+minIndexHeader, text, "an index from an X-Saltpeter-Index header"))
+		c.recordParamError(invalidParamError("header "+minIndexHeader, text, "an index from an X-Saltpeter-Index header"))
 	}
 	return n
 }

@@ -27,7 +27,7 @@ type ActivityQuery struct {
 	Limit  int  // page size; required
 }
 
-// includesAnyKind reports whether the query selects actions of at least one of kinds.
+// includesAnyKind reports whether the query selects at least one of the given kinds of action.
 func (q *ActivityQuery) includesAnyKind(kinds ...string) bool {
 	return len(q.Kinds) == 0 ||
 		slices.ContainsFunc(kinds, func(kind string) bool { return slices.Contains(q.Kinds, kind) })
@@ -38,7 +38,7 @@ type activityCollector struct {
 	ActivityQuery
 	view    View
 	actions []api.Action
-	// completeFrom is the time from which actions is complete. At least one source was not read any further back.
+	// completeFrom is the time from which no action is missing. At least one source was not read any further back.
 	completeFrom api.Time
 }
 
@@ -49,10 +49,10 @@ func (s *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activit
 	collector := &activityCollector{ActivityQuery: q, view: s.View}
 	out := api.Activity{}
 	if q.includesAnyKind(api.ActionStart) {
-		collector.addStarts()
+		collector.addStartActions()
 	}
 	if q.includesAnyKind(api.ActionKill) {
-		collector.addKills()
+		collector.addKillActions()
 	}
 	if q.includesAnyKind(api.ActionPause, api.ActionMaintenance, api.ActionKnown) {
 		events, eventsFrom, err := s.service.actionEvents.read(ctx, s.service.Node.Events(), s.View.Epoch(),
@@ -61,13 +61,13 @@ func (s *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activit
 			return out, err
 		}
 		out.EventsFrom = api.Time(eventsFrom)
-		collector.addWindows(events, eventsFrom)
-		collector.addKnownFailures(events)
+		collector.addMaintenanceActions(events, eventsFrom)
+		collector.addKnownFailureActions(events)
 	}
 	if q.Tokens {
-		collector.addTokens()
+		collector.addTokenActions()
 	}
-	collector.addRevisions()
+	collector.addConfigActions()
 	out.Items, out.Before = collector.buildPage()
 	return out, nil
 }
@@ -83,8 +83,8 @@ func (c *activityCollector) add(action api.Action, group string) {
 	}
 }
 
-// buildPage sorts the collected actions and returns one page of them, with the Before value for the next page. It
-// merges the actions on maintenance windows that one request set or ended.
+// buildPage sorts the collected actions and returns one page of them, with the [ActivityQuery.Before] value for the
+// next page. If one request set or ended several maintenance windows, those actions are merged into one.
 func (c *activityCollector) buildPage() (items []api.Action, before api.Time) {
 	slices.SortStableFunc(c.actions, func(x, y api.Action) int {
 		return cmp.Or(cmp.Compare(y.Time, x.Time), cmp.Compare(x.Verb, y.Verb), cmp.Compare(x.Subject, y.Subject))
@@ -110,21 +110,21 @@ func (c *activityCollector) buildPage() (items []api.Action, before api.Time) {
 	return items, c.completeFrom
 }
 
-// walkRuns calls yield for the runs that match q, until yield returns false or the time is up. If it stops early, it
-// advances c.completeFrom.
+// walkRuns calls yield for each run that matches q, until yield returns false or the time is up. If the walk stops
+// early, c.completeFrom is advanced to exclude the unread runs.
 func (c *activityCollector) walkRuns(q RunQuery, yield func(*saltpeter.Run) bool) {
 	q.Person = c.Person
 	q.Group = c.Group
 	q.UntilMillis = int64(c.Before)
 	deadline := time.Now().Add(activityReadTimeout)
-	next := q.walkUntil(c.view, 0, deadline, func(r *saltpeter.Run, _ *saltpeter.Target) bool { return yield(r) })
+	next := q.walkWithDeadline(c.view, 0, deadline, func(r *saltpeter.Run, _ *saltpeter.Target) bool { return yield(r) })
 	if next != 0 {
 		newestUnread := newestRunBelow(c.view, saltpeter.RunFilter{}, next)
 		c.completeFrom = max(c.completeFrom, min(api.Time(newestUnread.ClaimedMillis+1), c.Before-1))
 	}
 }
 
-func (c *activityCollector) addStarts() {
+func (c *activityCollector) addStartActions() {
 	initialCount := len(c.actions)
 	lastClaimed := int64(0)
 	query := RunQuery{Causes: []string{saltpeter.CauseManual, saltpeter.CauseRerun, saltpeter.CauseExec}}
@@ -146,9 +146,9 @@ func (c *activityCollector) addStarts() {
 	})
 }
 
-// addKills adds an action for each run that a user killed. It can't stop at the page limit, because an old run may have
-// been killed just now.
-func (c *activityCollector) addKills() {
+// addKillActions adds an action for each run that a user killed. It can't stop at the page limit, because an old run
+// may have been killed just now.
+func (c *activityCollector) addKillActions() {
 	c.walkRuns(RunQuery{base: saltpeter.RunFilter{Killed: true}}, func(r *saltpeter.Run) bool {
 		if !strings.HasPrefix(r.KilledBy, saltpeter.KilledByNextStart) {
 			c.add(newRunAction(r, api.ActionKill, "killed", r.KilledBy, r.KilledMillis), r.Group)
@@ -169,10 +169,10 @@ func newRunAction(r *saltpeter.Run, kind, verb, person string, millis int64) api
 	}
 }
 
-// addWindows adds the actions that set or ended maintenance windows and pauses. It needs two sources: only the
-// replicated state has a window's end time, and only the events name the user who ended it. The events are complete
-// from eventsFrom on, in Unix milliseconds.
-func (c *activityCollector) addWindows(events []saltpeter.Event, eventsFrom int64) {
+// addMaintenanceActions adds the actions that set or ended maintenance windows and pauses. It needs two sources: only
+// the replicated state has a window's end time, and only the events name the user who ended the window. Events from
+// before eventsFrom (Unix milliseconds) may be missing.
+func (c *activityCollector) addMaintenanceActions(events []saltpeter.Event, eventsFrom int64) {
 	type windowStart struct {
 		scope  saltpeter.Scope
 		name   string
@@ -186,11 +186,11 @@ func (c *activityCollector) addWindows(events []saltpeter.Event, eventsFrom int6
 		}
 		if !w.Planned {
 			inState[windowStart{w.Scope, w.Name, w.Pause, w.FromMillis}] = true
-			c.addWindow(&w, true, w.FromMillis)
+			c.addMaintenanceAction(&w, true, w.FromMillis)
 		}
 		if w.OffMillis < eventsFrom {
 			w.Actor = ""
-			c.addWindow(&w, false, w.OffMillis)
+			c.addMaintenanceAction(&w, false, w.OffMillis)
 		}
 	}
 	for _, e := range events {
@@ -201,13 +201,14 @@ func (c *activityCollector) addWindows(events []saltpeter.Event, eventsFrom int6
 		isSet := e.Type == saltpeter.EventWindowSet
 		alreadyAdded := isSet && inState[windowStart{w.Scope, w.Name, w.Pause, e.Millis}]
 		if !alreadyAdded {
-			c.addWindow(&w, isSet, e.Millis)
+			c.addMaintenanceAction(&w, isSet, e.Millis)
 		}
 	}
 }
 
-// addWindow adds the action that set w if isSet is true, or the action that ended w if it is false.
-func (c *activityCollector) addWindow(w *saltpeter.Window, isSet bool, millis int64) {
+// addMaintenanceAction adds one action on a maintenance window or pause: setting it if isSet is true, and otherwise
+// ending it.
+func (c *activityCollector) addMaintenanceAction(w *saltpeter.Window, isSet bool, millis int64) {
 	action := api.Action{
 		Time:    api.Time(millis),
 		Kind:    api.ActionMaintenance,
@@ -245,7 +246,7 @@ func (c *activityCollector) addWindow(w *saltpeter.Window, isSet bool, millis in
 	c.add(action, group)
 }
 
-func (c *activityCollector) addKnownFailures(events []saltpeter.Event) {
+func (c *activityCollector) addKnownFailureActions(events []saltpeter.Event) {
 	for _, e := range events {
 		action := api.Action{
 			Time: api.Time(e.Millis), Kind: api.ActionKnown, Person: e.Actor, Subject: e.Job, Job: e.Job,
@@ -263,7 +264,7 @@ func (c *activityCollector) addKnownFailures(events []saltpeter.Event) {
 	}
 }
 
-func (c *activityCollector) addTokens() {
+func (c *activityCollector) addTokenActions() {
 	for _, t := range c.view.Tokens() {
 		c.add(api.Action{
 			Time:    api.Time(t.CreatedMillis),
@@ -284,7 +285,7 @@ func (c *activityCollector) addTokens() {
 	}
 }
 
-func (c *activityCollector) addRevisions() {
+func (c *activityCollector) addConfigActions() {
 	for _, r := range c.view.History() {
 		action := api.Action{
 			Time:    api.Time(r.Millis),

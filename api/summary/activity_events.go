@@ -19,8 +19,8 @@ const (
 )
 
 // actionEventCache caches the few events in the change feed that report pauses, maintenance windows and known failures.
-// The feed is too large to read for one response, so each request reads the new events first, and then continues
-// further back.
+// The feed is too large to read for one response, so the cache fills gradually: each request reads the new events, and
+// then some more of the older ones.
 type actionEventCache struct {
 	mu     sync.Mutex // guards the fields below
 	epoch  uint64
@@ -34,8 +34,8 @@ type eventChunk struct {
 	events      []saltpeter.Event
 }
 
-// read returns the cached events, after reading as much of the feed as deadline allows. The result is complete from
-// completeFrom on, in Unix milliseconds. completeFrom is 0 if no event is missing.
+// read adds events from the feed to the cache until the deadline, and returns all cached events. Events from before
+// completeFrom (Unix milliseconds) may be missing. completeFrom is 0 if no event is missing.
 func (c *actionEventCache) read(
 	ctx context.Context, feed Feed, epoch uint64, deadline time.Time,
 ) (events []saltpeter.Event, completeFrom int64, err error) {
@@ -94,8 +94,8 @@ func (c *eventChunk) read(feed Feed, begin, end uint64) error {
 	})
 }
 
-// parseWindowEvent reconstructs a window from the text of its event, such as `pause of job "backup" by mira (a
-// reason)`. It returns false for other events.
+// parseWindowEvent reconstructs a maintenance window or pause from the text of its event, such as `pause of job
+// "backup" by mira (a reason)`. It returns false for other events.
 func parseWindowEvent(e *saltpeter.Event) (w saltpeter.Window, ok bool) {
 	if e.Type != saltpeter.EventWindowSet && e.Type != saltpeter.EventWindowLifted {
 		return w, false

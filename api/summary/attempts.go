@@ -7,8 +7,9 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// attemptsOf returns the stored runs of r's retry chain, oldest first. It returns nil if there was no retry.
-func (s *Summarizer) attemptsOf(r *saltpeter.Run) (attempts []*saltpeter.Run) {
+// retryChainOf returns all stored attempts of a run: the first run and its retries, oldest first. It returns nil if
+// there was no retry.
+func (s *Summarizer) retryChainOf(r *saltpeter.Run) (attempts []*saltpeter.Run) {
 	if r.Attempt == nil || (r.Attempt.Number == 0 && r.Attempt.Next == "") {
 		return nil
 	}
@@ -28,8 +29,8 @@ func (s *Summarizer) attemptsOf(r *saltpeter.Run) (attempts []*saltpeter.Run) {
 	return attempts
 }
 
-// addAttempts adds the runs of a retry chain and their combined result to detail.
-func addAttempts(detail *api.RunDetail, attempts []*saltpeter.Run, usual time.Duration) {
+// addRetryChain adds a run's attempts and their combined result to the run's details.
+func addRetryChain(detail *api.RunDetail, attempts []*saltpeter.Run, usual time.Duration) {
 	for _, r := range attempts {
 		detail.Attempts = append(detail.Attempts, basicRunSummary(r, usual))
 	}

@@ -53,7 +53,7 @@ func TestAddAttemptsListsWholeRetryChain(t *testing.T) {
 	runs["c"].Attempt.Before[saltpeter.OK] = 10
 	listAttempts := func(id string) (ids []string, combined *api.Together) {
 		var detail api.RunDetail
-		addAttempts(&detail, (&Summarizer{View: fakeView{runs: runs}}).attemptsOf(runs[id]), 0)
+		addRetryChain(&detail, (&Summarizer{View: fakeView{runs: runs}}).retryChainOf(runs[id]), 0)
 		for _, r := range detail.Attempts {
 			ids = append(ids, r.ID)
 		}

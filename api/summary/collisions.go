@@ -24,8 +24,8 @@ type collision struct {
 	runs []*plannedStart
 }
 
-// addCollisions adds the collisions that involve a selected job to out. A frequent job can collide only with itself,
-// because it would otherwise collide with every other job.
+// addCollisions adds to the plan every collision that involves a job selected by the filter. A job that starts very
+// frequently is checked only against its own runs, because it would collide with every other job.
 func (f *forecast) addCollisions(out *api.Plan, jobs []plannedJob, starts []*plannedStart) {
 	var overruns, resources []collision
 	for i := range jobs {
@@ -63,7 +63,7 @@ func (f *forecast) addCollisions(out *api.Plan, jobs []plannedJob, starts []*pla
 		if resource.Each {
 			found = f.findMachineConflicts(startsByResource[name], 1, resource.Most)
 		} else {
-			found = findSlotShortages(startsByResource[name], resource.Most)
+			found = findResourceShortages(startsByResource[name], resource.Most)
 		}
 		for _, c := range found {
 			c.Kind = api.CollisionResource
@@ -110,12 +110,15 @@ func (c *collision) toAPI() api.Collision {
 // unknown length still overlaps others that start in the same second.
 func (s *plannedStart) effectiveEnd() int64 { return max(s.end, s.at+1000) }
 
-// slotsNeeded returns the number of machines on which the job runs at the same time. Each needs a resource slot.
-func (s *plannedStart) slotsNeeded() int { return s.job.Job.Batch.SizeFor(max(s.job.machineCount, 1)) }
+// resourceSlotsNeeded returns the number of machines on which the job runs at the same time. Each needs a resource
+// slot.
+func (s *plannedStart) resourceSlotsNeeded() int {
+	return s.job.Job.Batch.SizeFor(max(s.job.machineCount, 1))
+}
 
-// findSlotShortages finds the times at which several runs together need more slots than a resource has. It reports the
-// peak of each period in which the resource is continuously in use. runs must be sorted by start time.
-func findSlotShortages(runs []*plannedStart, slots int) (found []collision) {
+// findResourceShortages finds the times at which several runs together need more slots than a resource has. For each
+// period of continuous use, it reports only the peak. The runs must be sorted by start time.
+func findResourceShortages(runs []*plannedStart, slots int) (found []collision) {
 	for len(runs) > 0 {
 		n := 1
 		for end := runs[0].effectiveEnd(); n < len(runs) && runs[n].at < end; n++ {
@@ -131,9 +134,9 @@ func findSlotShortages(runs []*plannedStart, slots int) (found []collision) {
 		worst := api.Collision{Needed: slots}
 		for i, start := range overlapping {
 			for ; byEnd[ended].effectiveEnd() <= start.at; ended++ {
-				needed -= byEnd[ended].slotsNeeded()
+				needed -= byEnd[ended].resourceSlotsNeeded()
 			}
-			needed += start.slotsNeeded()
+			needed += start.resourceSlotsNeeded()
 			if needed > worst.Needed && i > ended {
 				worst.At = api.Time(start.at)
 				worst.Needed = needed
@@ -210,8 +213,8 @@ func (f *forecast) findMachineConflicts(runs []*plannedStart, minOverlapMillis i
 	return found
 }
 
-// withRun returns a new set that holds s and those runs of c that continue for at least minOverlapMillis after s
-// starts. c may be nil.
+// withRun returns a copy of the set with the run s added. The copy omits earlier runs that overlap s by less than
+// minOverlapMillis. The receiver may be nil.
 func (c *concurrentRuns) withRun(s *plannedStart, minOverlapMillis int64) *concurrentRuns {
 	next := &concurrentRuns{}
 	if c != nil {

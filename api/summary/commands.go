@@ -26,9 +26,9 @@ func (s *Summarizer) summarizeRun(r *saltpeter.Run, usual time.Duration) api.Run
 	return out
 }
 
-// execJob returns a pseudo-job that represents the runs of spctl exec in job lists. It returns nil if there are no such
-// runs, or if a configured job has the same name.
-func (s *Summarizer) execJob() *jobInfo {
+// execPseudoJob returns a pseudo-job that represents the runs of spctl exec in job lists. It returns nil if spctl exec
+// has no stored runs, or if a configured job has the pseudo-job's name.
+func (s *Summarizer) execPseudoJob() *jobInfo {
 	if _, exists := s.View.Job(saltpeter.ExecJob); exists {
 		return nil
 	}
@@ -46,13 +46,13 @@ func (s *Summarizer) execJob() *jobInfo {
 }
 
 // HasCommands reports whether the history contains a run of spctl exec.
-func (s *Summarizer) HasCommands() bool { return s.execJob() != nil }
+func (s *Summarizer) HasCommands() bool { return s.execPseudoJob() != nil }
 
 // Commands returns the 50 newest runs of spctl exec.
 func (s *Summarizer) Commands(ctx context.Context) []api.JobStart {
-	j := s.execJob()
+	j := s.execPseudoJob()
 	if j == nil {
 		return nil
 	}
-	return s.startHistory(j, s.newLastLineReader(ctx))
+	return s.jobStartHistory(j, s.newLastLineReader(ctx))
 }

@@ -96,7 +96,7 @@ func RunOf(r *saltpeter.Run) api.Run {
 		Job:               r.Job,
 		Group:             r.Group,
 		State:             r.State.String(),
-		Scheduled:         tickTime(r.Tick),
+		Scheduled:         tickToAPITime(r.Tick),
 		Claimed:           api.Time(r.ClaimedMillis),
 		Started:           api.Time(r.StartedMillis),
 		Ended:             api.Time(r.EndedMillis),
@@ -122,7 +122,7 @@ func RunOf(r *saltpeter.Run) api.Run {
 	}
 }
 
-func runOrNil(r *saltpeter.Run) *api.Run {
+func runToAPIOrNil(r *saltpeter.Run) *api.Run {
 	if r == nil {
 		return nil
 	}
@@ -142,5 +142,6 @@ func FailedOn(v View, r *saltpeter.Run) []string {
 	return names
 }
 
-// tickTime converts a tick in Unix seconds to an [api.Time]. Zero stays zero, which is null in JSON.
-func tickTime(seconds int64) api.Time { return api.Time(seconds * 1000) }
+// tickToAPITime converts a tick (a scheduled time in Unix seconds) to an [api.Time]. Zero stays zero, which is null in
+// JSON.
+func tickToAPITime(seconds int64) api.Time { return api.Time(seconds * 1000) }

@@ -1,4 +1,4 @@
 package summary
 
 // RankMachinesWithBudget is like RankMachines, but takes the work budget as a parameter.
-var RankMachinesWithBudget = rankMachines
+var RankMachinesWithBudget = rankMachinesWithBudget

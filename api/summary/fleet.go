@@ -43,8 +43,8 @@ func (s *Summarizer) Fleet(ctx context.Context) (map[string]api.FleetMachine, er
 	return machines, err
 }
 
-// Targets returns the machines that job would run on now, given the machines that match its targets. It notes the
-// maintenance windows and pauses that block the job or individual machines.
+// Targets returns the machines that a job would run on now. It takes the machines that match the job's target
+// expression, and notes any maintenance window or pause that blocks the job or a machine.
 func (s *Summarizer) Targets(job *saltpeter.Job, matched api.Matched) api.JobTargets {
 	out := api.JobTargets{
 		Job: job.Name, NumberOfTargets: job.NumberOfTargets, Batch: formatBatch(job.Batch), Matched: matched,
@@ -63,7 +63,8 @@ func (s *Summarizer) Targets(job *saltpeter.Job, matched api.Matched) api.JobTar
 	return out
 }
 
-// describeWindow returns a short description of w for users, including its reason if it has one.
+// describeWindow returns a short description of a maintenance window or pause for users, including the reason if one
+// was given.
 func describeWindow(w *saltpeter.Window) string {
 	text := "maintenance of " + w.Scope.String()
 	if w.Pause {

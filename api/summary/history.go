@@ -5,11 +5,11 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// CountRuns counts the runs that match q, by state. The meaning of before, budget and next is the same as in
-// [RunQuery.Walk].
-func CountRuns(v View, q *RunQuery, before uint64, budget int) (out api.RunCounts, next uint64) {
+// CountRuns counts the runs that match q, by state. It can count in several steps: see [RunQuery.Walk] for the
+// parameters beforeNum and budget, and the result next.
+func CountRuns(v View, q *RunQuery, beforeNum uint64, budget int) (out api.RunCounts, next uint64) {
 	out = api.RunCounts{States: map[string]int{}}
-	next = q.Walk(v, before, budget, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+	next = q.Walk(v, beforeNum, budget, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 		out.States[r.State.String()]++
 		return true
 	})
@@ -17,22 +17,23 @@ func CountRuns(v View, q *RunQuery, before uint64, budget int) (out api.RunCount
 	return out, next
 }
 
-// historyStart returns when the history of q's job begins. If q does not name a single job, it returns when the whole
-// history begins, and shorter maps each selected job whose own history begins later to that time.
-func historyStart(v View, q *RunQuery) (from api.Time, shorter map[string]api.Time) {
+// historyStart returns when the stored history begins. If q names a single job, the result is for that job. Otherwise
+// it is for the whole history, and laterStartByJob has the start times of the selected jobs whose own history begins
+// later.
+func historyStart(v View, q *RunQuery) (from api.Time, laterStartByJob map[string]api.Time) {
 	m := q.newMatcher(v)
 	from = api.Time(v.HistoryFrom(m.filter.Job))
-	shorter = map[string]api.Time{}
+	laterStartByJob = map[string]api.Time{}
 	if m.filter.Job != "" {
-		return from, shorter
+		return from, laterStartByJob
 	}
 	v.Jobs("", func(j saltpeter.JobStatus) bool {
 		if j.Trimmed && m.filter.PassesJob(j.Job.Name, j.Job.Group) {
 			if jobFrom := api.Time(v.HistoryFrom(j.Job.Name)); jobFrom > from {
-				shorter[j.Job.Name] = jobFrom
+				laterStartByJob[j.Job.Name] = jobFrom
 			}
 		}
 		return true
 	})
-	return from, shorter
+	return from, laterStartByJob
 }

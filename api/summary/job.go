@@ -20,8 +20,8 @@ func retryToAPI(r saltpeter.Retry) *api.JobRetry {
 	return &api.JobRetry{Times: r.Times, Delay: r.Delay.Seconds(), Lost: r.Lost}
 }
 
-// JobOf converts a job's status to its API form. The caller supplies next, the time of the job's next start.
-func JobOf(status *saltpeter.JobStatus, now time.Time, next api.Time) api.Job {
+// JobOf converts a job's status to its API form. The caller supplies the time of the job's next start.
+func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.Job {
 	job := status.Job
 	out := api.Job{
 		Name:  job.Name,
@@ -68,13 +68,13 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, next api.Time) api.Job {
 		FinishWithin:    job.FinishWithin.Seconds(),
 		HeartbeatURL:    job.HeartbeatURL,
 		Active:          status.Active,
-		LastRun:         runOrNil(status.LastRun),
-		LastEnd:         runOrNil(lastEndForAPI(status)),
+		LastRun:         runToAPIOrNil(status.LastRun),
+		LastEnd:         runToAPIOrNil(lastEndForAPI(status)),
 		FailsOn:         failingMachineNames(status),
 		Skipped:         status.Skipped,
 		Digest:          status.Digest.String(),
 		Revision:        status.Revision,
-		Paused:          windowOrNil(status.Paused, now),
+		Paused:          windowToAPIOrNil(status.Paused, now),
 		AfterMissing:    status.AfterMissing,
 	}
 	schedule := cronexpr.Of(&job.Schedule)
@@ -82,7 +82,7 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, next api.Time) api.Job {
 	out.Schedule.Except = schedule.Except()
 	out.Schedule.Words = describeTriggers(job, schedule.Description(), due)
 	out.Never = !due
-	out.Next = next
+	out.Next = nextStart
 	return out
 }
 
@@ -98,8 +98,8 @@ func lastEndForAPI(status *saltpeter.JobStatus) *saltpeter.Run {
 	return status.LastEnd
 }
 
-// failingMachineNames returns the machines on which a job has an open failure. It omits the empty name, which
-// represents a failure of the job as a whole.
+// failingMachineNames returns the machines on which a job has failed and not succeeded since. It omits the empty name,
+// which represents a failure of the job as a whole.
 func failingMachineNames(j *saltpeter.JobStatus) (machines []string) {
 	for _, name := range j.FailsOn {
 		if name != "" {
@@ -109,12 +109,12 @@ func failingMachineNames(j *saltpeter.JobStatus) (machines []string) {
 	return machines
 }
 
-// describeTriggers describes in English when a job starts: on its schedule, after other jobs, or both. schedule is the
-// description of the schedule, and due reports whether the schedule has future ticks.
-func describeTriggers(j *saltpeter.Job, schedule string, due bool) string {
+// describeTriggers describes in English when a job starts: on its schedule, after other jobs, or both. scheduleText is
+// the English description of the schedule alone.
+func describeTriggers(j *saltpeter.Job, scheduleText string, hasFutureTicks bool) string {
 	var parts []string
-	if due {
-		parts = append(parts, schedule)
+	if hasFutureTicks {
+		parts = append(parts, scheduleText)
 	}
 	if predecessors := j.Predecessors(); len(predecessors) > 0 {
 		parts = append(parts, "after "+strings.Join(predecessors, " and "))
@@ -122,7 +122,7 @@ func describeTriggers(j *saltpeter.Job, schedule string, due bool) string {
 	if j.AfterFailure != "" {
 		parts = append(parts, "after a failure of "+j.AfterFailure)
 	}
-	return cmp.Or(strings.Join(parts, ", and "), schedule)
+	return cmp.Or(strings.Join(parts, ", and "), scheduleText)
 }
 
 func formatBatch(b saltpeter.Batch) string {
@@ -175,15 +175,15 @@ const maxRecentStarts = 20
 // stateSkipped is reported in place of a run state for a skipped start.
 const stateSkipped = "skipped"
 
-// basicRunSummary returns the parts of a run's summary that can be computed from the run alone. usual is the job's
-// usual duration, or 0 if unknown.
-func basicRunSummary(r *saltpeter.Run, usual time.Duration) api.RunSummary {
+// basicRunSummary returns the parts of a run's summary that can be computed from the run alone. usualDuration is how
+// long the job normally takes, or 0 if unknown.
+func basicRunSummary(r *saltpeter.Run, usualDuration time.Duration) api.RunSummary {
 	return api.RunSummary{
 		ID:          r.ID,
 		Job:         r.Job,
 		Group:       r.Group,
 		State:       r.State.String(),
-		Started:     cmp.Or(tickTime(r.Tick), api.Time(r.ClaimedMillis)),
+		Started:     cmp.Or(tickToAPITime(r.Tick), api.Time(r.ClaimedMillis)),
 		Ended:       api.Time(r.EndedMillis),
 		Cause:       r.Cause,
 		Actor:       r.Actor,
@@ -191,9 +191,9 @@ func basicRunSummary(r *saltpeter.Run, usual time.Duration) api.RunSummary {
 		Machines:    r.Counts.Total(),
 		Finished:    r.Counts.Total() - r.Counts.Unfinished(),
 		Failed:      r.Counts.Counted() - int(r.Counts[saltpeter.OK]) - r.Ignored,
-		UsualMillis: usual.Milliseconds(),
+		UsualMillis: usualDuration.Milliseconds(),
 		Retry:       attemptToAPI(r.Attempt),
-		Partial:     isPartial(r),
+		Partial:     isPartialRun(r),
 	}
 }
 
@@ -235,12 +235,12 @@ func (s *Summarizer) summarizeJob(j *jobInfo, lastLines *lastLineReader) api.Job
 	}
 	out.Known = KnownOf(j.JobStatus.Known)
 	maintenance, pause := s.windows.activeForJob(j.Job.Name, j.Job.Group)
-	out.Maintenance = windowOrNil(maintenance, s.Now)
-	out.Paused = windowOrNil(pause, s.Now)
+	out.Maintenance = windowToAPIOrNil(maintenance, s.Now)
+	out.Paused = windowToAPIOrNil(pause, s.Now)
 	return out
 }
 
-func windowOrNil(w *saltpeter.Window, now time.Time) *api.Window {
+func windowToAPIOrNil(w *saltpeter.Window, now time.Time) *api.Window {
 	if w == nil {
 		return nil
 	}
@@ -254,12 +254,12 @@ func recentStarts(runs []index.RecentRun, skips []saltpeter.Skip) []api.Start {
 		starts = append(starts, api.Start{At: api.Time(r.At), State: r.State.String(), Run: r.ID, Millis: r.Took})
 	}
 	for _, skip := range slices.Backward(skips) {
-		if len(runs) > 0 && len(starts) >= maxRecentStarts && tickTime(skip.Last) < starts[0].At {
+		if len(runs) > 0 && len(starts) >= maxRecentStarts && tickToAPITime(skip.Last) < starts[0].At {
 			break
 		}
 		for i := range min(skip.Count, maxRecentStarts) {
 			starts = append(starts, api.Start{
-				At: tickTime(estimateSkipTick(&skip, skip.Count-1-i)), State: stateSkipped,
+				At: tickToAPITime(estimateSkipTick(&skip, skip.Count-1-i)), State: stateSkipped,
 			})
 		}
 	}
@@ -267,8 +267,8 @@ func recentStarts(runs []index.RecentRun, skips []saltpeter.Skip) []api.Start {
 	return starts[max(0, len(starts)-maxRecentStarts):]
 }
 
-// estimateSkipTick returns the tick of the i-th start in a series of skips, in Unix seconds. Only the first and last
-// ticks are recorded, so it assumes that the ticks are evenly spaced.
+// estimateSkipTick estimates the scheduled time of the i-th start in a series of consecutive skipped starts, in Unix
+// seconds. Only the first and last times are recorded, so it assumes that the starts are evenly spaced.
 func estimateSkipTick(skip *saltpeter.Skip, i uint64) int64 {
 	if skip.Count < 2 {
 		return skip.Last

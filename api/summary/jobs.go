@@ -23,9 +23,9 @@ type JobFilter struct {
 // JobStates lists the valid values of [JobFilter.State]. The state "hand" selects jobs that only start manually.
 var JobStates = []string{"failing", "running", "paused", "skipped", "hand"}
 
-// Jobs returns up to limit jobs that match filter, sorted by group and name. To get the next page, pass the result's
-// NextCursor as after. If limit is 0, the result has only the counts.
-func (s *Summarizer) Jobs(ctx context.Context, filter JobFilter, after string, limit int) (api.JobList, error) {
+// Jobs returns up to limit jobs that match the filter, sorted by group and name. For the next page, call it again with
+// the result's NextCursor. If limit is 0, the result has only the counts.
+func (s *Summarizer) Jobs(ctx context.Context, filter JobFilter, cursor string, limit int) (api.JobList, error) {
 	out := api.JobList{Jobs: []api.JobSummary{}, Total: s.View.JobCount(), Counts: map[string]int{}}
 	all, err := s.allJobs(ctx)
 	if err != nil {
@@ -47,7 +47,7 @@ func (s *Summarizer) Jobs(ctx context.Context, filter JobFilter, after string, l
 		return out, nil
 	}
 	for _, j := range jobs {
-		if j.sortKey <= after {
+		if j.sortKey <= cursor {
 			continue
 		}
 		if len(out.Jobs) == limit {
@@ -82,7 +82,8 @@ func (s *Summarizer) lastStartWasSkipped(j *jobInfo) bool {
 	if j.Skipped == 0 {
 		return false
 	}
-	// Fetch two series, because at most one of two consecutive series is a shadow skip, which lastSkips filters out.
+	// Fetch two skip records. lastSkips drops the records of shadow mode, and at most one of two consecutive records
+	// can be of that kind.
 	skips := s.lastSkips(j.Job.Name, farFuture, 2)
 	if len(skips) == 0 {
 		return false
@@ -119,7 +120,7 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 	j.machineCount = s.lastMachineCount(&status)
 	lastLines := s.newLastLineReader(ctx)
 	out := api.JobDetail{
-		JobSummary: s.summarizeJob(j, lastLines), Starts: s.startHistory(j, lastLines), Upcoming: s.upcomingTicks(j),
+		JobSummary: s.summarizeJob(j, lastLines), Starts: s.jobStartHistory(j, lastLines), Upcoming: s.upcomingTicks(j),
 	}
 	out.FailingMachines = s.summarizeFailingMachines(j, lastLines)
 	if len(out.FailingMachines) > 0 {
@@ -138,8 +139,8 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 	return out, nil
 }
 
-// startHistory returns the job's latest runs and skips, newest first.
-func (s *Summarizer) startHistory(j *jobInfo, lastLines *lastLineReader) []api.JobStart {
+// jobStartHistory returns the job's latest runs and skipped starts, newest first.
+func (s *Summarizer) jobStartHistory(j *jobInfo, lastLines *lastLineReader) []api.JobStart {
 	starts := []api.JobStart{}
 	s.View.RunsOfJob(j.Job.Name, 0, func(r *saltpeter.Run) bool {
 		runSummary := s.summarizeRun(r, j.history.Usual)
@@ -153,7 +154,7 @@ func (s *Summarizer) startHistory(j *jobInfo, lastLines *lastLineReader) []api.J
 		apiSkip := SkipOf(&skip)
 		starts = append(starts, api.JobStart{
 			RunSummary: api.RunSummary{
-				Job: j.Job.Name, Group: j.Job.Group, State: stateSkipped, Started: tickTime(skip.Last),
+				Job: j.Job.Name, Group: j.Job.Group, State: stateSkipped, Started: tickToAPITime(skip.Last),
 			},
 			Skip: &apiSkip,
 		})
@@ -172,14 +173,14 @@ func (s *Summarizer) upcomingTicks(j *jobInfo) []api.Time {
 	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
 	at, due := int64(j.nextStart)/1000, true
 	for due && len(next) < maxUpcoming {
-		next = append(next, tickTime(at))
+		next = append(next, tickToAPITime(at))
 		at, due = nextUnblockedTick(schedule, windows, at)
 	}
 	return next
 }
 
-// daysOff returns the next days, up to a year ahead, that match the schedule but are excluded by its exceptions. It
-// omits the days that the "every" setting excludes, because most days are.
+// daysOff returns the upcoming days, up to a year ahead, that match the schedule but are excluded by its exceptions.
+// Days that only the "every" setting excludes are not listed, because that setting excludes most days.
 func (s *Summarizer) daysOff(schedule *saltpeter.Schedule) (days []api.DayOff) {
 	if schedule.Except == "" {
 		return nil
@@ -200,8 +201,8 @@ func (s *Summarizer) daysOff(schedule *saltpeter.Schedule) (days []api.DayOff) {
 	return days
 }
 
-// machinesWithFailure returns the machines on which j is failing. While a node with an older version is in the cluster,
-// it falls back to the failed machines of the job's last run.
+// machinesWithFailure returns the machines on which the job is failing. While the cluster has a node with an older
+// version, it returns the machines that failed in the job's last run instead.
 func (s *Summarizer) machinesWithFailure(j *jobInfo) []string {
 	names := failingMachineNames(&j.JobStatus)
 	if len(names) > 0 {

@@ -9,7 +9,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// machineSet is a set of machines that can determine which jobs run on them, without querying Salt.
+// machineSet is a set of machine names. It can tell which jobs run on those machines, without querying Salt.
 type machineSet struct {
 	view  View
 	names []string
@@ -19,9 +19,9 @@ type machineSet struct {
 	comparisons int
 }
 
-// maxComparisons limits how many names a machineSet compares with target expressions. Beyond the limit, it finds only
-// jobs that name a machine explicitly.
-const maxComparisons = 2_000_000
+// maxTargetComparisons limits how many names a machineSet compares with target expressions. Beyond the limit, the set
+// finds only jobs that name a machine explicitly.
+const maxTargetComparisons = 2_000_000
 
 func (s *Summarizer) newMachineSet() *machineSet {
 	return &machineSet{view: s.View, has: map[string]bool{}, usedByCache: map[[2]string]bool{}}
@@ -34,9 +34,9 @@ func (s *machineSet) add(name string) {
 	}
 }
 
-// usedBy reports whether the job runs on a machine in the set. If only Salt can evaluate the job's targets, it uses the
-// machines of the job's last run.
-func (s *machineSet) usedBy(j *saltpeter.JobStatus) (uses bool) {
+// isUsedByJob reports whether the job runs on a machine in the set. If only Salt can evaluate the job's targets, the
+// answer is based on the machines of the job's last run.
+func (s *machineSet) isUsedByJob(j *saltpeter.JobStatus) (uses bool) {
 	targetType := j.Job.TargetType
 	targets := j.Job.Targets
 	if len(s.names) == 0 || len(targets) == 0 {
@@ -46,7 +46,7 @@ func (s *machineSet) usedBy(j *saltpeter.JobStatus) (uses bool) {
 		return slices.ContainsFunc(targets, func(name string) bool { return s.has[name] })
 	}
 	key := [2]string{targetType, targets[0]}
-	if uses, cached := s.usedByCache[key]; cached || s.comparisons > maxComparisons {
+	if uses, cached := s.usedByCache[key]; cached || s.comparisons > maxTargetComparisons {
 		return uses
 	}
 	switch {
@@ -89,7 +89,7 @@ func (s *Summarizer) newJobMatcher(ctx context.Context, query string) func(*jobI
 			if machines[i] == nil {
 				machines[i] = s.machinesMatching(word, fleet)
 			}
-			if !machines[i].usedBy(&j.JobStatus) {
+			if !machines[i].isUsedByJob(&j.JobStatus) {
 				return false
 			}
 		}
@@ -97,9 +97,9 @@ func (s *Summarizer) newJobMatcher(ctx context.Context, query string) func(*jobI
 	}
 }
 
-// maxPartialMatches is the number of machines that a substring of a name may match. Without this limit, a word such as
-// "net" would find every job.
-const maxPartialMatches = 5
+// maxSubstringMatches limits how many machine names a search word may match as a substring. Without this limit, a word
+// such as "net" would find every job.
+const maxSubstringMatches = 5
 
 // machinesMatching returns the machines in fleet that the lowercase word refers to. The word may be a name with or
 // without its domain, a pattern, or a substring that only a few names contain.
@@ -117,7 +117,7 @@ func (s *Summarizer) machinesMatching(word string, fleet []string) *machineSet {
 			partialMatches = append(partialMatches, name)
 		}
 	}
-	if len(set.names) == 0 && len(partialMatches) <= maxPartialMatches {
+	if len(set.names) == 0 && len(partialMatches) <= maxSubstringMatches {
 		for _, name := range partialMatches {
 			set.add(name)
 		}

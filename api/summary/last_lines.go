@@ -22,7 +22,7 @@ const (
 	tailBytes       = 4 << 10 // bytes read from the end of an output to find its last line
 	maxLineBytes    = 300     // longest line that is shown
 	comparedLines   = 10      // last lines that are compared to group failed machines
-	maxCacheEntries = 50_000  // entries in each map of a tailCache
+	maxCacheEntries = 50_000  // entries in each map of an outputTailCache
 	lastLineTimeout = 150 * time.Millisecond
 )
 
@@ -39,8 +39,8 @@ func (s *Summarizer) newLastLineReader(ctx context.Context) *lastLineReader {
 	return &lastLineReader{ctx, s.service, s.View, time.Now().Add(lastLineTimeout)}
 }
 
-// firstFailure describes the first machine on which r failed. If no machine failed, it describes the run itself, or
-// returns nil if the run has no explanatory text.
+// firstFailure describes the first machine on which a run failed. If no machine failed, it describes the run as a
+// whole, using the run's Text. If that is empty too, it returns nil.
 func (l *lastLineReader) firstFailure(r *saltpeter.Run) *api.FirstFailure {
 	target, ok := l.service.tails.firstFailedTarget(l.view, r)
 	if !ok {
@@ -56,7 +56,7 @@ func (l *lastLineReader) firstFailure(r *saltpeter.Run) *api.FirstFailure {
 
 // lastLine returns the last line of t's output, or else the reason why t ended.
 func (l *lastLineReader) lastLine(t *saltpeter.Target) string {
-	tail, ok := l.tailOf(t)
+	tail, ok := l.outputTailOf(t)
 	preferOutput := t.State == saltpeter.OK || t.State == saltpeter.Failed || !t.State.Final()
 	if ok && tail.lastLine != "" && preferOutput {
 		return tail.lastLine
@@ -67,13 +67,13 @@ func (l *lastLineReader) lastLine(t *saltpeter.Target) string {
 	return tail.lastLine
 }
 
-// tailOf returns a summary of the end of t's output. It returns false if the output could not be read before the
+// outputTailOf returns a summary of the end of t's output. It returns false if the output could not be read before the
 // deadline.
-func (l *lastLineReader) tailOf(t *saltpeter.Target) (outputTail, bool) {
+func (l *lastLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bool) {
 	if t.Stored == 0 {
 		return outputTail{}, true
 	}
-	key := tailKey{t.Ref, t.Stored, t.State == saltpeter.OK}
+	key := outputTailKey{t.Ref, t.Stored, t.State == saltpeter.OK}
 	if tail, ok := l.service.tails.get(key); ok {
 		return tail, true
 	}
@@ -82,17 +82,17 @@ func (l *lastLineReader) tailOf(t *saltpeter.Target) (outputTail, bool) {
 	}
 	ctx, cancel := context.WithDeadline(l.ctx, l.deadline)
 	defer cancel()
-	data, err := l.service.readTail(ctx, t, tailBytes)
+	data, err := l.service.readOutputTail(ctx, t, tailBytes)
 	if err != nil {
 		return outputTail{}, false
 	}
-	tail := summarizeTail(data, t)
+	tail := summarizeOutputTail(data, t)
 	l.service.tails.put(key, tail)
 	return tail, true
 }
 
-// readTail reads up to maxBytes from the end of t's output.
-func (s *Service) readTail(ctx context.Context, t *saltpeter.Target, maxBytes uint64) ([]byte, error) {
+// readOutputTail reads up to maxBytes from the end of t's output.
+func (s *Service) readOutputTail(ctx context.Context, t *saltpeter.Target, maxBytes uint64) ([]byte, error) {
 	if t.Stored == 0 {
 		return nil, nil
 	}
@@ -118,13 +118,13 @@ type outputTail struct {
 	lastLine    string
 }
 
-type tailKey struct {
+type outputTailKey struct {
 	ref       saltpeter.TargetRef
 	stored    uint64
 	succeeded bool
 }
 
-func summarizeTail(data []byte, t *saltpeter.Target) outputTail {
+func summarizeOutputTail(data []byte, t *saltpeter.Target) outputTail {
 	text := string(data)
 	if t.Stored > tailBytes { // the data starts in the middle of a line
 		_, text, _ = strings.Cut(text, "\n")
@@ -153,10 +153,10 @@ func lastNonBlankLine(text string) string {
 // sanitizeLine converts text to a single printable line of at most maxLineBytes.
 func sanitizeLine(text string) string { return plain.SingleLine(text, maxLineBytes) }
 
-// tailCache caches the ends of outputs, and the position of the first failed machine in each run.
-type tailCache struct {
+// outputTailCache caches the ends of outputs, and the position of the first failed machine in each run.
+type outputTailCache struct {
 	mu            sync.Mutex // guards the fields below
-	tails         map[tailKey]outputTail
+	tails         map[outputTailKey]outputTail
 	firstFailures map[firstFailureKey]uint32
 }
 
@@ -165,24 +165,24 @@ type firstFailureKey struct {
 	counts saltpeter.Counts
 }
 
-func (c *tailCache) get(key tailKey) (outputTail, bool) {
+func (c *outputTailCache) get(key outputTailKey) (outputTail, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	tail, ok := c.tails[key]
 	return tail, ok
 }
 
-func (c *tailCache) put(key tailKey, tail outputTail) {
+func (c *outputTailCache) put(key outputTailKey, tail outputTail) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.tails == nil || len(c.tails) >= maxCacheEntries {
-		c.tails = map[tailKey]outputTail{}
+		c.tails = map[outputTailKey]outputTail{}
 	}
 	c.tails[key] = tail
 }
 
 // firstFailedTarget returns the first target on which r failed.
-func (c *tailCache) firstFailedTarget(v View, r *saltpeter.Run) (found saltpeter.Target, ok bool) {
+func (c *outputTailCache) firstFailedTarget(v View, r *saltpeter.Run) (found saltpeter.Target, ok bool) {
 	key := firstFailureKey{r.Num, r.Counts}
 	c.mu.Lock()
 	from := c.firstFailures[key]

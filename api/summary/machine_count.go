@@ -6,29 +6,32 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// maxPartialRuns limits how many runs lastFullRun checks.
-const maxPartialRuns = 200
+// maxFullRunLookback limits how many runs lastFullRun checks.
+const maxFullRunLookback = 200
 
-// isPartial reports whether r was limited to some of its job's machines.
-func isPartial(r *saltpeter.Run) bool { return len(r.Machines) > 0 || r.Cause == saltpeter.CauseRetry }
+// isPartialRun reports whether r was limited to some of its job's machines.
+func isPartialRun(r *saltpeter.Run) bool {
+	return len(r.Machines) > 0 || r.Cause == saltpeter.CauseRetry
+}
 
 // lastFullRun returns the job's newest finished run that was not limited to some machines, or nil.
 func (s *Summarizer) lastFullRun(j *saltpeter.JobStatus) (full *saltpeter.Run) {
-	if j.LastEnd == nil || !isPartial(j.LastEnd) {
+	if j.LastEnd == nil || !isPartialRun(j.LastEnd) {
 		return j.LastEnd
 	}
 	seen := 0
 	s.View.RunsOfJob(j.Job.Name, 0, func(r *saltpeter.Run) bool {
-		if r.State.Final() && !isPartial(r) {
+		if r.State.Final() && !isPartialRun(r) {
 			full = r
 		}
 		seen++
-		return full == nil && seen < maxPartialRuns
+		return full == nil && seen < maxFullRunLookback
 	})
 	return full
 }
 
-// lastMachineCount returns the number of machines in the job's last full run, or 0 if there is no such run.
+// lastMachineCount returns the number of machines in the job's last finished run that was not limited to some machines.
+// It returns 0 if there is no such run.
 func (s *Summarizer) lastMachineCount(j *saltpeter.JobStatus) int {
 	if r := s.lastFullRun(j); r != nil {
 		return r.Counts.Total()

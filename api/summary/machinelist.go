@@ -42,9 +42,9 @@ type weeklyRanking struct {
 	cutAt     api.Time
 }
 
-// rankingFor ranks the machines by the failures of a group's jobs in the last week. The result is computed once per
-// group and shared between callers.
-func (s *Summarizer) rankingFor(group string) *weeklyRanking {
+// weeklyRankingFor ranks the machines by their failures in the last week, counting only the jobs of the given group.
+// The result is computed once per group and shared between callers.
+func (s *Summarizer) weeklyRankingFor(group string) *weeklyRanking {
 	s.rankingsMu.Lock()
 	defer s.rankingsMu.Unlock()
 	if r := s.rankings[group]; r != nil {
@@ -65,7 +65,7 @@ func (s *Summarizer) rankingFor(group string) *weeklyRanking {
 // Machines lists the machines whose names contain query. If state is not empty, it lists only machines in that state.
 // If group is not empty, it counts only the failures of that group's jobs.
 func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (api.MachineList, error) {
-	ranking := s.rankingFor(group)
+	ranking := s.weeklyRankingFor(group)
 	out := api.MachineList{
 		Counts:  map[string]int{},
 		Notable: []api.MachineSummary{},
@@ -181,7 +181,7 @@ func recentResults(m *index.Machine) []api.Start {
 // Machine returns the details of the named machine. If group is not empty, it counts only the failures of that group's
 // jobs.
 func (s *Summarizer) Machine(ctx context.Context, name, group string) (api.MachineSummary, error) {
-	ranking := s.rankingFor(group)
+	ranking := s.weeklyRankingFor(group)
 	var out api.MachineSummary
 	var results []index.Result
 	err := s.service.index.Machine(ctx, name, s.View.Index(), func(m *index.Machine) {

@@ -23,22 +23,23 @@ const (
 	fleetTimeout      = 3 * time.Second // for the Salt masters to list their machines
 )
 
-// coverage determines which jobs, runs and machines a set of windows covers. All the windows have the same scope and
-// period.
-type coverage struct {
+// maintenanceCoverage determines which jobs, runs and machines a set of maintenance windows covers. All the windows
+// have the same scope and period.
+type maintenanceCoverage struct {
 	summarizer *Summarizer
 	windows    []saltpeter.Window
 	machines   *machineSet // the known machines that the windows cover
 }
 
-// newCoverage returns the coverage of windows, and a warning for each name or pattern that matches nothing.
-func (s *Summarizer) newCoverage(ctx context.Context, windows []saltpeter.Window) (cov *coverage, warnings []string) {
-	cov = &coverage{summarizer: s, windows: windows, machines: s.newMachineSet()}
+// newMaintenanceCoverage determines what the given maintenance windows cover. It also returns a warning for each name
+// or pattern that matches nothing.
+func (s *Summarizer) newMaintenanceCoverage(ctx context.Context, windows []saltpeter.Window) (cov *maintenanceCoverage, warnings []string) {
+	cov = &maintenanceCoverage{summarizer: s, windows: windows, machines: s.newMachineSet()}
 	switch scope := windows[0].Scope; scope {
 	case saltpeter.ScopeAll:
 		return cov, []string{}
 	case saltpeter.ScopeMachine:
-		return cov, cov.matchNames(s.knownMachines(ctx, true), "known machine", cov.machines.add)
+		return cov, cov.matchWindowNames(s.knownMachines(ctx, true), "known machine", cov.machines.add)
 	default:
 		names := map[string]bool{}
 		s.View.Jobs("", func(j saltpeter.JobStatus) bool {
@@ -49,19 +50,20 @@ func (s *Summarizer) newCoverage(ctx context.Context, windows []saltpeter.Window
 			}
 			return true
 		})
-		return cov, cov.matchNames(slices.Sorted(maps.Keys(names)), scope.String(), func(string) {})
+		return cov, cov.matchWindowNames(slices.Sorted(maps.Keys(names)), scope.String(), func(string) {})
 	}
 }
 
-// Covers reports what windows cover. It also returns warnings about names that match nothing and are probably typos.
+// Covers reports which machines, jobs and runs the given maintenance windows affect. It also returns warnings about
+// names that match nothing and are probably typos.
 func (s *Summarizer) Covers(ctx context.Context, windows []saltpeter.Window) (api.Covers, []string) {
-	cov, warnings := s.newCoverage(ctx, windows)
+	cov, warnings := s.newMaintenanceCoverage(ctx, windows)
 	out := api.Covers{Machines: len(cov.machines.names), RunIDs: []string{}}
 	for r := range s.View.Unfinished {
 		if !cov.coversRun(r) {
 			continue
 		}
-		if cov.dropsRun(r) {
+		if cov.preventsRunStart(r) {
 			out.Waiting++
 			continue
 		}
@@ -70,15 +72,15 @@ func (s *Summarizer) Covers(ctx context.Context, windows []saltpeter.Window) (ap
 			out.RunIDs = append(out.RunIDs, r.ID)
 		}
 	}
-	out.Next = cov.nextStarts(func(*cronexpr.Schedule) {})
+	out.Next = cov.firstCoveredStarts(func(*cronexpr.Schedule) {})
 	out.Jobs = len(out.Next)
 	out.Next = out.Next[:min(len(out.Next), maxCoveredListed)]
 	return out, warnings
 }
 
-// nextStarts returns each covered job's first start during the windows, earliest first. It calls visit with the
-// schedule of every job in the result.
-func (c *coverage) nextStarts(visit func(*cronexpr.Schedule)) []api.Next {
+// firstCoveredStarts returns each covered job's first start during the maintenance windows, earliest first. It calls
+// visit with the schedule of every job in the result.
+func (c *maintenanceCoverage) firstCoveredStarts(visit func(*cronexpr.Schedule)) []api.Next {
 	starts := []api.Next{}
 	from := c.summarizer.Now
 	until := time.UnixMilli(c.windows[0].UntilMillis)
@@ -121,29 +123,29 @@ func (s *Summarizer) knownMachines(ctx context.Context, queryLauncher bool) []st
 	return slices.Sorted(maps.Keys(known))
 }
 
-// matchNames calls onMatch for each of the sorted names that a window covers. It returns a warning for each window that
-// covers none of them. noun is the word for such a name in the warnings, such as "job". If names is empty, it returns
-// no warnings.
-func (c *coverage) matchNames(names []string, noun string, onMatch func(string)) []string {
+// matchWindowNames calls onMatch for each name in sortedNames that a maintenance window covers. It returns a warning
+// for each window that covers no name, unless sortedNames is empty. The warnings use noun, such as "job", to say what
+// was not found.
+func (c *maintenanceCoverage) matchWindowNames(sortedNames []string, noun string, onMatch func(string)) []string {
 	warnings := []string{}
 	for _, w := range c.windows {
-		_, found := slices.BinarySearch(names, w.Name)
+		_, found := slices.BinarySearch(sortedNames, w.Name)
 		if found {
 			onMatch(w.Name)
 		}
-		for i := 0; w.Pattern && i < len(names); i++ {
-			if saltpeter.MatchPattern(w.Name, names[i]) {
+		for i := 0; w.Pattern && i < len(sortedNames); i++ {
+			if saltpeter.MatchPattern(w.Name, sortedNames[i]) {
 				found = true
-				onMatch(names[i])
+				onMatch(sortedNames[i])
 			}
 		}
-		if found || len(names) == 0 || len(warnings) > maxCoveredListed {
+		if found || len(sortedNames) == 0 || len(warnings) > maxCoveredListed {
 			continue
 		}
 		text := fmt.Sprintf("no %s is named %s", noun, w.Name)
 		if w.Pattern {
 			text = fmt.Sprintf("no %s matches %s", noun, w.Name)
-		} else if suggestion := suggest.DidYouMean(w.Name, names); suggestion != "" {
+		} else if suggestion := suggest.DidYouMean(w.Name, sortedNames); suggestion != "" {
 			text += "; " + suggestion
 		}
 		warnings = append(warnings, text)
@@ -151,7 +153,7 @@ func (c *coverage) matchNames(names []string, noun string, onMatch func(string))
 	return warnings
 }
 
-func (c *coverage) coversRun(r *saltpeter.Run) bool {
+func (c *maintenanceCoverage) coversRun(r *saltpeter.Run) bool {
 	if slices.ContainsFunc(c.windows, func(w saltpeter.Window) bool { return w.CoversJob(r.Job, r.Group) }) {
 		return true
 	}
@@ -163,17 +165,17 @@ func (c *coverage) coversRun(r *saltpeter.Run) bool {
 	return false
 }
 
-// dropsRun reports whether the covered run r is still waiting to start, so that the windows will prevent it from
-// starting.
-func (c *coverage) dropsRun(r *saltpeter.Run) bool {
+// preventsRunStart reports whether the maintenance windows will keep a covered run from starting, because the run is
+// still waiting for its turn.
+func (c *maintenanceCoverage) preventsRunStart(r *saltpeter.Run) bool {
 	return c.windows[0].Scope != saltpeter.ScopeMachine && r.StartedMillis == 0 &&
 		c.summarizer.View.WaitsFor(r.Num) != ""
 }
 
 // coversJob reports whether the windows affect a job's starts.
-func (c *coverage) coversJob(j *saltpeter.JobStatus) bool {
+func (c *maintenanceCoverage) coversJob(j *saltpeter.JobStatus) bool {
 	if c.windows[0].Scope == saltpeter.ScopeMachine {
-		return c.machines.usedBy(j)
+		return c.machines.isUsedByJob(j)
 	}
 	return slices.ContainsFunc(c.windows, func(w saltpeter.Window) bool { return w.CoversJob(j.Job.Name, j.Job.Group) })
 }

@@ -19,20 +19,20 @@ const (
 	maxWindowDetails = 200            // maintenance windows and pauses listed
 )
 
-// Impact reports the starts that windows would prevent. All windows must have the same scope and period, and there must
-// be at least one.
+// Impact reports the starts that the given maintenance windows would prevent. There must be at least one window, and
+// all must have the same scope and period.
 func (s *Summarizer) Impact(ctx context.Context, windows []saltpeter.Window) api.Impact {
 	end := s.Now.Add(openEndedHorizon)
 	if until := windows[0].UntilMillis; until != 0 {
 		end = time.UnixMilli(until)
 	}
-	cov, warnings := s.newCoverage(ctx, windows)
+	cov, warnings := s.newMaintenanceCoverage(ctx, windows)
 	machines := slices.Sorted(slices.Values(cov.machines.names))
 	out := api.Impact{
 		Warnings: warnings, MachineCount: len(machines), Machines: machines[:min(len(machines), maxImpactNames)],
 	}
 	counts := map[*cronexpr.Schedule]int{}
-	next := cov.nextStarts(func(schedule *cronexpr.Schedule) {
+	next := cov.firstCoveredStarts(func(schedule *cronexpr.Schedule) {
 		if _, cached := counts[schedule]; !cached {
 			counts[schedule] = countTicks(schedule, s.Now.Unix(), end.Unix())
 		}
@@ -45,18 +45,18 @@ func (s *Summarizer) Impact(ctx context.Context, windows []saltpeter.Window) api
 		out.FirstJob = next[0].Job
 	}
 	for r := range s.View.Unfinished {
-		out.Running += boolToInt(cov.coversRun(r) && !cov.dropsRun(r))
+		out.Running += boolToInt(cov.coversRun(r) && !cov.preventsRunStart(r))
 	}
 	return out
 }
 
-// countTicks counts the schedule's ticks after from and before until, both in Unix seconds. Beyond maxCountedTicks, it
-// extrapolates from the ticks so far.
-func countTicks(schedule *cronexpr.Schedule, from, until int64) (n int) {
-	for at, due := schedule.NextUnix(from); due && at < until; at, due = schedule.NextUnix(at) {
+// countTicks counts the scheduled times strictly between fromUnix and untilUnix, which are in seconds. After
+// maxCountedTicks, it stops counting and extrapolates.
+func countTicks(schedule *cronexpr.Schedule, fromUnix, untilUnix int64) (n int) {
+	for at, due := schedule.NextUnix(fromUnix); due && at < untilUnix; at, due = schedule.NextUnix(at) {
 		n++
 		if n == maxCountedTicks {
-			return int(float64(n) * float64(until-from) / float64(at-from))
+			return int(float64(n) * float64(untilUnix-fromUnix) / float64(at-fromUnix))
 		}
 	}
 	return n
@@ -85,7 +85,7 @@ func (s *Summarizer) Maintenance(ctx context.Context) []api.WindowDetail {
 				continue
 			}
 			if j.Skipped > 0 {
-				addSkips(&out[i], w, s.View.LastSkips(j.Job.Name, w.FromMillis/1000, 0))
+				addSkipsCausedByWindow(&out[i], w, s.View.LastSkips(j.Job.Name, w.FromMillis/1000, 0))
 			}
 			if !out[i].Active {
 				continue
@@ -94,27 +94,27 @@ func (s *Summarizer) Maintenance(ctx context.Context) []api.WindowDetail {
 			if !due || !w.ActiveAt(next*1000) {
 				continue
 			}
-			if out[i].NextSkipped == 0 || tickTime(next) < out[i].NextSkipped {
-				out[i].NextSkipped = tickTime(next)
+			if out[i].NextSkipped == 0 || tickToAPITime(next) < out[i].NextSkipped {
+				out[i].NextSkipped = tickToAPITime(next)
 			}
 		}
 		return true
 	})
 	for r := range s.View.Unfinished {
 		for i := range out {
-			out[i].Running += boolToInt(out[i].Active && coverages[i].coversRun(r) && !coverages[i].dropsRun(r))
+			out[i].Running += boolToInt(out[i].Active && coverages[i].coversRun(r) && !coverages[i].preventsRunStart(r))
 		}
 	}
 	return out
 }
 
-// coveragePerWindow returns one coverage for each window. It considers only machines that took part in runs, because it
-// is called too often to query Salt.
-func (s *Summarizer) coveragePerWindow(ctx context.Context, windows []saltpeter.Window) []*coverage {
-	out := make([]*coverage, len(windows))
+// coveragePerWindow determines separately what each maintenance window covers. It considers only machines that took
+// part in runs, because it is called too often to query Salt.
+func (s *Summarizer) coveragePerWindow(ctx context.Context, windows []saltpeter.Window) []*maintenanceCoverage {
+	out := make([]*maintenanceCoverage, len(windows))
 	var fleet []string
 	for i := range windows {
-		out[i] = &coverage{summarizer: s, windows: windows[i : i+1], machines: s.newMachineSet()}
+		out[i] = &maintenanceCoverage{summarizer: s, windows: windows[i : i+1], machines: s.newMachineSet()}
 		if windows[i].Scope != saltpeter.ScopeMachine {
 			continue
 		}
@@ -122,7 +122,7 @@ func (s *Summarizer) coveragePerWindow(ctx context.Context, windows []saltpeter.
 			fleet = s.knownMachines(ctx, false)
 		}
 		if windows[i].Pattern {
-			out[i].matchNames(fleet, "", out[i].machines.add)
+			out[i].matchWindowNames(fleet, "", out[i].machines.add)
 		} else {
 			out[i].machines.add(windows[i].Name)
 		}
@@ -130,8 +130,9 @@ func (s *Summarizer) coveragePerWindow(ctx context.Context, windows []saltpeter.
 	return out
 }
 
-// addSkips adds the number of starts that were skipped because of w to detail.
-func addSkips(detail *api.WindowDetail, w *saltpeter.Window, skips []saltpeter.Skip) {
+// addSkipsCausedByWindow counts the starts that were skipped because of a maintenance window or pause, and adds the
+// count to detail.Skipped.
+func addSkipsCausedByWindow(detail *api.WindowDetail, w *saltpeter.Window, skips []saltpeter.Skip) {
 	reason := saltpeter.SkipMaintenance
 	if w.Pause {
 		reason = saltpeter.SkipPaused
@@ -141,7 +142,7 @@ func addSkips(detail *api.WindowDetail, w *saltpeter.Window, skips []saltpeter.S
 			return
 		}
 		if skip.Reason == reason && w.ActiveAt(skip.Last*1000) {
-			_, n := skipsSince(&skip, w.FromMillis/1000)
+			_, n := seriesSkipsSince(&skip, w.FromMillis/1000)
 			detail.Skipped += int(n)
 		}
 	}

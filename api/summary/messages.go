@@ -23,9 +23,9 @@ const (
 	maxChartSteps  = 64
 )
 
-// Messages groups the output lines that match a search by message. If the search has no text, it groups the last line
-// of each machine that failed, or of each machine that matches search.Outcome if that is set. Callers should set
-// search.Budget.
+// Messages groups the output lines that match a search by message. A search without text groups the last output line of
+// each selected machine instead. search.Outcome selects those machines, and defaults to the failed ones. Callers should
+// set search.Budget.
 func (s *Summarizer) Messages(ctx context.Context, search Search) (api.Messages, error) {
 	// This value is replaced once the oldest run is known.
 	groups := newMessageGroups(&search, nil, s.Now.UnixMilli())
@@ -39,16 +39,16 @@ func (s *Summarizer) Messages(ctx context.Context, search Search) (api.Messages,
 	end, err := s.runSearch(ctx, &search, func(scope searchScope) (api.SearchEnd, error) {
 		groups = newMessageGroups(&search, scope.oldest, s.Now.UnixMilli())
 		if pattern == nil {
-			return s.groupFailures(ctx, &search, scope, groups)
+			return s.groupLastLines(ctx, &search, scope, groups)
 		}
-		return s.groupMatches(ctx, &search, scope, pattern, groups)
+		return s.groupMatchingLines(ctx, &search, scope, pattern, groups)
 	})
 	groups.out.SearchEnd = end
 	return groups.toAPI(search.Limit), err
 }
 
-// groupMatches adds the output lines that match pattern to groups.
-func (s *Summarizer) groupMatches(
+// groupMatchingLines adds the output lines that match the pattern to the message groups.
+func (s *Summarizer) groupMatchingLines(
 	ctx context.Context, search *Search, scope searchScope, pattern *grep.Pattern, groups *messageGroups,
 ) (api.SearchEnd, error) {
 	scanner := runScanner[runMessages]{
@@ -61,27 +61,28 @@ func (s *Summarizer) groupMatches(
 	return scanner.scan(ctx, s, search, scope, pattern)
 }
 
-// groupFailures adds the last line of each selected machine to groups. By default it selects the failed machines.
-func (s *Summarizer) groupFailures(
+// groupLastLines adds the last output line of each selected machine to the message groups. By default it selects the
+// failed machines.
+func (s *Summarizer) groupLastLines(
 	ctx context.Context, search *Search, scope searchScope, groups *messageGroups,
 ) (api.SearchEnd, error) {
 	deadline := cmp.Or(scope.deadline, time.Now().Add(time.Hour))
 	if search.Outcome == nil {
 		search.Outcome = index.IsFailure
 	}
-	lastLines := &lastLineReader{ctx, s.service, s.View, deadline.Add(maxOvertime)}
+	lastLines := &lastLineReader{ctx, s.service, s.View, deadline.Add(maxSearchOvertime)}
 	for before, isFirstRun := search.Before, true; ; {
 		var err error
-		before = search.walkSlice(s.View, before, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		before = search.walkOneStep(s.View, before, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 			if !isFirstRun && time.Now().After(deadline) {
 				return false
 			}
 			isFirstRun = false
-			s.service.searchLimiter.yieldDuring(func() {})
+			s.service.searchLimiter.releaseWorkerDuring(func() {})
 			err = cmp.Or(ctx.Err(), groups.addLastLines(lastLines, &search.RunQuery, r))
 			return err == nil
 		})
-		s.service.searchLimiter.yieldDuring(func() {})
+		s.service.searchLimiter.releaseWorkerDuring(func() {})
 		if err = cmp.Or(ctx.Err(), err); err != nil || before == 0 || time.Now().After(deadline) {
 			end := newSearchEnd(s.View, before, scope.oldest)
 			end.Missing = groups.missing
@@ -102,7 +103,7 @@ func (g *messageGroups) addLastLines(lastLines *lastLineReader, q *RunQuery, r *
 			// Restores before Rules5 didn't set OutputDropped, so check the target itself.
 			outputMissing := t.Stored == 0 && t.LeftOut > 0
 			anyMissing = anyMissing || outputMissing
-			if _, ok := lastLines.tailOf(&t); !ok {
+			if _, ok := lastLines.outputTailOf(&t); !ok {
 				err = saltpeter.Errorf(saltpeter.CodeUnavailable, "this node can't read the output of %s in run %s",
 					machine, r.ID).WithHint("try again, or ask another node")
 			} else if line := lastLines.lastLine(&t); line == "" && outputMissing {
@@ -163,12 +164,12 @@ func (n nameIDs) idFor(name string) int {
 }
 
 // newMessageGroups returns an empty collection whose chart spans the period of the search. If the search has no period,
-// the chart runs from the oldest run until now, which is in Unix milliseconds.
-func newMessageGroups(search *Search, oldest *saltpeter.Run, now int64) *messageGroups {
+// the chart spans the time from oldestRun to the present.
+func newMessageGroups(search *Search, oldestRun *saltpeter.Run, nowMillis int64) *messageGroups {
 	from := search.SinceMillis
-	to := min(cmp.Or(search.UntilMillis, now+1)-1, now)
-	if from == 0 && oldest != nil {
-		from = oldest.ClaimedMillis
+	to := min(cmp.Or(search.UntilMillis, nowMillis+1)-1, nowMillis)
+	if from == 0 && oldestRun != nil {
+		from = oldestRun.ClaimedMillis
 	}
 	from = min(cmp.Or(from, to), to)
 	step := time.Minute.Milliseconds()

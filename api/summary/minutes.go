@@ -18,7 +18,7 @@ func (s *Summarizer) countStartsPerMinute(ctx context.Context, jobs []*jobInfo, 
 	size := index.MinutesBack + 1 + minutesAhead
 	firstMinute := now/60 - index.MinutesBack
 	out := api.Minutes{
-		From:    tickTime(firstMinute * 60),
+		From:    tickToAPITime(firstMinute * 60),
 		OK:      make([]int, size),
 		Failed:  make([]int, size),
 		Skipped: make([]int, size),
@@ -52,22 +52,23 @@ func (s *Summarizer) countStartsPerMinute(ctx context.Context, jobs []*jobInfo, 
 	return out, nil
 }
 
-// addUpcomingStarts adds the job's upcoming starts to minutes, whose first element is the current minute.
-func (s *Summarizer) addUpcomingStarts(j *jobInfo, minutes []int) {
+// addUpcomingStarts adds the job's upcoming starts to a list of counts per minute. The list begins with the current
+// minute.
+func (s *Summarizer) addUpcomingStarts(j *jobInfo, perMinute []int) {
 	if j.nextStart == 0 {
 		return
 	}
 	now := s.Now.Unix()
 	from := int64(j.nextStart)/1000/60 - now/60
-	if from >= int64(len(minutes)) {
+	if from >= int64(len(perMinute)) {
 		return
 	}
 	ticks := s.service.tickCounts.get(now/60, cronexpr.Of(&j.Job.Schedule))
-	for i := from; i < int64(len(minutes)); i++ {
-		minutes[i] += int(ticks[i])
+	for i := from; i < int64(len(perMinute)); i++ {
+		perMinute[i] += int(ticks[i])
 	}
 	if from == 0 { // part of the current minute has already passed
-		minutes[0] -= int(ticks[0]) - countTicks(cronexpr.Of(&j.Job.Schedule), now, (now/60+1)*60)
+		perMinute[0] -= int(ticks[0]) - countTicks(cronexpr.Of(&j.Job.Schedule), now, (now/60+1)*60)
 	}
 }
 

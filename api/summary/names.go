@@ -34,7 +34,8 @@ func (words SearchTerms) Match(text string) bool {
 	return !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(text, word) })
 }
 
-// bestMatches holds the best maxNameMatches names, in order. A lower rank is better, and a shorter name breaks a tie.
+// bestMatches holds up to maxNameMatches names, best match first. A lower rank is better, and a shorter name breaks a
+// tie.
 type bestMatches []rankedName
 
 type rankedName struct {

@@ -14,16 +14,16 @@ import (
 
 // Limits on the comparison of two outputs.
 const (
-	// maxComparedBytes is how much of the end of an output is compared. Four times as much is read from the successful
-	// output.
+	// maxComparedBytes is how much of the end of an output is compared. The successful output that serves as the
+	// reference gets four times this limit.
 	maxComparedBytes = 128 << 10
 	maxNewLines      = 20
 	// maxSuccessLookback is the number of runs that are searched for a success on the same machine.
 	maxSuccessLookback = 200
 )
 
-// NewLines returns the lines of a machine's output that the job's last success before that run did not print. It
-// prefers a success on the same machine.
+// NewLines compares a machine's output in a run with the output of the job's previous successful run, and returns the
+// lines that are new. It prefers to compare with a success on the same machine.
 func (s *Summarizer) NewLines(ctx context.Context, run, machine string) (api.NewLines, error) {
 	out := api.NewLines{Lines: []string{}}
 	r, err := FindRun(s.View, run)
@@ -38,11 +38,11 @@ func (s *Summarizer) NewLines(ctx context.Context, run, machine string) (api.New
 	if successRun == nil {
 		return out, nil
 	}
-	successOutput, err := s.service.readTail(ctx, &successTarget, 4*maxComparedBytes)
+	successOutput, err := s.service.readOutputTail(ctx, &successTarget, 4*maxComparedBytes)
 	if err != nil {
 		return out, err
 	}
-	output, err := s.service.readTail(ctx, &target, maxComparedBytes)
+	output, err := s.service.readOutputTail(ctx, &target, maxComparedBytes)
 	if err != nil {
 		return out, err
 	}
@@ -51,10 +51,10 @@ func (s *Summarizer) NewLines(ctx context.Context, run, machine string) (api.New
 	out.Started = api.Time(index.RunStartMillis(successRun))
 	out.Cut = target.Stored > uint64(len(output)) || successTarget.Stored > uint64(len(successOutput))
 	seen := map[string]bool{"": true}
-	for _, message := range linesWithMessages(successOutput, &successTarget) {
+	for _, message := range normalizedLines(successOutput, &successTarget) {
 		seen[message] = true
 	}
-	for line, message := range linesWithMessages(output, &target) {
+	for line, message := range normalizedLines(output, &target) {
 		if !seen[message] {
 			seen[message] = true
 			out.Lines = append(out.Lines, line)
@@ -65,9 +65,9 @@ func (s *Summarizer) NewLines(ctx context.Context, run, machine string) (api.New
 	return out, nil
 }
 
-// linesWithMessages iterates over the complete lines in tail, which is the end of t's output. It yields each line with
-// its normalized message. For a progress bar, it yields only the final state.
-func linesWithMessages(tail []byte, t *saltpeter.Target) iter.Seq2[string, string] {
+// normalizedLines iterates over the complete lines at the end of a target's output. It yields each line together with
+// its normalized form. For a progress bar, it yields only the final state.
+func normalizedLines(tail []byte, t *saltpeter.Target) iter.Seq2[string, string] {
 	text := string(tail)
 	if _, rest, found := strings.Cut(text, "\n"); found && t.Stored > uint64(len(tail)) {
 		text = rest
@@ -84,8 +84,9 @@ func linesWithMessages(tail []byte, t *saltpeter.Target) iter.Seq2[string, strin
 	}
 }
 
-// findLastSuccess returns the newest run before r that succeeded on machine and still has its output, together with the
-// successful target. It falls back to a success on any other machine, and returns nil if there is none.
+// findLastSuccess finds an earlier success to compare r with: the job's newest run before r that succeeded on the given
+// machine and still has its output. It returns that run and the successful target. It falls back to a success on any
+// other machine, and returns nil if there is none.
 func (s *Summarizer) findLastSuccess(
 	r *saltpeter.Run, machine string,
 ) (found *saltpeter.Run, successTarget saltpeter.Target) {

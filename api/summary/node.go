@@ -42,10 +42,10 @@ type View interface {
 	FindTarget(run uint64, machine string) (saltpeter.Target, bool)
 	TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool)
 	Skips(job string) []saltpeter.Skip
-	// LastSkips returns the job's series of skips that ended at the tick since or later, oldest first. It always
-	// includes the last minCount series, however old they are. It is much cheaper than Skips, which may return a month
-	// of them.
-	LastSkips(job string, since int64, minCount int) []saltpeter.Skip
+	// LastSkips returns the job's recent skip records, oldest first. Each record is a series of consecutive skipped
+	// starts. The result has the records that end at or after sinceUnix, and always the last minCount records.
+	// LastSkips is much cheaper than Skips, which may return a month of records.
+	LastSkips(job string, sinceUnix int64, minCount int) []saltpeter.Skip
 	// Resources returns each resource with the runs that hold its slots and the runs that wait for them.
 	Resources() []saltpeter.ResourceUse
 	// WaitsFor describes what prevents the machines of a run from starting. It returns an empty string if nothing does.
@@ -67,9 +67,9 @@ type View interface {
 
 // Node provides read access to the local node.
 type Node interface {
-	// Read returns the replicated state. By default it first waits for a barrier, so that the view includes every write
-	// that was acknowledged before the call. That can fail with CodeNoLeader, after at most [api.LeaderWait]. If stale
-	// is true, Read returns the node's local state and never fails.
+	// Read returns the replicated state. If stale is true, it returns the node's local state and never fails. Otherwise
+	// it first waits until the state includes every write that was acknowledged before the call (a barrier). That wait
+	// can fail with CodeNoLeader, after at most [api.LeaderWait].
 	Read(ctx context.Context, stale bool) (View, error)
 	// Output opens the stored output of a target.
 	Output(ctx context.Context, ref saltpeter.TargetRef) (Output, error)
@@ -97,9 +97,10 @@ type Contact struct {
 
 // Feed is one node's copy of the change feed.
 type Feed interface {
-	// Events calls yield for each event in order, starting at number from, until yield returns false. It covers the
-	// events that exist at the time of the call. If from is no longer stored, it starts at the oldest stored event.
-	Events(from uint64, yield func(saltpeter.Event) bool) error
+	// Events calls yield for each event in order, starting at number firstSeq, until yield returns false. It covers the
+	// events that exist at the time of the call. If the first event is no longer stored, it starts at the oldest stored
+	// one.
+	Events(firstSeq uint64, yield func(saltpeter.Event) bool) error
 	// Bounds returns the number of the oldest stored event, and the number that the next event will get.
 	Bounds() (first, next uint64)
 	// Moved returns a channel that is closed when events may have been added since the call.
@@ -114,8 +115,8 @@ type Output interface {
 	Size() int64
 	// Gaps returns the positions at which bytes are missing, in order.
 	Gaps() []saltpeter.Gap
-	// Final reports whether the output is complete: the target has a result, and its grant holder has not reconnected
-	// with the command still running.
+	// Final reports whether the output is complete. That requires the target to have a result. The output is still
+	// incomplete if the wrapper that got permission to start has reconnected with the command running.
 	Final() bool
 	// More returns a channel that is closed when more output is stored or the output becomes final. The channel may
 	// also be closed for other reasons.

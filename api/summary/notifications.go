@@ -20,7 +20,7 @@ func (s *Summarizer) Notifications() api.Notifications {
 		Recent:     []api.Notification{},
 		Heartbeats: failingHeartbeats(v),
 	}
-	processed := newProcessedCheck(v)
+	processed := newChannelDoneCheck(v)
 	for i := range v.Settings().Channels {
 		out.Channels = append(out.Channels, channelStatus(v, &v.Settings().Channels[i], processed))
 	}
@@ -58,7 +58,7 @@ func (s *Summarizer) Notifications() api.Notifications {
 			switch {
 			case !processed(name, &e):
 				notification.Waiting = append(notification.Waiting, name)
-			case wasAbandoned(v, name, &e):
+			case wasNotificationAbandoned(v, name, &e):
 				notification.NotTold = append(notification.NotTold, name)
 			}
 		}
@@ -67,9 +67,9 @@ func (s *Summarizer) Notifications() api.Notifications {
 	return out
 }
 
-// newProcessedCheck returns a function that reports whether a channel is done with an event, because it either
-// delivered or abandoned the notification.
-func newProcessedCheck(v View) func(channel string, e *saltpeter.Event) bool {
+// newChannelDoneCheck returns a function that reports whether a notification channel is done with an event: the
+// notification was either delivered or abandoned.
+func newChannelDoneCheck(v View) func(channel string, e *saltpeter.Event) bool {
 	next := map[string]uint64{}
 	for _, r := range v.Readers() {
 		next[r.Name] = r.Next
@@ -77,8 +77,8 @@ func newProcessedCheck(v View) func(channel string, e *saltpeter.Event) bool {
 	return func(channel string, e *saltpeter.Event) bool { return e.Seq < next[saltpeter.ReaderOfChannel(channel)] }
 }
 
-// wasAbandoned reports whether the notification for e will never be delivered to channel.
-func wasAbandoned(v View, channel string, e *saltpeter.Event) bool {
+// wasNotificationAbandoned reports whether the notification for an event will never be delivered to the channel.
+func wasNotificationAbandoned(v View, channel string, e *saltpeter.Event) bool {
 	return slices.ContainsFunc(v.Readers(), func(r saltpeter.FeedReader) bool {
 		return r.Name == saltpeter.ReaderOfChannel(channel) && r.NotTold.Has(e.Seq)
 	})
@@ -104,16 +104,16 @@ func failingChannels(v View) (failing []api.Channel) {
 			return saltpeter.ReaderOfChannel(c.Name) == r.Name
 		})
 		if i >= 0 && r.Problem != "" {
-			failing = append(failing, channelStatus(v, &channels[i], newProcessedCheck(v)))
+			failing = append(failing, channelStatus(v, &channels[i], newChannelDoneCheck(v)))
 		}
 	}
 	return failing
 }
 
-// channelsWithRecentLoss returns the channels that abandoned a notification within the last day.
-func channelsWithRecentLoss(v View, now time.Time) (channels []api.Channel) {
+// channelsWithLostNotifications returns the channels that abandoned a notification within the last day.
+func channelsWithLostNotifications(v View, now time.Time) (channels []api.Channel) {
 	for i := range v.Settings().Channels {
-		c := channelStatus(v, &v.Settings().Channels[i], newProcessedCheck(v))
+		c := channelStatus(v, &v.Settings().Channels[i], newChannelDoneCheck(v))
 		if c.Refused > 0 && now.Sub(time.UnixMilli(int64(c.RefusedAt))) < 24*time.Hour {
 			channels = append(channels, c)
 		}
@@ -138,7 +138,7 @@ func channelStatus(v View, c *saltpeter.Channel, processed func(string, *saltpet
 		}
 	}
 	for _, e := range v.Told() {
-		if !slices.Contains(e.Channels, c.Name) || wasAbandoned(v, c.Name, &e) {
+		if !slices.Contains(e.Channels, c.Name) || wasNotificationAbandoned(v, c.Name, &e) {
 			continue
 		}
 		if processed(c.Name, &e) {

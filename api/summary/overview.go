@@ -20,16 +20,16 @@ const (
 	maxRunning    = 50
 	maxNextListed = 10
 	recentPeriod  = 24 * time.Hour
-	// minListedInterval is the shortest interval between a job's ticks for which the job is listed among the next
-	// starts.
+	// minListedInterval keeps frequent jobs out of the list of next starts. A job is omitted if its scheduled times are
+	// closer together than this.
 	minListedInterval = 10 * time.Minute
 )
 
-// Overview returns the overview of a group's jobs, or of all jobs if group is empty. Failures that began after since
-// count as new. A zero since means 24 hours ago.
-func (s *Summarizer) Overview(ctx context.Context, group string, since time.Time) (api.Overview, error) {
-	if since.IsZero() {
-		since = s.Now.Add(-recentPeriod)
+// Overview returns the overview of a group's jobs, or of all jobs if group is empty. Failures that began after
+// newFailureCutoff count as new. The zero time means 24 hours ago.
+func (s *Summarizer) Overview(ctx context.Context, group string, newFailureCutoff time.Time) (api.Overview, error) {
+	if newFailureCutoff.IsZero() {
+		newFailureCutoff = s.Now.Add(-recentPeriod)
 	}
 	out := api.Overview{
 		Failing: []api.JobSummary{}, Recovered: []api.JobSummary{}, Next: []api.Planned{}, Maintenance: []api.Window{},
@@ -53,7 +53,7 @@ func (s *Summarizer) Overview(ctx context.Context, group string, since time.Time
 	slices.SortStableFunc(recovered, byEnd)
 	out.Failures = len(failed)
 	lastLines := s.newLastLineReader(ctx)
-	out.Triage = s.triage(failed, since, lastLines)
+	out.Triage = s.triage(failed, newFailureCutoff, lastLines)
 	for _, j := range failed[:min(len(failed), maxFailing)] {
 		out.Failing = append(out.Failing, s.summarizeJob(j, lastLines))
 	}
@@ -136,8 +136,8 @@ func (s *Summarizer) recentlyRecovered(j *jobInfo) bool {
 	return ok && index.IsRunFailure(r.State) && !r.TriedAgain() && r.EndedMillis >= s.Now.Add(-recentPeriod).UnixMilli()
 }
 
-// nextStarts returns the earliest upcoming starts of jobs. It omits the jobs that are due every few minutes, and
-// returns their number.
+// nextStarts returns the earliest upcoming starts of the given jobs. Jobs that are due every few minutes are omitted,
+// and counted in frequentCount.
 func (s *Summarizer) nextStarts(jobs []*jobInfo) (next []api.Planned, frequentCount int) {
 	next = []api.Planned{}
 	for _, j := range jobs {

@@ -33,7 +33,7 @@ func (s *Summarizer) Frame(ctx context.Context, group string) api.Frame {
 		frame.LeaderLost = api.TimeOf(s.Now.Add(-contact.Age))
 	}
 	for _, p := range status.Problems {
-		if isError(p) {
+		if isErrorLevel(p) {
 			frame.ConfigProblems++
 		}
 	}

@@ -15,7 +15,8 @@ import (
 // Limits on a plan.
 const (
 	maxPlanRange = 48 * time.Hour
-	// planLookback is how long before the period planning begins, because earlier runs may continue into the period.
+	// planLookback is how far ahead of the requested period the forecast starts, because earlier runs may continue into
+	// the period.
 	planLookback    = 12 * time.Hour
 	maxPlanStarts   = 100_000 // starts that are examined
 	maxPlanListed   = 1500
@@ -54,8 +55,8 @@ type plannedStart struct {
 	collides    bool
 }
 
-// forecast holds the state for computing a plan. It also plans the jobs that don't match the filter, because they can
-// trigger the selected jobs and collide with them.
+// forecast holds the state for computing a plan. It includes the jobs that don't match the filter, because those can
+// trigger or collide with the selected jobs.
 type forecast struct {
 	summarizer     *Summarizer
 	begin          int64 // starts after this time are planned, in Unix milliseconds
@@ -78,7 +79,7 @@ func (s *Summarizer) Plan(ctx context.Context, from, to time.Time, filter JobFil
 		Collisions:  []api.Collision{},
 		Maintenance: []api.Window{},
 	}
-	if err := checkPeriod(from, to, maxPlanRange, "48 hours"); err != nil || !to.After(s.Now) {
+	if err := checkPeriodLength(from, to, maxPlanRange, "48 hours"); err != nil || !to.After(s.Now) {
 		return out, err
 	}
 	infos, err := s.jobsInGroup(ctx, "")
@@ -137,8 +138,9 @@ func (s *Summarizer) Plan(ctx context.Context, from, to time.Time, filter JobFil
 	return out, ctx.Err()
 }
 
-// checkPeriod returns an error if the period is empty or longer than maxLength. The error's hint uses maxLengthText.
-func checkPeriod(from, to time.Time, maxLength time.Duration, maxLengthText string) error {
+// checkPeriodLength returns an error if the period is empty or longer than maxLength. The error's hint uses
+// maxLengthText.
+func checkPeriodLength(from, to time.Time, maxLength time.Duration, maxLengthText string) error {
 	if to.After(from) && to.Sub(from) <= maxLength {
 		return nil
 	}
@@ -162,7 +164,7 @@ func (f *forecast) ticksOf(schedule *cronexpr.Schedule) []int64 {
 	return ticks
 }
 
-// planJob predicts the starts of job. It first plans the jobs that trigger it.
+// planJob predicts a job's starts. The jobs that trigger this one are planned first.
 func (f *forecast) planJob(job *plannedJob) {
 	if job.visited {
 		return
@@ -176,7 +178,7 @@ func (f *forecast) planJob(job *plannedJob) {
 	windows := f.summarizer.windows.forJob(job.Job.Name, job.Job.Group)
 	ticks := f.ticksOf(schedule)
 	if len(ticks) > f.maxListedTicks {
-		f.planFrequent(job, schedule, ticks, windows)
+		f.planFrequentJob(job, schedule, ticks, windows)
 		return
 	}
 	starts := f.triggeredStarts(job, windows)
@@ -233,8 +235,9 @@ func (f *forecast) planJob(job *plannedJob) {
 	f.startCount += len(starts)
 }
 
-// planFrequent finds the first start of a frequent job, and checks whether its runs fit between its ticks.
-func (f *forecast) planFrequent(
+// planFrequentJob finds the first start of a job that starts too often to be listed, and checks whether each run ends
+// before the next is due.
+func (f *forecast) planFrequentJob(
 	j *plannedJob, schedule *cronexpr.Schedule, ticks []int64, windows []*saltpeter.Window,
 ) {
 	j.frequent = true
@@ -256,8 +259,9 @@ func (f *forecast) planFrequent(
 	}
 }
 
-// triggeredStarts returns the starts of j that other jobs trigger. j starts whenever all of those jobs have finished
-// since its previous start. If only frequent jobs trigger j, it marks j as frequent and returns nil.
+// triggeredStarts predicts the starts of a job that runs after other jobs, its predecessors. The job starts whenever
+// all predecessors have finished since its own previous start. If every predecessor starts too often to be listed, the
+// job is marked as frequent too, and the result is nil.
 func (f *forecast) triggeredStarts(j *plannedJob, windows []*saltpeter.Window) (starts []plannedStart) {
 	var predecessors []*plannedJob
 	readyAt := int64(0) // when all frequent predecessors have run once
@@ -303,20 +307,21 @@ func (f *forecast) triggeredStarts(j *plannedJob, windows []*saltpeter.Window) (
 	return starts
 }
 
-// firstUnblockedTime returns the first time in [at, before) that none of windows covers, or 0 if there is none. Times
-// are in Unix milliseconds.
-func firstUnblockedTime(windows []*saltpeter.Window, at, before int64) int64 {
-	for at != 0 && at < before {
-		i := slices.IndexFunc(windows, func(w *saltpeter.Window) bool { return w.ActiveAt(at) })
+// firstUnblockedTime returns the first time in [startMillis, endMillis) that no maintenance window or pause covers, or
+// 0 if there is none.
+func firstUnblockedTime(windows []*saltpeter.Window, startMillis, endMillis int64) int64 {
+	for startMillis != 0 && startMillis < endMillis {
+		i := slices.IndexFunc(windows, func(w *saltpeter.Window) bool { return w.ActiveAt(startMillis) })
 		if i < 0 {
-			return at
+			return startMillis
 		}
-		at = windows[i].End()
+		startMillis = windows[i].End()
 	}
 	return 0
 }
 
-// skipReasonAt returns the reason why windows block a start at the given time, or 0 if they don't block it.
+// skipReasonAt returns the skip reason for a start at the given time, or 0 if no maintenance window or pause blocks the
+// start.
 func skipReasonAt(windows []*saltpeter.Window, at int64) saltpeter.SkipReason {
 	i := slices.IndexFunc(windows, func(w *saltpeter.Window) bool { return w.ActiveAt(at) })
 	switch {
@@ -337,7 +342,8 @@ func overlapPolicy(j *saltpeter.Job) string {
 	return cmp.Or(j.Overlap, j.Queue, "skip")
 }
 
-// addToTotals counts the job in the totals of out, and lists it there if it is frequent.
+// addToTotals counts the job in the plan's totals. A job that starts too often to be listed by hour is also added to
+// the plan's list of frequent jobs.
 func (j *plannedJob) addToTotals(out *api.Plan) {
 	if !j.selected || !j.isDue {
 		return
@@ -355,20 +361,20 @@ func (j *plannedJob) addToTotals(out *api.Plan) {
 		schedule := cronexpr.Of(&j.Job.Schedule)
 		_, scheduled := schedule.NextUnix(j.firstStart/1000 - 1)
 		out.Frequent = append(out.Frequent, api.FrequentJob{
-			Planned:     j.plannedAt(j.firstStart),
+			Planned:     j.toAPIPlanned(j.firstStart),
 			Words:       describeTriggers(j.Job, schedule.Description(), scheduled),
 			UsualMillis: j.history.Usual.Milliseconds(),
 		})
 	}
 }
 
-func (j *plannedJob) plannedAt(at int64) api.Planned {
+func (j *plannedJob) toAPIPlanned(at int64) api.Planned {
 	return api.Planned{Job: j.Job.Name, Group: j.Job.Group, At: api.Time(at), Machines: j.machineCount}
 }
 
 func (s *plannedStart) toAPI() api.PlannedStart {
 	out := api.PlannedStart{
-		Planned: s.job.plannedAt(s.at), UsualMillis: s.job.history.Usual.Milliseconds(), Collides: s.collides,
+		Planned: s.job.toAPIPlanned(s.at), UsualMillis: s.job.history.Usual.Milliseconds(), Collides: s.collides,
 	}
 	if s.triggeredBy != nil {
 		out.After = s.triggeredBy.Job.Name
@@ -379,14 +385,13 @@ func (s *plannedStart) toAPI() api.PlannedStart {
 	return out
 }
 
-// groupByHour divides the starts of the selected jobs into hours. The hours are counted from the time from, in Unix
-// milliseconds.
-func (f *forecast) groupByHour(from int64, starts []*plannedStart) []api.PlanHour {
-	from += (f.from - from) / hourMillis * hourMillis
-	hours := make([]api.PlanHour, (f.to-from+hourMillis-1)/hourMillis)
+// groupByHour divides the starts of the selected jobs into hours. The hours are counted from originMillis, a Unix time.
+func (f *forecast) groupByHour(originMillis int64, starts []*plannedStart) []api.PlanHour {
+	originMillis += (f.from - originMillis) / hourMillis * hourMillis
+	hours := make([]api.PlanHour, (f.to-originMillis+hourMillis-1)/hourMillis)
 	for i := range hours {
 		hours[i] = api.PlanHour{
-			From: api.Time(from + int64(i)*hourMillis), Earlier: []api.PlannedStart{}, Listed: []api.PlannedStart{},
+			From: api.Time(originMillis + int64(i)*hourMillis), Earlier: []api.PlannedStart{}, Listed: []api.PlannedStart{},
 		}
 	}
 	startsByHour := make([][]*plannedStart, len(hours))
@@ -396,7 +401,7 @@ func (f *forecast) groupByHour(from int64, starts []*plannedStart) []api.PlanHou
 		}
 		i := -1
 		if start.at >= f.from {
-			i = int((start.at - from) / hourMillis)
+			i = int((start.at - originMillis) / hourMillis)
 			startsByHour[i] = append(startsByHour[i], start)
 			hours[i].Starts += boolToInt(start.skipReason == 0)
 			hours[i].Skipped += boolToInt(start.skipReason != 0)

@@ -44,17 +44,20 @@ func SplitNames(text string) (names []string) {
 // runReadCost is the cost of reading one run, relative to reading the result of one machine.
 const runReadCost = 64
 
-// Walk calls yield for each matching run with a number below before, newest first. A before of 0 means all runs. If the
-// query names exactly one machine, yield also gets that machine's target. Otherwise the target is nil.
+// Walk calls yield for each matching run whose number is below beforeNum, newest first. If beforeNum is 0, it starts at
+// the newest run. If the query names exactly one machine, yield also gets that machine's target. Otherwise the target
+// is nil.
 //
-// Walk stops when yield returns false, or when it has done as much work as reading budget runs takes. A budget of 0
-// means no limit. To continue, call Walk again with next as before. The run for which yield returned false is then
-// visited again. At the end of the history, next is 0.
+// Walk stops when yield returns false, or when the budget is used up. The budget is measured in runs read, and 0 means
+// no limit.
+//
+// The result is the beforeNum that continues the walk, or 0 at the end of the history. If yield returned false for a
+// run, continuing visits that run again.
 func (q *RunQuery) Walk(
-	v View, before uint64, budget int, yield func(*saltpeter.Run, *saltpeter.Target) bool,
+	v View, beforeNum uint64, budget int, yield func(*saltpeter.Run, *saltpeter.Target) bool,
 ) (next uint64) {
 	m := q.newMatcher(v)
-	m.filter.Before = before
+	m.filter.Before = beforeNum
 	v.FindRuns(m.filter, func(r *saltpeter.Run, t *saltpeter.Target) bool {
 		outOfBudget := budget > 0 && m.work >= budget*runReadCost
 		if outOfBudget || (m.matchesMachines(r, t) && !yield(r, t)) {
@@ -73,19 +76,19 @@ func (q *RunQuery) Passes(v View, r *saltpeter.Run) bool {
 
 // PassesTarget reports whether a machine in the given state matches the query's Machines and Outcome.
 func (q *RunQuery) PassesTarget(machine string, state saltpeter.TargetState) bool {
-	return (q.Outcome == nil || q.Outcome(state)) && matchesAny(q.Machines, machine)
+	return (q.Outcome == nil || q.Outcome(state)) && matchesAnyPattern(q.Machines, machine)
 }
 
-// newestRunBelow returns the newest run that matches f and has a number below before, or nil if there is none. A before
-// of 0 means any number. It replaces f.Before.
-func newestRunBelow(v View, f saltpeter.RunFilter, before uint64) (found *saltpeter.Run) {
-	f.Before = before
+// newestRunBelow returns the newest run that matches f and whose number is below beforeNum, or nil if there is none. If
+// beforeNum is 0, any number qualifies. f.Before is ignored.
+func newestRunBelow(v View, f saltpeter.RunFilter, beforeNum uint64) (found *saltpeter.Run) {
+	f.Before = beforeNum
 	v.FindRuns(f, func(r *saltpeter.Run, _ *saltpeter.Target) bool { found = r; return false })
 	return found
 }
 
-// matchesAny reports whether name equals or matches one of patterns. An empty list matches every name.
-func matchesAny(patterns []string, name string) bool {
+// matchesAnyPattern reports whether the name equals or matches one of the patterns. An empty list matches every name.
+func matchesAnyPattern(patterns []string, name string) bool {
 	for _, p := range patterns {
 		if p == name || saltpeter.MatchPattern(p, name) {
 			return true
@@ -134,7 +137,7 @@ func (q *RunQuery) newMatcher(v View) *runMatcher {
 	m.filter.Jobs = func(name string) bool {
 		matches, ok := cache[name]
 		if !ok {
-			matches = matchesAny(patterns, name)
+			matches = matchesAnyPattern(patterns, name)
 			cache[name] = matches
 		}
 		return matches
@@ -164,13 +167,13 @@ func hasOrHadJob(v View, name string) bool {
 	return found
 }
 
-// matchesMachines evaluates the query's Machines and Outcome, which m.filter does not cover. t is the target of the
-// filter's machine, or nil if the caller doesn't have it.
+// matchesMachines reports whether a run satisfies the query's Machines and Outcome conditions, which m.filter does not
+// cover. If the query names a single machine, the caller may pass that machine's target as t. Otherwise t is nil.
 func (m *runMatcher) matchesMachines(r *saltpeter.Run, t *saltpeter.Target) bool {
 	// If t is set, the view had to read the run's other machines to find it.
 	m.work += runReadCost + boolToInt(t != nil)*r.Counts.Total()/8
 	switch {
-	case m.Outcome != nil && !hasOutcome(r, m.Outcome):
+	case m.Outcome != nil && !hasMachineInState(r, m.Outcome):
 		return false
 	case t != nil:
 		return m.PassesTarget(t.Machine, t.State)
@@ -186,7 +189,7 @@ func (m *runMatcher) matchesMachines(r *saltpeter.Run, t *saltpeter.Target) bool
 	return found
 }
 
-func hasOutcome(r *saltpeter.Run, wanted func(saltpeter.TargetState) bool) bool {
+func hasMachineInState(r *saltpeter.Run, wanted func(saltpeter.TargetState) bool) bool {
 	for state, n := range r.Counts {
 		if n > 0 && wanted(saltpeter.TargetState(state)) {
 			return true

@@ -10,7 +10,7 @@ import (
 	"github.com/syscollective/saltpeter/api/index"
 )
 
-// The work for one ranking is limited. The unit of work is the time that it takes to read one packed result.
+// Limits on one ranking. Work is measured in units of the time needed to read one machine's packed result.
 const (
 	maxRankingWork = 60_000_000
 	workPerRun     = 3000
@@ -18,17 +18,17 @@ const (
 	maxRankedJobs  = 10
 )
 
-// RankMachines counts each machine's failures in the runs that match q, and returns the limit worst machines. It reads
-// only runs with failures, and only their failed machines.
+// RankMachines counts each machine's failures in the runs that match q, and returns up to limit machines, worst first.
+// It reads only runs with failures, and only their failed machines.
 //
-// The rank depends on isolated failures, in which nearly all other machines of the run succeeded. Each job adds the
-// square root of its number of isolated failures, so that several failing jobs count for more than one job that runs
-// often.
+// Machines are ranked by their isolated failures. A failure is isolated if nearly all other machines of the run
+// succeeded. Each job adds the square root of its number of isolated failures to the machine's score, so that several
+// failing jobs count for more than one job that runs often.
 func RankMachines(v View, q RunQuery, limit int) api.MachineRanking {
-	return rankMachines(v, q, limit, maxRankingWork)
+	return rankMachinesWithBudget(v, q, limit, maxRankingWork)
 }
 
-func rankMachines(v View, q RunQuery, limit, budget int) api.MachineRanking {
+func rankMachinesWithBudget(v View, q RunQuery, limit, budget int) api.MachineRanking {
 	original := q
 	q.Outcome = func(s saltpeter.TargetState) bool {
 		return index.IsFailure(s) && (original.Outcome == nil || original.Outcome(s))
@@ -49,7 +49,7 @@ func rankMachines(v View, q RunQuery, limit, budget int) api.MachineRanking {
 		}
 		v.FindOutcomes(r.Num, q.Outcome, func(machine string) {
 			budget -= workPerFailure + len(original.Machines)*workPerFailure/4
-			if matchesAny(original.Machines, machine) {
+			if matchesAnyPattern(original.Machines, machine) {
 				counter.addFailure(machine)
 			}
 		})

@@ -21,11 +21,12 @@ const (
 	// maxGroupsPerResult limits the groups that have the same state and exit code but different output. Further groups
 	// are merged into the last one.
 	maxGroupsPerResult = 30
-	// maxVariants limits the groups of successful machines whose output differs only in numbers. If there are more,
-	// they are all merged.
-	maxVariants      = 5
-	sameGroupTimeout = 5 * time.Second
-	// maxRunningToCompare is the number of running machines up to which they are grouped by output.
+	// maxNumericVariants limits the groups of successful machines whose output differs only in numbers. If there are
+	// more, they are all merged.
+	maxNumericVariants = 5
+	sameGroupTimeout   = 5 * time.Second
+	// maxRunningToCompare limits the grouping of running machines by output. If more machines are running, their output
+	// is not compared.
 	maxRunningToCompare = 50
 	runSearchTimeout    = 250 * time.Millisecond
 	// searchChunkBytes is the amount of output that is searched at a time.
@@ -59,13 +60,13 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 	if r.Cause != saltpeter.CauseExec { // every exec run has a different command
 		out.UsualMillis = history.Usual.Milliseconds()
 	}
-	addAttempts(&out, s.attemptsOf(r), history.Usual)
+	addRetryChain(&out, s.retryChainOf(r), history.Usual)
 	grouper := machineGrouper{
 		lastLines:      s.newLastLineReader(ctx),
 		nowMillis:      s.Now.UnixMilli(),
 		compareRunning: r.Counts[saltpeter.Started] <= maxRunningToCompare,
 		outputDropped:  r.OutputDropped,
-		groups:         map[groupKey]*api.MachineGroup{},
+		groups:         map[machineGroupKey]*api.MachineGroup{},
 	}
 	grouper.addRun(s.View, r, query)
 	out.Groups = grouper.sortedGroups()
@@ -73,8 +74,9 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 	return out, nil
 }
 
-// MachinesInSameGroup returns the names of all machines of a run that are in the same group as machine, which must have
-// failed or been killed. query has the same meaning as in [Summarizer.Run].
+// MachinesInSameGroup returns the names of all machines that [Summarizer.Run] groups with the given machine, because
+// they have the same result and output. The given machine must have failed or been killed. query has the same meaning
+// as in [Summarizer.Run].
 func (s *Summarizer) MachinesInSameGroup(ctx context.Context, id, machine, query string) ([]string, error) {
 	r, err := FindRun(s.View, id)
 	if err != nil {
@@ -124,13 +126,13 @@ type machineGrouper struct {
 	nowMillis      int64
 	compareRunning bool // true if few enough machines are running to group them by output
 	outputDropped  bool
-	groups         map[groupKey]*api.MachineGroup
-	order          []groupKey
+	groups         map[machineGroupKey]*api.MachineGroup
+	order          []machineGroupKey
 	unread         int
 }
 
-// groupKey holds everything that the machines of one group have in common.
-type groupKey struct {
+// machineGroupKey holds everything that the machines of one group have in common.
+type machineGroupKey struct {
 	state                         saltpeter.TargetState
 	code, signal                  int
 	assumed                       bool
@@ -138,7 +140,7 @@ type groupKey struct {
 	outputRead                    bool
 }
 
-// addRun adds the machines of r whose name or output contains query to their groups.
+// addRun sorts a run's machines into groups. It includes only machines whose name or output contains the query.
 func (g *machineGrouper) addRun(v View, r *saltpeter.Run, query string) {
 	deadline := time.Now().Add(runSearchTimeout)
 	v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
@@ -169,11 +171,11 @@ func (g *machineGrouper) matchesQuery(t *saltpeter.Target, text string, deadline
 	return found
 }
 
-func (g *machineGrouper) keyOf(t *saltpeter.Target) groupKey {
-	key := groupKey{state: t.State, code: t.Code, signal: t.Signal, assumed: t.Presumed}
+func (g *machineGrouper) keyOf(t *saltpeter.Target) machineGroupKey {
+	key := machineGroupKey{state: t.State, code: t.Code, signal: t.Signal, assumed: t.Presumed}
 	compareOutput := t.State.Final() || (g.compareRunning && t.State == saltpeter.Started)
 	if compareOutput && !g.isOutputMissing(t) {
-		tail, ok := g.lastLines.tailOf(t)
+		tail, ok := g.lastLines.outputTailOf(t)
 		key.normalizedDigest = tail.normalizedDigest
 		key.exactDigest = tail.exactDigest
 		key.outputRead = ok
@@ -201,12 +203,12 @@ func (g *machineGrouper) addTarget(t *saltpeter.Target) *api.MachineGroup {
 		g.groups[key] = group
 		g.order = append(g.order, key)
 	}
-	addToGroup(group, t)
+	addMachineToGroup(group, t)
 	return group
 }
 
-// addToGroup adds the machine t to group and updates the group's times.
-func addToGroup(group *api.MachineGroup, t *saltpeter.Target) {
+// addMachineToGroup adds a machine to a group and updates the group's times.
+func addMachineToGroup(group *api.MachineGroup, t *saltpeter.Target) {
 	startedMillis := cmp.Or(t.StartedMillis, t.LaunchedMillis)
 	duration := t.EndedMillis - startedMillis
 	if group.Count == 0 || duration < group.MinMillis {
@@ -226,26 +228,26 @@ func addToGroup(group *api.MachineGroup, t *saltpeter.Target) {
 	}
 }
 
-// mergeVariants merges groups whose output differs only in numbers, if there are more than maxVariants of them. So many
-// different numbers are probably counters or times rather than results.
-func (g *machineGrouper) mergeVariants() {
-	variants := map[groupKey]int{}
-	first := map[groupKey]*api.MachineGroup{}
+// mergeNumericVariants merges groups whose output differs only in numbers, if there are more than maxNumericVariants
+// such groups. Numbers that vary so much are probably counters or times rather than results.
+func (g *machineGrouper) mergeNumericVariants() {
+	variants := map[machineGroupKey]int{}
+	first := map[machineGroupKey]*api.MachineGroup{}
 	for _, key := range g.order {
 		key.exactDigest = saltpeter.Digest{}
 		variants[key]++
 	}
-	g.order = slices.DeleteFunc(g.order, func(key groupKey) bool {
+	g.order = slices.DeleteFunc(g.order, func(key machineGroupKey) bool {
 		group := g.groups[key]
 		key.exactDigest = saltpeter.Digest{}
-		if variants[key] <= maxVariants {
+		if variants[key] <= maxNumericVariants {
 			return false
 		}
 		if first[key] == nil {
 			first[key] = group
 			return false
 		}
-		mergeGroups(first[key], group)
+		mergeMachineGroups(first[key], group)
 		return true
 	})
 }
@@ -253,15 +255,15 @@ func (g *machineGrouper) mergeVariants() {
 // sortedGroups returns the groups in the order failed, running, waiting and successful. Within each of these, the
 // largest group comes first.
 func (g *machineGrouper) sortedGroups() []api.MachineGroup {
-	g.mergeVariants()
-	slices.SortStableFunc(g.order, func(a, b groupKey) int {
+	g.mergeNumericVariants()
+	slices.SortStableFunc(g.order, func(a, b machineGroupKey) int {
 		return cmp.Or(cmp.Compare(stateSortKey(a.state), stateSortKey(b.state)),
 			cmp.Compare(g.groups[b].Count, g.groups[a].Count),
 			cmp.Compare(a.state, b.state), cmp.Compare(a.code, b.code))
 	})
 	out := []api.MachineGroup{}
 	// For each state and exit code, track the positions of its groups in out.
-	indexesByResult := map[groupKey][]int{}
+	indexesByResult := map[machineGroupKey][]int{}
 	for _, key := range g.order {
 		group := g.groups[key]
 		resultKey := key
@@ -273,19 +275,19 @@ func (g *machineGrouper) sortedGroups() []api.MachineGroup {
 			out = append(out, *group)
 			continue
 		}
-		mergeGroups(&out[indexesByResult[resultKey][maxGroupsPerResult-1]], group)
+		mergeMachineGroups(&out[indexesByResult[resultKey][maxGroupsPerResult-1]], group)
 	}
 	return out
 }
 
-// mergeGroups adds the machines of other to group. The two groups have different output.
-func mergeGroups(group, other *api.MachineGroup) {
-	group.Same = false
-	group.Count += other.Count
-	capacity := max(maxGroupNames-len(group.Machines), 0)
-	group.Machines = append(group.Machines, other.Machines[:min(len(other.Machines), capacity)]...)
-	group.MinMillis = min(group.MinMillis, other.MinMillis)
-	group.MaxMillis = max(group.MaxMillis, other.MaxMillis)
+// mergeMachineGroups adds the machines of src to dst. The two groups have different output.
+func mergeMachineGroups(dst, src *api.MachineGroup) {
+	dst.Same = false
+	dst.Count += src.Count
+	capacity := max(maxGroupNames-len(dst.Machines), 0)
+	dst.Machines = append(dst.Machines, src.Machines[:min(len(src.Machines), capacity)]...)
+	dst.MinMillis = min(dst.MinMillis, src.MinMillis)
+	dst.MaxMillis = max(dst.MaxMillis, src.MaxMillis)
 }
 
 func targetFailed(t *saltpeter.Target) bool { return index.IsFailure(t.State) }

@@ -7,12 +7,12 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// runsPerSlice is the number of runs that are filtered between two checks of the deadline.
-const runsPerSlice = 20_000
+// runsPerWalkStep is the number of runs that are filtered between two checks of the deadline.
+const runsPerWalkStep = 20_000
 
-// walkUntil is like [RunQuery.Walk], but stops at deadline. It always walks at least one slice of the history, even if
-// deadline has passed.
-func (q RunQuery) walkUntil(
+// walkWithDeadline is like [RunQuery.Walk], but stops at the deadline. It always takes at least one step of up to
+// runsPerWalkStep runs, even if the deadline has passed.
+func (q RunQuery) walkWithDeadline(
 	v View, before uint64, deadline time.Time, yield func(*saltpeter.Run, *saltpeter.Target) bool,
 ) (next uint64) {
 	filter := q.indexedFilter(v)
@@ -24,9 +24,9 @@ func (q RunQuery) walkUntil(
 		if !first && time.Now().After(deadline) {
 			return r.Num + 1
 		}
-		q.base.Lowest = r.Num - min(r.Num-1, runsPerSlice)
+		q.base.Lowest = r.Num - min(r.Num-1, runsPerWalkStep)
 		stopped := false
-		before = q.Walk(v, r.Num+1, runsPerSlice/4, func(r *saltpeter.Run, t *saltpeter.Target) bool {
+		before = q.Walk(v, r.Num+1, runsPerWalkStep/4, func(r *saltpeter.Run, t *saltpeter.Target) bool {
 			stopped = !yield(r, t)
 			return !stopped
 		})
@@ -37,10 +37,10 @@ func (q RunQuery) walkUntil(
 	}
 }
 
-// walkSlice is like [RunQuery.Walk], but walks only one slice of the history. Its work is bounded, however few runs
-// match.
-func (q RunQuery) walkSlice(v View, before uint64, yield func(*saltpeter.Run, *saltpeter.Target) bool) (next uint64) {
-	return q.walkUntil(v, before, time.Time{}, yield)
+// walkOneStep is like [RunQuery.Walk], but covers only about runsPerWalkStep runs. Its work is bounded, however few
+// runs match.
+func (q RunQuery) walkOneStep(v View, before uint64, yield func(*saltpeter.Run, *saltpeter.Target) bool) (next uint64) {
+	return q.walkWithDeadline(v, before, time.Time{}, yield)
 }
 
 // runPage collects up to limit runs from a walk through the history.
@@ -65,10 +65,10 @@ func (p *runPage) add(r *saltpeter.Run, t *saltpeter.Target) bool {
 }
 
 // ListRuns returns up to limit runs that q selects, newest first. It is like [Summarizer.Runs], but bounded by work
-// instead of time. For before, budget and next, see [RunQuery.Walk].
-func ListRuns(v View, q *RunQuery, before uint64, limit, budget int) (runs []api.Run, next uint64) {
+// instead of time. See [RunQuery.Walk] for the parameters beforeNum and budget, and the result next.
+func ListRuns(v View, q *RunQuery, beforeNum uint64, limit, budget int) (runs []api.Run, next uint64) {
 	page := newRunPage(limit)
-	next = q.Walk(v, before, budget, page.add)
+	next = q.Walk(v, beforeNum, budget, page.add)
 	return page.runs, next
 }
 
@@ -76,7 +76,7 @@ func ListRuns(v View, q *RunQuery, before uint64, limit, budget int) (runs []api
 // search.Limit and search.Budget.
 func (s *Summarizer) Runs(search Search) (runs []api.Run, end api.SearchEnd) {
 	page := newRunPage(search.Limit)
-	end.Before = search.walkUntil(s.View, search.Before, time.Now().Add(search.Budget), page.add)
+	end.Before = search.walkWithDeadline(s.View, search.Before, time.Now().Add(search.Budget), page.add)
 	end.Complete = end.Before == 0
 	if !end.Complete {
 		end.Reached = api.Time(newestRunBelow(s.View, saltpeter.RunFilter{}, end.Before).ClaimedMillis)

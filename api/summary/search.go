@@ -56,9 +56,9 @@ func (s *Summarizer) Search(ctx context.Context, search Search) (api.Found, erro
 	return out, err
 }
 
-// StreamSearch calls yield for each run whose output matches as soon as it is found, newest first, until yield returns
-// false. With each run, it passes the value of [Search.Before] that resumes the search after that run. While the search
-// is working, it also calls yield frequently with a nil run.
+// StreamSearch is like [Summarizer.Search], but passes each matching run to yield as soon as it is found, newest first,
+// until yield returns false. yield also gets the [Search.Before] value that resumes the search after that run. While
+// the search is working, yield is also called frequently with a nil run.
 func (s *Summarizer) StreamSearch(
 	ctx context.Context, search Search, yield func(r *api.FoundRun, before uint64) bool,
 ) (api.SearchEnd, error) {

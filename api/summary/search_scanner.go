@@ -15,27 +15,28 @@ import (
 
 // Limits on searches.
 const (
-	// maxSearches is the number of searches that a node runs at the same time.
-	maxSearches = 4
-	// admitTimeout is how long a new search waits for another one to finish.
-	admitTimeout = 2 * time.Second
-	// maxOvertime is how long a search may exceed its budget if it has not completed a single run yet.
-	maxOvertime = 10 * time.Second
+	// maxConcurrentSearches is the number of searches that a node runs at the same time.
+	maxConcurrentSearches = 4
+	// searchAdmitTimeout is how long a new search waits for another one to finish.
+	searchAdmitTimeout = 2 * time.Second
+	// maxSearchOvertime is how long a search may exceed its time budget if it has not completed a single run yet.
+	maxSearchOvertime = 10 * time.Second
 	// maxBufferedItems limits the runs and lines that a search keeps in memory.
 	maxBufferedItems = 20_000
 	// bytesPerTurn is the amount of output that a search reads before it lets other searches run.
 	bytesPerTurn = 256 << 10
-	// maxExtraPendingRuns is the number of runs that may be pending beyond the search's limit. It is also the number of
-	// runs that are deferred individually before half of the remaining runs are deferred at once.
+	// maxExtraPendingRuns is how many more runs a search may buffer than it still has to return. It has a second use:
+	// after this many runs were deferred to a later scan one by one, half of the remaining runs are deferred at once.
 	maxExtraPendingRuns = 256
 )
 
-// searchLimiter prevents searches from slowing down the node. It admits only maxSearches at a time. The admitted
-// searches take turns using worker slots, of which there is one for every two CPU cores.
+// searchLimiter prevents searches from slowing down the node. It admits only maxConcurrentSearches at a time. An
+// admitted search also needs a worker slot to do any work. There is one slot for every two CPU cores, and the searches
+// take turns.
 type searchLimiter struct{ admitted, workers chan struct{} }
 
 func newSearchLimiter() searchLimiter {
-	return searchLimiter{make(chan struct{}, maxSearches), make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))}
+	return searchLimiter{make(chan struct{}, maxConcurrentSearches), make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))}
 }
 
 // acquire blocks until the search is admitted and holds a worker slot. If it returns nil, the caller must call release.
@@ -46,34 +47,35 @@ func (l searchLimiter) acquire(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-time.After(admitTimeout):
-		return saltpeter.Errorf(saltpeter.CodeTooMany, "this node is busy with %d other searches", maxSearches).
+	case <-time.After(searchAdmitTimeout):
+		return saltpeter.Errorf(saltpeter.CodeTooMany, "this node is busy with %d other searches", maxConcurrentSearches).
 			WithHint("try again, or ask another node")
 	}
 }
 
 func (l searchLimiter) release() { <-l.workers; <-l.admitted }
 
-// yieldDuring releases the caller's worker slot while f runs, so that other searches can work.
-func (l searchLimiter) yieldDuring(f func()) {
+// releaseWorkerDuring gives up the caller's worker slot while f runs, so that other searches can work.
+func (l searchLimiter) releaseWorkerDuring(f func()) {
 	<-l.workers
 	defer func() { l.workers <- struct{}{} }()
 	f()
 }
 
-// newSearchEnd describes the progress of a search that has not read the runs with numbers below before. oldest is the
-// oldest run in the search's scope.
-func newSearchEnd(v View, before uint64, oldest *saltpeter.Run) api.SearchEnd {
-	if before <= oldest.Num {
+// newSearchEnd describes how far a search got. Runs with numbers below beforeNum have not been read yet. The search is
+// complete once it has read oldestInScope.
+func newSearchEnd(v View, beforeNum uint64, oldestInScope *saltpeter.Run) api.SearchEnd {
+	if beforeNum <= oldestInScope.Num {
 		return api.SearchEnd{Complete: true}
 	}
 	return api.SearchEnd{
-		Before: before, Reached: api.Time(newestRunBelow(v, saltpeter.RunFilter{}, before).ClaimedMillis),
+		Before: beforeNum, Reached: api.Time(newestRunBelow(v, saltpeter.RunFilter{}, beforeNum).ClaimedMillis),
 	}
 }
 
-// runScanner groups the unordered lines of a scan by run, and emits the completed runs newest first. T accumulates the
-// lines of one run. If too much is buffered, the oldest runs are deferred to a later scan.
+// runScanner collects the matching lines of an output scan, which arrive in any order, and emits them run by run,
+// newest run first. A value of type T accumulates the lines of one run. If too much is buffered, the oldest runs are
+// deferred to a later scan.
 type runScanner[T any] struct {
 	// limit is the maximum number of runs to emit, or 0 for no limit.
 	limit int
@@ -90,18 +92,19 @@ type runScanner[T any] struct {
 	deadline time.Time // zero if there is no time limit
 	cancel   context.CancelCauseFunc
 
-	// Runs with numbers from before upward are completed. initialBefore is the value that before started with.
-	initialBefore, before uint64
-	floor                 uint64 // runs with lower numbers are deferred to the next scan
-	pending               btree.Map[uint64, *pendingRun[T]]
-	rejected              map[uint64]bool  // runs that don't match the query
-	target                saltpeter.Target // the target of the previous line
-	targetMatches         bool
-	buffered              int // pending runs plus the lines or messages stored for them
-	deferrals             int // calls to deferOldest in the current scan
-	emittedRuns           int
-	turnBytes             int // bytes read since the worker slot was last yielded
-	stopped               bool
+	// Runs with numbers of at least completedFrom are completed. initialCompletedFrom is its value when the search
+	// began.
+	initialCompletedFrom, completedFrom uint64
+	floor                               uint64 // runs with lower numbers are deferred to the next scan
+	pending                             btree.Map[uint64, *pendingRun[T]]
+	rejected                            map[uint64]bool  // runs that don't match the query
+	target                              saltpeter.Target // the target of the previous line
+	targetMatches                       bool
+	buffered                            int // pending runs plus the lines or messages stored for them
+	deferrals                           int // calls to deferOldestRun in the current scan
+	emittedRuns                         int
+	turnBytes                           int // bytes read since the worker slot was last yielded
+	stopped                             bool
 }
 
 // pendingRun is a run for which the scan may still find more lines.
@@ -112,8 +115,8 @@ type pendingRun[T any] struct {
 	hasMatch bool
 }
 
-// errStopped cancels a scan when the search has enough results or has run out of time.
-var errStopped = errors.New("the search was stopped")
+// errSearchStopped cancels a scan when the search has enough results or has run out of time.
+var errSearchStopped = errors.New("the search was stopped")
 
 // scan searches the output of the runs in scope. The caller must hold a worker slot of the searchLimiter.
 func (s *runScanner[T]) scan(
@@ -128,29 +131,29 @@ func (s *runScanner[T]) scan(
 	s.limiter = summarizer.service.searchLimiter
 	s.matcher = search.newMatcher(summarizer.View)
 	s.rejected = map[uint64]bool{}
-	s.initialBefore = newest.Num + 1
-	s.before = newest.Num + 1
+	s.initialCompletedFrom = newest.Num + 1
+	s.completedFrom = newest.Num + 1
 	unreadable := 0
-	for s.before > oldest.Num && !s.stopped {
+	for s.completedFrom > oldest.Num && !s.stopped {
 		s.floor = oldest.Num
 		s.deferrals = 0
 		damaged, err := summarizer.service.Node.Scan(scanCtx, &grep.Scan{
 			Matcher:    s,
 			MinRun:     s.floor,
-			MaxRun:     s.before - 1,
+			MaxRun:     s.completedFrom - 1,
 			WantsRun:   s.wantsRun,
 			OnMatch:    s.handleLine,
-			OnProgress: s.emitCompleted,
+			OnProgress: s.emitCompletedRuns,
 		})
-		if err != nil && !errors.Is(context.Cause(scanCtx), errStopped) {
+		if err != nil && !errors.Is(context.Cause(scanCtx), errSearchStopped) {
 			return api.SearchEnd{}, err
 		}
 		unreadable = max(unreadable, damaged)
 	}
-	end := newSearchEnd(summarizer.View, s.before, oldest)
+	end := newSearchEnd(summarizer.View, s.completedFrom, oldest)
 	end.Unreadable = unreadable
 	end.Complete = end.Complete && unreadable == 0
-	end.Missing = summarizer.countMissingOutput(ctx, search, end.Before, func() { s.keepAlive(s.before) })
+	end.Missing = summarizer.countMissingOutput(ctx, search, end.Before, func() { s.keepAlive(s.completedFrom) })
 	return end, nil
 }
 
@@ -159,9 +162,9 @@ func (s *runScanner[T]) May(lines []byte) bool {
 	s.turnBytes += len(lines)
 	if s.turnBytes >= bytesPerTurn {
 		s.turnBytes = 0
-		s.limiter.yieldDuring(s.checkShouldStop)
+		s.limiter.releaseWorkerDuring(s.checkShouldStop)
 		if s.stopped {
-			s.cancel(errStopped)
+			s.cancel(errSearchStopped)
 		}
 	}
 	return !s.stopped && s.LineMatcher.May(lines)
@@ -169,20 +172,20 @@ func (s *runScanner[T]) May(lines []byte) bool {
 
 // checkShouldStop sets s.stopped if the search is out of time or keepAlive returns false.
 func (s *runScanner[T]) checkShouldStop() {
-	s.stopped = s.stopped || s.isOutOfTime() || !s.keepAlive(s.before)
+	s.stopped = s.stopped || s.isOutOfTime() || !s.keepAlive(s.completedFrom)
 }
 
 // isOutOfTime reports whether the search has passed its deadline. A search that has not completed any run may exceed
-// the deadline by maxOvertime.
+// the deadline by maxSearchOvertime.
 func (s *runScanner[T]) isOutOfTime() bool {
 	if s.deadline.IsZero() {
 		return false
 	}
 	overtime := time.Since(s.deadline)
-	if s.before < s.initialBefore {
+	if s.completedFrom < s.initialCompletedFrom {
 		return overtime > 0
 	}
-	return overtime > maxOvertime
+	return overtime > maxSearchOvertime
 }
 
 func (s *runScanner[T]) wantsRun(run uint64) bool { return run >= s.floor && !s.rejected[run] }
@@ -208,7 +211,7 @@ func (s *runScanner[T]) handleLine(line grep.Line) {
 		s.buffered += grew
 	}
 	for s.pending.Len() > 1 && s.isOverBufferLimit() {
-		s.deferOldest()
+		s.deferOldestRun()
 	}
 }
 
@@ -237,16 +240,16 @@ func (s *runScanner[T]) pendingRunFor(num uint64) *pendingRun[T] {
 	return entry
 }
 
-// deferOldest defers the oldest pending run to the next scan.
+// deferOldestRun frees buffer space by deferring the oldest pending run to the next scan.
 //
-// A file with 100,000 small runs delivers them oldest first, so each run would displace the previous one. To avoid
-// that, deferOldest periodically defers the older half of all remaining runs at once.
-func (s *runScanner[T]) deferOldest() {
+// It also periodically defers the older half of all remaining runs at once. An output file may hold 100,000 small runs
+// and delivers them oldest first, so each run would otherwise just displace the previous one.
+func (s *runScanner[T]) deferOldestRun() {
 	oldest, _, _ := s.pending.Min()
 	s.floor = oldest + 1
 	s.deferrals++
 	if s.deferrals%maxExtraPendingRuns == 0 {
-		s.floor += (s.before - 1 - s.floor) / 2
+		s.floor += (s.completedFrom - 1 - s.floor) / 2
 	}
 	for num, entry, ok := s.pending.Min(); ok && num < s.floor; num, entry, ok = s.pending.Min() {
 		s.pending.Delete(num)
@@ -254,11 +257,11 @@ func (s *runScanner[T]) deferOldest() {
 	}
 }
 
-// emitCompleted emits the pending runs with numbers above completedAbove, for which the scan has found all lines. It
-// reports whether the scan should continue.
-func (s *runScanner[T]) emitCompleted(completedAbove uint64) bool {
+// emitCompletedRuns emits the pending runs whose numbers are greater than completedAbove. The scan has found all their
+// lines. It reports whether the scan should continue.
+func (s *runScanner[T]) emitCompletedRuns(completedAbove uint64) bool {
 	clear(s.rejected)
-	s.limiter.yieldDuring(func() {
+	s.limiter.releaseWorkerDuring(func() {
 		for !s.stopped {
 			num, entry, ok := s.pending.Max()
 			if !ok || num <= completedAbove {
@@ -266,16 +269,16 @@ func (s *runScanner[T]) emitCompleted(completedAbove uint64) bool {
 			}
 			s.pending.Delete(num)
 			s.buffered -= entry.buffered
-			s.before = num
+			s.completedFrom = num
 			if entry.hasMatch {
 				s.emittedRuns++
 				s.stopped = !s.onRun(entry.run, &entry.result) || s.emittedRuns == s.limit
 			}
 		}
 		if !s.stopped {
-			s.before = min(s.before, max(completedAbove+1, s.floor))
+			s.completedFrom = min(s.completedFrom, max(completedAbove+1, s.floor))
 			s.checkShouldStop()
 		}
 	})
-	return !s.stopped && s.before > s.floor
+	return !s.stopped && s.completedFrom > s.floor
 }

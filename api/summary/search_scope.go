@@ -19,10 +19,10 @@ type searchScope struct {
 	deadline       time.Time // zero if there is no time limit
 }
 
-// runSearch waits until the node admits another search, and then calls read unless the search covers no runs. On the
-// last page, it adds the start of the history to the result.
+// runSearch waits until the node admits another search, and then calls searchRuns to do the work. The call is skipped
+// if the search covers no runs. On the last page, the result also says when the history begins.
 func (s *Summarizer) runSearch(
-	ctx context.Context, search *Search, read func(searchScope) (api.SearchEnd, error),
+	ctx context.Context, search *Search, searchRuns func(searchScope) (api.SearchEnd, error),
 ) (api.SearchEnd, error) {
 	var scope searchScope
 	if search.Budget > 0 {
@@ -36,7 +36,7 @@ func (s *Summarizer) runSearch(
 	scope.oldest, scope.newest = search.runRange(s.View)
 	if scope.newest != nil {
 		var err error
-		if end, err = read(scope); err != nil {
+		if end, err = searchRuns(scope); err != nil {
 			return api.SearchEnd{}, err
 		}
 	}
@@ -69,28 +69,28 @@ func (s *Search) addHistoryStart(v View, end *api.SearchEnd) {
 	}
 }
 
-// countMissingOutput counts the runs that search selects and whose output is no longer stored, down to run number
-// lowest. The caller must hold a worker slot of the searchLimiter. Between slices of the history, the slot is released
-// and keepAlive is called.
+// countMissingOutput counts the selected runs whose output is no longer stored, down to run number lowestNum. The
+// caller must hold a worker slot of the searchLimiter. After each step through the history, the slot is released
+// briefly and keepAlive is called.
 func (s *Summarizer) countMissingOutput(
-	ctx context.Context, search *Search, lowest uint64, keepAlive func(),
+	ctx context.Context, search *Search, lowestNum uint64, keepAlive func(),
 ) api.MissingOutput {
 	var missing api.MissingOutput
 	deadline := time.Now().Add(min(cmp.Or(search.Budget, missingCountTimeout), missingCountTimeout))
 	q := search.RunQuery
 	q.base.OutputDropped = true
 	for before := search.Before; ; {
-		before = q.walkSlice(s.View, before, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
-			if r.Num < lowest {
+		before = q.walkOneStep(s.View, before, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+			if r.Num < lowestNum {
 				return false
 			}
 			addMissingRun(&missing, r)
 			return true
 		})
-		if before <= lowest {
+		if before <= lowestNum {
 			return missing
 		}
-		s.service.searchLimiter.yieldDuring(keepAlive)
+		s.service.searchLimiter.releaseWorkerDuring(keepAlive)
 		if ctx.Err() != nil || time.Now().After(deadline) {
 			missing.AtLeast = true
 			return missing
@@ -98,7 +98,8 @@ func (s *Summarizer) countMissingOutput(
 	}
 }
 
-// addMissingRun counts r, which must have OutputDropped set, under the reason why its output is missing.
+// addMissingRun counts a run whose output is no longer stored, either as deleted or as not restored. r.OutputDropped
+// must be true.
 func addMissingRun(missing *api.MissingOutput, r *saltpeter.Run) {
 	if r.OutputNotRestored {
 		missing.NotRestored++

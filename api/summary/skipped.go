@@ -17,16 +17,17 @@ const (
 	maxSkipSummaries = 100
 )
 
-// skipKey identifies the skips that share a cause, such as those of all jobs under one maintenance window, or of all
-// jobs that missed a start in the same minute.
-type skipKey struct {
+// skipCauseKey identifies a common cause of skipped starts, such as one maintenance window, or one minute in which
+// several jobs missed a start.
+type skipCauseKey struct {
 	reason saltpeter.SkipReason
 	detail string
 	job    string
 	minute int64
 }
 
-// lastSkips is like [View.LastSkips], but omits shadow skips, because another scheduler made those starts.
+// lastSkips is like [View.LastSkips], but omits the skips recorded in shadow mode, where another scheduler started the
+// job.
 func (s *Summarizer) lastSkips(job string, since int64, minCount int) []saltpeter.Skip {
 	all := s.View.LastSkips(job, since, minCount)
 	if !slices.ContainsFunc(all, isShadowSkip) {
@@ -35,18 +36,18 @@ func (s *Summarizer) lastSkips(job string, since int64, minCount int) []saltpete
 	return slices.DeleteFunc(slices.Clone(all), isShadowSkip)
 }
 
-// skipsBetween returns the job's series of skips in the period from from to to, in Unix seconds. A series that
-// continues past the period is cut off at its end.
-func (s *Summarizer) skipsBetween(job string, from, to int64) (skips []saltpeter.Skip) {
-	for _, skip := range s.lastSkips(job, from, 0) {
-		if skip.Last < from || skip.First > to {
+// skipsBetween returns the job's skipped starts between fromUnix and toUnix, which are in seconds. Each element is a
+// series of consecutive skipped starts. A series that continues beyond toUnix is cut off there.
+func (s *Summarizer) skipsBetween(job string, fromUnix, toUnix int64) (skips []saltpeter.Skip) {
+	for _, skip := range s.lastSkips(job, fromUnix, 0) {
+		if skip.Last < fromUnix || skip.First > toUnix {
 			continue
 		}
-		if _, laterCount := skipsSince(&skip, to+1); skip.Last > to && laterCount < skip.Count {
+		if _, laterCount := seriesSkipsSince(&skip, toUnix+1); skip.Last > toUnix && laterCount < skip.Count {
 			skip.Last = estimateSkipTick(&skip, skip.Count-laterCount-1)
 			skip.Count -= laterCount
 		}
-		if skip.Last >= from {
+		if skip.Last >= fromUnix {
 			skips = append(skips, skip)
 		}
 	}
@@ -55,17 +56,17 @@ func (s *Summarizer) skipsBetween(job string, from, to int64) (skips []saltpeter
 
 func isShadowSkip(s saltpeter.Skip) bool { return s.Reason == saltpeter.SkipShadow }
 
-// summarizeSkips summarizes the starts of jobs that were skipped between since and until, newest first. until is in
-// Unix seconds.
-func (s *Summarizer) summarizeSkips(jobs []*jobInfo, since time.Time, until int64) []api.SkipSummary {
-	groupByKey := map[skipKey]*skipGroup{}
+// summarizeSkips summarizes the skipped starts of the given jobs in a period, newest first. periodEndUnix is in
+// seconds.
+func (s *Summarizer) summarizeSkips(jobs []*jobInfo, periodStart time.Time, periodEndUnix int64) []api.SkipSummary {
+	groupByKey := map[skipCauseKey]*skipGroup{}
 	var groups []*skipGroup
 	for _, j := range jobs {
 		if j.Skipped == 0 {
 			continue
 		}
-		for _, skip := range s.skipsBetween(j.Job.Name, since.Unix(), until) {
-			key := skipKey{reason: skip.Reason, detail: skip.Detail}
+		for _, skip := range s.skipsBetween(j.Job.Name, periodStart.Unix(), periodEndUnix) {
+			key := skipCauseKey{reason: skip.Reason, detail: skip.Detail}
 			switch skip.Reason {
 			case saltpeter.SkipMissed:
 				key.minute = skip.First / 60
@@ -87,7 +88,7 @@ func (s *Summarizer) summarizeSkips(jobs []*jobInfo, since time.Time, until int6
 				groupByKey[key] = group
 				groups = append(groups, group)
 			}
-			group.add(j, &skip, since.Unix())
+			group.add(j, &skip, periodStart.Unix())
 		}
 	}
 	slices.SortStableFunc(groups, func(a, b *skipGroup) int { return cmp.Compare(b.Last, a.Last) })
@@ -128,12 +129,12 @@ type skipGroup struct {
 }
 
 func (g *skipGroup) add(j *jobInfo, skip *saltpeter.Skip, since int64) {
-	first, count := skipsSince(skip, since)
-	if tickTime(skip.Last) > g.Last {
+	first, count := seriesSkipsSince(skip, since)
+	if tickToAPITime(skip.Last) > g.Last {
 		g.Detail = skip.Detail
 	}
-	g.First = min(g.First, tickTime(first))
-	g.Last = max(g.Last, tickTime(skip.Last))
+	g.First = min(g.First, tickToAPITime(first))
+	g.Last = max(g.Last, tickToAPITime(skip.Last))
 	g.Starts += int(count)
 	if g.lastJob != j.Job {
 		g.lastJob = j.Job
@@ -147,18 +148,19 @@ func (g *skipGroup) add(j *jobInfo, skip *saltpeter.Skip, since int64) {
 	}
 }
 
-// skipsSince returns the first tick in a series of skips that is at or after since, and the number of skips from that
-// tick on. Times are in Unix seconds.
-func skipsSince(skip *saltpeter.Skip, since int64) (first int64, count uint64) {
-	if skip.First >= since || skip.Count < 2 || skip.Last <= skip.First {
+// seriesSkipsSince takes a series of consecutive skipped starts and describes the part at or after sinceUnix. It
+// returns the first scheduled time in that part, and the number of starts. Times are in Unix seconds.
+func seriesSkipsSince(skip *saltpeter.Skip, sinceUnix int64) (first int64, count uint64) {
+	if skip.First >= sinceUnix || skip.Count < 2 || skip.Last <= skip.First {
 		return skip.First, skip.Count
 	}
-	before := uint64(math.Ceil(float64(since-skip.First) * float64(skip.Count-1) / float64(skip.Last-skip.First)))
+	before := uint64(math.Ceil(float64(sinceUnix-skip.First) * float64(skip.Count-1) / float64(skip.Last-skip.First)))
 	before = min(before, skip.Count-1)
 	return estimateSkipTick(skip, before), skip.Count - before
 }
 
-// addSkipCause adds the run or window that caused the skips to group, if it is still stored.
+// addSkipCause records in the group which run, maintenance window or pause caused the skips, if that cause is still
+// stored.
 func (s *Summarizer) addSkipCause(group *skipGroup) {
 	switch group.Reason {
 	case saltpeter.SkipOverlap.String():
@@ -180,6 +182,6 @@ func (s *Summarizer) addSkipCause(group *skipGroup) {
 // SkipOf converts a series of skipped starts to its API form.
 func SkipOf(s *saltpeter.Skip) api.Skip {
 	return api.Skip{
-		Reason: s.Reason.String(), First: tickTime(s.First), Last: tickTime(s.Last), Count: s.Count, Detail: s.Detail,
+		Reason: s.Reason.String(), First: tickToAPITime(s.First), Last: tickToAPITime(s.Last), Count: s.Count, Detail: s.Detail,
 	}
 }

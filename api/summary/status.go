@@ -26,7 +26,7 @@ func (s *Summarizer) Config(ctx context.Context) api.ConfigDetail {
 	return out
 }
 
-func (s *Summarizer) readerStatuses() []api.Reader {
+func (s *Summarizer) feedReaderStatuses() []api.Reader {
 	out := []api.Reader{}
 	_, next := s.service.Node.Events().Bounds()
 	for _, r := range s.View.Readers() {
@@ -57,12 +57,13 @@ func (s *Summarizer) readerStatuses() []api.Reader {
 		}
 		out = append(out, reader)
 	}
-	return append(out, missingReaders(s.View)...)
+	return append(out, readersAwaitingUpgrade(s.View)...)
 }
 
-// missingReaders returns an entry for each configured search server that receives no events yet. Delivery waits until
-// all nodes are upgraded, because nodes of the first release don't know how far other nodes have written.
-func missingReaders(v View) (out []api.Reader) {
+// readersAwaitingUpgrade returns a status entry for each configured search server that receives no events yet. Delivery
+// waits until all nodes are upgraded, because a node of the first release can't tell which events other nodes have
+// already delivered.
+func readersAwaitingUpgrade(v View) (out []api.Reader) {
 	settings := v.Settings()
 	for _, server := range [...]struct{ name, address string }{
 		{saltpeter.ReaderElasticsearch, settings.Elasticsearch}, {saltpeter.ReaderOpensearch, settings.Opensearch},
@@ -111,9 +112,9 @@ func (s *Summarizer) Status(ctx context.Context) api.Status {
 		Runs:        api.RunsInfo{DroppedEarly: v.DroppedEarly()},
 		Feed:        node.Feed,
 		Retention:   node.Retention,
-		Readers:     s.readerStatuses(),
+		Readers:     s.feedReaderStatuses(),
 		Channels:    failingChannels(v),
-		NotTold:     channelsWithRecentLoss(v, now),
+		NotTold:     channelsWithLostNotifications(v, now),
 		Heartbeats:  failingHeartbeats(v),
 		Maintenance: []api.Window{},
 		Faults:      append(append([]string{}, node.Faults...), node.ClusterFaults...),
@@ -139,7 +140,7 @@ func (s *Summarizer) Status(ctx context.Context) api.Status {
 		}
 	}
 	v.Unfinished(func(*saltpeter.Run) bool { status.Runs.Unfinished++; return true })
-	v.Runs(0, func(r *saltpeter.Run) bool { status.Runs.Last = runOrNil(r); return false })
+	v.Runs(0, func(r *saltpeter.Run) bool { status.Runs.Last = runToAPIOrNil(r); return false })
 	return status
 }
 
@@ -151,12 +152,12 @@ func configInfo(v View, node *NodeStatus) api.ConfigInfo {
 		Actor:    rev.Actor,
 		Digest:   rev.FilesDigest,
 		Source:   api.SourceOf(rev),
-		Valid:    !slices.ContainsFunc(node.Problems, isError),
+		Valid:    !slices.ContainsFunc(node.Problems, isErrorLevel),
 		Problems: append([]saltpeter.Problem{}, node.Problems...),
 	}
 }
 
-func isError(p saltpeter.Problem) bool { return p.Level == "error" }
+func isErrorLevel(p saltpeter.Problem) bool { return p.Level == "error" }
 
 func timeOrNull(t time.Time) api.Time {
 	if t.IsZero() {

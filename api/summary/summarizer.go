@@ -30,7 +30,7 @@ type Service struct {
 	Config
 	index      *index.Index
 	tickCounts tickCountCache
-	tails      tailCache
+	tails      outputTailCache
 
 	searchLimiter searchLimiter
 	actionEvents  actionEventCache
@@ -87,8 +87,8 @@ func isFailing(j *saltpeter.JobStatus) bool {
 	return j.LastEnd != nil && (index.IsRunFailure(j.LastEnd.State) || len(failingMachineNames(j)) > 0)
 }
 
-// NextStartTimes returns the time of each job's next start, or 0 for a job without one. It is for callers that have
-// only the jobs' status, and no summaries.
+// NextStartTimes returns the time of each job's next start, or 0 for a job without one. Use it when the full job
+// summaries are not needed.
 func (s *Summarizer) NextStartTimes(ctx context.Context, jobs []*saltpeter.JobStatus) ([]api.Time, error) {
 	names := make([]string, len(jobs))
 	for i, j := range jobs {
@@ -118,5 +118,5 @@ func (s *Summarizer) nextStartOf(j *saltpeter.JobStatus, usual time.Duration) ap
 	if !due {
 		return 0
 	}
-	return tickTime(next)
+	return tickToAPITime(next)
 }

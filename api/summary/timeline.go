@@ -18,8 +18,7 @@ import (
 const (
 	maxLanes          = 60
 	maxTimelineEvents = 200
-	// maxTimelineRuns is the number of runs that are read in full. Among older runs, only the unsuccessful ones are
-	// read.
+	// maxTimelineRuns limits how many runs a timeline reads. Beyond the limit, it reads only unsuccessful runs.
 	maxTimelineRuns = 100_000
 	// maxFailureReads limits the failed runs whose messages are read.
 	maxFailureReads = 2000
@@ -39,10 +38,10 @@ type laneData struct {
 	lastProblem int64
 }
 
-// Timeline summarizes the past and planned starts of the jobs that match filter, between from and to.
+// Timeline summarizes the past and planned starts in a period, for the jobs that match the filter.
 func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter JobFilter) (api.Timeline, error) {
 	out := api.Timeline{Lanes: []api.Lane{}, Calm: []string{}, Events: []api.TimelineEvent{}}
-	if err := checkPeriod(from, to, maxTimelineRange, "36 days"); err != nil {
+	if err := checkPeriodLength(from, to, maxTimelineRange, "36 days"); err != nil {
 		return out, err
 	}
 	jobs, err := s.jobsInGroup(ctx, filter.Group)
@@ -50,7 +49,7 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 		return out, err
 	}
 	matchesQuery := s.newJobMatcher(ctx, filter.Query)
-	if j := s.execJob(); j != nil && (filter.Group == "" || filter.Group == j.Job.Group) {
+	if j := s.execPseudoJob(); j != nil && (filter.Group == "" || filter.Group == j.Job.Group) {
 		jobs = append(jobs, j)
 	}
 	jobs = slices.DeleteFunc(jobs, func(j *jobInfo) bool { return !matchesQuery(j) })
@@ -64,7 +63,7 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 		out.Failed += len(lane.failedRuns)
 		out.OK += lane.runCount - len(lane.failedRuns)
 		for _, skip := range lane.skips {
-			_, n := skipsSince(&skip, from.Unix())
+			_, n := seriesSkipsSince(&skip, from.Unix())
 			out.Skipped += int(n)
 		}
 		switch {
@@ -98,8 +97,9 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 	return out, nil
 }
 
-// collectLanes collects the runs and skips of jobs in a period, in one pass over the runs. It keeps no runs in memory,
-// because a month can have millions. If there are too many runs, it omits the successful ones before cutAt.
+// collectLanes collects each job's runs and skipped starts in a period, for the job's row (lane) in a timeline. It
+// makes one pass over the runs and keeps none in memory, because a month can have millions. If there are too many runs,
+// successful ones are omitted before the returned time cutAt.
 func (s *Summarizer) collectLanes(
 	ctx context.Context, jobs []*jobInfo, from, to time.Time,
 ) (lanes []*laneData, cutAt api.Time) {
@@ -182,7 +182,8 @@ func addOlderSpan(spans []api.Span, s api.Span, mergeDistance api.Time) []api.Sp
 	return append(spans, s)
 }
 
-// buildLane converts a job's collected runs and skips to its lane, and adds its planned starts and windows.
+// buildLane converts a job's collected runs and skips to its row (lane) in a timeline, and adds the job's planned
+// starts, maintenance windows and pauses.
 func (s *Summarizer) buildLane(data *laneData, from, to time.Time) api.Lane {
 	out := api.Lane{
 		Job:     data.Job.Name,
@@ -196,16 +197,16 @@ func (s *Summarizer) buildLane(data *laneData, from, to time.Time) api.Lane {
 		slices.Reverse(spans)
 	}
 	for _, skip := range data.skips {
-		first, n := skipsSince(&skip, from.Unix())
+		first, n := seriesSkipsSince(&skip, from.Unix())
 		// The skips are far enough apart to be drawn separately.
-		if gap := tickTime(skip.Last-first) / api.Time(max(n, 2)-1); n > 1 && gap > mergeDistance {
+		if gap := tickToAPITime(skip.Last-first) / api.Time(max(n, 2)-1); n > 1 && gap > mergeDistance {
 			for i := skip.Count - n; i < skip.Count; i++ {
-				at := tickTime(estimateSkipTick(&skip, i))
+				at := tickToAPITime(estimateSkipTick(&skip, i))
 				out.Skipped = addSpan(out.Skipped, api.Span{From: at, To: at, N: 1}, mergeDistance)
 			}
 			continue
 		}
-		out.Skipped = addSpan(out.Skipped, api.Span{From: tickTime(first), To: tickTime(skip.Last), N: int(n)},
+		out.Skipped = addSpan(out.Skipped, api.Span{From: tickToAPITime(first), To: tickToAPITime(skip.Last), N: int(n)},
 			mergeDistance)
 	}
 	out.Planned = s.plannedSpans(data.jobInfo, from, to)
@@ -244,7 +245,7 @@ func (s *Summarizer) plannedSpans(j *jobInfo, from, to time.Time) (spans []api.S
 	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
 	first := s.firstStartBetween(j, from, to)
 	for at, due := first, first != 0; due && at <= to.Unix(); at, due = nextUnblockedTick(schedule, windows, at) {
-		spans = addSpan(spans, api.Span{From: tickTime(at), To: tickTime(at), N: 1}, mergeDistanceFor(from, to))
+		spans = addSpan(spans, api.Span{From: tickToAPITime(at), To: tickToAPITime(at), N: 1}, mergeDistanceFor(from, to))
 	}
 	return spans
 }
@@ -315,7 +316,7 @@ func (s *Summarizer) failureEvents(ctx context.Context, lanes []*laneData) (even
 // newFailureEvent returns the event for the failed run r. It also returns the run's normalized message, which is equal
 // for runs that failed in the same way.
 func newFailureEvent(r *saltpeter.Run, lastLines *lastLineReader) (e api.TimelineEvent, message string) {
-	at := cmp.Or(tickTime(r.Tick), api.Time(r.ClaimedMillis))
+	at := cmp.Or(tickToAPITime(r.Tick), api.Time(r.ClaimedMillis))
 	e = api.TimelineEvent{
 		State: r.State.String(), First: at, Last: at, N: 1, Jobs: []string{r.Job}, JobCount: 1, Run: r.ID, Failed: true,
 	}
@@ -331,8 +332,8 @@ func newFailureEvent(r *saltpeter.Run, lastLines *lastLineReader) (e api.Timelin
 	return e, failureMessage(first)
 }
 
-// failureMessage returns a normalized message that is equal for failures that differ only in numbers and the machine
-// name.
+// failureMessage returns a failure's message in normalized form, without numbers and the machine name, so that similar
+// failures compare equal.
 func failureMessage(f *api.FirstFailure) string {
 	return string(grep.AppendNormalized(nil, f.Line, f.Machine))
 }

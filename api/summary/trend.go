@@ -9,9 +9,12 @@ import (
 	"github.com/syscollective/saltpeter/api/index"
 )
 
-// A job's usual duration at a given time is the median of a sample of successful runs before that time. The sample has
-// the last minSamples runs, and grows to consecutiveSamples with runs from the same week. After that, it takes one run
-// per hour until it covers a day.
+// A job's usual duration at a given time is the median of a sample of successful runs before that time. The sample is
+// built going back in time:
+//
+//   - The first minSamples runs are taken regardless of their age.
+//   - Further runs from the same week are taken until there are consecutiveSamples.
+//   - After that, one run per hour is taken until the sample covers a day.
 const (
 	minSamples         = 3
 	consecutiveSamples = 5

@@ -42,13 +42,13 @@ type countedMessage struct {
 	key string // the normalized line, or empty if there was no message
 }
 
-// triage divides the failing jobs into new and old failures, and groups the new ones by common cause. failed must be
-// sorted with the newest failure first.
-func (s *Summarizer) triage(failed []*jobInfo, since time.Time, lastLines *lastLineReader) api.Triage {
+// triage divides the failing jobs into new and old failures, and groups the new ones by common cause. failingJobs must
+// be sorted with the newest failure first.
+func (s *Summarizer) triage(failingJobs []*jobInfo, since time.Time, lastLines *lastLineReader) api.Triage {
 	out := api.Triage{Since: api.TimeOf(since), Old: []api.FailingJob{}}
 	var newFailures []*triagedJob
 	var old, known []*jobInfo
-	for _, j := range failed {
+	for _, j := range failingJobs {
 		if j.JobStatus.Known != nil {
 			known = append(known, j)
 		} else if job := s.detectNewFailure(j, since.UnixMilli()); job != nil {
@@ -70,7 +70,7 @@ func (s *Summarizer) triage(failed []*jobInfo, since time.Time, lastLines *lastL
 		return cmp.Compare(failedMachineCount(a.LastEnd), failedMachineCount(b.LastEnd))
 	})
 	for _, job := range newFailures {
-		job.readMessages(lastLines, min(maxTriageReadsPerJob, maxTriageReads/len(newFailures)))
+		job.readFailureMessages(lastLines, min(maxTriageReadsPerJob, maxTriageReads/len(newFailures)))
 	}
 	slices.SortFunc(newFailures, func(a, b *triagedJob) int {
 		return cmp.Or(cmp.Compare(b.sinceMillis, a.sinceMillis), cmp.Compare(a.Job.Name, b.Job.Name))
@@ -81,15 +81,15 @@ func (s *Summarizer) triage(failed []*jobInfo, since time.Time, lastLines *lastL
 
 func failedMachineCount(r *saltpeter.Run) int { return basicRunSummary(r, 0).Failed }
 
-// detectNewFailure returns j as a triagedJob if its failure is new. It returns nil if j was already failing in much the
-// same way before since, which is in Unix milliseconds.
-func (s *Summarizer) detectNewFailure(j *jobInfo, since int64) *triagedJob {
-	streakStart := s.failingSince(j, since)
-	if streakStart >= since {
+// detectNewFailure returns the job as a triagedJob if its failure is new. It returns nil if the job was already failing
+// in much the same way before cutoffMillis, a Unix time.
+func (s *Summarizer) detectNewFailure(j *jobInfo, cutoffMillis int64) *triagedJob {
+	streakStart := s.failureStreakStart(j, cutoffMillis)
+	if streakStart >= cutoffMillis {
 		return &triagedJob{jobInfo: j, sinceMillis: streakStart}
 	}
 	earlier := newestRunBelow(s.View, saltpeter.RunFilter{
-		Job: j.Job.Name, UntilMillis: since, State: index.IsRunFailure,
+		Job: j.Job.Name, UntilMillis: cutoffMillis, State: index.IsRunFailure,
 	}, 0)
 	if earlier == nil || earlier.Num >= j.LastEnd.Num || failedMachineCount(j.LastEnd) < 2*failedMachineCount(earlier) {
 		return nil
@@ -111,10 +111,10 @@ func (s *Summarizer) detectNewFailure(j *jobInfo, since int64) *triagedJob {
 	return &triagedJob{jobInfo: j, sinceMillis: j.LastEnd.EndedMillis, newMachines: newMachines}
 }
 
-// failingSince returns when the first run of the job's current failure streak ended, in Unix milliseconds. If that was
-// before limit, it may return any time before limit. It reads the runs, because JobStatus.Failures restarts after a
-// restore.
-func (s *Summarizer) failingSince(j *jobInfo, limit int64) int64 {
+// failureStreakStart returns when the job began to fail: the end of the first run in its current failure streak, in
+// Unix milliseconds. For a streak that began before cutoffMillis, the result is only guaranteed to be earlier than the
+// cutoff. It reads the runs instead of using JobStatus.Failures, because that count restarts after a restore.
+func (s *Summarizer) failureStreakStart(j *jobInfo, cutoffMillis int64) int64 {
 	streakStart := j.LastEnd.EndedMillis
 	fixedMachines := 0
 	walked := 0
@@ -134,27 +134,28 @@ func (s *Summarizer) failingSince(j *jobInfo, limit int64) int64 {
 			fixedMachines = 0
 		}
 		walked++
-		return !foundSuccess && streakStart >= limit && walked < index.MaxInARow
+		return !foundSuccess && streakStart >= cutoffMillis && walked < index.MaxInARow
 	})
-	if foundSuccess || streakStart < limit || walked < index.MaxInARow {
+	if foundSuccess || streakStart < cutoffMillis || walked < index.MaxInARow {
 		return streakStart
 	}
 	// The job runs often, so its last success is close to its first failure.
-	filter := saltpeter.RunFilter{Job: j.Job.Name, SinceMillis: limit, UntilMillis: streakStart, State: isRunOK}
+	filter := saltpeter.RunFilter{Job: j.Job.Name, SinceMillis: cutoffMillis, UntilMillis: streakStart, State: isRunOK}
 	if lastOK := newestRunBelow(s.View, filter, 0); lastOK != nil {
 		return lastOK.EndedMillis
 	}
 	return s.View.HistoryFrom(j.Job.Name)
 }
 
-// isFailsOnComplete reports whether j.FailsOn lists exactly the machines on which the job is failing.
-func isFailsOnComplete(j *saltpeter.JobStatus) bool {
+// listsAllFailingMachines reports whether j.FailsOn lists exactly the machines on which the job is failing.
+func listsAllFailingMachines(j *saltpeter.JobStatus) bool {
 	return len(j.FailsOn) > 0 && len(j.FailsOn) < maxFailsOnLen && !slices.Contains(j.FailsOn, "")
 }
 
-// stillFailsOn reports whether a machine that failed in the job's last failed run has not succeeded since.
+// stillFailsOn reports whether the job is still failing on a machine. The machine must be one that failed in the job's
+// last failed run.
 func (j *jobInfo) stillFailsOn(machine string) bool {
-	return !isFailsOnComplete(&j.JobStatus) || slices.Contains(j.FailsOn, machine)
+	return !listsAllFailingMachines(&j.JobStatus) || slices.Contains(j.FailsOn, machine)
 }
 
 // WhereFailing returns the ID of a job's last failed run, and the machines on which the job is still failing. An empty
@@ -166,7 +167,7 @@ func WhereFailing(v View, job string) (run string, machines []string, err error)
 		return "", nil, err
 	case !isFailing(&j):
 		return "", nil, saltpeter.Errorf(saltpeter.CodeConflict, "job %q is not failing", job)
-	case isFailsOnComplete(&j):
+	case listsAllFailingMachines(&j):
 		return j.LastEnd.ID, j.FailsOn, nil
 	case slices.Contains(j.FailsOn, ""):
 		return j.LastEnd.ID, nil, nil
@@ -176,8 +177,8 @@ func WhereFailing(v View, job string) (run string, machines []string, err error)
 	return j.LastEnd.ID, slices.Compact(machines), nil
 }
 
-// readMessages reads the failure messages of the job's first maxMachines failed machines.
-func (job *triagedJob) readMessages(lastLines *lastLineReader, maxMachines int) {
+// readFailureMessages reads the messages of the machines on which the job failed, up to maxMachines of them.
+func (job *triagedJob) readFailureMessages(lastLines *lastLineReader, maxMachines int) {
 	byKey := map[string]*countedMessage{}
 	add := func(machine, state, line string) *countedMessage {
 		key := string(grep.AppendNormalized(nil, line, machine))
@@ -196,7 +197,7 @@ func (job *triagedJob) readMessages(lastLines *lastLineReader, maxMachines int) 
 			return true
 		}
 		f := machineFailure{machine: t.Machine}
-		if _, ok := lastLines.tailOf(&t); ok {
+		if _, ok := lastLines.outputTailOf(&t); ok {
 			f.message = add(t.Machine, t.State.String(), lastLines.lastLine(&t))
 		}
 		job.failures = append(job.failures, f)
@@ -222,8 +223,8 @@ func (job *triagedJob) messageOn(machine string) (m *countedMessage) {
 	return m
 }
 
-// groupByCause groups failing jobs by the machine on which they fail, and then the remaining jobs by message. Each job
-// that is left forms a group of its own.
+// groupByCause groups failing jobs by their probable cause. It first groups jobs that fail on the same machine, and
+// then jobs that fail with the same message. Each remaining job forms a group of its own.
 func (s *Summarizer) groupByCause(candidates []*triagedJob) []api.Trouble {
 	out := []api.Trouble{}
 	for _, jobs := range groupBySharedKey(candidates, func(job *triagedJob) string {
@@ -233,7 +234,7 @@ func (s *Summarizer) groupByCause(candidates []*triagedJob) []api.Trouble {
 		return job.failures[0].machine
 	}) {
 		machine := jobs[0].failures[0].machine
-		common, _ := commonMessage(jobs, machine)
+		common, _ := mostCommonMessage(jobs, machine)
 		// A job that also fails on a few other machines joins the group if it has the same message on this machine.
 		for _, job := range candidates {
 			m := job.messageOn(machine)
@@ -243,7 +244,7 @@ func (s *Summarizer) groupByCause(candidates []*triagedJob) []api.Trouble {
 				jobs = append(jobs, job)
 			}
 		}
-		out = append(out, s.newProblem("machine", machine, jobs))
+		out = append(out, s.summarizeFailureGroup("machine", machine, jobs))
 	}
 	for _, jobs := range groupBySharedKey(candidates, func(job *triagedJob) string {
 		if m := job.messageOn(""); m != nil {
@@ -251,11 +252,11 @@ func (s *Summarizer) groupByCause(candidates []*triagedJob) []api.Trouble {
 		}
 		return ""
 	}) {
-		out = append(out, s.newProblem("message", "", jobs))
+		out = append(out, s.summarizeFailureGroup("message", "", jobs))
 	}
 	for _, job := range candidates {
 		if !job.grouped {
-			out = append(out, s.newProblem("job", "", []*triagedJob{job}))
+			out = append(out, s.summarizeFailureGroup("job", "", []*triagedJob{job}))
 		}
 	}
 	slices.SortStableFunc(out, func(a, b api.Trouble) int {
@@ -286,9 +287,9 @@ func groupBySharedKey(candidates []*triagedJob, keyOf func(*triagedJob) string) 
 	return groups
 }
 
-// commonMessage returns the message that most of jobs have on machine, and the number of jobs that have it. An empty
-// machine selects each job's most frequent message.
-func commonMessage(jobs []*triagedJob, machine string) (common *countedMessage, maxCount int) {
+// mostCommonMessage returns the failure message that the most jobs have on the given machine, and the number of those
+// jobs. If the machine name is empty, each job contributes its most frequent message instead.
+func mostCommonMessage(jobs []*triagedJob, machine string) (common *countedMessage, maxCount int) {
 	counts := map[string]int{}
 	for _, job := range jobs {
 		if m := job.messageOn(machine); m != nil {
@@ -302,9 +303,9 @@ func commonMessage(jobs []*triagedJob, machine string) (common *countedMessage, 
 	return common, maxCount
 }
 
-func (s *Summarizer) newProblem(kind, machine string, jobs []*triagedJob) api.Trouble {
+func (s *Summarizer) summarizeFailureGroup(kind, machine string, jobs []*triagedJob) api.Trouble {
 	problem := api.Trouble{Kind: kind, Machine: machine, Only: machine != "", Since: api.Time(jobs[0].sinceMillis)}
-	if m, n := commonMessage(jobs, machine); m != nil {
+	if m, n := mostCommonMessage(jobs, machine); m != nil {
 		problem.Line = m.Line
 		problem.Saying = n
 	}
@@ -330,7 +331,7 @@ func (s *Summarizer) summarizeFailingJob(job *triagedJob) api.FailingJob {
 		Known:    jobSummary.Known,
 		Messages: []api.MachineLine{},
 	}
-	if isFailsOnComplete(&job.JobStatus) {
+	if listsAllFailingMachines(&job.JobStatus) {
 		out.Machines = len(job.FailsOn)
 	}
 	for _, m := range job.messages {

@@ -87,10 +87,10 @@ func endsLater(a, b *saltpeter.Window) bool {
 	return b.End() != 0 && (a.End() == 0 || a.End() > b.End())
 }
 
-// nextUnblockedTick returns the schedule's first tick after the given time that none of windows covers. Times are in
-// Unix seconds. It returns false if there is no such tick.
-func nextUnblockedTick(schedule *cronexpr.Schedule, windows []*saltpeter.Window, after int64) (int64, bool) {
-	at, due := schedule.NextUnix(after)
+// nextUnblockedTick returns the first scheduled time after afterUnix that no maintenance window or pause covers. Times
+// are in Unix seconds. It returns false if there is none.
+func nextUnblockedTick(schedule *cronexpr.Schedule, windows []*saltpeter.Window, afterUnix int64) (int64, bool) {
+	at, due := schedule.NextUnix(afterUnix)
 	for i := 0; due && i < len(windows); i++ {
 		w := windows[i]
 		if !w.ActiveAt(at * 1000) {
