@@ -18,8 +18,8 @@ type machineBackend struct {
 	*doctor.Doctor
 }
 
-// saltMaster returns the Salt master on this host, or nil if there is none.
-func (a *App) saltMaster() (salt.Master, error) {
+// findLocalSaltMaster returns the Salt master on this host, or nil if there is none.
+func (a *App) findLocalSaltMaster() (salt.Master, error) {
 	if m := a.opts.Seams.Salt; m != nil {
 		return m, nil
 	}
@@ -35,7 +35,8 @@ func (a *App) launcherFor(settings *saltpeter.Settings) scheduler.Launcher {
 	return l
 }
 
-// fetchStandbys asks all nodes for their standby wrappers. It calls onUpdate with each response, possibly concurrently.
+// fetchStandbys asks every node for its standby wrappers, which wait on machines for commands to run. It calls onUpdate
+// with each response, possibly concurrently.
 func (a *App) fetchStandbys(ctx context.Context, onUpdate func(waiting.Update)) {
 	peer.AskAll(ctx, a.node.Members(), func(ctx context.Context, m cluster.Member) (struct{}, bool) {
 		update, err := peer.Ask[waiting.Update](ctx, a.peers, m.ID, peer.ListStandbys, nil)

@@ -24,10 +24,10 @@ import (
 // apiBackend adapts an App to the interface through which the API server reads and changes the cluster.
 type apiBackend struct{ *App }
 
-// Read returns a view of the replicated state. Unless stale is set, the view includes all changes acknowledged before
-// the call.
-func (b apiBackend) Read(ctx context.Context, stale bool) (summary.View, error) {
-	if !stale {
+// Read returns a view of the replicated state. The view includes all changes acknowledged before the call, unless
+// allowStale is true.
+func (b apiBackend) Read(ctx context.Context, allowStale bool) (summary.View, error) {
+	if !allowStale {
 		if err := b.peers.Barrier(ctx); err != nil {
 			return nil, err
 		}
@@ -40,25 +40,25 @@ func (b apiBackend) Read(ctx context.Context, stale bool) (summary.View, error) 
 	settings := *view.Settings()
 	settings.Auth = validFiles.Settings.Auth
 	settings.APIRead = validFiles.Settings.APIRead
-	return unadmittedView{view, &settings}, nil
+	return awaitingAdmissionView{view, &settings}, nil
 }
 
-// unadmittedView is the view that the API reads on a node that is waiting to be admitted. Such a node has no replicated
-// state yet, so the authentication settings come from its own files. They control which users may initialize a cluster
-// on this node, and they become the active settings afterwards.
-type unadmittedView struct {
+// awaitingAdmissionView is the view that the API reads on a node that is waiting to be admitted to a cluster. Such a
+// node has no replicated state yet, so the view takes the authentication settings from the node's configuration files.
+// Those settings control who may initialize a cluster on this node, and become the active settings afterwards.
+type awaitingAdmissionView struct {
 	*fsm.View
 	settings *saltpeter.Settings
 }
 
-func (v unadmittedView) Settings() *saltpeter.Settings { return v.settings }
+func (v awaitingAdmissionView) Settings() *saltpeter.Settings { return v.settings }
 
 // Start starts a manual run of a job and returns the run.
 func (b apiBackend) Start(
 	ctx context.Context, actor saltpeter.Actor, req saltpeter.StartRequest,
 ) (*saltpeter.Run, error) {
 	req.Key = cmp.Or(req.Key, uuid.New())
-	if err := b.checkLauncher(ctx, &req); err != nil {
+	if err := b.checkLauncherAvailable(ctx, &req); err != nil {
 		return nil, err
 	}
 	return b.startRun(ctx, actor, &fsm.StartRun{Request: req})
@@ -70,7 +70,7 @@ func (b apiBackend) Exec(
 	ctx context.Context, actor saltpeter.Actor, def saltpeter.Job, req saltpeter.StartRequest,
 ) (*saltpeter.Run, error) {
 	req.Key = cmp.Or(req.Key, uuid.New())
-	if err := b.checkLauncher(ctx, &req); err != nil {
+	if err := b.checkLauncherAvailable(ctx, &req); err != nil {
 		return nil, err
 	}
 	if err := config.ApplyWrapperDefaults(b.state.View().Settings(), &def); err != nil {
@@ -83,7 +83,7 @@ func (b apiBackend) Exec(
 	return b.startRun(ctx, actor, &fsm.RunCommand{Definition: encoded, Request: req})
 }
 
-// startRun commits cmd, which must start a run, through the leader and returns the new run.
+// startRun has the leader commit a command that starts a run, and returns the new run.
 func (b apiBackend) startRun(ctx context.Context, actor saltpeter.Actor, cmd fsm.Command) (*saltpeter.Run, error) {
 	result, err := commit.ProposeViaLeader[fsm.RunStarted](ctx, b.peers, actor, cmd)
 	if err != nil {
@@ -101,10 +101,10 @@ func (b apiBackend) startRun(ctx context.Context, actor saltpeter.Actor, cmd fsm
 	return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "run %s is no longer in the history", result.RunID)
 }
 
-// checkLauncher rejects a manual run if no launcher is available, because the run would wait in vain. Ticks are skipped
-// as no-launcher in the same situation. A repeated request whose run already exists is let through, so that the caller
-// gets that run.
-func (b apiBackend) checkLauncher(ctx context.Context, req *saltpeter.StartRequest) error {
+// checkLauncherAvailable rejects a manual run if no launcher is available, because the run would wait in vain. (A
+// scheduled run would be skipped with the reason no-launcher.) It accepts a repeated request whose run already exists,
+// so that the caller gets that run.
+func (b apiBackend) checkLauncherAvailable(ctx context.Context, req *saltpeter.StartRequest) error {
 	if b.launcherFor(b.state.View().Settings()) != nil {
 		return nil
 	}
@@ -130,16 +130,16 @@ func (b apiBackend) Kill(ctx context.Context, actor saltpeter.Actor, run uint64,
 	result, retried, err := commit.ProposeViaLeaderWithRetryFlag[fsm.KillResult](ctx, b.peers, actor,
 		&fsm.Kill{Run: run, Machines: machines})
 	if retried && saltpeter.CodeOf(err) == saltpeter.CodeConflict && b.peers.Barrier(ctx) == nil {
-		if count, wasKilled := countKilled(b.state.View(), run, machines); wasKilled {
+		if count, wasKilled := countKilledTargets(b.state.View(), run, machines); wasKilled {
 			return count, nil
 		}
 	}
 	return result.Ended + result.Pending, err
 }
 
-// countKilled returns the number of killed targets in a run, counting only the given machines if there are any.
-// wasKilled reports whether there is such a target or, with no machines given, whether the run itself was killed.
-func countKilled(view *fsm.View, run uint64, machines []string) (count int, wasKilled bool) {
+// countKilledTargets returns the number of killed targets in a run. A non-empty list of machines restricts the count to
+// those machines. wasKilled is true if the count is positive, or if the list is empty and the run itself was killed.
+func countKilledTargets(view *fsm.View, run uint64, machines []string) (count int, wasKilled bool) {
 	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
 		if t.State == saltpeter.Killed && (len(machines) == 0 || slices.Contains(machines, t.Machine)) {
 			count++
@@ -188,8 +188,8 @@ func (b apiBackend) PutToken(ctx context.Context, actor saltpeter.Actor, t saltp
 	return result.Token, err
 }
 
-// RevokeToken revokes an API token. Committing the command is enough, because every node checks with the leader before
-// it accepts a token for a write. It does the same for reads as long as it is in contact with a leader.
+// RevokeToken revokes an API token. No node needs to be notified, because every node checks with the leader before it
+// accepts a token for a write. Nodes that are in contact with a leader also check before a read.
 func (b apiBackend) RevokeToken(
 	ctx context.Context, actor saltpeter.Actor, hash saltpeter.Digest,
 ) (saltpeter.Token, error) {
@@ -267,13 +267,13 @@ func (b apiBackend) PushConfig(ctx context.Context, actor saltpeter.Actor, p api
 	return files.Pusher{Files: b.files, Peers: b.peers, State: b.state}.Push(ctx, actor, p)
 }
 
-// UseFiles switches from a pushed configuration back to the leader's files. The result lists the nodes whose files
-// differ from the leader's.
+// UseFiles switches from a configuration that a user uploaded back to the leader's configuration files. The result
+// lists the nodes whose files differ from the leader's.
 func (b apiBackend) UseFiles(
-	ctx context.Context, actor saltpeter.Actor, from uint64, dryRun bool,
+	ctx context.Context, actor saltpeter.Actor, baseRevision uint64, dryRun bool,
 ) (api.FilesRead, error) {
 	result, _, err := peer.AskLeaderWithRetry[api.FilesRead](ctx, b.peers, peer.ReloadFiles,
-		files.ReloadRequest{Actor: actor, Source: true, DryRun: dryRun, From: from})
+		files.ReloadRequest{Actor: actor, Source: true, DryRun: dryRun, From: baseRevision})
 	if err != nil {
 		return result, err
 	}

@@ -146,12 +146,12 @@ func New(opts Options) (*App, error) {
 	return a, nil
 }
 
-// open creates the node's components in dependency order. A component that needs a later one gets a callback, which
-// looks the later component up when it is called.
+// open creates the node's components in dependency order. If a component needs one that is created later, it gets a
+// callback that looks up the dependency at the time of use.
 func (a *App) open() error {
 	nodeCfg := &a.opts.Node
 	hooks := &a.opts.Seams
-	err := makeAbsolute(
+	err := makePathsAbsolute(
 		&nodeCfg.DataDir, &nodeCfg.LocalState, &nodeCfg.KeyFile, &nodeCfg.Socket, &nodeCfg.LogDir, &nodeCfg.ConfigDir,
 	)
 	if err != nil {
@@ -174,7 +174,7 @@ func (a *App) open() error {
 		NodeID:    a.opts.NodeID,
 		ClusterID: a.opts.ClusterID,
 		Static:    len(a.opts.Peers) > 0,
-		TryPort:   a.checkNodePort,
+		TryPort:   a.checkNodePortAvailable,
 		Lookup:    a.dnsCache.Addresses,
 		Log:       a.log,
 	})
@@ -193,7 +193,7 @@ func (a *App) open() error {
 	a.files = files.Open(nodeCfg, a.membership.IsStandalone(), a.log.With("component", "config"),
 		func(percent int) { startup.percentRead.Store(int32(percent)) })
 	a.listenAddrs = config.ListenAddresses(*nodeCfg, a.files.StartSettings())
-	startup.moveTo(a.listenAddrs, a.files.StartSettings())
+	startup.switchAddresses(a.listenAddrs, a.files.StartSettings())
 	if err := a.listenAddrs.Check(a.membership.IsStandalone()); err != nil {
 		return err
 	}
@@ -212,7 +212,7 @@ func (a *App) open() error {
 	fsmOpts := fsm.Options{
 		FS:      segmentFS,
 		Dir:     filepath.Join(nodeCfg.DataDir, "segments"),
-		Changed: a.recordChange,
+		Changed: a.recordStateChange,
 		Output:  logOpts,
 		Feed:    logOpts,
 	}
@@ -249,8 +249,8 @@ func (a *App) open() error {
 		Advertise:   a.membership.NodeID,
 		Peers:       a.opts.Peers,
 		Timings:     a.opts.Timings,
-		Lead:        a.lead,
-		Handler:     a.serveLeader,
+		Lead:        a.leadTerm,
+		Handler:     a.handleLeaderRequest,
 		PeerHandler: a.handlers.ServeNode,
 		SnapshotDue: a.compactor.SnapshotDue,
 		Elsewhere: func() []string {
@@ -301,12 +301,12 @@ func (a *App) open() error {
 		Path:    member.KeyPath(nodeCfg),
 		Cluster: a.membership.ClusterID,
 		State:   a.state,
-		Barrier: ingest.SharedBarrier(a.barrier),
+		Barrier: ingest.SharedBarrier(a.waitForBarrier),
 		Wall:    a.wallClock,
 		Log:     a.log,
 	}
 	a.gateways = &ingest.Gateways{Roster: a.roster, Members: a.node.Members}
-	localMaster, err := a.saltMaster()
+	localMaster, err := a.findLocalSaltMaster()
 	if err != nil {
 		return err
 	}
@@ -368,7 +368,7 @@ func (a *App) open() error {
 	a.ingest = ingest.NewLeader(ingest.Options{
 		State:     a.state,
 		Committer: a.committer,
-		Barrier:   a.barrier,
+		Barrier:   a.waitForBarrier,
 		Scheduler: a.scheduler,
 		Launched:  a.notifyWrapperConnected,
 		DiskShort: a.diskGuard.NearlyFull,
@@ -425,7 +425,7 @@ func (a *App) open() error {
 		}
 		return *a.state.View().Settings()
 	}
-	a.handlers = a.newHandlers()
+	a.handlers = a.newPeerHandlers()
 
 	// Open the API and wrapper ports.
 	if err := a.openAPI(); err != nil {
@@ -441,9 +441,9 @@ func (a *App) open() error {
 	return a.openGateway()
 }
 
-// makeAbsolute converts each non-empty path to an absolute one in place, so that it stays valid for processes with
-// another working directory.
-func makeAbsolute(paths ...*string) error {
+// makePathsAbsolute makes each non-empty path absolute, in place. The paths then stay valid for processes with another
+// working directory.
+func makePathsAbsolute(paths ...*string) error {
 	for _, p := range paths {
 		if *p == "" {
 			continue
@@ -471,7 +471,7 @@ func (a *App) Run(ctx context.Context) error {
 		}
 		return err
 	})
-	g.Go(func() error { return a.watchHalt(ctx) })
+	g.Go(func() error { return a.waitForStateMachineHalt(ctx) })
 	g.Go(func() error { return a.changes.Deliver(ctx, a.notifyComponents) })
 	g.Go(func() error { return a.files.Run(ctx) })
 	g.Go(func() error { return a.files.ReloadOnRequest(ctx, a.opts.Reload) })
@@ -482,7 +482,7 @@ func (a *App) Run(ctx context.Context) error {
 	}
 	g.Go(func() error { return a.gossip.Run(ctx) })
 	if a.membership.IsServing() {
-		g.Go(func() error { return a.catchUp(ctx) })
+		g.Go(func() error { return a.trackConfigAfterCatchUp(ctx) })
 		g.Go(func() error { return a.salt.Run(ctx) })
 		g.Go(func() error { return a.announcer.Run(ctx) })
 		g.Go(func() error { return a.gateways.Announce(ctx, a.gateway.SetURLs) })
@@ -507,11 +507,11 @@ func (a *App) Run(ctx context.Context) error {
 	return nil
 }
 
-// catchUp waits until this node has applied all entries that were committed before it started, and sets a.caughtUp. It
-// then keeps comparing the configuration files with the active revision until ctx is done.
-func (a *App) catchUp(ctx context.Context) error {
+// trackConfigAfterCatchUp waits until this node has applied all log entries that were committed before its start, and
+// sets a.caughtUp. It then keeps comparing the configuration files with the active configuration until ctx is done.
+func (a *App) trackConfigAfterCatchUp(ctx context.Context) error {
 	for {
-		if a.barrier(ctx) == nil {
+		if a.waitForBarrier(ctx) == nil {
 			a.caughtUp.Store(true)
 			return a.files.TrackActive(ctx, func() *saltpeter.Revision { return a.state.View().Revision() })
 		}
@@ -521,16 +521,16 @@ func (a *App) catchUp(ctx context.Context) error {
 	}
 }
 
-// barrier waits until this node has applied all entries that were acknowledged before the call. If there is no leader,
-// it waits for one as long as ctx allows.
-func (a *App) barrier(ctx context.Context) error {
+// waitForBarrier waits until this node has applied all log entries that were acknowledged before the call. If there is
+// no leader, it waits for one as long as ctx allows.
+func (a *App) waitForBarrier(ctx context.Context) error {
 	_, err := a.node.Barrier(ctx)
 	return err
 }
 
-// watchHalt returns the state machine's error if the state machine halts, which stops the node. It returns nil when ctx
-// is done.
-func (a *App) watchHalt(ctx context.Context) error {
+// waitForStateMachineHalt blocks until the state machine halts, and returns the cause so that the node stops. It
+// returns nil when ctx is done.
+func (a *App) waitForStateMachineHalt(ctx context.Context) error {
 	select {
 	case <-a.state.Halted():
 		return a.state.Err()
@@ -583,15 +583,15 @@ func (a *App) newJobLogSink() *sinks.LogFiles {
 	return sinks.NewLogFiles(sinks.Options{
 		Feed:    output.NewFeed(a.state, a.changes),
 		Outputs: a.outputs,
-		Dir:     a.logDir,
+		Dir:     a.jobLogDir,
 		Cursor:  filepath.Join(a.opts.Node.DataDir, "job-logs.cursor"),
 		Logger:  a.log.With("component", "sinks"),
 	})
 }
 
-// logDir returns the directory for job logs. The node's own logdir setting takes precedence over the active cluster
+// jobLogDir returns the directory for job logs. The node's own logdir setting takes precedence over the active cluster
 // settings.
-func (a *App) logDir() string {
+func (a *App) jobLogDir() string {
 	if a.opts.Node.Source("logdir") != "default" {
 		return a.opts.Node.LogDir
 	}

@@ -7,9 +7,9 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// recordChange records what a log entry changed in the replicated state. Raft's apply goroutine calls it after every
-// entry.
-func (a *App) recordChange(change fsm.Change) {
+// recordStateChange records what a log entry changed in the replicated state. Raft's apply goroutine calls it after
+// every entry.
+func (a *App) recordStateChange(change fsm.Change) {
 	if change.Empty {
 		a.changedRuns.Advance(change.Index)
 	} else {
@@ -32,12 +32,13 @@ func (a *App) notifyComponents(change fsm.Change) {
 		a.scheduler.Changed(change.Runs, change.Plan)
 	}
 	if len(change.Kills) > 0 {
-		a.pushKills(change.Kills)
+		a.sendKillsToWrappers(change.Kills)
 	}
 }
 
-// pushKills sends a kill to each target's wrapper, if that wrapper is connected to this node's gateway.
-func (a *App) pushKills(refs []saltpeter.TargetRef) {
+// sendKillsToWrappers sends a kill request to each target's wrapper, if that wrapper is connected to this node's
+// gateway.
+func (a *App) sendKillsToWrappers(refs []saltpeter.TargetRef) {
 	view := a.state.View()
 	for _, ref := range refs {
 		grace := view.Settings().KillGrace
@@ -50,18 +51,18 @@ func (a *App) pushKills(refs []saltpeter.TargetRef) {
 	}
 }
 
-// resendKills sends the kill again to each target in alive that still has one pending. The push at commit time misses
-// wrappers that are just resuming their session on this node, as well as kills that this node received through a
-// snapshot.
-func (a *App) resendKills(alive []saltpeter.TargetRef) {
+// resendPendingKills repeats the kill request for each of the given targets that is still waiting to be killed. The
+// first request, sent at commit time, misses wrappers that are just resuming their session on this node. It is also
+// never sent if this node learned of the kill through a snapshot.
+func (a *App) resendPendingKills(liveTargets []saltpeter.TargetRef) {
 	view := a.state.View()
 	var kills []saltpeter.TargetRef
-	for _, ref := range alive {
+	for _, ref := range liveTargets {
 		if t, ok := view.Target(ref); ok && t.Killing {
 			kills = append(kills, ref)
 		}
 	}
-	a.pushKills(kills)
+	a.sendKillsToWrappers(kills)
 }
 
 // updateLogLevel sets the log level according to the debug flag in the active settings.

@@ -5,8 +5,8 @@
 // of [App] show which component does what. This package only wires them together:
 //
 //   - [New] opens a node and creates its components.
-//   - [App.Run] starts the components that run on every node, and App.lead those that run on the leader.
-//   - App.newHandlers maps each kind of request from another node to its handler.
+//   - [App.Run] starts the components that run on every node. App.leadTerm starts those that run on the leader.
+//   - App.newPeerHandlers maps each kind of request from another node to its handler.
 //   - [Serve] runs a node and recreates it whenever its membership state changes.
 //
 // [App.Run] owns all goroutines of a running node. Tests can run several nodes in one process by replacing the network,

@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 )
 
-// newHandlers returns the table that maps each kind of request between nodes to its handler.
-func (a *App) newHandlers() peer.Handlers {
+// newPeerHandlers returns the table that maps each kind of request between nodes to its handler.
+func (a *App) newPeerHandlers() peer.Handlers {
 	return peer.NewHandlers(map[peer.LeaderKind]peer.LeaderHandler{
 		peer.Hello:              peer.NewLeaderHandler(a.ingest.Hello),
 		peer.Start:              peer.NewLeaderHandler(a.ingest.Start),
@@ -44,8 +44,8 @@ func (a *App) newHandlers() peer.Handlers {
 	})
 }
 
-// serveLeader handles a request that was sent to this node because it is the leader.
-func (a *App) serveLeader(ctx context.Context, kind byte, req any) (any, error) {
+// handleLeaderRequest handles a request that was sent to this node because it is the leader.
+func (a *App) handleLeaderRequest(ctx context.Context, kind byte, req any) (any, error) {
 	if a.membership.Recovering() {
 		// The recovery is about to begin a new epoch, so responses based on the current state would be wrong.
 		return nil, cluster.ErrNotLeader

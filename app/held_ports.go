@@ -27,8 +27,8 @@ type heldPort struct {
 	inUse      bool   // the most recently created node listens on this socket
 }
 
-// listen returns a listener for addr. It reuses a held socket if there is one. Otherwise it calls open and holds the
-// new socket. markInUse means that the node being created needs the address, so closeUnused must keep it.
+// listen returns a listener for addr, reusing a held socket if there is one. Otherwise it calls open and holds the new
+// socket. If markInUse is true, the next call of closeUnused keeps the socket, because the node being created needs it.
 func (h *heldPorts) listen(addr string, markInUse bool, open func() (net.Listener, error)) (net.Listener, error) {
 	if h == nil {
 		return open()
@@ -66,8 +66,9 @@ func (h *heldPorts) listen(addr string, markInUse bool, open func() (net.Listene
 
 // duplicateSocket returns a second descriptor for a listener's socket.
 //
-// The listeners' own File method is unsafe here: with such a file, net.FileListener briefly puts the shared socket into
-// blocking mode. A listener that accepts at that moment can't be closed until a client connects.
+// It avoids the listener's File method, because passing that method's result to net.FileListener briefly puts the
+// shared socket into blocking mode. A listener that calls Accept at that moment can't be closed until a client
+// connects.
 func duplicateSocket(ln syscall.Conn) (*os.File, error) {
 	raw, err := ln.SyscallConn()
 	if err != nil {
@@ -97,24 +98,24 @@ func (h *heldPorts) closeUnused() {
 	}
 }
 
-// closeTCPExcept closes all held TCP ports whose address is not in keep.
-func (h *heldPorts) closeTCPExcept(keep []string) {
+// closeTCPExcept closes all held TCP ports except those with the given addresses.
+func (h *heldPorts) closeTCPExcept(keptAddrs []string) {
 	if h == nil {
 		return
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for addr, p := range h.ports {
-		if p.socketPath == "" && !slices.Contains(keep, addr) {
+		if p.socketPath == "" && !slices.Contains(keptAddrs, addr) {
 			p.close()
 			delete(h.ports, addr)
 		}
 	}
 }
 
-// release closes all held sockets and stops holding new ones. It is called when the process is about to exit, so that
-// new connections fail immediately.
-func (h *heldPorts) release() {
+// releaseAll closes all held sockets and stops holding new ones. It is called when the process is about to exit, so
+// that new connections fail immediately.
+func (h *heldPorts) releaseAll() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.released = true

@@ -19,8 +19,9 @@ import (
 // housekeepingInterval is how often the leader checks whether retention or compaction is due.
 const housekeepingInterval = 5 * time.Second
 
-// lead does the leader's work for one term. The cluster calls it after the term's first barrier has been applied.
-func (a *App) lead(ctx context.Context, term uint64) error {
+// leadTerm does the leader's work for one Raft term. Package cluster calls it once this node has applied the term's
+// first barrier, and thus all earlier log entries.
+func (a *App) leadTerm(ctx context.Context, term uint64) error {
 	if !a.membership.IsServing() {
 		<-ctx.Done()
 		return nil
@@ -52,8 +53,8 @@ func (a *App) lead(ctx context.Context, term uint64) error {
 	}
 }
 
-// finishRecovery begins a new epoch if this node was recovered from a lost majority. It must run before the leader's
-// other work.
+// finishRecovery completes this node's recovery from a lost majority, if one is in progress, by beginning a new epoch
+// (a new generation of the replicated state). It must run before the leader's other work.
 func (a *App) finishRecovery(ctx context.Context, leadership *commit.Leadership) error {
 	return a.membership.FinishRecovery(a.state.View().Epoch(), func(epoch uint64) error {
 		env := leadership.Env()
@@ -71,14 +72,14 @@ func (a *App) finishRecovery(ctx context.Context, leadership *commit.Leadership)
 	})
 }
 
-// errNewEpoch ends leadEpoch when a new epoch begins. The leader then restarts its work in the same way as at the start
-// of a term.
+// errNewEpoch ends leadEpoch when a restore or recovery begins a new epoch of the replicated state. The leader then
+// restarts its work, as at the start of a term.
 var errNewEpoch = errors.New("a new epoch began")
 
-// leadEpoch does the leader's work until this node loses leadership or a new epoch begins. restored means that the
-// replicated state has just been replaced. The configuration files then override the configuration that is active in
-// the restored state.
-func (a *App) leadEpoch(ctx context.Context, leadership *commit.Leadership, restored bool) error {
+// leadEpoch does the leader's work until this node loses leadership, or until a restore or recovery begins a new epoch.
+// If wasRestored is true, the replicated state has just been replaced, and the configuration files override the
+// restored configuration.
+func (a *App) leadEpoch(ctx context.Context, leadership *commit.Leadership, wasRestored bool) error {
 	newEpoch := a.changes.NextEpoch()
 	if err := errors.Join(leadership.BeginNewestRules(ctx), a.launchKeys.RecordNewestKey(ctx, leadership)); err != nil {
 		return ignoreLeadershipLoss(ctx, err)
@@ -99,7 +100,7 @@ func (a *App) leadEpoch(ctx context.Context, leadership *commit.Leadership, rest
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return a.clusterStandbys.Lead(ctx) })
 	g.Go(func() error { return ignoreLeadershipLoss(ctx, a.scheduler.Lead(ctx, leadership.Term())) })
-	g.Go(func() error { return a.files.Lead(ctx, filesCluster, restored) })
+	g.Go(func() error { return a.files.Lead(ctx, filesCluster, wasRestored) })
 	g.Go(func() error { return a.runHousekeeping(ctx, leadership) })
 	g.Go(func() error { return a.clocks.Watch(ctx) })
 	g.Go(func() error { return a.diskGuard.TransferIfNearlyFull(ctx, a.voters) })
@@ -125,14 +126,14 @@ func (a *App) leadEpoch(ctx context.Context, leadership *commit.Leadership, rest
 	return g.Wait()
 }
 
-// runHousekeeping periodically proposes output packs, retention and compaction until ctx is done. It also polls how far
-// the other nodes' logs reach.
+// runHousekeeping periodically packs output, deletes expired history and compacts storage, until ctx is done. It also
+// polls how far the other nodes' Raft logs reach.
 func (a *App) runHousekeeping(ctx context.Context, leadership *commit.Leadership) error {
 	ticker := time.NewTicker(housekeepingInterval)
 	defer ticker.Stop()
 	losses := a.segments.Losses()
 	packer := output.NewPacker(a.state, a.log)
-	retainer := retainer{app: a, leadership: leadership, diskLimit: a.state.View().DiskLimit()}
+	retainer := retentionProposer{app: a, leadership: leadership, diskLimit: a.state.View().DiskLimit()}
 	for {
 		select {
 		case <-ctx.Done():
@@ -147,7 +148,7 @@ func (a *App) runHousekeeping(ctx context.Context, leadership *commit.Leadership
 		}
 		err = errors.Join(
 			err,
-			retainer.retain(ctx),
+			retainer.deleteExpiredHistory(ctx),
 			a.compactor.Compact(ctx, leadership),
 			a.launchKeys.RecordNewestKey(ctx, leadership),
 			a.admitter.ForgetFormerMembers(ctx, leadership.Env()),
@@ -159,8 +160,8 @@ func (a *App) runHousekeeping(ctx context.Context, leadership *commit.Leadership
 	}
 }
 
-// ignoreLeadershipLoss returns nil if err only means that this node is no longer the leader, after waiting for ctx to
-// be done. It returns other errors unchanged.
+// ignoreLeadershipLoss filters out errors that only mean that this node is no longer the leader. For such an error, it
+// waits until ctx is done and returns nil. It returns other errors unchanged.
 func ignoreLeadershipLoss(ctx context.Context, err error) error {
 	if err == nil {
 		return nil

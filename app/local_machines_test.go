@@ -77,7 +77,7 @@ func TestSimulatedMachineIsVerifiedOnEveryNode(t *testing.T) {
 			for _, node := range nodeNames {
 				verify := func(machine string) error {
 					proof := wire.SignWithFileKey(key, transcript)
-					return tc.nodes[node].identityVerifier().Verify(t.Context(), machine, proof, transcript)
+					return tc.nodes[node].newIdentityVerifier().Verify(t.Context(), machine, proof, transcript)
 				}
 				if err := verify("local-1"); err != nil {
 					t.Errorf("played by the host of %s, at %s: %v", host, node, err)

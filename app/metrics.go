@@ -13,11 +13,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/spill"
 )
 
-// jobLabel is the label for a job's name. It can't be "job", because Prometheus adds that label to every series.
+// jobLabel is the metric label for a job's name. It can't be "job", because Prometheus adds that label to every time
+// series.
 const jobLabel = "job_name"
 
-// These metrics describe the replicated state. Every node exports them from its own copy, except for the firing lag,
-// which only the leader knows.
+// These metrics describe the replicated state. Every node exports them from its own copy. The exception is the firing
+// lag (the delay from a scheduled time to its claim), which only the leader knows.
 var (
 	jobLastRunOKDesc = prometheus.NewDesc("saltpeter_job_last_run_ok",
 		"1 if the job's last finished run is ok, otherwise 0. Absent until a run has finished.",
@@ -45,7 +46,8 @@ var (
 		"Errors in this node's configuration files. Files with errors are not activated.", nil, nil)
 )
 
-// newHistoryFileGauge returns the metric for the size of history.tmp, which du can't see because it is unlinked.
+// newHistoryFileGauge returns the metric for the size of history.tmp. That file is unlinked, so the du command doesn't
+// show it.
 func newHistoryFileGauge(file *spill.File) prometheus.GaugeFunc {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "saltpeter_history_file_bytes",
@@ -106,17 +108,17 @@ func (c stateCollector) Collect(out chan<- prometheus.Metric) {
 		if reader.Name == saltpeter.ReaderHeartbeat {
 			continue
 		}
-		emit(readerLagDesc, prometheus.GaugeValue, c.readerLag(reader.Next).Seconds(), reader.Name)
+		emit(readerLagDesc, prometheus.GaugeValue, c.feedReaderLag(reader.Next).Seconds(), reader.Name)
 		emit(readerRejectedDesc, prometheus.CounterValue, float64(reader.Refused), reader.Name)
 		emit(readerDroppedDesc, prometheus.CounterValue, float64(reader.Dropped), reader.Name)
 	}
-	emit(configErrorsDesc, prometheus.GaugeValue, float64(countErrors(c.problems())))
+	emit(configErrorsDesc, prometheus.GaugeValue, float64(countConfigErrors(c.problems())))
 }
 
-// readerLag returns the age of the oldest event in the change feed with a number of at least next, or 0 if there is
-// none.
-func (c stateCollector) readerLag(next uint64) (age time.Duration) {
-	err := output.NewFeed(c.state, nil).Events(next, func(e saltpeter.Event) bool {
+// feedReaderLag returns how far a reader of the change feed is behind: the age of the oldest event numbered
+// nextEventNum or higher. It returns 0 if there is no such event.
+func (c stateCollector) feedReaderLag(nextEventNum uint64) (age time.Duration) {
+	err := output.NewFeed(c.state, nil).Events(nextEventNum, func(e saltpeter.Event) bool {
 		age = max(c.wallClock().Sub(time.UnixMilli(e.Millis)), 0)
 		return false
 	})

@@ -9,17 +9,17 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// pageURL returns the web UI's URL for run, or for job if run is empty, or for the start page if both are empty. It
-// returns "" if the UI listens only on loopback and no external URL is configured.
-func (a *App) pageURL(job, run string) string {
+// pageURL returns the URL of a page in the web UI: the run's page if runID is given, else the job's page if jobName is
+// given, else the start page. It returns "" if the UI listens only on loopback and no external URL is configured.
+func (a *App) pageURL(jobName, runID string) string {
 	base := a.uiBaseURL()
 	switch {
 	case base == "":
 		return ""
-	case run != "":
-		return base + "/ui/runs/" + api.PathEscape(run)
-	case job != "":
-		return base + "/ui/jobs/" + api.PathEscape(job)
+	case runID != "":
+		return base + "/ui/runs/" + api.PathEscape(runID)
+	case jobName != "":
+		return base + "/ui/jobs/" + api.PathEscape(jobName)
 	}
 	return base + "/ui/"
 }

@@ -110,8 +110,8 @@ func (a *App) listenTCP(kind, addr string) (net.Listener, error) {
 	return net.Listen("tcp", addr)
 }
 
-// tlsFiles returns the paths of the API's certificate and key, or nil if the API uses plain HTTP.
-func tlsFiles(settings *saltpeter.Settings) *api.TLSFiles {
+// apiTLSFiles returns the paths of the API's certificate and key, or nil if the API uses plain HTTP.
+func apiTLSFiles(settings *saltpeter.Settings) *api.TLSFiles {
 	if settings.APITLSCert == "" {
 		return nil
 	}
@@ -129,10 +129,10 @@ func (a *App) openAPI() error {
 			a.listeners.api = append(a.listeners.api, ln)
 		}
 	}
-	group := groupID(context.Background(), socketGroup)
+	group := lookupGroupID(context.Background(), socketGroup)
 	if a.opts.Seams.Listen == nil {
 		socket, err := a.opts.heldPorts.listen(a.listenAddrs.Socket, true, func() (net.Listener, error) {
-			return listenSocket(a.listenAddrs.Socket, group)
+			return listenUnixSocket(a.listenAddrs.Socket, group)
 		})
 		if err != nil {
 			return err
@@ -140,7 +140,7 @@ func (a *App) openAPI() error {
 		a.listeners.socket = socket
 	}
 	settings := a.files.StartSettings()
-	certFiles := tlsFiles(&settings)
+	certFiles := apiTLSFiles(&settings)
 	var err error
 	a.api, err = server.New(server.Config{
 		TLS:         certFiles,
@@ -184,8 +184,8 @@ func (a *App) openAPI() error {
 	return nil
 }
 
-// identityVerifier returns the verifier with which the gateway checks the identity of machines.
-func (a *App) identityVerifier() wsgateway.IdentityVerifier {
+// newIdentityVerifier returns the verifier that the gateway uses to check the identity of machines.
+func (a *App) newIdentityVerifier() wsgateway.IdentityVerifier {
 	if a.opts.Seams.Identity != nil {
 		return a.opts.Seams.Identity
 	}
@@ -196,7 +196,7 @@ func (a *App) identityVerifier() wsgateway.IdentityVerifier {
 		},
 	}
 	settings := func() *saltpeter.Settings { return a.state.View().Settings() }
-	return ingest.NewProofVerifier(settings, ingest.SharedBarrier(a.barrier), localKeys,
+	return ingest.NewProofVerifier(settings, ingest.SharedBarrier(a.waitForBarrier), localKeys,
 		wsgateway.NewSaltKeys(a.salt.Keys))
 }
 
@@ -209,10 +209,10 @@ func (a *App) openGateway() error {
 		Cluster:    a.membership.ClusterID,
 		Node:       a.opts.Node.Name,
 		TLS:        tls,
-		Leader:     ingest.LeaderClient{Peers: a.peers, Alive: a.resendKills},
+		Leader:     ingest.LeaderClient{Peers: a.peers, Alive: a.resendPendingKills},
 		Contact:    a.node.LeaderContact,
 		Tokens:     a.launchKeys,
-		Identity:   a.identityVerifier(),
+		Identity:   a.newIdentityVerifier(),
 		KeyMark:    a.salt.Client.KeyFingerprint,
 		Waiters:    a.localStandbys,
 		Log:        a.log,
@@ -225,9 +225,9 @@ func (a *App) openGateway() error {
 	return nil
 }
 
-// checkNodePort checks that the node port can be opened, before anything depends on it. While the node was standalone,
-// its other listeners were allowed to use the ports meant for traffic between nodes.
-func (a *App) checkNodePort() error {
+// checkNodePortAvailable checks that the port for traffic between nodes can be opened, before anything depends on that
+// port. The port may be taken, because a standalone node is allowed to use it for its other listeners.
+func (a *App) checkNodePortAvailable() error {
 	if err := a.listenAddrs.Check(false); err != nil {
 		return err
 	}
@@ -245,16 +245,16 @@ func (a *App) checkNodePort() error {
 // socketGroup is the Unix group whose members have admin access through the unix socket, if the group exists.
 const socketGroup = "saltpeter"
 
-// groupID returns the ID of the named group, or 0 if there is no such group. It falls back to getent, because a static
-// binary can't query directory services such as LDAP.
-func groupID(ctx context.Context, name string) int {
+// lookupGroupID returns the ID of the named Unix group, or 0 if there is no such group. It falls back to getent,
+// because a static binary can't query directory services such as LDAP.
+func lookupGroupID(ctx context.Context, name string) int {
 	gidText := ""
 	if g, err := user.LookupGroup(name); err == nil {
 		gidText = g.Gid
 	} else {
 		ctx, cancel := context.WithTimeout(ctx, groupLookupTimeout)
 		defer cancel()
-		out, err := bounded.Output(exec.CommandContext(ctx, "getent", "group", name), maxGroupEntry)
+		out, err := bounded.Output(exec.CommandContext(ctx, "getent", "group", name), maxGetentOutputBytes)
 		if fields := strings.Split(string(out), ":"); err == nil && len(fields) > 2 {
 			gidText = fields[2]
 		}
@@ -266,16 +266,18 @@ func groupID(ctx context.Context, name string) int {
 	return id
 }
 
-// maxGroupEntry limits the output of getent, which lists all members of the group, in bytes.
-const maxGroupEntry = 1 << 20
+// maxGetentOutputBytes limits the output of "getent group", which lists all members of the group.
+const maxGetentOutputBytes = 1 << 20
 
 // groupLookupTimeout limits how long getent may take to query a directory service.
 const groupLookupTimeout = 10 * time.Second
 
-// listenSocket listens on the unix socket at path. Only the current user can connect, plus the members of group if it
-// is not 0 and this process may assign it. A stale socket from a dead process is replaced. A socket that accepts
-// connections belongs to another node and causes an error.
-func listenSocket(path string, group int) (net.Listener, error) {
+// listenUnixSocket listens on the unix socket at path. It replaces a stale socket from a dead process, but fails if
+// another node still accepts connections there.
+//
+// Access is limited to the current user and to the members of the given group. The group gets no access if groupID is 0
+// or if this process may not assign that group.
+func listenUnixSocket(path string, groupID int) (net.Listener, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, fmt.Errorf("make the socket's directory: %w", err)
 	}
@@ -297,7 +299,7 @@ func listenSocket(path string, group int) (net.Listener, error) {
 		return nil, fmt.Errorf("open socket: %w", err)
 	}
 	mode := os.FileMode(0o600)
-	if group > 0 && os.Chown(path, -1, group) == nil {
+	if groupID > 0 && os.Chown(path, -1, groupID) == nil {
 		mode = 0o660
 	}
 	if err := os.Chmod(path, mode); err != nil {

@@ -13,18 +13,18 @@ import (
 
 func TestListenSocketReplacesOnlyStaleSocket(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "admin.sock")
-	ln, err := listenSocket(path, 0)
+	ln, err := listenUnixSocket(path, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := listenSocket(path, 0); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+	if _, err := listenUnixSocket(path, 0); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
 		t.Fatalf("the socket of a node that runs: %v", err)
 	}
 	ln.(*net.UnixListener).SetUnlinkOnClose(false)
 	if err := ln.Close(); err != nil {
 		t.Fatal(err)
 	}
-	reopened, err := listenSocket(path, 0)
+	reopened, err := listenUnixSocket(path, 0)
 	if err != nil {
 		t.Fatalf("a socket that a dead node left behind: %v", err)
 	}
@@ -36,7 +36,7 @@ func TestListenSocketKeepsRegularFile(t *testing.T) {
 	if err := os.WriteFile(path, []byte("precious"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := listenSocket(path, 0); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+	if _, err := listenUnixSocket(path, 0); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
 		t.Error(err)
 	}
 	if text, err := os.ReadFile(path); err != nil || string(text) != "precious" {
@@ -95,7 +95,7 @@ func TestGroupIDFallsBackToGetent(t *testing.T) {
 	}
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 	for name, want := range map[string]int{"far-away": 70123, "nowhere": 0} {
-		if got := groupID(t.Context(), name); got != want {
+		if got := lookupGroupID(t.Context(), name); got != want {
 			t.Errorf("group %s has the id %d, want %d", name, got, want)
 		}
 	}

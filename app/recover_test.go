@@ -89,7 +89,7 @@ func TestRecoveredNodeRejectsRequestsBeforeNewEpoch(t *testing.T) {
 	defer cancel()
 	wrapperInfo := saltpeter.WrapperInfo{Launch: launch, Machine: "m1", BootID: "b"}
 	// Start blocks until there is a leader.
-	got, err := ingest.LeaderClient{Peers: a.peers, Alive: a.resendKills}.Start(ctx, saltpeter.GrantRequest{
+	got, err := ingest.LeaderClient{Peers: a.peers, Alive: a.resendPendingKills}.Start(ctx, saltpeter.GrantRequest{
 		Sight: wrapperInfo, Ref: ref, Nonce: saltpeter.Nonce{9}, Ask: 1,
 	})
 	if err != nil || got.Granted {

@@ -12,18 +12,18 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// retainer proposes rounds of retention during one term as leader.
-type retainer struct {
+// retentionProposer proposes the commands that delete old history, during one term as leader.
+type retentionProposer struct {
 	app            *App
 	leadership     *commit.Leadership
 	diskLimit      fsm.DiskLimit
 	loggedWarnings []saltpeter.Alert
 }
 
-// retain proposes rounds of retention until there is nothing left to delete.
-func (r *retainer) retain(ctx context.Context) error {
-	a, next := r.app, r.planRound(ctx)
-	defer r.logWarnings()
+// deleteExpiredHistory proposes retention commands until there is nothing left to delete.
+func (r *retentionProposer) deleteExpiredHistory(ctx context.Context) error {
+	a, next := r.app, r.planRetentionCommand(ctx)
+	defer r.logNewWarnings()
 	for {
 		view := a.state.View()
 		next.Round = view.NextRetain()
@@ -38,8 +38,9 @@ func (r *retainer) retain(ctx context.Context) error {
 	}
 }
 
-// planRound returns the command for the next round of retention, with limits derived from the nodes' disks.
-func (r *retainer) planRound(ctx context.Context) fsm.Retain {
+// planRetentionCommand returns the next command for deleting old history, with size limits derived from the nodes'
+// disks.
+func (r *retentionProposer) planRetentionCommand(ctx context.Context) fsm.Retain {
 	a := r.app
 	next := fsm.Retain{Doubt: len(a.clockFaults()) > 0}
 	if !a.state.View().Follows(fsm.CodeRules3) {
@@ -64,8 +65,8 @@ func (r *retainer) planRound(ctx context.Context) fsm.Retain {
 	return next
 }
 
-// logWarnings logs each retention warning once, when it first appears.
-func (r *retainer) logWarnings() {
+// logNewWarnings logs each retention warning once, when it first appears.
+func (r *retentionProposer) logNewWarnings() {
 	warnings := r.app.retentionWarnings()
 	for _, w := range warnings {
 		if !slices.ContainsFunc(r.loggedWarnings, func(old saltpeter.Alert) bool { return old.Name == w.Name }) {

@@ -37,8 +37,8 @@ func Serve(ctx context.Context, opts Options) error {
 		wg.Go(func() { orphans.Reap(backgroundCtx) })
 	}
 	opts.heldPorts = new(heldPorts)
-	defer opts.heldPorts.release()
-	defer context.AfterFunc(ctx, opts.heldPorts.release)()
+	defer opts.heldPorts.releaseAll()
+	defer context.AfterFunc(ctx, opts.heldPorts.releaseAll)()
 	for {
 		notifier.setNode(nil)
 		a, err := New(opts)
@@ -50,15 +50,15 @@ func Serve(ctx context.Context, opts Options) error {
 			"config", a.opts.Node.ConfigDir, "data", a.opts.Node.DataDir)
 		notifier.setNode(a)
 		notifySystemd(daemon.SdNotifyReady)
-		if err := a.runAndClose(ctx); !errors.Is(err, ErrRestart) {
+		if err := a.runUntilClosed(ctx); !errors.Is(err, ErrRestart) {
 			return err
 		}
 	}
 }
 
-// runAndClose runs the node and then closes it. It returns ErrRestart only if the node closed cleanly and ctx is not
+// runUntilClosed runs the node and then closes it. It returns ErrRestart only if the node closed cleanly and ctx is not
 // done.
-func (a *App) runAndClose(ctx context.Context) error {
+func (a *App) runUntilClosed(ctx context.Context) error {
 	done := make(chan error, 1)
 	go func() {
 		err := a.Run(ctx)

@@ -32,8 +32,8 @@ type startupServer struct {
 	wg          sync.WaitGroup
 }
 
-// newStartupServer starts a startupServer on the addresses that the node used in its previous run. On the first start
-// it uses only the unix socket, plus the API port if that was set explicitly.
+// newStartupServer starts a startupServer on the addresses that the node used the last time it ran. If the node has
+// never run, the server uses only the unix socket and any explicitly configured API port.
 func (a *App) newStartupServer() *startupServer {
 	s := &startupServer{ports: a.opts.heldPorts, log: a.log.With("component", "api")}
 	if a.opts.Seams.Listen != nil {
@@ -57,7 +57,7 @@ func (s *startupServer) start(listen config.Listen, settings *saltpeter.Settings
 		return
 	}
 	srv := server.Starting(s.startingError, server.Config{
-		Log: s.log, TLS: tlsFiles(settings), ProblemPage: ui.ProblemPage(s.log),
+		Log: s.log, TLS: apiTLSFiles(settings), ProblemPage: ui.ProblemPage(s.log),
 	})
 	serve := func(addr string, origin server.Origin, open func() (net.Listener, error)) {
 		// Errors are ignored here. The node reports them later if it needs the address.
@@ -70,7 +70,7 @@ func (s *startupServer) start(listen config.Listen, settings *saltpeter.Settings
 			return
 		}
 		serve(listen.Socket, server.OriginSocket, func() (net.Listener, error) {
-			return listenSocket(listen.Socket, groupID(ctx, socketGroup))
+			return listenUnixSocket(listen.Socket, lookupGroupID(ctx, socketGroup))
 		})
 		for _, addr := range listen.API {
 			serve(addr, server.OriginNetwork, func() (net.Listener, error) { return net.Listen("tcp", addr) })
@@ -78,9 +78,9 @@ func (s *startupServer) start(listen config.Listen, settings *saltpeter.Settings
 	})
 }
 
-// moveTo switches the server to the addresses from the configuration files, which have now been read. It closes the old
-// ports, because another component may need them.
-func (s *startupServer) moveTo(addrs config.Listen, settings saltpeter.Settings) {
+// switchAddresses moves the server to the configured addresses, once the configuration files have been read. It closes
+// the old ports, because another component may need them.
+func (s *startupServer) switchAddresses(addrs config.Listen, settings saltpeter.Settings) {
 	s.percentRead.Store(100)
 	if slices.Equal(s.listenAddrs.API, addrs.API) {
 		return

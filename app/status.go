@@ -75,7 +75,8 @@ func (a *App) faults() (faults []string) {
 	return faults
 }
 
-// clockFaults returns the reasons why this node's clock may be wrong. They are detected only while it is the leader.
+// clockFaults returns the reasons why this node's clock may be wrong. A node detects such faults only while it is the
+// leader.
 func (a *App) clockFaults() (faults []string) {
 	if problem := a.clocks.Problem(); problem != "" {
 		faults = append(faults, problem)
@@ -86,8 +87,8 @@ func (a *App) clockFaults() (faults []string) {
 	return faults
 }
 
-// leaderReport returns the statistics that only the leader has, or nil if this node is not the leader.
-func (a *App) leaderReport() *health.LeaderStats {
+// leaderStats returns the statistics that only the leader has, or nil if this node is not the leader.
+func (a *App) leaderStats() *health.LeaderStats {
 	leadDuration, claims, p99, isLeader := a.claimStats.Stats()
 	if !isLeader {
 		return nil
@@ -114,7 +115,7 @@ func (a *App) healthReport(struct{}) (health.HostReport, error) {
 			report.Damaged = err.Error()
 		}
 	}
-	report.Errors = countErrors(a.files.Problems())
+	report.Errors = countConfigErrors(a.files.Problems())
 	report.Faults = a.faults()
 	linkStats := a.node.LinkStats()
 	report.Slow = linkStats.Slow
@@ -125,7 +126,7 @@ func (a *App) healthReport(struct{}) (health.HostReport, error) {
 	if a.gateway != nil {
 		report.Wrappers = a.gateway.Stats().Sessions
 	}
-	report.Leads, report.Zones = a.leaderReport(), zones.Version()
+	report.Leads, report.Zones = a.leaderStats(), zones.Version()
 	if a.api != nil { // nil while the node is still being opened
 		if cert := a.api.Certificate(); cert != nil {
 			report.Certificate = cert.Problem
@@ -135,8 +136,8 @@ func (a *App) healthReport(struct{}) (health.HostReport, error) {
 	return report, nil
 }
 
-// countErrors returns the number of problems that prevent the configuration files from being activated.
-func countErrors(problems []saltpeter.Problem) (n int) {
+// countConfigErrors returns the number of problems that prevent the configuration files from being activated.
+func countConfigErrors(problems []saltpeter.Problem) (n int) {
 	for _, p := range problems {
 		if p.Level == config.LevelError {
 			n++

@@ -15,16 +15,16 @@ const (
 	// statusInterval is how often the node reports its status to systemd, unless the watchdog requires a shorter
 	// interval.
 	statusInterval = 5 * time.Second
-	// progressTimeout is how long a node may know of a leader, itself or another node, without seeing any activity from
-	// that leader. After that, the node stops pinging the watchdog.
+	// progressTimeout is how long the known leader may show no activity before this node stops pinging the watchdog. It
+	// also applies if this node is the leader.
 	progressTimeout = 10 * time.Second
 	// openTimeout is how long a node may take to open, which includes loading all of its stored data.
 	openTimeout = 5 * time.Minute
 )
 
 // systemdNotifier reports the node's status to systemd, if systemd started this process. It pings the watchdog
-// (WatchdogSec in the unit) only while the node makes progress. This is a fallback for when the node's own checks, such
-// as the one for a hanging disk, fail to stop it.
+// (WatchdogSec in the unit) only while the node makes progress. The watchdog thus stops a stuck node if the node's own
+// checks, such as the one for a hanging disk, fail to do so.
 type systemdNotifier struct {
 	mu    sync.Mutex // guards the fields below
 	node  *App       // nil while the node is being opened
@@ -49,7 +49,7 @@ func (n *systemdNotifier) run(ctx context.Context) {
 	for {
 		select {
 		case <-ticker.C:
-			healthy, description := n.checkNode()
+			healthy, description := n.checkNodeHealth()
 			if description != "" {
 				notifySystemd("STATUS=" + description)
 			}
@@ -63,10 +63,10 @@ func (n *systemdNotifier) run(ctx context.Context) {
 	}
 }
 
-// checkNode reports whether the node is healthy, and describes what it is doing. A healthy leader commits entries, and
-// a healthy follower receives messages from its leader. A node that knows of no leader or is not a member also counts
-// as healthy, however long that lasts, because this process is not at fault.
-func (n *systemdNotifier) checkNode() (healthy bool, description string) {
+// checkNodeHealth reports whether the node is healthy, and describes what the node is doing. A healthy leader commits
+// entries, and a healthy follower receives messages from its leader. A node that has no known leader or is not a member
+// always counts as healthy, because this process is not at fault.
+func (n *systemdNotifier) checkNodeHealth() (healthy bool, description string) {
 	n.mu.Lock()
 	a, since := n.node, n.since
 	n.mu.Unlock()

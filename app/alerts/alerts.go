@@ -47,8 +47,8 @@ type Watcher struct {
 	// Retention returns the warnings about history that is deleted early.
 	Retention func() []saltpeter.Alert
 
-	// pendingSince holds, for each alert that is about to be raised or cleared, the time since which its condition has
-	// continuously been in the new state.
+	// pendingSince holds the time at which each condition appeared or disappeared, for the alerts that are about to be
+	// raised or cleared.
 	pendingSince map[alertKey]time.Time
 }
 
@@ -72,7 +72,7 @@ func (w *Watcher) Lead(ctx context.Context, proposer commit.TermProposer) error 
 		if len(active) == 0 && len(view.Settings().Notify) == 0 {
 			continue
 		}
-		if next := w.nextAlerts(ctx, view, active); !slices.EqualFunc(next, active, sameAlert) {
+		if next := w.desiredClusterAlerts(ctx, view, active); !slices.EqualFunc(next, active, sameAlert) {
 			_, _ = proposer.Propose(ctx, cluster.Low, &fsm.SetAlerts{Alerts: next})
 		}
 	}
@@ -92,10 +92,11 @@ func activeClusterAlerts(view *fsm.View) (alerts []saltpeter.Alert) {
 	return alerts
 }
 
-// nextAlerts returns the cluster alerts that should be active now, in the order that the replicated state uses. A new
-// problem is included once it has lasted for debounceDelay, and an active alert is dropped once its problem has been
-// gone for that long. Maintenance alerts change immediately, and history alerts are raised immediately.
-func (w *Watcher) nextAlerts(ctx context.Context, view *fsm.View, active []saltpeter.Alert) []saltpeter.Alert {
+// desiredClusterAlerts returns the cluster alerts that should be active now, sorted as in the replicated state.
+//
+// An alert is normally raised or cleared only after its problem has been present or absent for debounceDelay.
+// Maintenance alerts skip both delays. History alerts skip the delay for raising.
+func (w *Watcher) desiredClusterAlerts(ctx context.Context, view *fsm.View, active []saltpeter.Alert) []saltpeter.Alert {
 	var detected []saltpeter.Alert
 	if len(view.Settings().Notify) > 0 {
 		detected = append(w.detectProblems(ctx), forgottenWindowAlerts(view, w.Wall())...)
@@ -166,7 +167,7 @@ func (w *Watcher) detectProblems(ctx context.Context) (alerts []saltpeter.Alert)
 		alerts = append(alerts, saltpeter.Alert{
 			Kind: saltpeter.AlertQuorum,
 			Text: fmt.Sprintf("The cluster can't lose another of its %d nodes%s",
-				status.Voters, unreachableSuffix(&status)),
+				status.Voters, unreachableMembersSuffix(&status)),
 		})
 	}
 	if problem := w.Salt(); problem != "" {
@@ -183,8 +184,9 @@ func (w *Watcher) detectProblems(ctx context.Context) (alerts []saltpeter.Alert)
 	return alerts
 }
 
-// unreachableSuffix returns a suffix for the quorum alert that lists the unreachable members, or "" if there are none.
-func unreachableSuffix(status *api.Cluster) string {
+// unreachableMembersSuffix lists the unreachable members as a suffix for the text of the quorum alert. It returns "" if
+// there are none.
+func unreachableMembersSuffix(status *api.Cluster) string {
 	var names []string
 	for i := range status.Members {
 		if status.Members[i].State == "unreachable" {
@@ -201,8 +203,8 @@ func unreachableSuffix(status *api.Cluster) string {
 }
 
 // forgottenWindowAlerts returns an alert for each maintenance window that has no end time and has been active for a
-// day. It ignores paused jobs and the windows for single machines in the configuration files, because those are meant
-// to last.
+// day. It ignores two kinds of window that are meant to last: job pauses, and single-machine windows from the
+// configuration files.
 func forgottenWindowAlerts(view *fsm.View, now time.Time) (alerts []saltpeter.Alert) {
 	for _, window := range view.Windows() {
 		isMeantToLast := window.Pause || (window.File && window.Scope == saltpeter.ScopeMachine)

@@ -180,7 +180,7 @@ func TestHistoryAlertIsRaisedImmediately(t *testing.T) {
 			Cluster:   func(context.Context) (api.Cluster, map[string]health.HostReport) { return api.Cluster{}, nil },
 			Retention: func() []saltpeter.Alert { return []saltpeter.Alert{{Kind: saltpeter.AlertHistory}} },
 		}
-		if got := w.nextAlerts(t.Context(), store.View(), nil); len(got) != 1 {
+		if got := w.desiredClusterAlerts(t.Context(), store.View(), nil); len(got) != 1 {
 			t.Errorf("the first check raises %+v", got)
 		}
 	})

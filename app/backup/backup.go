@@ -29,9 +29,9 @@ import (
 )
 
 const (
-	// spoolPattern is the name pattern of the temporary files that hold a backup while it is being restored.
-	spoolPattern = "restore-*.tmp"
-	// applyTimeout is how long a restore waits for the responding members to apply it.
+	// restoreTempFilePattern is the name pattern of the temporary files that hold a backup while it is being restored.
+	restoreTempFilePattern = "restore-*.tmp"
+	// applyTimeout is how long to wait for the responding members to apply a restore.
 	applyTimeout      = 10 * time.Second
 	applyPollInterval = 100 * time.Millisecond
 )
@@ -66,14 +66,15 @@ type Backups struct {
 // RemoveTempFiles removes the temporary files that a crash during a restore left in dir. A node must call it before any
 // other use of its disk, because those files may have filled the disk.
 func RemoveTempFiles(dir string) error {
-	names, err := filepath.Glob(filepath.Join(dir, spoolPattern))
+	names, err := filepath.Glob(filepath.Join(dir, restoreTempFilePattern))
 	for _, name := range names {
 		err = errors.Join(err, os.Remove(name))
 	}
 	return err
 }
 
-// Save writes a backup of the replicated state to w. It first waits for a barrier, unless opts.Stale is set.
+// Save writes a backup of the replicated state to w. Unless opts.Stale is true, it first waits until this node has
+// caught up with the leader.
 func (b *Backups) Save(ctx context.Context, w io.Writer, opts api.SaveOptions) error {
 	if !b.Serves {
 		return saltpeter.Errorf(saltpeter.CodeConflict,
@@ -111,7 +112,7 @@ func (b *Backups) Restore(
 	}
 	// Read the epoch before receiving the backup, which may be slow.
 	epoch := b.State.View().Epoch()
-	file, err := os.CreateTemp(b.Dir, spoolPattern)
+	file, err := os.CreateTemp(b.Dir, restoreTempFilePattern)
 	if err != nil {
 		return api.Restored{}, fmt.Errorf("create a temporary file for the backup: %w", err)
 	}
@@ -124,7 +125,7 @@ func (b *Backups) Restore(
 	if b.FileSettings != nil {
 		settings = b.FileSettings()
 	}
-	spool := &spoolFile{File: file, freeSpace: b.OwnRoom}
+	spool := &incomingBackupFile{File: file, freeSpace: b.OwnRoom}
 	about, totals, err := receiveBackup(r, spool, func(stateParts [][]byte) (err error) {
 		preview, err = fsm.PreviewBackup(stateParts, settings, b.Wall().UnixMilli())
 		return err
@@ -179,24 +180,24 @@ func (b *Backups) Restore(
 	result.Index = restored.Index
 	result.Ended = restored.Ended
 	result.LeftOut = restored.LeftOut
-	result.Reached = b.waitForApplied(ctx, restored.Index)
+	result.Reached = b.waitForMembersToApply(ctx, restored.Index)
 	return result, nil
 }
 
-// receiveBackup copies a backup from r to file while validating it, and passes the parts that hold the replicated state
-// to check. It commits nothing.
+// receiveBackup copies a backup from r to dst and validates it. It calls checkState with the parts of the backup that
+// hold the replicated state. It commits nothing.
 func receiveBackup(
-	r io.Reader, file io.Writer, check func([][]byte) error,
+	r io.Reader, dst io.Writer, checkState func([][]byte) error,
 ) (backupfile.Metadata, backupfile.Totals, error) {
 	var stateParts [][]byte
-	about, totals, err := backupfile.Read(io.TeeReader(r, file), func(kind backupfile.Kind, body []byte) error {
+	about, totals, err := backupfile.Read(io.TeeReader(r, dst), func(kind backupfile.Kind, body []byte) error {
 		if kind == backupfile.KindSnapshot {
 			stateParts = append(stateParts, append([]byte(nil), body...))
 		}
 		return nil
 	})
 	if err == nil {
-		err = check(stateParts)
+		err = checkState(stateParts)
 	}
 	if err == nil {
 		return about, totals, nil
@@ -218,11 +219,13 @@ func receiveBackup(
 	return about, totals, err
 }
 
-// commitRestore commits a validated backup part by part, and then commits final, which replaces the state. Nothing
-// changes before that last step. An interrupted restore leaves parts behind, which the next restore discards. The parts
-// are rejected if epoch is no longer current, because the cluster was restored or recovered in the meantime.
+// commitRestore replaces the replicated state with a validated backup. It commits the backup part by part, and then
+// commits restoreCmd. Nothing changes before that last step. An interrupted restore leaves parts behind, which the next
+// restore discards.
+//
+// The parts are rejected if another restore or a recovery has moved the cluster past expectedEpoch.
 func (b *Backups) commitRestore(
-	ctx context.Context, actor saltpeter.Actor, file *os.File, epoch uint64, final fsm.Restore,
+	ctx context.Context, actor saltpeter.Actor, file *os.File, expectedEpoch uint64, restoreCmd fsm.Restore,
 ) (fsm.Restored, error) {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return fsm.Restored{}, fmt.Errorf("read the backup again: %w", err)
@@ -230,7 +233,7 @@ func (b *Backups) commitRestore(
 	part := 0
 	_, _, err := backupfile.Read(file, func(kind backupfile.Kind, body []byte) error {
 		_, err := commit.ProposeViaLeader[fsm.RestorePartResult](ctx, b.Peers, actor, &fsm.RestorePart{
-			ID: final.ID, Part: part, Kind: kind, Data: body, Epoch: epoch,
+			ID: restoreCmd.ID, Part: part, Kind: kind, Data: body, Epoch: expectedEpoch,
 		})
 		part++
 		return err
@@ -238,12 +241,12 @@ func (b *Backups) commitRestore(
 	if err != nil {
 		return fsm.Restored{}, err
 	}
-	return commit.ProposeViaLeader[fsm.Restored](ctx, b.Peers, actor, &final)
+	return commit.ProposeViaLeader[fsm.Restored](ctx, b.Peers, actor, &restoreCmd)
 }
 
-// waitForApplied waits up to applyTimeout until all responding members have applied the entry at index. It returns the
-// number of members that have applied it.
-func (b *Backups) waitForApplied(ctx context.Context, index uint64) int {
+// waitForMembersToApply waits up to applyTimeout until all responding members have applied the log entry with the given
+// index. It returns the number of members that have applied the entry.
+func (b *Backups) waitForMembersToApply(ctx context.Context, index uint64) int {
 	deadline := time.Now().Add(applyTimeout)
 	for {
 		appliedByNode, done := b.Applied(ctx), 0

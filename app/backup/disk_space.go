@@ -17,32 +17,33 @@ const (
 	// restoreSpaceFactor is the disk space that a restore needs on each node, as a multiple of the backup's size. The
 	// data is stored in the Raft log, in the output segments and in the next snapshot.
 	restoreSpaceFactor = 3
-	// spaceCheckBytes is the number of bytes of an incoming backup that are written between checks of the free space.
-	spaceCheckBytes = 4 << 20
+	// spaceCheckIntervalBytes is how much of an incoming backup is written between two checks of the free disk space.
+	spaceCheckIntervalBytes = 4 << 20
 )
 
 var errDiskFull = errors.New("the disk of this node has no room for the backup")
 
-// spoolFile is the temporary file for an incoming backup. Writes fail with errDiskFull before the disk fills up.
-type spoolFile struct {
+// incomingBackupFile is the temporary file for a backup that is being received. Writes fail with errDiskFull before the
+// disk fills up.
+type incomingBackupFile struct {
 	*os.File
 	freeSpace       func() uint64
 	bytesUntilCheck int
 }
 
 // Write implements io.Writer.
-func (s *spoolFile) Write(p []byte) (int, error) {
+func (s *incomingBackupFile) Write(p []byte) (int, error) {
 	s.bytesUntilCheck -= len(p)
 	if s.bytesUntilCheck < 0 {
-		if s.freeSpace() < spaceCheckBytes {
+		if s.freeSpace() < spaceCheckIntervalBytes {
 			return 0, errDiskFull
 		}
-		s.bytesUntilCheck = spaceCheckBytes
+		s.bytesUntilCheck = spaceCheckIntervalBytes
 	}
 	return s.File.Write(p)
 }
 
-// checkDiskSpace returns an error if a responding member does not have enough free space to restore the backup in file.
+// checkDiskSpace returns an error if a responding member has too little free space to restore the given backup file.
 // Such a member would exit when its disk fills up.
 func (b *Backups) checkDiskSpace(ctx context.Context, file *os.File) error {
 	info, err := file.Stat()

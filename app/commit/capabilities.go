@@ -59,8 +59,8 @@ func (p VersionInfo) Record(id, name string) fsm.NodeRecord {
 	}
 }
 
-// CheckVersion returns the reason why a node with version p can't become a member, or "" if it can. A version that does
-// not support all commands used so far would halt on the log.
+// CheckVersion returns the reason why a node with the given version can't become a member, or "" if it can. The version
+// must support every command that the cluster has used, or the node would halt while applying the Raft log.
 func (c *Committer) CheckVersion(p VersionInfo) (reason string) {
 	if used := c.view().HighestUsedCode(); !p.Knows.Supports(used) {
 		return fmt.Sprintf(
@@ -71,9 +71,10 @@ func (c *Committer) CheckVersion(p VersionInfo) (reason string) {
 	return ""
 }
 
-// proposeFirstUse commits a command that this cluster has never used, provided that all members support it. Non-voters
-// are checked too, because they apply the same log. No member can join during the call, and afterwards CheckVersion
-// rejects nodes that don't support the command.
+// proposeFirstUse commits a kind of command that this cluster has never used, provided that all members support it.
+// That includes non-voters, which apply the same log.
+//
+// No node can join during the call. Afterwards, CheckVersion rejects nodes that don't support the command.
 func (c *Committer) proposeFirstUse(
 	ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (result any, err error) {
@@ -88,8 +89,8 @@ func (c *Committer) proposeFirstUse(
 	return result, err
 }
 
-// ProposeWithMembers is like Propose, for use inside a HoldMembers callback. members is the list that the callback
-// received.
+// ProposeWithMembers commits cmd like Propose, but from inside a HoldMembers callback. Pass it the member list that the
+// callback received.
 func (c *Committer) ProposeWithMembers(
 	ctx context.Context, members []cluster.Member, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (any, error) {
@@ -99,22 +100,22 @@ func (c *Committer) ProposeWithMembers(
 			return nil, err
 		}
 	}
-	return c.commit(ctx, prio, env, cmd)
+	return c.proposeWithRetry(ctx, prio, env, cmd)
 }
 
-// CheckMembersSupport returns an error that wraps ErrTooOld if a member other than self does not support the command
-// with the given code. feature describes the command, or the feature introduced with it, in the message. A member
-// without a node record is assumed to support only the commands up to fsm.BaseCode.
+// CheckMembersSupport checks that all members, except the one with ownID, support the command with the given code. If
+// one does not, the error wraps ErrTooOld and mentions featureName. A member without a node record is assumed to
+// support only the commands up to fsm.BaseCode.
 func CheckMembersSupport(
-	members []cluster.Member, records []fsm.NodeRecord, self string, code fsm.Code, feature string,
+	members []cluster.Member, records []fsm.NodeRecord, ownID string, code fsm.Code, featureName string,
 ) error {
 	for _, m := range members {
 		record := fsm.NodeRecord{Name: m.ID}
 		if i := slices.IndexFunc(records, func(n fsm.NodeRecord) bool { return n.ID == m.ID }); i >= 0 {
 			record = records[i]
 		}
-		if m.ID != self && !record.Capabilities().Supports(code) {
-			return newTooOldError(record.Name, record.Version, feature)
+		if m.ID != ownID && !record.Capabilities().Supports(code) {
+			return newTooOldError(record.Name, record.Version, featureName)
 		}
 	}
 	return nil

@@ -35,8 +35,8 @@ func (c *Changes) Record(change fsm.Change) {
 	sleep.Wake(c.wake)
 }
 
-// takePending returns and clears the pending changes. It also wakes the waiters of Next and, after a new epoch, those
-// of NextEpoch.
+// takePending returns and clears the pending changes. It closes the channel that Next returned and, if a new epoch has
+// begun, the channel that NextEpoch returned.
 func (c *Changes) takePending() fsm.Change {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -51,7 +51,7 @@ func (c *Changes) takePending() fsm.Change {
 	return change
 }
 
-// NextEpoch returns a channel that is closed when the next epoch begins.
+// NextEpoch returns a channel that is closed when a restore or recovery begins the next epoch of the replicated state.
 func (c *Changes) NextEpoch() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -44,19 +44,18 @@ func (c *Committer) view() *fsm.View { return c.Roster.State.View() }
 func (c *Committer) Propose(
 	ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (any, error) {
-	if err := c.activateRulesFor(ctx, env, cmd); err != nil {
+	if err := c.activateRequiredRules(ctx, env, cmd); err != nil {
 		return nil, err
 	}
 	if cmd.Code() > fsm.BaseCode && cmd.Code() > c.view().HighestUsedCode() {
 		return c.proposeFirstUse(ctx, prio, env, cmd)
 	}
-	return c.commit(ctx, prio, env, cmd)
+	return c.proposeWithRetry(ctx, prio, env, cmd)
 }
 
-// commit proposes a command that all members are known to support, and retries while the outcome is unknown. Once an
-// attempt has had an unknown outcome, an error from a later attempt also wraps cluster.ErrUnknown, because the earlier
-// attempt may still be committed.
-func (c *Committer) commit(ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command) (any, error) {
+// proposeWithRetry proposes a command that all members are known to support, and retries while the outcome is unknown.
+// If a retry fails, its error always wraps cluster.ErrUnknown, because an earlier attempt may still be committed.
+func (c *Committer) proposeWithRetry(ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command) (any, error) {
 	encoded, err := fsm.Encode(env, cmd)
 	if err != nil {
 		return nil, err
@@ -79,14 +78,14 @@ func (c *Committer) commit(ctx context.Context, prio cluster.Priority, env fsm.E
 	}
 }
 
-// LeaderEnv returns the envelope for a command that the leader issues on its own. The command is fenced by term, so it
-// is rejected once a later leader has committed a command.
+// LeaderEnv returns the envelope for a command that the leader issues on its own. The envelope carries the leader's
+// Raft term, so the command is rejected once a later leader has committed anything.
 func (c *Committer) LeaderEnv(term uint64) fsm.Envelope {
 	return fsm.Envelope{Millis: c.Wall().UnixMilli(), Term: term, Actor: "schedule", Origin: "node " + c.Roster.Name}
 }
 
-// WrapperEnv returns the envelope for a report from a wrapper. It is not fenced by a term, because the report stays
-// true no matter which leader commits it.
+// WrapperEnv returns the envelope for a report from a wrapper. The envelope is not tied to a Raft term, because the
+// report stays true no matter which leader commits it.
 func (c *Committer) WrapperEnv() fsm.Envelope {
 	return fsm.Envelope{Millis: c.Wall().UnixMilli(), Origin: "node " + c.Roster.Name}
 }

@@ -20,8 +20,8 @@ type TermProposer interface {
 	Propose(ctx context.Context, prio cluster.Priority, cmd fsm.Command) (any, error)
 }
 
-// Leadership commits the leader's decisions during one term, and fences each command by that term. It implements
-// scheduler.ReplicatedState.
+// Leadership commits the leader's decisions during one Raft term. Each command is fenced by that term, which means that
+// it is rejected once a later leader has taken over. Leadership implements scheduler.ReplicatedState.
 type Leadership struct {
 	committer *Committer
 	term      uint64
@@ -49,12 +49,12 @@ func (l *Leadership) Propose(ctx context.Context, prio cluster.Priority, cmd fsm
 // View returns the current view of the replicated state.
 func (l *Leadership) View() scheduler.View { return l.committer.view() }
 
-// Claim commits claims and returns their results in the same order. It splits them so that each command fits into a log
-// entry.
+// Claim commits claims on scheduled times (ticks), and returns the results in the same order. It splits the claims into
+// commands that each fit into a log entry.
 //
-// The commands are normally proposed concurrently. Otherwise each one would queue behind the work for the runs that the
-// earlier ones started. If a job has several claims, the commands are proposed in order, because claiming a later tick
-// also decides the earlier ticks.
+// The commands are normally proposed concurrently, so that none has to wait behind the runs that another one started.
+// If a job has several claims, the commands are proposed in order, because claiming a later tick also decides the
+// earlier ticks.
 func (l *Leadership) Claim(ctx context.Context, claims []saltpeter.Claim) ([]saltpeter.ClaimResult, error) {
 	// The 80 bytes cover the digest, the ticks and CBOR's overhead.
 	parts := Split(claims, func(c saltpeter.Claim) int { return len(c.Job) + 80 })
@@ -165,8 +165,8 @@ func estimateReportSize(report saltpeter.Report) int {
 	return n
 }
 
-// EndTargets ends targets in the states that the leader has determined. Until all members support the unmatched state,
-// it records such targets as not started.
+// EndTargets ends targets in the states that the leader has determined. While any member is too old to support the
+// state Unmatched, it records NotStarted instead.
 func (l *Leadership) EndTargets(ctx context.Context, run uint64, ends []saltpeter.TargetEnd) error {
 	if !l.committer.view().Follows(fsm.CodeRules2) {
 		ends = slices.Clone(ends)
@@ -190,9 +190,9 @@ func (l *Leadership) EndRun(ctx context.Context, run uint64, state saltpeter.Run
 	return err
 }
 
-// PullMarks lowers to tick the high-water mark of every job whose mark is later than tick. This undoes the effect of a
-// clock that was ahead.
-func (l *Leadership) PullMarks(ctx context.Context, tick int64) error {
-	_, err := l.Propose(ctx, cluster.Normal, &fsm.PullMarks{To: tick})
+// PullMarks undoes the effect of a clock that was ahead. It lowers each job's high-water mark (its latest decided tick)
+// to at most maxTick.
+func (l *Leadership) PullMarks(ctx context.Context, maxTick int64) error {
+	_, err := l.Propose(ctx, cluster.Normal, &fsm.PullMarks{To: maxTick})
 	return err
 }

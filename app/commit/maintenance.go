@@ -46,12 +46,14 @@ func (e maintenanceEntry) addTo(fm *saltpeter.FileMaintenance) {
 	}
 }
 
-// Maintain activates the maintenance from the configuration files, separately from the rest of the configuration. This
-// is needed for wildcards and groups, which apply only once all members support them, and for all maintenance while a
-// file has errors. If complete is false, m may be missing entries, so Maintain ends no maintenance.
-func (l *Leadership) Maintain(ctx context.Context, m saltpeter.FileMaintenance, complete bool) error {
+// Maintain activates the maintenance windows from the configuration files, separately from the rest of the
+// configuration. If isComplete is false, m may be missing entries, so Maintain ends no windows.
+//
+// The separate step is needed in two cases: for wildcards and groups, which apply only once all members support them,
+// and for all maintenance while a file has errors.
+func (l *Leadership) Maintain(ctx context.Context, m saltpeter.FileMaintenance, isComplete bool) error {
 	on, off := diffMaintenance(l.committer.view().Windows(), m)
-	if !complete {
+	if !isComplete {
 		off = nil
 	}
 	for i, entries := range [][]maintenanceEntry{on, off} {
@@ -68,8 +70,8 @@ func (l *Leadership) Maintain(ctx context.Context, m saltpeter.FileMaintenance, 
 	return nil
 }
 
-// diffMaintenance compares m with the active windows that came from the configuration files. It returns the entries to
-// turn on and the entries to turn off.
+// diffMaintenance returns the maintenance entries to turn on and to turn off, so that the active windows from the
+// configuration files match m.
 func diffMaintenance(windows []saltpeter.Window, m saltpeter.FileMaintenance) (on, off []maintenanceEntry) {
 	active := map[maintenanceEntry]bool{}
 	for i := range windows {

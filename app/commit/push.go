@@ -13,16 +13,18 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// FinishPushRequest is the final part of a configuration that a user pushed through any node. Committing it activates
-// the configuration. The scheduler's Apply accepts it in the same way as a Revision.
+// FinishPushRequest carries the final part of a configuration that a user uploaded through any node. Committing this
+// part activates the configuration. Like a Revision, the request can be passed to the scheduler's Apply.
 type FinishPushRequest struct {
 	By   saltpeter.Actor  `cbor:"1,keyasint"`
 	Part *fsm.ApplyConfig `cbor:"2,keyasint"`
 }
 
-// Push activates a user's configuration through the leader. The job definitions and all parts except the last are only
-// staged in the replicated state, which works across leader changes. So a large configuration needs no large message,
-// and becomes active completely or not at all. Repeating a push with the same ID activates it only once.
+// Push activates a user's configuration through the leader, either completely or not at all. Repeating a push with the
+// same ID activates the configuration only once.
+//
+// To avoid one large message, Push first stages the job definitions and all parts but the last in the replicated state,
+// where they survive a leader change. The last part then activates them.
 func Push(ctx context.Context, c *peer.Client, actor saltpeter.Actor, view *fsm.View, rev *Revision) error {
 	digests, missing, err := prepareDefinitions(view, rev.Files.Jobs)
 	if err != nil {
@@ -34,7 +36,7 @@ func Push(ctx context.Context, c *peer.Client, actor saltpeter.Actor, view *fsm.
 	}
 	staged := parts[:len(parts)-1]
 	last := parts[len(parts)-1]
-	if err := requestRules(ctx, c, actor, last, &rev.Files.Settings, rev.Files.Jobs); err != nil {
+	if err := requestRequiredRules(ctx, c, actor, last, &rev.Files.Settings, rev.Files.Jobs); err != nil {
 		return err
 	}
 	for _, cmd := range missing {
@@ -51,8 +53,8 @@ func Push(ctx context.Context, c *peer.Client, actor saltpeter.Actor, view *fsm.
 	return err
 }
 
-// FinishPush returns the leader's handler for the last part of a push. If this node has not started leading yet or has
-// already stopped, the handler returns cluster.ErrNotLeader, so that the request is retried on the next leader.
+// FinishPush returns the leader's handler for the last part of an uploaded configuration. If this node is not currently
+// leading, the handler returns cluster.ErrNotLeader, so that the request is retried on the next leader.
 func FinishPush(s *scheduler.Scheduler) func(context.Context, FinishPushRequest) (fsm.Done, error) {
 	return func(ctx context.Context, req FinishPushRequest) (fsm.Done, error) {
 		err := s.Apply(ctx, &req)
@@ -63,12 +65,12 @@ func FinishPush(s *scheduler.Scheduler) func(context.Context, FinishPushRequest)
 	}
 }
 
-// finishPush commits the last part of a push on behalf of the user who pushed it.
+// finishPush commits the last part of an uploaded configuration, on behalf of the user who uploaded it.
 func (l *Leadership) finishPush(ctx context.Context, req *FinishPushRequest, now time.Time) error {
 	if req.Part == nil {
 		return errors.New("a push without its last part")
 	}
-	env := l.committer.actorEnv(req.By)
+	env := l.committer.actorEnvelope(req.By)
 	env.Term, env.Millis = l.term, now.UnixMilli()
 	_, err := l.committer.Propose(ctx, cluster.Normal, env, req.Part)
 	return err

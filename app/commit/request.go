@@ -66,7 +66,7 @@ func ProposeViaLeader[Result any](
 func ProposeViaLeaderWithRetryFlag[Result any](
 	ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command,
 ) (res Result, retried bool, err error) {
-	if err := requestRules(ctx, c, actor, cmd); err != nil {
+	if err := requestRequiredRules(ctx, c, actor, cmd); err != nil {
 		return res, false, err
 	}
 	return peer.AskLeaderWithRetry[Result](ctx, c, peer.CommitCommand, Request{actor: actor, command: cmd})
@@ -78,15 +78,15 @@ func (c *Committer) HandleRequest(ctx context.Context, req Request) (any, error)
 	if cmd == nil {
 		return nil, newTooOldError(c.Roster.Name, buildinfo.Version(), CommandName(req.unknownCode))
 	}
-	// This is a request from requestRules for rules that are already active.
+	// requestRequiredRules asked for rules that are already active.
 	if code := cmd.Code(); code == fsm.RulesOf(code).Code() && c.view().Follows(code) {
 		return fsm.Done{}, nil
 	}
-	return c.Propose(ctx, cluster.High, c.actorEnv(req.actor), cmd)
+	return c.Propose(ctx, cluster.High, c.actorEnvelope(req.actor), cmd)
 }
 
-// actorEnv returns the envelope for a command that actor requested.
-func (c *Committer) actorEnv(actor saltpeter.Actor) fsm.Envelope {
+// actorEnvelope returns the envelope for a command that the given actor requested.
+func (c *Committer) actorEnvelope(actor saltpeter.Actor) fsm.Envelope {
 	return fsm.Envelope{
 		Millis:  c.Wall().UnixMilli(),
 		Actor:   actor.Name,

@@ -22,7 +22,8 @@ type Revision struct {
 	By     string // the user who requested the activation of a node's files, if any
 }
 
-// ApplyConfig activates a configuration as of now. c must be a *Revision or a *FinishPushRequest.
+// ApplyConfig activates a configuration at the given time. The configuration must be a *Revision or a
+// *FinishPushRequest.
 func (l *Leadership) ApplyConfig(ctx context.Context, c scheduler.PendingConfig, now time.Time) error {
 	switch c := c.(type) {
 	case *Revision:
@@ -55,16 +56,16 @@ func (l *Leadership) applyRevision(ctx context.Context, rev *Revision, now time.
 	return nil
 }
 
-// revisionItem is one item of a revision, such as a job or a maintenance entry. It has the item's encoded size and a
-// function that adds the item to a command.
+// revisionItem is one item of a configuration revision, such as a job or a maintenance entry. It holds the item's
+// encoded size and a function that adds the item to a command.
 type revisionItem struct {
 	size int
 	add  func(*fsm.ApplyConfig)
 }
 
-// splitRevision splits a revision into commands that each fit into a log entry. Most revisions need only one. If legacy
-// is set, the cluster has older members, and maintenance of groups and jobs is omitted because they don't support it.
-func splitRevision(rev *Revision, digests []saltpeter.JobDigest, legacy bool) ([]*fsm.ApplyConfig, error) {
+// splitRevision splits a configuration revision into commands that each fit into a log entry. Most revisions need only
+// one command. If hasOldMembers is true, it omits the maintenance of groups and jobs, which old versions don't support.
+func splitRevision(rev *Revision, digests []saltpeter.JobDigest, hasOldMembers bool) ([]*fsm.ApplyConfig, error) {
 	settings, err := json.Marshal(rev.Files.Settings)
 	if err != nil {
 		return nil, fmt.Errorf("encode settings: %w", err)
@@ -76,7 +77,7 @@ func splitRevision(rev *Revision, digests []saltpeter.JobDigest, legacy bool) ([
 		})
 	}
 	maintenance := rev.Files.Maintenance
-	if legacy {
+	if hasOldMembers {
 		maintenance.Groups = nil
 		maintenance.Jobs = nil
 	}
@@ -120,8 +121,8 @@ func (l *Leadership) PutDefinitions(
 	return digests, nil
 }
 
-// prepareDefinitions returns the names and digests of all jobs, and the commands that store the definitions that are
-// not in the replicated state yet.
+// prepareDefinitions returns the names and digests of all jobs. It also returns commands for storing any job
+// definitions that the replicated state lacks.
 func prepareDefinitions(
 	view *fsm.View, jobs []*saltpeter.Job,
 ) (digests []saltpeter.JobDigest, missing []*fsm.PutDefinitions, err error) {

@@ -14,9 +14,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/since"
 )
 
-// activateRulesFor activates the version of the state machine's rules that the fields set in value require. If a member
-// does not support those rules yet, it returns an error that names the feature and the member.
-func (c *Committer) activateRulesFor(ctx context.Context, env fsm.Envelope, value any) error {
+// activateRequiredRules upgrades the state machine's rules, if necessary, to a version that supports every field used
+// in the given value. If a member does not support that version yet, the error names the feature and the member.
+func (c *Committer) activateRequiredRules(ctx context.Context, env fsm.Envelope, value any) error {
 	newest, feature := since.NewestField(value)
 	if fsm.Code(newest) <= c.view().HighestUsedCode() {
 		return nil
@@ -29,9 +29,10 @@ func (c *Committer) activateRulesFor(ctx context.Context, env fsm.Envelope, valu
 	return err
 }
 
-// requestRules asks the leader to activate the rules that values require, before they are sent in a command. A leader
-// with an older version would silently drop the fields that it does not know, but it rejects unknown rules.
-func requestRules(ctx context.Context, c *peer.Client, actor saltpeter.Actor, values ...any) error {
+// requestRequiredRules asks the leader to activate the version of the state machine's rules that the given values need.
+// Call it before sending the values in a command: an older leader would silently drop unknown fields, whereas it
+// rejects unknown rules.
+func requestRequiredRules(ctx context.Context, c *peer.Client, actor saltpeter.Actor, values ...any) error {
 	newest, feature := 0, ""
 	for _, v := range values {
 		if code, name := since.NewestField(v); code > newest {
@@ -71,15 +72,15 @@ func (l *Leadership) BeginNewestRules(ctx context.Context) error {
 	return nil
 }
 
-// BeginRulesOf activates the rules that the jobs and settings in files require. If a member does not support them yet,
-// it returns an error that wraps ErrTooOld.
+// BeginRulesOf activates the version of the state machine's rules that the given jobs and settings need. If a member
+// does not support that version yet, the error wraps ErrTooOld.
 func (l *Leadership) BeginRulesOf(ctx context.Context, files *config.Result) error {
 	for _, j := range files.Jobs {
-		if err := l.committer.activateRulesFor(ctx, l.Env(), j); err != nil {
+		if err := l.committer.activateRequiredRules(ctx, l.Env(), j); err != nil {
 			return fmt.Errorf("job %s: %w", j.Name, err)
 		}
 	}
-	if err := l.committer.activateRulesFor(ctx, l.Env(), &files.Settings); err != nil {
+	if err := l.committer.activateRequiredRules(ctx, l.Env(), &files.Settings); err != nil {
 		return fmt.Errorf("saltpeter_config: %w", err)
 	}
 	return nil

@@ -12,22 +12,22 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// maxLocalCheckups limits both the number of wrapper paths that are tried on this host and the number of self-checks
-// that run concurrently.
-const maxLocalCheckups = 8
+// maxLocalSelfChecks limits how many wrapper self-checks run concurrently on this host. It also limits how many wrapper
+// paths are tried.
+const maxLocalSelfChecks = 8
 
-// localCheckup is the self-check of one wrapper binary on this host, run as a simulated machine.
-type localCheckup struct {
+// localSelfCheck is the self-check of one wrapper binary on this host, run as a simulated machine.
+type localSelfCheck struct {
 	path, machine string
 	out           []byte
 	err           error
 }
 
-// runLocalCheckups runs the self-checks in batches and stores each result in its element of checkups.
-func (d *Doctor) runLocalCheckups(ctx context.Context, checkups []localCheckup, urls []string) {
-	ctx, cancel := context.WithTimeout(ctx, checkupTimeout)
+// runLocalSelfChecks runs the given wrapper self-checks in batches, and stores each result in its slice element.
+func (d *Doctor) runLocalSelfChecks(ctx context.Context, selfChecks []localSelfCheck, urls []string) {
+	ctx, cancel := context.WithTimeout(ctx, selfCheckTimeout)
 	defer cancel()
-	for batch := range slices.Chunk(checkups, maxLocalCheckups) {
+	for batch := range slices.Chunk(selfChecks, maxLocalSelfChecks) {
 		var wg sync.WaitGroup
 		for i := range batch {
 			c := &batch[i]
@@ -43,49 +43,49 @@ func (d *Doctor) runLocalCheckups(ctx context.Context, checkups []localCheckup, 
 	}
 }
 
-// checkLocalWrappers checks that this host could simulate machines, whichever node is the leader now. Every wrapper
-// path that jobs use must contain a working wrapper.
+// checkLocalWrappers checks that every wrapper path that jobs use holds a working wrapper on this host. This host needs
+// them to simulate machines, so the check runs even if another node is the leader now.
 func (d *Doctor) checkLocalWrappers(ctx context.Context, f *findings, paths, urls []string) {
-	var checkups []localCheckup
-	for _, path := range paths[:min(len(paths), maxLocalCheckups)] {
-		checkups = append(checkups, localCheckup{path: path, machine: salt.LocalMachines(d.State.View().Settings())[0]})
+	var selfChecks []localSelfCheck
+	for _, path := range paths[:min(len(paths), maxLocalSelfChecks)] {
+		selfChecks = append(selfChecks, localSelfCheck{path: path, machine: salt.LocalMachines(d.State.View().Settings())[0]})
 	}
-	d.runLocalCheckups(ctx, checkups, urls)
-	for i := range checkups {
-		c := &checkups[i]
+	d.runLocalSelfChecks(ctx, selfChecks, urls)
+	for i := range selfChecks {
+		c := &selfChecks[i]
 		if c.err != nil {
 			f.Add(api.LevelFail, "wrapper", "", "", "%v", c.err)
 			continue
 		}
-		d.newLocalChecker(f, c, "").checkVersion(new(wire.CheckReport))
+		d.newSimulatedMachineChecker(f, c, "").checkWrapperVersion(new(wire.CheckReport))
 	}
 }
 
 // checkSimulatedMachines checks that this host simulates each of the machines, and that their wrappers work.
 func (d *Doctor) checkSimulatedMachines(ctx context.Context, f *findings, machines []string) {
-	var checkups []localCheckup
+	var selfChecks []localSelfCheck
 	paths, urls := d.wrappersInUse()
 	for _, id := range machines {
 		if slices.Contains(salt.LocalMachines(d.State.View().Settings()), id) {
-			checkups = append(checkups, localCheckup{path: paths[0], machine: id})
+			selfChecks = append(selfChecks, localSelfCheck{path: paths[0], machine: id})
 			continue
 		}
 		f.AddMachine(api.LevelFail, "machine", id, "add it to local_minions in saltpeter_config",
 			"not simulated on this host (launcher: local)")
 	}
-	d.runLocalCheckups(ctx, checkups, urls)
-	for i := range checkups {
-		c := &checkups[i]
+	d.runLocalSelfChecks(ctx, selfChecks, urls)
+	for i := range selfChecks {
+		c := &selfChecks[i]
 		f.AddMachine(api.LevelOK, "machine", c.machine, "", "simulated on this host")
 		if c.err != nil {
 			f.AddMachine(api.LevelFail, "wrapper", c.machine, "", "%v", c.err)
 			continue
 		}
-		d.newLocalChecker(f, c, c.machine).checkWrapper()
+		d.newSimulatedMachineChecker(f, c, c.machine).checkWrapperReport()
 	}
 }
 
-func (d *Doctor) newLocalChecker(f *findings, c *localCheckup, machine string) *machineChecker {
+func (d *Doctor) newSimulatedMachineChecker(f *findings, c *localSelfCheck, machine string) *machineChecker {
 	m := &machineInfo{ID: machine, Reply: &saltclient.Reply{Return: saltclient.Return{Stdout: string(c.out)}}}
 	return &machineChecker{findings: f, machine: m, wrapperPath: c.path, requestedAt: d.Wall(), simulated: true}
 }

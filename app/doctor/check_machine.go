@@ -23,14 +23,14 @@ import (
 const (
 	// pingTimeout is how long machines have to respond to a ping.
 	pingTimeout = 6 * time.Second
-	// checkupTimeout is how long machines have to return the result of their wrapper's self-check.
-	checkupTimeout = 14 * time.Second
+	// selfCheckTimeout is how long machines have to return the result of their wrapper's self-check.
+	selfCheckTimeout = 14 * time.Second
 	// maxMachineClockSkew is how far a machine's clock may be off without a warning. A wrong clock affects only the
 	// timestamps in the machine's own logs.
 	maxMachineClockSkew = 5 * time.Second
-	// maxExcerptBytes limits how much of a message from Salt or a wrapper is shown. When a command can't be run, some
-	// Salt versions print the command followed by the minion's whole environment. The command alone exceeds this limit,
-	// so the environment is cut off.
+	// maxExcerptBytes limits how much of a message from Salt or a wrapper is shown. The limit also hides the minion's
+	// environment, which some Salt versions print after a command that can't be run: the command alone is longer than
+	// the limit.
 	maxExcerptBytes = 160
 )
 
@@ -45,7 +45,7 @@ type machineChecker struct {
 	simulated bool
 }
 
-func (c *machineChecker) add(level, check, hint, format string, args ...any) {
+func (c *machineChecker) addFinding(level, check, hint, format string, args ...any) {
 	c.findings.AddMachine(level, check, c.machine.ID, hint, format, args...)
 }
 
@@ -67,18 +67,18 @@ func (c *machineChecker) installHint() string {
 	return c.saltCommand("state.apply saltpeter.wrapper")
 }
 
-// checkMachine adds the checks for one machine. It checks the key, the ping, the wrapper's reply and the wrapper's
-// self-check in that order, and stops at the first step that fails. The self-check was requested from the wrapper at
-// wrapperPath, at the time requestedAt.
+// checkMachine adds the findings for one machine. It checks the key, the ping, the wrapper's reply and the wrapper's
+// self-check, in that order, and stops at the first failure. wrapperPath and requestedAt tell which wrapper was asked
+// for the self-check, and when.
 func (f *findings) checkMachine(m *machineInfo, wrapperPath string, requestedAt time.Time, usesKeyAuth bool) {
 	c := machineChecker{
 		findings: f, machine: m, wrapperPath: wrapperPath, requestedAt: requestedAt, usesKeyAuth: usesKeyAuth,
 	}
 	if m.HasStandby {
-		c.add(api.LevelOK, "waiting", "", "a wrapper is waiting there, so commands start without Salt")
+		c.addFinding(api.LevelOK, "waiting", "", "a wrapper is waiting there, so commands start without Salt")
 	}
 	if c.checkKeyAccepted() && c.checkPing() && c.checkWrapperRan() {
-		c.checkWrapper()
+		c.checkWrapperReport()
 	}
 }
 
@@ -87,19 +87,19 @@ func (c *machineChecker) checkKeyAccepted() bool {
 	m := c.machine
 	switch {
 	case len(m.AcceptedKeys) > 0:
-		c.add(api.LevelOK, "key", "", "accepted on %s", strings.Join(slices.Sorted(maps.Keys(m.AcceptedKeys)), ", "))
+		c.addFinding(api.LevelOK, "key", "", "accepted on %s", strings.Join(slices.Sorted(maps.Keys(m.AcceptedKeys)), ", "))
 		return true
 	case len(m.KeyErrs) > 0:
-		c.add(api.LevelFail, "key", "see the findings for the masters",
-			"failed to get the key status from any master: %s", joinErrors(m.KeyErrs))
-	case c.mastersWhere(isPending) != "":
-		c.add(api.LevelFail, "key", "accept it: "+c.saltKeyCommand("-a"),
-			"no master has accepted a key of minion %s; a key is pending on %s", m.ID, c.mastersWhere(isPending))
-	case c.mastersWhere(isRejected) != "":
-		c.add(api.LevelFail, "key", "if that was a mistake: "+c.saltKeyCommand("-a")+" --include-rejected",
-			"no master has accepted a key of minion %s; one was rejected on %s", m.ID, c.mastersWhere(isRejected))
+		c.addFinding(api.LevelFail, "key", "see the findings for the masters",
+			"failed to get the key status from any master: %s", errorsAsOneLine(m.KeyErrs))
+	case c.mastersWithKeyStatus(isPending) != "":
+		c.addFinding(api.LevelFail, "key", "accept it: "+c.saltKeyCommand("-a"),
+			"no master has accepted a key of minion %s; a key is pending on %s", m.ID, c.mastersWithKeyStatus(isPending))
+	case c.mastersWithKeyStatus(isRejected) != "":
+		c.addFinding(api.LevelFail, "key", "if that was a mistake: "+c.saltKeyCommand("-a")+" --include-rejected",
+			"no master has accepted a key of minion %s; one was rejected on %s", m.ID, c.mastersWithKeyStatus(isRejected))
 	default:
-		c.add(api.LevelFail, "key",
+		c.addFinding(api.LevelFail, "key",
 			"is the id right? salt-key -L lists pending keys; accept it on the master: "+c.saltKeyCommand("-a"),
 			"no master has accepted a key of minion %s", m.ID)
 	}
@@ -109,12 +109,12 @@ func (c *machineChecker) checkKeyAccepted() bool {
 // checkPing adds the ping check, with the likely cause if the ping failed. It reports whether the machine responded.
 func (c *machineChecker) checkPing() bool {
 	if c.machine.PingErr != nil {
-		c.add(api.LevelFail, "ping", "see the findings for the masters", "it could not be pinged: %s",
+		c.addFinding(api.LevelFail, "ping", "see the findings for the masters", "it could not be pinged: %s",
 			health.OneLine(c.machine.PingErr))
 		return false
 	}
-	if masters := c.mastersWhere(isDenied); !c.machine.Up && masters != "" {
-		c.add(api.LevelFail, "key",
+	if masters := c.mastersWithKeyStatus(isDenied); !c.machine.Up && masters != "" {
+		c.addFinding(api.LevelFail, "key",
 			"if the host was reinstalled: "+c.saltKeyCommand("-d")+", restart salt-minion there, "+
 				c.saltKeyCommand("-a")+"; otherwise check that salt-minion is running there",
 			"minion %s does not answer, and a new key of that id is denied on %s, where another one is accepted",
@@ -122,25 +122,25 @@ func (c *machineChecker) checkPing() bool {
 		return false
 	}
 	if !c.machine.Up && len(c.machine.SameKey) > 0 {
-		c.add(api.LevelFail, "ping", "if it was renamed, delete its old key: "+c.saltKeyCommand("-d"),
+		c.addFinding(api.LevelFail, "ping", "if it was renamed, delete its old key: "+c.saltKeyCommand("-d"),
 			"minion %s does not answer, and %s has the same key: both names are one machine",
-			c.machine.ID, formatList(c.machine.SameKey))
+			c.machine.ID, formatTruncatedList(c.machine.SameKey))
 		return false
 	}
 	if !c.machine.Up && c.machine.SilentMaster != nil {
 		reason, hint := explainSilentMaster(c.machine.SilentMaster)
-		c.add(api.LevelFail, "ping", hint, "minion %s does not answer test.ping within %s: %s",
+		c.addFinding(api.LevelFail, "ping", hint, "minion %s does not answer test.ping within %s: %s",
 			c.machine.ID, pingTimeout, reason)
 		return false
 	}
 	if !c.machine.Up {
-		c.add(api.LevelFail, "ping", "is salt-minion running there? systemctl status salt-minion",
+		c.addFinding(api.LevelFail, "ping", "is salt-minion running there? systemctl status salt-minion",
 			"minion %s does not answer test.ping within %s", c.machine.ID, pingTimeout)
 		return false
 	}
-	c.add(api.LevelOK, "ping", "", "answers")
-	if masters := c.mastersWhere(lacksCachedData); masters != "" && !c.hasCachedData() {
-		c.add(api.LevelWarn, "data", c.saltCommand("saltutil.refresh_pillar"),
+	c.addFinding(api.LevelOK, "ping", "", "answers")
+	if masters := c.mastersWithKeyStatus(lacksCachedData); masters != "" && !c.hasCachedData() {
+		c.addFinding(api.LevelWarn, "data", c.saltCommand("saltutil.refresh_pillar"),
 			"its grains and pillar are not cached on %s, so it receives every job that targets by them", masters)
 	}
 	return true
@@ -154,19 +154,19 @@ var (
 	lacksCachedData = func(s saltclient.KeyStatus) bool { return s.Blank }
 )
 
-// hasCachedData reports whether any master that accepted the machine's key has its grains and pillar cached, as far as
-// is known. One master is enough, because a machine may be connected to only one of several.
+// hasCachedData reports whether the machine's grains and pillar are cached, as far as is known, on any master that
+// accepted its key. One master is enough, because a machine may be connected to only one of several.
 func (c *machineChecker) hasCachedData() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Keys(c.machine.AcceptedKeys)),
 		func(master string) bool { return !c.machine.KeyStatus[master].Blank })
 }
 
-// mastersWhere returns a comma-separated list of the masters on which the machine's key status satisfies match. It
-// returns "" if there are none.
-func (c *machineChecker) mastersWhere(match func(saltclient.KeyStatus) bool) string {
+// mastersWithKeyStatus returns a comma-separated list of the masters on which the machine's key status satisfies the
+// predicate. It returns "" if there are none.
+func (c *machineChecker) mastersWithKeyStatus(predicate func(saltclient.KeyStatus) bool) string {
 	var masters []string
 	for master, s := range c.machine.KeyStatus {
-		if match(s) {
+		if predicate(s) {
 			masters = append(masters, master)
 		}
 	}
@@ -179,26 +179,26 @@ func (c *machineChecker) mastersWhere(match func(saltclient.KeyStatus) bool) str
 func (c *machineChecker) checkWrapperRan() bool {
 	m := c.machine
 	switch {
-	case m.CheckupErr != nil:
-		c.add(api.LevelFail, "wrapper", "see the findings for the masters",
-			"it could not be asked about its wrapper: %s", health.OneLine(m.CheckupErr))
+	case m.SelfCheckErr != nil:
+		c.addFinding(api.LevelFail, "wrapper", "see the findings for the masters",
+			"it could not be asked about its wrapper: %s", health.OneLine(m.SelfCheckErr))
 	case m.Reply == nil:
-		c.add(api.LevelFail, "wrapper", "a busy minion answers late: try again, or see /var/log/salt/minion there",
-			"minion %s answered ping but returned nothing within %s", m.ID, checkupTimeout)
+		c.addFinding(api.LevelFail, "wrapper", "a busy minion answers late: try again, or see /var/log/salt/minion there",
+			"minion %s answered ping but returned nothing within %s", m.ID, selfCheckTimeout)
 	case m.Reply.Refused != "":
-		c.add(api.LevelFail, "wrapper", "the minion must have the execution module cmd, and /bin/sh",
-			"minion %s can't run cmd.run_all: %s", m.ID, excerpt(m.Reply.Refused))
+		c.addFinding(api.LevelFail, "wrapper", "the minion must have the execution module cmd, and /bin/sh",
+			"minion %s can't run cmd.run_all: %s", m.ID, oneLineExcerpt(m.Reply.Refused))
 	case m.Reply.Code == saltclient.ExitMissing:
-		c.add(api.LevelFail, "wrapper", "install with: "+c.installHint(),
+		c.addFinding(api.LevelFail, "wrapper", "install with: "+c.installHint(),
 			"minion %s answered ping but sp_wrapper is missing (exit 127)", m.ID)
 	case m.Reply.Code == saltclient.ExitUnusable && strings.Contains(m.Reply.Stderr, saltclient.MsgIsDirectory):
-		c.add(api.LevelFail, "wrapper", "remove it there, then: "+c.installHint(), "%s on %s is a directory",
+		c.addFinding(api.LevelFail, "wrapper", "remove it there, then: "+c.installHint(), "%s on %s is a directory",
 			c.wrapperPath, m.ID)
 	case m.Reply.Code == saltclient.ExitUnusable && strings.Contains(m.Reply.Stderr, saltclient.MsgNotExecutable):
-		c.add(api.LevelFail, "wrapper", c.installHint(), "%s on %s has no mode that lets it be executed",
+		c.addFinding(api.LevelFail, "wrapper", c.installHint(), "%s on %s has no mode that lets it be executed",
 			c.wrapperPath, m.ID)
 	case m.Reply.Code == saltclient.ExitUnusable:
-		c.add(api.LevelFail, "wrapper",
+		c.addFinding(api.LevelFail, "wrapper",
 			"it is for another architecture, or its file system is mounted noexec: "+c.installHint(),
 			"%s on %s can't be executed (exit 126)", c.wrapperPath, m.ID)
 	default:
@@ -207,8 +207,8 @@ func (c *machineChecker) checkWrapperRan() bool {
 	return false
 }
 
-// excerpt returns the beginning of text as a single line.
-func excerpt(text string) string {
+// oneLineExcerpt returns the beginning of the text as a single line.
+func oneLineExcerpt(text string) string {
 	text = strings.Join(strings.Fields(text), " ")
 	if len(text) > maxExcerptBytes {
 		text = strings.ToValidUTF8(text[:maxExcerptBytes], "") + "…"
@@ -216,48 +216,49 @@ func excerpt(text string) string {
 	return text
 }
 
-// checkVersion decodes the wrapper's self-check into checkup and checks the wrapper's version. It reports whether the
-// self-check could be decoded.
-func (c *machineChecker) checkVersion(checkup *wire.CheckReport) bool {
-	if err := json.Unmarshal([]byte(c.machine.Reply.Stdout), checkup); err != nil || checkup.Version == "" {
-		c.add(api.LevelFail, "wrapper", "it is older than this node: "+c.installHint(),
+// checkWrapperVersion decodes the wrapper's self-check into *report and checks the wrapper's version. It returns false
+// if the self-check can't be decoded.
+func (c *machineChecker) checkWrapperVersion(report *wire.CheckReport) bool {
+	if err := json.Unmarshal([]byte(c.machine.Reply.Stdout), report); err != nil || report.Version == "" {
+		c.addFinding(api.LevelFail, "wrapper", "it is older than this node: "+c.installHint(),
 			"%s on %s can't check itself (exit %d): %s", c.wrapperPath, c.machine.ID, c.machine.Reply.Code,
-			excerpt(c.machine.Reply.Stdout+" "+c.machine.Reply.Stderr))
+			oneLineExcerpt(c.machine.Reply.Stdout+" "+c.machine.Reply.Stderr))
 		return false
 	}
 	nodeVersion := buildinfo.Version()
 	switch {
-	case checkup.Protocol != wire.Version:
-		c.add(api.LevelFail, "wrapper", "upgrade both to the same release: "+c.installHint(),
-			"sp_wrapper %s speaks protocol version %d, the nodes %d", checkup.Version, checkup.Protocol, wire.Version)
-	case strings.TrimPrefix(checkup.Version, "v") != nodeVersion:
-		c.add(api.LevelWarn, "wrapper", "finish the upgrade: "+c.installHint(), "sp_wrapper is %s, the node %s",
-			checkup.Version, nodeVersion)
+	case report.Protocol != wire.Version:
+		c.addFinding(api.LevelFail, "wrapper", "upgrade both to the same release: "+c.installHint(),
+			"sp_wrapper %s speaks protocol version %d, the nodes %d", report.Version, report.Protocol, wire.Version)
+	case strings.TrimPrefix(report.Version, "v") != nodeVersion:
+		c.addFinding(api.LevelWarn, "wrapper", "finish the upgrade: "+c.installHint(), "sp_wrapper is %s, the node %s",
+			report.Version, nodeVersion)
 	default:
-		c.add(api.LevelOK, "wrapper", "", "sp_wrapper %s at %s",
-			checkup.Version, cmp.Or(checkup.Program, c.wrapperPath))
+		c.addFinding(api.LevelOK, "wrapper", "", "sp_wrapper %s at %s",
+			report.Version, cmp.Or(report.Program, c.wrapperPath))
 	}
 	return true
 }
 
-// checkWrapper turns the wrapper's self-check into checks of its version, key, directories, gateways and clock.
-func (c *machineChecker) checkWrapper() {
-	var checkup wire.CheckReport
-	if !c.checkVersion(&checkup) {
+// checkWrapperReport turns the wrapper's self-check into findings about its version, key, directories, gateways and
+// clock.
+func (c *machineChecker) checkWrapperReport() {
+	var report wire.CheckReport
+	if !c.checkWrapperVersion(&report) {
 		return
 	}
-	c.checkIdentityKey(checkup.Key)
-	if state := checkup.State; state != nil && state.Error != "" {
-		c.add(api.LevelFail, "state",
+	c.checkIdentityKey(report.Key)
+	if state := report.State; state != nil && state.Error != "" {
+		c.addFinding(api.LevelFail, "state",
 			"make it writable for the minion's user, or set sp_wrapper_state in the minion's configuration",
 			"the wrapper can't write its state to %s: %s", state.Path, state.Error)
 	}
-	if logs := checkup.Logs; logs != nil && logs.Error != "" {
-		c.add(api.LevelWarn, "logs", "make it writable for the minion's user, or set wrapper_logdir",
+	if logs := report.Logs; logs != nil && logs.Error != "" {
+		c.addFinding(api.LevelWarn, "logs", "make it writable for the minion's user, or set wrapper_logdir",
 			"jobs run, but their logs can't be written in %s: %s", logs.Path, logs.Error)
 	}
-	c.checkGateways(checkup.Gateways)
-	c.checkClock(time.UnixMilli(checkup.Millis))
+	c.checkGateways(report.Gateways)
+	c.checkClock(time.UnixMilli(report.Millis))
 }
 
 // checkIdentityKey checks that the wrapper can read the machine's key, and that it is the key the masters accepted.
@@ -266,7 +267,7 @@ func (c *machineChecker) checkIdentityKey(key *wire.KeyCheck) {
 		return
 	}
 	if key.Error != "" {
-		c.add(api.LevelFail, "identity",
+		c.addFinding(api.LevelFail, "identity",
 			"run the minion as the user who owns its key, or set wrapper_identity: token "+
 				"(spctl help security explains the risk)",
 			"the wrapper can't prove which machine it is: %s", key.Error)
@@ -279,14 +280,14 @@ func (c *machineChecker) checkIdentityKey(key *wire.KeyCheck) {
 		}
 	}
 	if len(mismatched) == 0 {
-		c.add(api.LevelOK, "identity", "", "its key is the accepted one")
+		c.addFinding(api.LevelOK, "identity", "", "its key is the accepted one")
 		return
 	}
 	level := api.LevelWarn
 	if len(mismatched) == len(c.machine.AcceptedKeys) {
 		level = api.LevelFail
 	}
-	c.add(level, "identity",
+	c.addFinding(level, "identity",
 		"another host has this id, or the key was regenerated: delete it on the master (salt-key -d), "+
 			"restart the minion, accept the new key",
 		"the key in %s (SHA-256 %s…) is not the one that %s accepted",
@@ -330,17 +331,17 @@ func (c *machineChecker) checkGateways(dialed []wire.DialCheck) {
 	}
 	for i := range dialed {
 		if d := &dialed[i]; d.Result != wire.DialOK {
-			c.add(level, "gateway", dialHints[d.Result], "%s does not reach %s: %s after %d ms (%s)",
-				c.machine.ID, d.URL, d.Result, d.Millis, excerpt(d.Detail))
+			c.addFinding(level, "gateway", dialHints[d.Result], "%s does not reach %s: %s after %d ms (%s)",
+				c.machine.ID, d.URL, d.Result, d.Millis, oneLineExcerpt(d.Detail))
 		}
 	}
 	if reached == len(dialed) {
-		c.add(api.LevelOK, "gateway", "", "reaches all gateways (%d)", reached)
+		c.addFinding(api.LevelOK, "gateway", "", "reaches all gateways (%d)", reached)
 	}
 }
 
 // checkClock compares the machine's clock with this node's. The machine read its clock at some point between the
-// request and the reply, so only the distance from that interval counts as skew.
+// request and the reply, so a time within that interval counts as correct. The skew is the distance from the interval.
 func (c *machineChecker) checkClock(machineTime time.Time) {
 	skew := time.Duration(0)
 	if behind := machineTime.Sub(c.requestedAt); behind < 0 {
@@ -349,11 +350,11 @@ func (c *machineChecker) checkClock(machineTime time.Time) {
 		skew = ahead
 	}
 	if skew.Abs() > maxMachineClockSkew {
-		c.add(api.LevelWarn, "clock", "check NTP there; starts and outcomes do not depend on it",
+		c.addFinding(api.LevelWarn, "clock", "check NTP there; starts and outcomes do not depend on it",
 			"the clock of %s is %s off the node's", c.machine.ID, skew.Round(time.Second))
 		return
 	}
-	c.add(api.LevelOK, "clock", "", "agrees with the node's")
+	c.addFinding(api.LevelOK, "clock", "", "agrees with the node's")
 }
 
 // machineInfo is the information that was collected about one machine.
@@ -370,9 +371,9 @@ type machineInfo struct {
 	SilentMaster *saltclient.MasterState
 	HasStandby   bool  // a standby wrapper is running on the machine
 	PingErr      error // set if the ping could not be sent
-	CheckupErr   error // set if the wrapper's self-check could not be requested
+	SelfCheckErr error // set if the wrapper's self-check could not be requested
 	Reply        *saltclient.Reply
 }
 
-// joinErrors formats several errors as one line.
-func joinErrors(errs []error) string { return health.OneLine(errors.Join(errs...)) }
+// errorsAsOneLine formats several errors as one line.
+func errorsAsOneLine(errs []error) string { return health.OneLine(errors.Join(errs...)) }

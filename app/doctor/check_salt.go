@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// maxUnfilteredMinions is how many minions a master may have without zmq_filtering before it gets a warning.
-	// Without filtering, every minion receives every publish.
+	// maxUnfilteredMinions is the number of minions above which a master gets a warning if zmq_filtering is off.
+	// Without that setting, every minion receives everything that the master publishes.
 	maxUnfilteredMinions = 500
 )
 
@@ -112,8 +112,8 @@ func (f *findings) checkMasterHealth(name string, h *saltclient.Health) {
 	}
 }
 
-// addLocalLauncher adds a passing check stating that Salt is not used.
-func (f *findings) addLocalLauncher() {
+// addLocalLauncherFinding adds a passing check that says that Salt is not used.
+func (f *findings) addLocalLauncherFinding() {
 	f.Add(api.LevelOK, "launcher", "", "", "this host simulates the machines (launcher: local), Salt is not used")
 }
 
@@ -177,7 +177,7 @@ func (f *findings) checkGatewayURLs(
 		}
 	}
 	if len(f.Findings) == countBefore {
-		f.Add(api.LevelOK, "gateway", "", "", "wrappers are sent to %s", formatList(urls))
+		f.Add(api.LevelOK, "gateway", "", "", "wrappers are sent to %s", formatTruncatedList(urls))
 	}
 }
 
@@ -187,8 +187,8 @@ func isLoopbackOrUnspecified(text string) bool {
 	return err == nil && (addr.IsLoopback() || addr.IsUnspecified())
 }
 
-// formatList joins the first few names with commas, and adds how many were omitted.
-func formatList(names []string) string {
+// formatTruncatedList joins the first few names with commas, and adds how many were omitted.
+func formatTruncatedList(names []string) string {
 	const maxShown = 5
 	if len(names) <= maxShown {
 		return strings.Join(names, ", ")

@@ -59,13 +59,13 @@ func (d *Doctor) Diagnose(ctx context.Context, machines []string) (api.Health, e
 	return append(f.Findings, machineChecks...).Health(), nil
 }
 
-// runChecks checks the given machines. If clusterWide is set, it runs the cluster-wide checks concurrently and returns
-// their results in f.
+// runChecks checks the given machines. If includeCluster is true, it also runs the cluster-wide checks, concurrently,
+// and returns their results in f.
 func (d *Doctor) runChecks(
-	ctx context.Context, clusterWide bool, machines []string,
+	ctx context.Context, includeCluster bool, machines []string,
 ) (f findings, machineChecks []api.Check, err error) {
 	var wg sync.WaitGroup
-	if clusterWide {
+	if includeCluster {
 		wg.Go(func() { d.runClusterChecks(ctx, &f) })
 	}
 	if len(machines) > 0 {
@@ -91,7 +91,7 @@ func (d *Doctor) runClusterChecks(ctx context.Context, f *findings) {
 		f.checkMasters(states)
 		f.checkIdentityMode(settings.WrapperIdentity)
 	} else {
-		f.addLocalLauncher()
+		f.addLocalLauncherFinding()
 	}
 	paths, urls := d.wrappersInUse()
 	if !usesSalt {

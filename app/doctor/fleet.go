@@ -11,26 +11,26 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// maxFleetBatch is the maximum number of machines that one request checks. It is limited because all their wrappers
-// dial all nodes at the same time.
-const maxFleetBatch = 500
+// maxMachinesPerDiagnosis is how many machines one DiagnoseFleet request checks. The limit is needed because the
+// wrappers on all those machines dial all nodes at the same time.
+const maxMachinesPerDiagnosis = 500
 
-// DiagnoseFleet checks the next batch of machines whose names sort after the given name, and returns only the warnings
-// and failures. For the first batch, when after is empty, it also runs the cluster-wide checks.
-func (d *Doctor) DiagnoseFleet(ctx context.Context, after string) (api.Diagnosis, error) {
+// DiagnoseFleet checks the next batch of machines, in name order, starting after afterName. It returns only the
+// warnings and failures. An empty afterName selects the first batch and also runs the cluster-wide checks.
+func (d *Doctor) DiagnoseFleet(ctx context.Context, afterName string) (api.Diagnosis, error) {
 	ctx, cancel := context.WithTimeout(ctx, diagnoseTimeout)
 	defer cancel()
 	fleet, listErr := d.listMachines(ctx)
-	if listErr != nil && after != "" {
+	if listErr != nil && afterName != "" {
 		return api.Diagnosis{}, saltpeter.Errorf(saltpeter.CodeUnavailable, "can't list the machines: %s",
 			health.OneLine(listErr)).WithHint("see: spctl doctor")
 	}
-	start, found := slices.BinarySearch(fleet, after)
+	start, found := slices.BinarySearch(fleet, afterName)
 	if found {
 		start++
 	}
-	batch := fleet[start:min(start+maxFleetBatch, len(fleet))]
-	f, machineChecks, checkErr := d.runChecks(ctx, after == "", batch)
+	batch := fleet[start:min(start+maxMachinesPerDiagnosis, len(fleet))]
+	f, machineChecks, checkErr := d.runChecks(ctx, afterName == "", batch)
 	if checkErr != nil {
 		return api.Diagnosis{}, checkErr
 	}

@@ -48,9 +48,9 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 	}
 	wrapperPaths, _ := d.wrappersInUse()
 	var replies map[string]saltclient.Reply
-	var checkupErr error
+	var selfCheckErr error
 	if len(up) > 0 {
-		path, replies, checkupErr = d.requestCheckups(ctx, settings, up)
+		path, replies, selfCheckErr = d.requestSelfChecks(ctx, settings, up)
 	}
 	for _, id := range machines {
 		m := &machineInfo{
@@ -61,7 +61,7 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 			HasStandby:   d.Waits(id, wrapperPaths[0]),
 			Up:           slices.Contains(up, id),
 			PingErr:      pingErr,
-			CheckupErr:   checkupErr,
+			SelfCheckErr: selfCheckErr,
 		}
 		if reply, ok := replies[id]; ok {
 			m.Reply = &reply
@@ -74,8 +74,8 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 	return f.Findings, nil
 }
 
-// findSilentMaster returns a master that accepted the machine's key but gets no response from any minion. It returns
-// nil if minions do respond through another master that accepted the key.
+// findSilentMaster returns a master that accepted a machine's key but gets no response from any minion. It returns nil
+// if any of the masters that accepted the key does get responses.
 func findSilentMaster(keys map[string][]byte, masters []saltclient.MasterState) (silent *saltclient.MasterState) {
 	for i := range masters {
 		if s := &masters[i]; len(keys[s.Name]) > 0 && s.Err == nil {
@@ -98,9 +98,9 @@ func (d *Doctor) pingMachines(ctx context.Context, machines []string) ([]string,
 	return d.Salt.Client.Ping(ctx, machines)
 }
 
-// requestCheckups runs the wrapper's self-check on the machines. It returns the wrapper path that it used and the
+// requestSelfChecks runs the wrapper's self-check on the machines. It returns the wrapper path that it used and the
 // replies by machine.
-func (d *Doctor) requestCheckups(
+func (d *Doctor) requestSelfChecks(
 	ctx context.Context, settings *saltpeter.Settings, machines []string,
 ) (string, map[string]saltclient.Reply, error) {
 	paths, urls := d.wrappersInUse()
@@ -109,18 +109,18 @@ func (d *Doctor) requestCheckups(
 	if err != nil {
 		return path, nil, err
 	}
-	checkup := saltclient.WrapperCheck{
+	selfCheck := saltclient.WrapperCheck{
 		Wrapper: path, Cluster: d.ClusterID, Identity: settings.WrapperIdentity, Pin: pin, URLs: urls,
 	}
 	if dir := d.mostUsedLogDir(); dir != "" {
-		checkup.Env = map[string]any{wire.LogDirEnv: dir}
+		selfCheck.Env = map[string]any{wire.LogDirEnv: dir}
 	}
-	publication, err := checkup.Publication()
+	publication, err := selfCheck.Publication()
 	if err != nil {
 		return path, nil, err
 	}
 	publication.ID = d.Salt.NewQueryID(machines)
-	ctx, cancel := context.WithTimeout(ctx, checkupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, selfCheckTimeout)
 	defer cancel()
 	replies, err := d.Salt.Client.QueryMinions(ctx, publication, machines)
 	if err != nil && ctx.Err() == nil {

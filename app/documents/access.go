@@ -24,7 +24,7 @@ func newSearchServer(target searchConfig) (search.Server, error) {
 		return search.Server{}, err
 	}
 	return search.Server{Addresses: strings.Split(target.addresses, ","), Index: target.index, Client: client,
-		Authorize: func(r *http.Request) error { return authorize(r, &target.access, "ApiKey") }}, nil
+		Authorize: func(r *http.Request) error { return addCredentials(r, &target.access, "ApiKey") }}, nil
 }
 
 // newHTTPClient returns a client that uses the TLS settings in access and the proxy from the node's environment. It
@@ -61,9 +61,9 @@ func checkProxyResponse(_ context.Context, proxyURL *url.URL, _ *http.Request, r
 	return nil
 }
 
-// authorize adds credentials to r: either an API key with the given scheme, or a user name and password. Credentials in
-// the URL itself are handled by net/http.
-func authorize(r *http.Request, access *saltpeter.SearchAccess, scheme string) error {
+// addCredentials authenticates an HTTP request, either with an API key under the given authorization scheme or with a
+// user name and password. Credentials in the URL itself are left to net/http.
+func addCredentials(r *http.Request, access *saltpeter.SearchAccess, scheme string) error {
 	switch {
 	case access.APIKeyFile != "" || access.APIKeyEnv != "":
 		secretName := map[string]string{"ApiKey": "api_key", "Bearer": "token"}[scheme]

@@ -75,7 +75,7 @@ func (w *Writers) sendTestMessage(ctx context.Context, name string) error {
 		if err != nil {
 			return err
 		}
-		return sender.Send(ctx, w.newComposer().TestMessage(w.Node, name))
+		return sender.Send(ctx, w.newMessageComposer().TestMessage(w.Node, name))
 	}
 	return fmt.Errorf("there is no channel %s", name)
 }

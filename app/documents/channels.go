@@ -18,11 +18,11 @@ import (
 // channelConfig is a saltpeter.Channel encoded as JSON, which makes it comparable.
 type channelConfig string
 
-// channelForReader returns the configuration of the channel that the named reader delivers to, or nil if there is no
-// such channel.
-func channelForReader(settings *saltpeter.Settings, reader string) destinationConfig {
+// channelConfigForReader returns the configuration of the notification channel that the named feed reader delivers
+// events to. It returns nil if there is no such channel.
+func channelConfigForReader(settings *saltpeter.Settings, readerName string) destinationConfig {
 	for i := range settings.Channels {
-		if c := &settings.Channels[i]; saltpeter.ReaderOfChannel(c.Name) == reader {
+		if c := &settings.Channels[i]; saltpeter.ReaderOfChannel(c.Name) == readerName {
 			if text, err := json.Marshal(c); err == nil {
 				return channelConfig(text)
 			}
@@ -42,10 +42,10 @@ func (c channelConfig) open(w *Writers) (sinks.Destination, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := &notify.Channel{Name: channel.Name, Sender: sender, Composer: w.newComposer()}
+	out := &notify.Channel{Name: channel.Name, Sender: sender, Composer: w.newMessageComposer()}
 	if channel.Kind == saltpeter.ChannelAlertmanager {
-		out.Active = func() []sinks.Record { return w.activeAlerts(channel.Name) }
-		out.Ended = func() []sinks.Record { return w.endedAlerts(channel.Name) }
+		out.Active = func() []sinks.Record { return w.activeAlertEvents(channel.Name) }
+		out.Ended = func() []sinks.Record { return w.endedAlertEvents(channel.Name) }
 	}
 	return out, nil
 }
@@ -56,7 +56,7 @@ func (w *Writers) newSender(c *saltpeter.Channel) (notify.Sender, error) {
 	if err != nil {
 		return nil, err
 	}
-	bearer := func(r *http.Request) error { return authorize(r, &c.Access, "Bearer") }
+	bearer := func(r *http.Request) error { return addCredentials(r, &c.Access, "Bearer") }
 	switch c.Kind {
 	case saltpeter.ChannelEmail:
 		out := &notify.Email{
@@ -85,9 +85,9 @@ func (w *Writers) newSender(c *saltpeter.Channel) (notify.Sender, error) {
 	}}, nil
 }
 
-// activeAlerts returns an event for each alert that was sent to the channel and has not ended. A failure that a user
-// has marked as known counts as ended.
-func (w *Writers) activeAlerts(channel string) (records []sinks.Record) {
+// activeAlertEvents returns an event for each alert that was sent to the notification channel and has not ended. An
+// alert counts as ended once a user has marked its job's failure as known.
+func (w *Writers) activeAlertEvents(channel string) (records []sinks.Record) {
 	view := w.State.View()
 	view.Alerts(func(alert saltpeter.JobAlert) bool {
 		if status, _ := view.Job(alert.Job); status.Known != nil || !slices.Contains(alert.Channels, channel) {
@@ -121,8 +121,8 @@ func (w *Writers) activeAlerts(channel string) (records []sinks.Record) {
 	return records
 }
 
-// endedAlerts returns the most recent events that notified the channel of the end of an alert.
-func (w *Writers) endedAlerts(channel string) (records []sinks.Record) {
+// endedAlertEvents returns the recent "alert ended" events that were sent to the notification channel.
+func (w *Writers) endedAlertEvents(channel string) (records []sinks.Record) {
 	for _, e := range w.State.View().Told() {
 		if e.Type == saltpeter.EventAlertEnded && slices.Contains(e.Channels, channel) {
 			records = append(records, sinks.Record{Event: e})
@@ -186,27 +186,28 @@ func (heartbeatConfig) open(w *Writers) (sinks.Destination, error) {
 	}, err
 }
 
-func (w *Writers) newComposer() *notify.Composer {
+func (w *Writers) newMessageComposer() *notify.Composer {
 	return &notify.Composer{
 		Cluster: w.Cluster,
 		Name:    func() string { return w.State.View().Settings().ClusterName },
 		Page:    w.Page,
-		Runs:    runDetails{w.State},
+		Runs:    notificationRunHistory{w.State},
 		Outputs: w.Outputs,
 	}
 }
 
-// runDetails implements notify.RunHistory. It looks up a run's failed targets and retry count in the replicated state.
-type runDetails struct{ state *fsm.Store }
+// notificationRunHistory implements notify.RunHistory. It looks up a run's failed targets and retry count in the
+// replicated state.
+type notificationRunHistory struct{ state *fsm.Store }
 
-func (d runDetails) Retries(run uint64) int {
+func (d notificationRunHistory) Retries(run uint64) int {
 	if r, ok := d.state.View().Run(run); ok && r.Attempt != nil {
 		return r.Attempt.Number
 	}
 	return 0
 }
 
-func (d runDetails) Wrong(run uint64, limit int) (targets []saltpeter.Target) {
+func (d notificationRunHistory) Wrong(run uint64, limit int) (targets []saltpeter.Target) {
 	d.state.View().TargetsOf(run, 0, func(t saltpeter.Target) bool {
 		if index.IsFailure(t.State) {
 			targets = append(targets, t)

@@ -10,16 +10,17 @@ import (
 	"github.com/syscollective/saltpeter/sinks/search"
 )
 
-// destinationConfig is the configuration of one destination. Implementations must be comparable, because a reader keeps
-// running for as long as its configuration equals the one in the active settings.
+// destinationConfig is the configuration of one destination for events, such as a search server or a notification
+// channel. Implementations must be comparable with ==, which is how a change of the settings is detected.
 type destinationConfig interface {
 	open(w *Writers) (sinks.Destination, error)
 	// minInterval returns the minimum time between two deliveries.
 	minInterval() time.Duration
 }
 
-// builtinDestinations maps the name of each built-in reader to a function that returns its configuration, or nil if it
-// is not configured. Package fsm creates and deletes the readers' cursors based on the same settings.
+// builtinDestinations maps the name of each built-in feed reader to a function that finds the reader's destination in
+// the settings. The function returns nil if the destination is not configured. Package fsm creates and deletes the
+// readers' cursors based on the same settings.
 var builtinDestinations = map[string]func(s *saltpeter.Settings) destinationConfig{
 	saltpeter.ReaderElasticsearch: func(s *saltpeter.Settings) destinationConfig {
 		return newSearchConfig(s.Elasticsearch, s.ElasticsearchIndex, s.ElasticsearchAccess)
@@ -30,8 +31,8 @@ var builtinDestinations = map[string]func(s *saltpeter.Settings) destinationConf
 	saltpeter.ReaderHeartbeat: func(*saltpeter.Settings) destinationConfig { return heartbeatConfig{} },
 }
 
-// destination returns the configuration of the named reader, or nil if it is not configured.
-func (w *Writers) destination(name string) destinationConfig {
+// destinationOfReader returns the configured destination of the named feed reader, or nil if it has none.
+func (w *Writers) destinationOfReader(name string) destinationConfig {
 	settings := w.State.View().Settings()
 	if name == saltpeter.ReaderHeartbeat &&
 		!slices.ContainsFunc(w.State.View().Readers(), func(r saltpeter.FeedReader) bool { return r.Name == name }) {
@@ -40,10 +41,11 @@ func (w *Writers) destination(name string) destinationConfig {
 	if configOf := builtinDestinations[name]; configOf != nil {
 		return configOf(settings)
 	}
-	return channelForReader(settings, name)
+	return channelConfigForReader(settings, name)
 }
 
-// readerNames returns the names of all built-in readers, configured or not, and of the channels' readers.
+// readerNames returns the names of the feed readers: all built-in ones, configured or not, and one for each
+// notification channel.
 func (w *Writers) readerNames() []string {
 	names := slices.Collect(maps.Keys(builtinDestinations))
 	for i := range w.State.View().Settings().Channels {
@@ -71,7 +73,7 @@ func (c searchConfig) open(w *Writers) (sinks.Destination, error) {
 		return nil, err
 	}
 	return &search.Writer{
-		Cluster: w.Cluster, Server: server, Outputs: w.Outputs, History: runHistory{w.State}, Feed: w.Feed, Log: w.Log,
+		Cluster: w.Cluster, Server: server, Outputs: w.Outputs, History: searchRunHistory{w.State}, Feed: w.Feed, Log: w.Log,
 	}, nil
 }
 

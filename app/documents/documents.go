@@ -33,8 +33,8 @@ type Writers struct {
 	State   *fsm.Store
 	Feed    sinks.RecordFeed
 	Outputs sinks.Outputs
-	// Page returns the web UI URL of a run. If run is empty it returns the job's URL, and if job is also empty, the
-	// home page. It returns "" if users can't reach the web UI.
+	// Page returns the URL of a page in the web UI: the run's page if a run is given, else the job's page if a job is
+	// given, else the home page. It returns "" if users can't reach the web UI.
 	Page func(job, run string) string
 	Log  *slog.Logger
 }
@@ -45,7 +45,7 @@ func (w *Writers) Lead(ctx context.Context, term commit.TermProposer) error {
 	var running sync.Map // set of the names of the running readers
 	for {
 		for _, name := range w.readerNames() {
-			dest := w.destination(name)
+			dest := w.destinationOfReader(name)
 			if dest == nil {
 				continue
 			}
@@ -71,7 +71,7 @@ func (w *Writers) runReader(ctx context.Context, term commit.TermProposer, name 
 	sink, err := dest.open(w)
 	if err != nil {
 		w.Log.Error("event delivery can't start", "reader", name, "err", err)
-		w.waitForChange(ctx, name, dest)
+		w.waitForDestinationChange(ctx, name, dest)
 		return
 	}
 	reader := &sinks.Reader{
@@ -79,20 +79,21 @@ func (w *Writers) runReader(ctx context.Context, term commit.TermProposer, name 
 	}
 	var g errgroup.Group
 	g.Go(func() error { return reader.Run(ctx) })
-	w.waitForChange(ctx, name, dest)
+	w.waitForDestinationChange(ctx, name, dest)
 	cancel()
 	if err := g.Wait(); err != nil {
 		w.Log.Error("event delivery can't start", "reader", name, "err", err)
 	}
 }
 
-// waitForChange blocks until the named reader's destination differs from dest, or until ctx ends.
-func (w *Writers) waitForChange(ctx context.Context, name string, dest destinationConfig) {
-	for w.destination(name) == dest && sleep.For(ctx, settingsPollInterval) { //nolint:revive // the loop only waits
+// waitForDestinationChange blocks until the named feed reader's configured destination differs from dest, or until ctx
+// ends.
+func (w *Writers) waitForDestinationChange(ctx context.Context, name string, dest destinationConfig) {
+	for w.destinationOfReader(name) == dest && sleep.For(ctx, settingsPollInterval) { //nolint:revive // the loop only waits
 	}
 }
 
-// cursorStore implements sinks.CursorStore. It keeps the readers' cursors in the replicated state.
+// cursorStore implements sinks.CursorStore. It keeps each reader's position in the event feed in the replicated state.
 type cursorStore struct {
 	state *fsm.Store
 	term  commit.TermProposer
@@ -117,10 +118,10 @@ func (c cursorStore) Move(ctx context.Context, r saltpeter.FeedReader) error {
 	return err
 }
 
-// runHistory implements search.History for the runs that are still in the replicated state.
-type runHistory struct{ state *fsm.Store }
+// searchRunHistory implements search.History for the runs that are still in the replicated state.
+type searchRunHistory struct{ state *fsm.Store }
 
-func (h runHistory) Took(e *saltpeter.Event) (cause string, elapsed time.Duration) {
+func (h searchRunHistory) Took(e *saltpeter.Event) (cause string, elapsed time.Duration) {
 	v := h.state.View()
 	r, ok := v.RunByID(e.Run)
 	if !ok {

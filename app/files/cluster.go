@@ -30,8 +30,9 @@ func (c Cluster) Active() *saltpeter.Revision { return c.Roster.State.View().Rev
 // Known implements [Leadership]. It reports whether files with this digest were ever active.
 func (c Cluster) Known(digest string) bool { return c.Roster.State.View().KnowsFiles(digest) }
 
-// Have implements [Leadership] using the digest that each member has announced. Before fsm.CodeRules2, members don't
-// announce which files were active when their own changed, so Came is always true.
+// Have implements [Leadership]. It reports which members have announced files with the given digest. Holders.Came is
+// always true until the cluster uses the rules version fsm.CodeRules2, because members don't announce the necessary
+// information before then.
 func (c Cluster) Have(digest, activeDigest string) Holders {
 	members, count := c.Members(), 0
 	out := Holders{Came: !c.Roster.State.View().Follows(fsm.CodeRules2)}
@@ -55,9 +56,10 @@ func (c Cluster) Announce(ctx context.Context, digest string) error {
 	return err
 }
 
-// Activate implements [Leadership]. It stores the job definitions first, outside the scheduler's claim loop. A changed
-// default can produce thousands of new definitions, and ticks must still be claimed while they are stored.
-func (c Cluster) Activate(ctx context.Context, files *config.Result, from uint64, by string) error {
+// Activate implements [Leadership]. It makes the given files the active configuration. It first stores the job
+// definitions outside the scheduler's loop, so that jobs keep starting on time: one changed default can produce
+// thousands of new definitions.
+func (c Cluster) Activate(ctx context.Context, files *config.Result, baseRevision uint64, userName string) error {
 	if err := c.BeginRulesOf(ctx, files); err != nil {
 		return err
 	}
@@ -65,9 +67,9 @@ func (c Cluster) Activate(ctx context.Context, files *config.Result, from uint64
 		return err
 	}
 	if !c.Roster.State.View().Follows(fsm.CodeRules2) {
-		from, by = 0, "" // older members don't support these fields
+		baseRevision, userName = 0, "" // older members don't support these fields
 	}
-	rev := &commit.Revision{ID: uuid.New(), Files: files, From: from, By: by}
+	rev := &commit.Revision{ID: uuid.New(), Files: files, From: baseRevision, By: userName}
 	if !c.Begins {
 		return c.Scheduler.Apply(ctx, rev)
 	}

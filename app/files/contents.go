@@ -13,8 +13,8 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// configDigests summarizes a configuration as a map from each job's name to a short digest. The settings and the
-// maintenance are stored under their section names, which no job can use.
+// configDigests summarizes a configuration as a map from each job's name to a short digest of the job. Two more
+// entries, under section names that no job can use, cover the settings and the maintenance windows.
 type configDigests map[string]string
 
 const (
@@ -22,7 +22,7 @@ const (
 	maintenanceSection = "saltpeter_maintenance"
 )
 
-func computeDigests(
+func computeConfigDigests(
 	jobs []saltpeter.JobDigest, settings saltpeter.Settings, maintenance saltpeter.FileMaintenance,
 ) (configDigests, error) {
 	out := make(configDigests, len(jobs)+2)
@@ -49,12 +49,13 @@ func computeDigests(
 	return out, nil
 }
 
-// revisionDigests returns the digests of a revision.
+// revisionDigests returns the digests of the jobs, settings and maintenance windows in a configuration revision.
 func revisionDigests(r *saltpeter.Revision) (configDigests, error) {
-	return computeDigests(r.Jobs, r.Settings, r.Maintenance)
+	return computeConfigDigests(r.Jobs, r.Settings, r.Maintenance)
 }
 
-// fileDigests returns the digests of parsed files, which must have no errors.
+// fileDigests returns the digests of the jobs, settings and maintenance windows in parsed configuration files. The
+// files must have no errors.
 func fileDigests(r *config.Result) (configDigests, error) {
 	jobs := make([]saltpeter.JobDigest, len(r.Jobs))
 	for i, j := range r.Jobs {
@@ -64,18 +65,18 @@ func fileDigests(r *config.Result) (configDigests, error) {
 		}
 		jobs[i] = saltpeter.JobDigest{Name: j.Name, Digest: saltpeter.DigestOf(enc)}
 	}
-	return computeDigests(jobs, r.Settings, r.Maintenance)
+	return computeConfigDigests(jobs, r.Settings, r.Maintenance)
 }
 
-// diffDigests returns the changes that replacing active with next would make. It considers only the names for which
-// include returns true.
-func diffDigests(active, next configDigests, include func(name string) bool) *api.ConfigChanges {
+// diffDigests returns the changes from the configuration in oldDigests to the one in newDigests. It considers only the
+// job and section names that the include function accepts.
+func diffDigests(oldDigests, newDigests configDigests, include func(name string) bool) *api.ConfigChanges {
 	out := &api.ConfigChanges{Added: []string{}, Changed: []string{}, Removed: []string{}}
-	union := maps.Collect(maps.All(active))
-	maps.Copy(union, next)
+	union := maps.Collect(maps.All(oldDigests))
+	maps.Copy(union, newDigests)
 	for _, name := range slices.Sorted(maps.Keys(union)) {
-		oldDigest, inActive := active[name]
-		newDigest, inNext := next[name]
+		oldDigest, inActive := oldDigests[name]
+		newDigest, inNext := newDigests[name]
 		if oldDigest == newDigest || !include(name) {
 			continue
 		}

@@ -34,10 +34,10 @@ type Files struct {
 	changed       chan struct{} // closed and replaced when latest changes
 
 	// The next four fields track activation while this node is the leader.
-	attempted     *config.Result // newest files that the leader has processed, successfully or not
-	activateErr   error          // why attempted is not active; nil if active or if the files have errors
-	attemptDone   chan struct{}  // closed and replaced when attempted is updated
-	pendingIntent intent         // a user's request that Lead has not picked up yet
+	attempted     *config.Result    // newest files that the leader has processed, successfully or not
+	activateErr   error             // why attempted is not active; nil if active or if the files have errors
+	attemptDone   chan struct{}     // closed and replaced when attempted is updated
+	pendingIntent activationReasons // a user's request that Lead has not picked up yet
 
 	// baseDigest is the digest of the files that were active when this node's files last changed.
 	baseDigest string
@@ -56,23 +56,23 @@ type Files struct {
 	stateMu        sync.Mutex
 	state          persistedState
 	stateMissing   bool // stateFile could not be read at startup
-	lastComparison comparison
+	lastComparison configComparison
 }
 
-// LastStartSettings returns the settings that the node saved during its previous run, from its files or from a push. It
-// returns false if there are none.
+// LastStartSettings returns the settings that the node saved the last time it ran. They came from its own files or from
+// a configuration that a user pushed. It returns false if no settings were saved.
 func LastStartSettings(n *config.Node) (saltpeter.Settings, bool) {
 	settings := saltpeter.DefaultSettings()
 	text, err := os.ReadFile(filepath.Join(n.DataDir, settingsFile))
 	return settings, err == nil && json.Unmarshal(text, &settings) == nil
 }
 
-// Open reads a node's configuration files. The standalone argument means that no other node connects to this one. If
-// progress is not nil, it is called with the percentage that has been read.
-func Open(n *config.Node, standalone bool, log *slog.Logger, progress func(percent int)) *Files {
+// Open reads a node's configuration files. isStandalone means that no other node connects to this one. If onProgress is
+// not nil, Open calls it with the percentage read so far.
+func Open(n *config.Node, isStandalone bool, log *slog.Logger, onProgress func(percent int)) *Files {
 	f := &Files{
 		node:        n,
-		standalone:  standalone,
+		standalone:  isStandalone,
 		log:         log,
 		changed:     make(chan struct{}),
 		attemptDone: make(chan struct{}),
@@ -81,8 +81,8 @@ func Open(n *config.Node, standalone bool, log *slog.Logger, progress func(perce
 	}
 	// Ignore the error: without saved settings, this counts as the node's first start.
 	f.savedSettings, _ = os.ReadFile(filepath.Join(n.DataDir, settingsFile))
-	f.loadState()
-	f.watcher = config.NewWatcher(n.ConfigDir, log, f.setLatest, progress)
+	f.loadPersistedState()
+	f.watcher = config.NewWatcher(n.ConfigDir, log, f.setLatestFiles, onProgress)
 	f.startSettings = f.latest.Settings
 	saved := saltpeter.DefaultSettings()
 	preferSaved := f.state.Pushed || !f.latest.OK()
@@ -99,7 +99,7 @@ func Open(n *config.Node, standalone bool, log *slog.Logger, progress func(perce
 // Run watches the files for changes until ctx ends.
 func (f *Files) Run(ctx context.Context) error { return f.watcher.Run(ctx) }
 
-// ReloadOnRequest rereads the files each time it receives from requests, until ctx ends.
+// ReloadOnRequest rereads the configuration files each time a value arrives on the channel, until ctx ends.
 func (f *Files) ReloadOnRequest(ctx context.Context, requests <-chan struct{}) error {
 	for {
 		select {
@@ -113,8 +113,8 @@ func (f *Files) ReloadOnRequest(ctx context.Context, requests <-chan struct{}) e
 	}
 }
 
-// settingsFile is the file in the data directory that stores the last good settings. They come from the last version of
-// this node's files that had no errors, or from a push.
+// settingsFile is the file in the data directory that stores the last good settings. They come from this node's last
+// error-free configuration files, or from a configuration that a user pushed.
 const settingsFile = "settings.json"
 
 // saveSettings writes settings to settingsFile if they have changed. The caller must hold stateMu.
@@ -135,9 +135,9 @@ func (f *Files) saveSettings(settings *saltpeter.Settings) {
 	f.savedSettings = text
 }
 
-// setLatest is the watcher's callback. It stores a newly read version of the files and wakes anything that waits for a
-// change.
-func (f *Files) setLatest(r *config.Result) {
+// setLatestFiles stores a newly read version of the configuration files, and wakes anything that waits for a change. It
+// is the file watcher's callback.
+func (f *Files) setLatestFiles(r *config.Result) {
 	f.stateMu.Lock()
 	if r.OK() && !f.state.Pushed {
 		f.saveSettings(&r.Settings)
@@ -151,8 +151,8 @@ func (f *Files) setLatest(r *config.Result) {
 	f.changed = make(chan struct{})
 }
 
-// current returns the latest files, and a channel that is closed when they next change.
-func (f *Files) current() (*config.Result, <-chan struct{}) {
+// latestFiles returns the most recently read configuration files, and a channel that is closed when they next change.
+func (f *Files) latestFiles() (*config.Result, <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.latest, f.changed
@@ -163,7 +163,7 @@ func (f *Files) StartSettings() saltpeter.Settings { return f.startSettings }
 
 // LatestValid returns the latest files, or nil if they have errors.
 func (f *Files) LatestValid() *config.Result {
-	if r, _ := f.current(); r.OK() {
+	if r, _ := f.latestFiles(); r.OK() {
 		return r
 	}
 	return nil
@@ -171,14 +171,14 @@ func (f *Files) LatestValid() *config.Result {
 
 // Digest returns the digest of the latest files, or "" if they can't be read.
 func (f *Files) Digest() string {
-	r, _ := f.current()
+	r, _ := f.latestFiles()
 	return r.Digest
 }
 
 // Source returns the location of a job's definition in the files. It returns "" if the files don't contain the job, or
 // contain a different definition of it.
 func (f *Files) Source(job string, definition saltpeter.Digest) string {
-	r, _ := f.current()
+	r, _ := f.latestFiles()
 	for _, j := range r.Jobs {
 		if j.Name != job {
 			continue
@@ -190,8 +190,8 @@ func (f *Files) Source(job string, definition saltpeter.Digest) string {
 	return ""
 }
 
-// Problems returns the problems with this node's files. It omits the source lines, which may contain text that not
-// every user may read. While the files are ignored after a push, errors are downgraded to warnings.
+// Problems returns the problems with this node's configuration files. It omits the source lines, because not every user
+// may see their text. Errors are downgraded to warnings while the files are ignored in favor of a pushed configuration.
 func (f *Files) Problems() []saltpeter.Problem {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -202,7 +202,7 @@ func (f *Files) Problems() []saltpeter.Problem {
 	if f.isFreshInstall() {
 		out = nil
 	} else if f.latest.OK() {
-		out = append(out, f.restartProblems(f.latest.Settings)...)
+		out = append(out, f.restartWarnings(f.latest.Settings)...)
 	}
 	if f.latest.Counts.Jobs == 0 && (f.isFreshInstall() || f.latest.OK()) {
 		out = append(out, saltpeter.Problem{
@@ -237,8 +237,8 @@ func (f *Files) fileProblems() []saltpeter.Problem {
 	return out
 }
 
-// problemsAfterPush returns the problems to report while the files are ignored after a push. Having no files at all is
-// not a problem then.
+// problemsAfterPush returns the problems to report while this node's files are ignored in favor of a pushed
+// configuration. In that situation, having no files at all is not a problem.
 func (f *Files) problemsAfterPush() (out []saltpeter.Problem) {
 	if f.latest.Counts.Files > 0 {
 		out = f.fileProblems()
@@ -248,7 +248,7 @@ func (f *Files) problemsAfterPush() (out []saltpeter.Problem) {
 			out[i].Level = config.LevelWarning
 		}
 	}
-	return append(append(out, f.restartProblems(f.pushed.Settings)...), f.node.SecurityWarnings(f.pushed.Settings)...)
+	return append(append(out, f.restartWarnings(f.pushed.Settings)...), f.node.SecurityWarnings(f.pushed.Settings)...)
 }
 
 // activationProblem describes why the leader's valid files are not active.
@@ -259,10 +259,10 @@ func (f *Files) activationProblem() saltpeter.Problem {
 		Message: "not active: " + f.activateErr.Error(),
 		Hint:    "the previous configuration stays active; the node keeps trying",
 	}
-	if held, ok := errors.AsType[*heldError](f.activateErr); ok {
+	if held, ok := errors.AsType[*heldBackError](f.activateErr); ok {
 		p.Level, p.Hint = held.level, held.hint
 	}
-	if errors.Is(f.activateErr, errMaintenance) {
+	if errors.Is(f.activateErr, errMaintenanceNotActive) {
 		p.Level = config.LevelWarning
 		p.Message = f.activateErr.Error()
 		p.Hint = "everything else is active; the node keeps trying"
@@ -270,15 +270,15 @@ func (f *Files) activationProblem() saltpeter.Problem {
 	return p
 }
 
-// isFreshInstall reports whether no configuration file has been written for this node yet. Missing files are an error
-// if the node had files before, or if it is in a cluster whose other nodes may have them.
+// isFreshInstall reports whether this is a standalone node that has never had a configuration file. For any other node,
+// missing files are an error.
 func (f *Files) isFreshInstall() bool {
 	return f.latest.Counts.Files == 0 && f.standalone && len(f.savedSettings) == 0
 }
 
-// restartProblems returns a warning if the settings would change this node's listen addresses, or would prevent it from
-// restarting. The node keeps its current addresses until it restarts.
-func (f *Files) restartProblems(settings saltpeter.Settings) []saltpeter.Problem {
+// restartWarnings returns a warning if the given settings would change this node's listen addresses, or would prevent
+// the node from restarting. The node keeps its current addresses until it restarts.
+func (f *Files) restartWarnings(settings saltpeter.Settings) []saltpeter.Problem {
 	p := saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelWarning}
 	current := config.ListenAddresses(*f.node, f.startSettings)
 	afterRestart := config.ListenAddresses(*f.node, settings)

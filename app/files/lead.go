@@ -16,16 +16,17 @@ import (
 const (
 	// schedulerPollInterval is how often a new leader retries activation while its scheduler has not started yet.
 	schedulerPollInterval = 10 * time.Millisecond
-	// heldRetryInterval is how often a leader checks whether files that it held back can now be activated.
-	heldRetryInterval = 2 * time.Second
+	// heldBackRetryInterval is how often a leader rechecks whether it may activate the configuration files that it has
+	// held back.
+	heldBackRetryInterval = 2 * time.Second
 )
 
-// heldError explains why the leader deliberately does not activate its valid files.
-type heldError struct {
+// heldBackError explains why the leader deliberately does not activate its valid configuration files.
+type heldBackError struct {
 	reason, hint, level string
 }
 
-func (e *heldError) Error() string { return e.reason }
+func (e *heldBackError) Error() string { return e.reason }
 
 // Leadership provides the leader with the operations that it needs to activate its files.
 type Leadership interface {
@@ -38,13 +39,13 @@ type Leadership interface {
 	Have(digest, activeDigest string) Holders
 	// Announce records that this node has files with this digest.
 	Announce(ctx context.Context, digest string) error
-	// Activate makes files the active configuration. It replaces the revision with the number from, which is 0 if there
-	// is none. The by argument names the user who requested it, if any. It returns scheduler.ErrNotLeading if the
-	// scheduler is still starting or is about to stop.
-	Activate(ctx context.Context, files *config.Result, from uint64, by string) error
-	// Maintain activates the maintenance windows in the files, independently of the rest of the configuration. If whole
-	// is false, m may be incomplete, so no window is ended.
-	Maintain(ctx context.Context, m saltpeter.FileMaintenance, whole bool) error
+	// Activate makes the given files the active configuration. baseRevision is the number of the revision to replace,
+	// or 0 if there is none. userName is the user who requested the change, if any. Activate returns
+	// scheduler.ErrNotLeading if the scheduler is still starting or is about to stop.
+	Activate(ctx context.Context, files *config.Result, baseRevision uint64, userName string) error
+	// Maintain activates the maintenance windows in the files, independently of the rest of the configuration. If
+	// isComplete is false, m may be missing entries, so no window is ended.
+	Maintain(ctx context.Context, m saltpeter.FileMaintenance, isComplete bool) error
 }
 
 // Holders describes which members have the same files as the leader. The leader itself is counted.
@@ -55,8 +56,8 @@ type Holders struct {
 	Came bool
 }
 
-// intent holds the reasons that allow a leader to replace the active configuration with its own files.
-type intent struct {
+// activationReasons holds the reasons that allow a leader to replace the active configuration with its own files.
+type activationReasons struct {
 	changed  bool   // the files changed while this node was the leader
 	forced   bool   // a user forced the reload, or the replicated state was restored
 	useFiles bool   // a user is switching back to the files after a push
@@ -64,8 +65,8 @@ type intent struct {
 	by       string // the user who made the request
 }
 
-// merge returns the intent combined with a user's request.
-func (in intent) merge(request intent) intent {
+// merge returns these reasons combined with those of a user's request.
+func (in activationReasons) merge(request activationReasons) activationReasons {
 	in.forced = in.forced || request.forced
 	in.useFiles = in.useFiles || request.useFiles
 	if request.by != "" {
@@ -75,25 +76,25 @@ func (in intent) merge(request intent) intent {
 }
 
 const (
-	// startupWindow is how long after a node starts ActivateAtStartup may still activate its files, which may have
-	// changed while all nodes were down.
-	startupWindow = time.Minute
+	// startupActivationPeriod is the time after a node's start during which ActivateAtStartup may activate the node's
+	// files. Those files may have changed while all nodes were down.
+	startupActivationPeriod = time.Minute
 	// startupAgreementTimeout is how long ActivateAtStartup waits for other nodes to announce the same files. No job
 	// starts during that time.
 	startupAgreementTimeout = 2 * time.Second
 )
 
-// ActivateAtStartup activates files that changed while all nodes were down. It must run before the scheduler catches up
-// on missed ticks, so that a job that was deleted in the meantime does not start.
+// ActivateAtStartup activates configuration files that changed while all nodes were down. It must run before the
+// scheduler catches up on missed runs, so that a job that was deleted in the meantime does not start.
 func (f *Files) ActivateAtStartup(ctx context.Context, leader Leadership) {
-	if f.beginCalled || time.Since(f.openedAt) > startupWindow {
+	if f.beginCalled || time.Since(f.openedAt) > startupActivationPeriod {
 		return
 	}
 	f.beginCalled = true
 	for waited := time.Duration(0); ; waited += startupAgreementTimeout / 20 {
-		files, _ := f.current()
-		err := f.maybeActivate(ctx, leader, files, intent{})
-		if _, isHeld := errors.AsType[*heldError](err); !isHeld {
+		files, _ := f.latestFiles()
+		err := f.activateFilesIfAllowed(ctx, leader, files, activationReasons{})
+		if _, isHeld := errors.AsType[*heldBackError](err); !isHeld {
 			// If there was another error, Lead runs into it again and reports it.
 			return
 		}
@@ -106,23 +107,23 @@ func (f *Files) ActivateAtStartup(ctx context.Context, leader Leadership) {
 	}
 }
 
-// Lead activates this node's files whenever they change while it is the leader, until ctx ends. Becoming the leader
-// does not by itself change the active configuration. After a restore, or when a user forces a reload, the files are
-// activated as they are.
-func (f *Files) Lead(ctx context.Context, leader Leadership, restored bool) error {
+// Lead activates this node's configuration files whenever they change while the node is the leader, until ctx ends.
+// Merely becoming the leader does not change the active configuration. After a restore or a forced reload, Lead
+// activates the files even if they haven't changed.
+func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) error {
 	lastDigest := f.Digest()
-	pending := intent{forced: restored}
-	f.takePendingIntent() // discard requests left over from an earlier term
-	defer f.recordAttempt(nil, nil)
+	pending := activationReasons{forced: wasRestored}
+	f.takeActivationRequests() // discard requests left over from an earlier term
+	defer f.recordActivationAttempt(nil, nil)
 	for {
-		files, filesChanged := f.current()
-		pending = pending.merge(f.takePendingIntent())
+		files, filesChanged := f.latestFiles()
+		pending = pending.merge(f.takeActivationRequests())
 		// Files that are temporarily unreadable don't count as changed.
 		if files.Digest != "" {
 			pending.changed = pending.changed || (lastDigest != "" && files.Digest != lastDigest)
 			lastDigest = files.Digest
 		}
-		err := f.maybeActivate(ctx, leader, files, pending)
+		err := f.activateFilesIfAllowed(ctx, leader, files, pending)
 		if err == nil {
 			err = f.applyMaintenance(ctx, leader, files, pending.changed)
 		}
@@ -130,13 +131,13 @@ func (f *Files) Lead(ctx context.Context, leader Leadership, restored bool) erro
 		if errors.Is(err, scheduler.ErrNotLeading) {
 			retryDelay = schedulerPollInterval
 		} else if ctx.Err() == nil {
-			isNewErr := f.recordAttempt(files, err)
+			isNewErr := f.recordActivationAttempt(files, err)
 			if isNewErr {
 				f.log.Warn("configuration not applied", "err", err)
 			}
 		}
-		_, isHeld := errors.AsType[*heldError](err)
-		if err != nil && !isHeld && !errors.Is(err, errMaintenance) && sleep.For(ctx, retryDelay) {
+		_, isHeld := errors.AsType[*heldBackError](err)
+		if err != nil && !isHeld && !errors.Is(err, errMaintenanceNotActive) && sleep.For(ctx, retryDelay) {
 			continue
 		}
 		pending.forced = pending.forced && !files.OK()
@@ -146,7 +147,7 @@ func (f *Files) Lead(ctx context.Context, leader Leadership, restored bool) erro
 		}
 		var retry <-chan time.Time
 		if err != nil {
-			retry = time.After(heldRetryInterval)
+			retry = time.After(heldBackRetryInterval)
 		}
 		select {
 		case <-ctx.Done():
@@ -157,15 +158,15 @@ func (f *Files) Lead(ctx context.Context, leader Leadership, restored bool) erro
 	}
 }
 
-// maybeActivate activates the files if they are valid, not active yet, and allowed to replace the active configuration.
-// It returns a *heldError if they are held back.
-func (f *Files) maybeActivate(ctx context.Context, leader Leadership, files *config.Result, pending intent) error {
+// activateFilesIfAllowed activates the configuration files if they are valid, not active yet, and allowed to replace
+// the active configuration. It returns a *heldBackError if they are not allowed to.
+func (f *Files) activateFilesIfAllowed(ctx context.Context, leader Leadership, files *config.Result, pending activationReasons) error {
 	active := leader.Active()
-	compared := f.compareWith(active)
+	compared := f.compareWithActive(active)
 	sameFiles := active.Number > 0 && files.Digest == active.FilesDigest
 	mayReplacePush := pending.useFiles && (pending.from == 0 || pending.from == active.Number)
 	if active.Pushed && !sameFiles && !mayReplacePush {
-		return newHeldByPushError(active, compared.diff)
+		return newIgnoredAfterPushError(active, compared.diff)
 	}
 	if !files.OK() {
 		return nil
@@ -179,7 +180,7 @@ func (f *Files) maybeActivate(ctx context.Context, leader Leadership, files *con
 	if compared.files != files {
 		return nil
 	}
-	if err := f.checkReplace(leader, &compared, pending); err != nil {
+	if err := f.checkMayReplaceActive(leader, &compared, pending); err != nil {
 		return err
 	}
 	// Announce the files before activating them. Otherwise a later leader with older files could conclude that all
@@ -190,28 +191,31 @@ func (f *Files) maybeActivate(ctx context.Context, leader Leadership, files *con
 	if err := leader.Activate(ctx, files, active.Number, pending.by); err != nil {
 		return err
 	}
-	f.compareWith(leader.Active()) // persist the new base now, before this term can end
+	f.compareWithActive(leader.Active()) // persist the new base now, before this term can end
 	f.log.Info("configuration activated",
 		"jobs", len(files.Jobs), "files", len(files.Files), "digest", files.Digest[:12])
 	return nil
 }
 
-// newHeldByPushError returns the error for files that are ignored because the active revision was pushed.
-func newHeldByPushError(pushed *saltpeter.Revision, diff *api.ConfigChanges) error {
+// newIgnoredAfterPushError returns the error for configuration files that are ignored because a user pushed the active
+// revision.
+func newIgnoredAfterPushError(pushed *saltpeter.Revision, diff *api.ConfigChanges) error {
 	reason := "revision " + fmt.Sprint(pushed.Number) + " was pushed by " + pushed.Actor
 	if diff != nil && !diff.Empty() {
 		reason += ", and these files would " + diff.String()
 	}
-	return &heldError{reason, "the files are ignored until you run: spctl config source files", config.LevelNote}
+	return &heldBackError{reason, "the files are ignored until you run: spctl config source files", config.LevelNote}
 }
 
-// checkReplace returns nil if valid files may replace the active configuration, and otherwise a *heldError that
-// explains why not.
+// checkMayReplaceActive returns nil if the leader's valid files may replace the active configuration, and otherwise a
+// *heldBackError that explains why not.
 //
-// Files that changed on the leader may replace it, unless they would undo changes that they never contained. The leader
-// can also change while a user copies files to one node after another. In that case, new files are activated once a
-// majority of the nodes has them. Files that were active before are activated again only once all nodes have them.
-func (f *Files) checkReplace(leader Leadership, c *comparison, pending intent) error {
+// Files that changed on the leader are allowed, unless they are based on an older revision and would undo later
+// changes.
+//
+// Leadership can also move while a user is copying files to one node after another. In that case, new files are allowed
+// once a majority of the nodes has them. Files that were active in the past are allowed only once all nodes have them.
+func (f *Files) checkMayReplaceActive(leader Leadership, c *configComparison, pending activationReasons) error {
 	digest := c.files.Digest
 	activeDigest := c.active.FilesDigest
 	requested := pending.forced || (pending.useFiles && c.active.Pushed)
@@ -230,14 +234,14 @@ func (f *Files) checkReplace(leader Leadership, c *comparison, pending intent) e
 	}
 	const forceHint = "; if these are the right ones: spctl config reload --force"
 	if pending.changed {
-		return &heldError{
+		return &heldBackError{
 			reason: "these files are based on an older configuration than revision " + fmt.Sprint(c.active.Number) +
 				", and would undo later changes: " + c.reverted.String(),
 			hint:  "copy the newest files to this node" + forceHint,
 			level: config.LevelWarning,
 		}
 	}
-	return &heldError{
+	return &heldBackError{
 		reason: "this node is now the leader, and its files differ from revision " + fmt.Sprint(c.active.Number) +
 			": they would " + c.diff.String(),
 		hint:  "they apply when they change, or when all nodes have them" + forceHint,
@@ -245,11 +249,11 @@ func (f *Files) checkReplace(leader Leadership, c *comparison, pending intent) e
 	}
 }
 
-// errMaintenance means that the files are active except for some of their maintenance windows.
-var errMaintenance = errors.New("some maintenance windows in the files are not active yet")
+// errMaintenanceNotActive means that the configuration files are active except for some of their maintenance windows.
+var errMaintenanceNotActive = errors.New("some maintenance windows in the files are not active yet")
 
-// applyMaintenance activates the maintenance windows in the files. This covers windows that a revision does not carry,
-// and windows from valid files while other files have errors.
+// applyMaintenance activates the maintenance windows in the configuration files. It handles two cases that activating a
+// revision does not: windows that the revision omits, and windows in valid files while other files have errors.
 func (f *Files) applyMaintenance(ctx context.Context, leader Leadership, files *config.Result, changed bool) error {
 	if files.Digest == "" || leader.Active().Pushed {
 		return nil
@@ -260,31 +264,31 @@ func (f *Files) applyMaintenance(ctx context.Context, leader Leadership, files *
 	}
 	err := leader.Maintain(ctx, files.Maintenance, files.OK() || files.MaintenanceWhole)
 	if err != nil && ctx.Err() == nil {
-		return fmt.Errorf("%w: %w", errMaintenance, err)
+		return fmt.Errorf("%w: %w", errMaintenanceNotActive, err)
 	}
 	return nil
 }
 
-// requestActivation queues a user's request for Lead. The request can override the rules that hold files back, and
-// lasts only for the current term.
-func (f *Files) requestActivation(request intent) {
+// requestActivation queues a user's request that Lead activate the configuration files. The request can override the
+// rules that hold files back. It expires with the current leader term.
+func (f *Files) requestActivation(request activationReasons) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.pendingIntent = f.pendingIntent.merge(request)
 }
 
-// takePendingIntent returns and clears the requests that were queued since the last call.
-func (f *Files) takePendingIntent() intent {
+// takeActivationRequests returns and clears the users' requests that were queued since the last call, merged into one.
+func (f *Files) takeActivationRequests() activationReasons {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	request := f.pendingIntent
-	f.pendingIntent = intent{}
+	f.pendingIntent = activationReasons{}
 	return request
 }
 
-// recordAttempt records the result of trying to activate files, and wakes the callers of waitForAttempt. It reports
-// whether err is a new error that should be logged.
-func (f *Files) recordAttempt(files *config.Result, err error) (isNewErr bool) {
+// recordActivationAttempt records the result of trying to activate the given files, and wakes the callers of
+// waitForActivationAttempt. It reports whether err is a new error that should be logged.
+func (f *Files) recordActivationAttempt(files *config.Result, err error) (isNewErr bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	isNewErr = err != nil && (f.activateErr == nil || f.activateErr.Error() != err.Error())

@@ -392,7 +392,7 @@ func TestStartSettingsFollowPush(t *testing.T) {
 		}
 		leader.addRevision("pushed", true, "j")
 		leader.active.Settings.APIPort = 7002
-		n.compareWith(leader.Active())
+		n.compareWithActive(leader.Active())
 		if got := portAfterRestart(); got != 7002 {
 			t.Errorf("after a push it starts on %d", got)
 		}
@@ -403,7 +403,7 @@ func TestStartSettingsFollowPush(t *testing.T) {
 			t.Fatal(err)
 		}
 		leader.addRevision("files", false, "j")
-		n.compareWith(leader.Active())
+		n.compareWithActive(leader.Active())
 		if got := portAfterRestart(); got != 7001 {
 			t.Errorf("when files count again it starts on %d", got)
 		}
@@ -572,7 +572,7 @@ func TestStartupActivatesFilesChangedWhileDown(t *testing.T) {
 		}
 	})
 	runWithNode(t, func(n *testNode) {
-		time.Sleep(2 * startupWindow)
+		time.Sleep(2 * startupActivationPeriod)
 		leader := &fakeLeadership{holders: Holders{All: true, Most: true, Came: true}}
 		leader.addRevision("before", false, "deleted", "j")
 		n.ActivateAtStartup(n.t.Context(), leader)

@@ -18,8 +18,8 @@ const stateFile = "files.json"
 
 // persistedState records which configuration a node's files are based on, so that this is still known after a restart.
 type persistedState struct {
-	// Holds is the configuration that the files are based on: the one that was active when they last matched the active
-	// files.
+	// Holds describes the configuration that this node's files are based on: the last active configuration that they
+	// matched.
 	Holds configDigests `json:"holds"`
 	// Files is the digest of this node's files.
 	Files string `json:"files"`
@@ -30,17 +30,16 @@ type persistedState struct {
 	Pushed bool `json:"pushed,omitempty"`
 }
 
-// comparison is the result of comparing a node's files with the active configuration.
-type comparison struct {
+// configComparison is the result of comparing a node's configuration files with the active configuration.
+type configComparison struct {
 	files  *config.Result
 	active *saltpeter.Revision
 	diff   *api.ConfigChanges // nil if the files are the active ones or have errors
-	// reverted is the part of diff that would undo changes that were activated after the version the files are based
-	// on.
+	// reverted is the part of diff that would undo changes that are newer than the files' base configuration.
 	reverted *api.ConfigChanges
 }
 
-func (f *Files) loadState() {
+func (f *Files) loadPersistedState() {
 	text, err := os.ReadFile(filepath.Join(f.node.DataDir, stateFile))
 	if err == nil {
 		err = json.Unmarshal(text, &f.state)
@@ -51,8 +50,8 @@ func (f *Files) loadState() {
 // TrackActive compares the files with the active configuration whenever either changes, until ctx ends.
 func (f *Files) TrackActive(ctx context.Context, active func() *saltpeter.Revision) error {
 	for {
-		_, filesChanged := f.current()
-		f.compareWith(active())
+		_, filesChanged := f.latestFiles()
+		f.compareWithActive(active())
 		select {
 		case <-ctx.Done():
 			return nil
@@ -67,17 +66,17 @@ func (f *Files) NotifyApplied() {
 	sleep.Wake(f.applied)
 }
 
-// compareWith compares the latest files with the active revision and updates the persisted state. It returns the cached
-// result if neither has changed.
-func (f *Files) compareWith(active *saltpeter.Revision) comparison {
+// compareWithActive compares the latest configuration files with the active revision, and updates the persisted state.
+// It returns the cached result if neither has changed.
+func (f *Files) compareWithActive(active *saltpeter.Revision) configComparison {
 	f.stateMu.Lock()
 	defer f.stateMu.Unlock()
-	files, _ := f.current()
+	files, _ := f.latestFiles()
 	if c := f.lastComparison; c.files == files && c.active == active {
 		return c
 	}
-	c := comparison{files: files, active: active}
-	f.trackPush(files, active)
+	c := configComparison{files: files, active: active}
+	f.recordConfigSource(files, active)
 	if files.Digest == "" || active.Number == 0 {
 		return c
 	}
@@ -109,7 +108,7 @@ func (f *Files) compareWith(active *saltpeter.Revision) comparison {
 		})
 	}
 	if stateChanged {
-		f.saveState()
+		f.savePersistedState()
 	}
 	f.lastComparison = c
 	f.mu.Lock()
@@ -122,8 +121,9 @@ func (f *Files) compareWith(active *saltpeter.Revision) comparison {
 	return c
 }
 
-// trackPush records whether the active revision was pushed, and saves the settings for this node's next start.
-func (f *Files) trackPush(files *config.Result, active *saltpeter.Revision) {
+// recordConfigSource records whether the active revision was pushed by a user or came from files. It also saves the
+// settings for this node's next start.
+func (f *Files) recordConfigSource(files *config.Result, active *saltpeter.Revision) {
 	// This node has just started and has no revision yet.
 	if active.Number == 0 {
 		return
@@ -143,11 +143,11 @@ func (f *Files) trackPush(files *config.Result, active *saltpeter.Revision) {
 	}
 	if sourceChanged {
 		f.state.Pushed = active.Pushed
-		f.saveState()
+		f.savePersistedState()
 	}
 }
 
-func (f *Files) saveState() {
+func (f *Files) savePersistedState() {
 	text, err := json.Marshal(f.state)
 	if err == nil {
 		err = fileutil.WriteAtomic(filepath.Join(f.node.DataDir, stateFile), text)
@@ -157,21 +157,21 @@ func (f *Files) saveState() {
 	}
 }
 
-// BaseDigest returns the digest of the files that were active when this node's files last changed.
+// BaseDigest returns the digest of the configuration that was active when this node's own files last changed.
 func (f *Files) BaseDigest() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.baseDigest
 }
 
-// Refresh rereads the files and returns how they differ from the active configuration. It returns nil if they don't
-// differ, or if they are ignored after a push.
+// Refresh rereads the configuration files and returns how they differ from the active configuration. It returns nil if
+// they don't differ, or if they are ignored in favor of a pushed configuration.
 func (f *Files) Refresh(ctx context.Context, active func() *saltpeter.Revision) (*api.ConfigChanges, error) {
 	if _, err := f.watcher.Reload(ctx); err != nil {
 		return nil, err
 	}
 	if revision := active(); !revision.Pushed {
-		return f.compareWith(revision).diff, nil
+		return f.compareWithActive(revision).diff, nil
 	}
 	return nil, nil
 }

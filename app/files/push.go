@@ -28,10 +28,10 @@ type Pusher struct {
 	State *fsm.Store
 }
 
-// Push parses the uploaded files in the same way as a node's own, and compares them with the active configuration. If
-// they are based on the active revision, it asks the leader to activate them.
-func (p Pusher) Push(ctx context.Context, by saltpeter.Actor, req api.ConfigPush) (api.ConfigPushed, error) {
-	files := p.Files.parseUploaded(req.Files)
+// Push parses uploaded configuration files and compares them with the active configuration. If the upload is based on
+// the active revision, Push asks the leader to activate it.
+func (p Pusher) Push(ctx context.Context, actor saltpeter.Actor, req api.ConfigPush) (api.ConfigPushed, error) {
+	files := p.Files.parseUploadedFiles(req.Files)
 	if err := p.Peers.Barrier(ctx); err != nil {
 		return api.ConfigPushed{}, err
 	}
@@ -41,7 +41,7 @@ func (p Pusher) Push(ctx context.Context, by saltpeter.Actor, req api.ConfigPush
 	case err != nil:
 		return out, err
 	case req.DryRun && files.OK() && req.From != 0 && req.From != out.Revision:
-		return out, newOutdatedError(view, req.From, out.Changes)
+		return out, newOutdatedFilesError(view, req.From, out.Changes)
 	case req.DryRun:
 		return out, nil
 	case !files.OK():
@@ -56,9 +56,9 @@ func (p Pusher) Push(ctx context.Context, by saltpeter.Actor, req api.ConfigPush
 			out.InForce = true
 			return out, nil
 		case active.Number != req.From:
-			return out, newOutdatedError(view, req.From, out.Changes)
+			return out, newOutdatedFilesError(view, req.From, out.Changes)
 		}
-		err = commit.Push(ctx, p.Peers, by, view, rev)
+		err = commit.Push(ctx, p.Peers, actor, view, rev)
 		if err == nil {
 			break
 		}
@@ -72,14 +72,14 @@ func (p Pusher) Push(ctx context.Context, by saltpeter.Actor, req api.ConfigPush
 		}
 	}
 	out.InForce, out.Revision = true, req.From+1
-	p.Files.log.Info("configuration pushed", "actor", by.Name, "request", by.Request, "revision", out.Revision,
+	p.Files.log.Info("configuration pushed", "actor", actor.Name, "request", actor.Request, "revision", out.Revision,
 		"jobs", len(files.Jobs), "digest", files.Digest[:12])
 	return out, nil
 }
 
-// parseUploaded parses uploaded files. It drops the notes about differences from the Python Saltpeter, which are shown
-// only when a user checks files.
-func (f *Files) parseUploaded(uploaded []api.ConfigFile) *config.Result {
+// parseUploadedFiles parses configuration files that a user uploaded. It drops the notes about differences from the
+// Python version of Saltpeter, which are shown only when a user checks files.
+func (f *Files) parseUploadedFiles(uploaded []api.ConfigFile) *config.Result {
 	list := make([]config.File, len(uploaded))
 	for i, file := range uploaded {
 		list[i] = config.File{Name: file.Name, Data: file.Data}
@@ -109,33 +109,33 @@ func previewPush(view *fsm.View, files *config.Result) (api.ConfigPushed, error)
 		return out, err
 	}
 	out.Changes = diffDigests(activeDigests, nextDigests, func(string) bool { return true })
-	out.Changes.Deletes = estimateDeletion(view, files.Settings)
-	out.Keys, err = changedKeys(view, files, out.Changes)
+	out.Changes.Deletes = estimateHistoryDeletion(view, files.Settings)
+	out.Keys, err = changedConfigKeys(view, files, out.Changes)
 	return out, err
 }
 
-// Reload calls [Files.Reload]. For a dry run of switching back to the files after a push, the response also includes
-// how much history their settings would delete.
+// Reload rereads the leader's files with [Files.Reload]. If the request is a dry run of switching from a pushed
+// configuration back to the files, the response also estimates how much history that switch would delete.
 func (p Pusher) Reload(ctx context.Context, req ReloadRequest) (api.FilesRead, error) {
 	out, err := p.Files.Reload(ctx, req)
 	p.Files.stateMu.Lock()
 	files := p.Files.lastComparison.files
 	p.Files.stateMu.Unlock()
 	if req.DryRun && out.Changes != nil && files != nil {
-		out.Changes.Deletes = estimateDeletion(p.State.View(), files.Settings)
+		out.Changes.Deletes = estimateHistoryDeletion(p.State.View(), files.Settings)
 	}
 	return out, err
 }
 
-// estimateDeletion estimates how much stored history the settings would delete if they became active now.
-func estimateDeletion(view *fsm.View, settings saltpeter.Settings) api.Deletion {
+// estimateHistoryDeletion estimates how much stored history the settings would delete if they became active now.
+func estimateHistoryDeletion(view *fsm.View, settings saltpeter.Settings) api.Deletion {
 	return api.Deletion(view.WouldDelete(settings, time.Now().Add(settings.DeletionDelay()).UnixMilli()))
 }
 
-// changedKeys returns the keys that are written differently, for each changed job and for the settings. If a job is
-// written the same, for example because only a default changed, it returns the keys whose effective values differ. It
-// omits the values, because some are secrets.
-func changedKeys(view *fsm.View, files *config.Result, changes *api.ConfigChanges) (map[string][]string, error) {
+// changedConfigKeys returns the configuration keys that were edited in each changed job and in the settings. A job can
+// also change without an edit, for example through a default. For such a job, it returns the keys whose effective
+// values differ. It omits the values, because some are secrets.
+func changedConfigKeys(view *fsm.View, files *config.Result, changes *api.ConfigChanges) (map[string][]string, error) {
 	out := map[string][]string{}
 	if changes.Settings {
 		out[settingsSection] = differingKeys(view.Settings().Written, files.Settings.Written)
@@ -199,12 +199,12 @@ func newInvalidFilesError(files *config.Result) error {
 	return e
 }
 
-// newOutdatedError returns the error for files that are not based on the active revision. It lists what they would
-// change, and which of those changes would undo edits made since revision from.
-func newOutdatedError(view *fsm.View, from uint64, changes *api.ConfigChanges) error {
+// newOutdatedFilesError returns the error for uploaded files that are based on baseRevision instead of the active
+// revision. The error lists what the files would change, and which newer edits they would undo.
+func newOutdatedFilesError(view *fsm.View, baseRevision uint64, changes *api.ConfigChanges) error {
 	active := view.Revision()
-	if active.Number == 0 || from > active.Number {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "there is no revision %d: %d is active", from, active.Number).
+	if active.Number == 0 || baseRevision > active.Number {
+		return saltpeter.Errorf(saltpeter.CodeConflict, "there is no revision %d: %d is active", baseRevision, active.Number).
 			WithHint("see: spctl config history")
 	}
 	origin := "the files of " + active.Actor
@@ -214,16 +214,16 @@ func newOutdatedError(view *fsm.View, from uint64, changes *api.ConfigChanges) e
 	changedSince := func(names []string) []string {
 		return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 			j, ok := view.Job(name)
-			return !ok || j.Revision <= from
+			return !ok || j.Revision <= baseRevision
 		})
 	}
 	reverted := api.ConfigChanges{Changed: changedSince(changes.Changed), Removed: changedSince(changes.Removed)}
 	hint := fmt.Sprintf("update them, or replace revision %d with them as they are: --from %[1]d", active.Number)
 	if !reverted.Empty() {
-		hint = fmt.Sprintf("they would undo the changes since revision %d: %s\n%s", from, reverted.String(), hint)
+		hint = fmt.Sprintf("they would undo the changes since revision %d: %s\n%s", baseRevision, reverted.String(), hint)
 	}
 	return saltpeter.Errorf(saltpeter.CodeConflict,
 		"revision %d is active (%s), and these files are based on revision %d: they would %s",
-		active.Number, origin, from, changes.String()).
+		active.Number, origin, baseRevision, changes.String()).
 		WithHint("%s", hint)
 }

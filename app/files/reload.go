@@ -21,7 +21,7 @@ type ReloadRequest struct {
 	From uint64 `cbor:",omitempty"`
 }
 
-// maxReloadListBytes limits the size of the problems, and of the changes, in a Reload response. The response must fit
+// maxReloadListBytes limits the size of each list (problems and changes) in a Reload response. The response must fit
 // into one message between nodes.
 const maxReloadListBytes = 200 << 10
 
@@ -31,35 +31,34 @@ func (f *Files) Reload(ctx context.Context, req ReloadRequest) (out api.FilesRea
 		"actor", req.Name, "force", req.Force, "source", req.Source, "dry_run", req.DryRun)
 	// The changes can only be computed before the files are activated.
 	if req.Source {
-		if out.InForce, err = f.reloadAndWait(ctx, intent{}); err != nil {
+		if out.InForce, err = f.reloadSynchronously(ctx, activationReasons{}); err != nil {
 			return out, err
 		}
-		out.Changes = f.pendingChanges()
+		out.Changes = f.unappliedChanges()
 		if err := f.checkNoNewerPush(req.From, out.Changes); err != nil {
 			return out, err
 		}
 	}
 	if !req.DryRun {
-		request := intent{forced: req.Force, useFiles: req.Source, from: req.From}
+		request := activationReasons{forced: req.Force, useFiles: req.Source, from: req.From}
 		if req.Force || req.Source {
 			request.by = req.Name
 		}
-		if out.InForce, err = f.reloadAndWait(ctx, request); err != nil {
+		if out.InForce, err = f.reloadSynchronously(ctx, request); err != nil {
 			return out, err
 		}
 	}
 	out.Node = f.node.Name
 	out.Digest = f.Digest()
-	out.Problems = f.truncateProblems(f.reloadProblems(req.DryRun))
+	out.Problems = f.truncateProblems(f.problemsForReloadResponse(req.DryRun))
 	return out, nil
 }
 
-// checkNoNewerPush returns an error if a revision was pushed after revision from, which is the one that the user
-// reviewed.
-func (f *Files) checkNoNewerPush(from uint64, changes *api.ConfigChanges) error {
+// checkNoNewerPush returns an error if another configuration was pushed after the revision that the user reviewed.
+func (f *Files) checkNoNewerPush(reviewedRevision uint64, changes *api.ConfigChanges) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.pushed == nil || from == 0 || from == f.pushed.Number || changes == nil {
+	if f.pushed == nil || reviewedRevision == 0 || reviewedRevision == f.pushed.Number || changes == nil {
 		return nil
 	}
 	return saltpeter.Errorf(saltpeter.CodeConflict, "revision %d was pushed by %s meanwhile: the files of %s would %s",
@@ -67,18 +66,19 @@ func (f *Files) checkNoNewerPush(from uint64, changes *api.ConfigChanges) error 
 		WithHint("check again: spctl config source files --dry-run")
 }
 
-// reloadAndWait rereads the files, waits for Lead to process them, and reports whether they are active.
-func (f *Files) reloadAndWait(ctx context.Context, request intent) (active bool, err error) {
+// reloadSynchronously rereads the configuration files, waits for Lead to process them, and reports whether they are
+// active.
+func (f *Files) reloadSynchronously(ctx context.Context, request activationReasons) (active bool, err error) {
 	f.requestActivation(request)
 	if _, err := f.watcher.Reload(ctx); err != nil {
 		return false, err
 	}
-	return f.waitForAttempt(ctx)
+	return f.waitForActivationAttempt(ctx)
 }
 
-// pendingChanges returns how the files differed from the active configuration in the last comparison. It returns nil if
-// they have errors.
-func (f *Files) pendingChanges() *api.ConfigChanges {
+// unappliedChanges returns how the configuration files differed from the active configuration in the last comparison.
+// It returns nil if the files have errors.
+func (f *Files) unappliedChanges() *api.ConfigChanges {
 	f.stateMu.Lock()
 	defer f.stateMu.Unlock()
 	compared := f.lastComparison
@@ -92,9 +92,9 @@ func (f *Files) pendingChanges() *api.ConfigChanges {
 	}
 }
 
-// truncateChanges returns a copy of all with only as many job names as fit into a response.
-func truncateChanges(all *api.ConfigChanges) *api.ConfigChanges {
-	size, out := 0, *all
+// truncateChanges returns a copy of the changes with only as many job names as fit into a response.
+func truncateChanges(changes *api.ConfigChanges) *api.ConfigChanges {
+	size, out := 0, *changes
 	for _, names := range []*[]string{&out.Added, &out.Changed, &out.Removed} {
 		for i, name := range *names {
 			size += len(name) + 3
@@ -108,9 +108,10 @@ func truncateChanges(all *api.ConfigChanges) *api.ConfigChanges {
 	return &out
 }
 
-// reloadProblems returns the problems for a Reload response. Unlike Problems, it reports errors as errors after a push,
-// and explains why the files are ignored. A dry run omits that explanation.
-func (f *Files) reloadProblems(dryRun bool) []saltpeter.Problem {
+// problemsForReloadResponse returns the configuration problems to include in a Reload response. It differs from
+// Problems only while a pushed configuration is active: errors are not downgraded to warnings, and (except in a dry
+// run) an extra problem explains why the files are ignored.
+func (f *Files) problemsForReloadResponse(dryRun bool) []saltpeter.Problem {
 	f.mu.Lock()
 	pushed := f.pushed != nil
 	out := f.fileProblems()
@@ -138,13 +139,14 @@ func (f *Files) truncateProblems(all []saltpeter.Problem) []saltpeter.Problem {
 	return all
 }
 
-// waitForAttempt waits until Lead has processed the latest files, and reports whether they are active.
-func (f *Files) waitForAttempt(ctx context.Context) (active bool, err error) {
+// waitForActivationAttempt waits until Lead has tried to activate the latest files, and reports whether they are
+// active.
+func (f *Files) waitForActivationAttempt(ctx context.Context) (active bool, err error) {
 	for {
 		f.mu.Lock()
 		done := f.attempted == f.latest
 		attemptDone := f.attemptDone
-		active = f.latest.OK() && (f.activateErr == nil || errors.Is(f.activateErr, errMaintenance))
+		active = f.latest.OK() && (f.activateErr == nil || errors.Is(f.activateErr, errMaintenanceNotActive))
 		f.mu.Unlock()
 		if done {
 			return active, nil

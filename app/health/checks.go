@@ -14,7 +14,7 @@ import (
 const (
 	// MaxClockSkew is the maximum clock skew with which a node may be the leader.
 	MaxClockSkew = 5 * time.Second
-	// MinFreeDiskPercent is the percentage of the data directory's file system that must be free to pass the disk
+	// MinFreeDiskPercent is the percentage of free space below which the data directory's file system fails the disk
 	// check.
 	MinFreeDiskPercent  = 3
 	warnFreeDiskPercent = 10
@@ -67,8 +67,8 @@ type LeaderStats struct {
 	Lag     int64  `cbor:"5,keyasint,omitempty"` // 99th percentile of the claim lag, in ms
 }
 
-// CheckCluster turns the members' reports into checks, the most severe first. The duplicates argument lists the other
-// clusters that use the same key, as a map from a node's address to its cluster ID.
+// CheckCluster turns the members' reports into health checks, the most severe first. The duplicates argument lists
+// nodes of other clusters that use this cluster's key, as a map from address to cluster ID.
 func CheckCluster(status *api.Cluster, reports map[string]HostReport, duplicates map[string]string) api.Health {
 	var f Findings
 	if status.Forming != "" {
@@ -88,7 +88,7 @@ func CheckCluster(status *api.Cluster, reports map[string]HostReport, duplicates
 	if status.Forming == "" || status.Leader != "" {
 		f.checkQuorum(status)
 	}
-	f.checkLinks(reports)
+	f.checkNetworkLinks(reports)
 	var leader *api.ClusterMember
 	for i := range status.Members {
 		if status.Members[i].Leader {
@@ -108,10 +108,10 @@ func CheckCluster(status *api.Cluster, reports map[string]HostReport, duplicates
 		f.checkMember(m, leader)
 		report, ok := reports[m.ID]
 		if ok {
-			f.checkHost(m.Name, &report)
+			f.checkHostReport(m.Name, &report)
 			f.checkTimeZones(m.Name, report.Zones, leaderZones)
 		}
-		// Skip files with errors, which checkHost has reported, and files that are ignored after a push.
+		// Skip files with errors, which checkHostReport has reported, and files that are ignored after a push.
 		if report.Errors == 0 && status.ConfigSource != api.SourcePushed {
 			f.checkConfigFiles(m, status.ConfigDigest)
 		}
@@ -125,7 +125,7 @@ func CheckCluster(status *api.Cluster, reports map[string]HostReport, duplicates
 		}
 	}
 	if status.ConfigSource == api.SourcePushed {
-		f.addPushedConfig(status)
+		f.addPushedConfigFinding(status)
 	}
 	return f.Health()
 }
@@ -195,9 +195,9 @@ func (f *Findings) checkConfigFiles(m *api.ClusterMember, activeDigest string) {
 	f.Add(api.LevelWarn, "files", m.Name, hint, "its configuration files differ from the active configuration")
 }
 
-// addPushedConfig adds a check stating that the nodes' files are ignored after a push. It lists the nodes whose files
-// differ from the pushed configuration.
-func (f *Findings) addPushedConfig(status *api.Cluster) {
+// addPushedConfigFinding adds a check that says that the nodes' own files are ignored because a user pushed a
+// configuration. The check lists the nodes whose files differ from that configuration.
+func (f *Findings) addPushedConfigFinding(status *api.Cluster) {
 	var differing []string
 	for i := range status.Members {
 		if m := &status.Members[i]; m.ConfigDigest != "" && m.ConfigDigest != status.ConfigDigest {
@@ -223,8 +223,8 @@ func (f *Findings) CheckClock(node string, skew time.Duration) {
 	}
 }
 
-// checkTimeZones warns if a node's time zone data differs from the leader's. It does nothing if leaderZones is empty,
-// which means unknown.
+// checkTimeZones warns if a node's version of the time zone data differs from the leader's. It does nothing if the
+// leader's version is unknown (empty).
 func (f *Findings) checkTimeZones(node, nodeZones, leaderZones string) {
 	if leaderZones != "" && nodeZones != leaderZones {
 		f.Add(api.LevelWarn, "zones", node,
@@ -233,8 +233,8 @@ func (f *Findings) checkTimeZones(node, nodeZones, leaderZones string) {
 	}
 }
 
-// checkHost adds a check for each problem in a node's own report.
-func (f *Findings) checkHost(node string, report *HostReport) {
+// checkHostReport adds a check for each problem in a node's report on its own health.
+func (f *Findings) checkHostReport(node string, report *HostReport) {
 	if len(report.Faults) > 0 {
 		f.Add(api.LevelFail, "node", node, "see its log", "%s", strings.Join(report.Faults, "; "))
 	}

@@ -8,10 +8,12 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// maxClaimSamples is the number of recent claims whose lag the leader keeps.
+// maxClaimSamples is the number of recent claims for which the leader remembers the lag, which is the delay from a
+// run's scheduled time to its claim.
 const maxClaimSamples = 1000
 
-// ClaimStats tracks how long this node has been the leader, and how late its recent claims were.
+// ClaimStats tracks how long this node has been the leader, and how long after their scheduled times it claimed recent
+// runs.
 type ClaimStats struct {
 	mu          sync.Mutex // guards the fields below
 	leaderSince time.Time  // zero if this node is not the leader
@@ -32,7 +34,7 @@ func (c *ClaimStats) End() {
 	c.leaderSince = time.Time{}
 }
 
-// Record records how long after its tick each run was claimed. Skipped ticks are not counted.
+// Record records how long after its scheduled time (tick) each run was claimed. Skipped ticks are not counted.
 func (c *ClaimStats) Record(claimedMillis int64, claims []saltpeter.Claim, results []saltpeter.ClaimResult) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -19,21 +19,21 @@ import (
 
 const (
 	clockCheckInterval = 2 * time.Second
-	// stragglerTimeout is how long to wait for the remaining clocks once a majority has responded. It is short, so that
-	// a node that is down does not delay a new leader.
-	stragglerTimeout = 50 * time.Millisecond
-	// takeoverTimeout is how long a new leader waits for a majority to agree on the time before it trusts its own
-	// clock.
-	takeoverTimeout = 5 * time.Second
-	// takeoverPollInterval is how often a new leader compares clocks while it waits for a majority to agree.
-	takeoverPollInterval = 500 * time.Millisecond
+	// remainingClocksTimeout is how long to wait for the other nodes' clock readings once a majority has responded. It
+	// is short, so that a node that is down does not delay a new leader.
+	remainingClocksTimeout = 50 * time.Millisecond
+	// clockAgreementTimeout is how long a new leader waits for a majority to agree on the time. After that, it trusts
+	// its own clock.
+	clockAgreementTimeout = 5 * time.Second
+	// clockAgreementPollInterval is how often a new leader compares clocks while it waits for a majority to agree.
+	clockAgreementPollInterval = 500 * time.Millisecond
 )
 
-// errNoAgreement means that enough voters responded, but no majority of their clocks is close together.
-var errNoAgreement = errors.New("no majority of the nodes agrees on the time")
+// errClocksDisagree means that enough voters responded, but no majority of them agrees on the time.
+var errClocksDisagree = errors.New("no majority of the nodes agrees on the time")
 
-// Clocks compares this node's wall clock with those of the other voters. It transfers leadership away from this node if
-// its clock is off.
+// Clocks compares this node's wall clock with those of the other voters. If this node's clock is wrong, Clocks
+// transfers leadership to another node.
 type Clocks struct {
 	Voters Voters
 	Log    *slog.Logger
@@ -50,26 +50,26 @@ func (c *Clocks) Problem() string {
 	return ""
 }
 
-// Agreed implements scheduler.Clocks. It returns an error while this node remains the leader with a wrong clock because
-// no better node can take over.
+// Agreed implements scheduler.Clocks. It returns how far this node's clock is ahead of the voters' median, and whether
+// this node is the only voter. It fails if no majority agrees on the time, or while this node has to remain the leader
+// despite a wrong clock.
 func (c *Clocks) Agreed(ctx context.Context) (ahead time.Duration, alone bool, err error) {
-	others := c.Voters.others()
+	others := c.Voters.otherVoters()
 	if len(others) == 0 {
 		return 0, true, nil
 	}
 	if reason := c.Problem(); reason != "" {
 		return 0, false, errors.New(reason)
 	}
-	offsets := c.queryOffsets(ctx, others, func(map[string]time.Duration) bool { return false })
+	offsets := c.queryClockOffsets(ctx, others, func(map[string]time.Duration) bool { return false })
 	ahead, err = offsetFromMedian(append(slices.Collect(maps.Values(offsets)), 0), len(others)+1)
 	return ahead, false, err
 }
 
-// Offset returns how far this node's clock is ahead of the median of all clocks that respond, including its own. Unlike
-// Agreed it needs no majority, so it also works when the clocks disagree. The result known is false if no other voter
-// responds.
-func (c *Clocks) Offset(ctx context.Context) (ahead time.Duration, known bool) {
-	offsets := c.queryOffsets(ctx, c.Voters.others(), func(map[string]time.Duration) bool { return false })
+// Offset returns how far this node's clock is ahead of the median of all responding clocks, including its own. Unlike
+// Agreed, it needs no majority, so it also works when the clocks disagree. ok is false if no other voter responds.
+func (c *Clocks) Offset(ctx context.Context) (ahead time.Duration, ok bool) {
+	offsets := c.queryClockOffsets(ctx, c.Voters.otherVoters(), func(map[string]time.Duration) bool { return false })
 	return -medianOf(append(slices.Collect(maps.Values(offsets)), 0)), len(offsets) > 0
 }
 
@@ -79,10 +79,10 @@ func medianOf(offsets []time.Duration) time.Duration {
 	return (offsets[(len(offsets)-1)/2] + offsets[len(offsets)/2]) / 2
 }
 
-// queryOffsets returns how far each other voter's clock is ahead of this node's, by node ID. It returns early as soon
-// as enough returns true, or stragglerTimeout after a majority of the clocks is known.
-func (c *Clocks) queryOffsets(
-	ctx context.Context, others []cluster.Member, enough func(map[string]time.Duration) bool,
+// queryClockOffsets returns how far each other voter's clock is ahead of this node's, by node ID. It stops waiting when
+// hasEnough accepts the offsets so far, or remainingClocksTimeout after a majority has responded.
+func (c *Clocks) queryClockOffsets(
+	ctx context.Context, others []cluster.Member, hasEnough func(map[string]time.Duration) bool,
 ) map[string]time.Duration {
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	var wg sync.WaitGroup
@@ -107,11 +107,11 @@ func (c *Clocks) queryOffsets(
 		case <-deadline:
 			return offsets
 		}
-		if enough(offsets) {
+		if hasEnough(offsets) {
 			return offsets
 		}
 		if deadline == nil && len(offsets)+1 > (len(others)+1)/2 {
-			deadline = time.After(stragglerTimeout)
+			deadline = time.After(remainingClocksTimeout)
 		}
 	}
 	return offsets
@@ -120,8 +120,8 @@ func (c *Clocks) queryOffsets(
 // offsetFromMedian returns how far this node's clock is ahead of the median. The offsets are relative to this node's
 // clock and include its own zero offset.
 //
-// A majority of the voters must be close to the median, because two clocks that are far apart don't show which one is
-// wrong. Otherwise it returns errNoAgreement.
+// It returns errClocksDisagree unless a majority of the voters is close to the median, because two clocks that are far
+// apart don't show which one is wrong.
 func offsetFromMedian(offsets []time.Duration, voters int) (time.Duration, error) {
 	n := len(offsets)
 	if n <= voters/2 {
@@ -135,7 +135,7 @@ func offsetFromMedian(offsets []time.Duration, voters int) (time.Duration, error
 		}
 	}
 	if near <= voters/2 {
-		return 0, fmt.Errorf("%w: %d of %d clocks are within %s of their median", errNoAgreement, near, n, MaxClockSkew)
+		return 0, fmt.Errorf("%w: %d of %d clocks are within %s of their median", errClocksDisagree, near, n, MaxClockSkew)
 	}
 	return -median, nil
 }
@@ -151,11 +151,12 @@ type skewResult struct {
 // inconclusive reports whether comparing the clocks again might produce a clearer result.
 func (r skewResult) inconclusive() bool { return r.noQuorum || (r.skewed && r.successor == "") }
 
-// evaluateSkew evaluates this node's clock, given how far the other voters' clocks are ahead of it.
-func evaluateSkew(others map[string]time.Duration, voters int) skewResult {
+// evaluateClockSkew decides whether this node's clock is too far off and, if so, which voter should take over. It takes
+// the offsets of the other voters' clocks from this node's, by node ID.
+func evaluateClockSkew(others map[string]time.Duration, voters int) skewResult {
 	ahead, err := offsetFromMedian(append(slices.Collect(maps.Values(others)), 0), voters)
 	switch {
-	case errors.Is(err, errNoAgreement):
+	case errors.Is(err, errClocksDisagree):
 		return skewResult{skewed: true}
 	case err != nil:
 		return skewResult{noQuorum: true}
@@ -169,10 +170,11 @@ func evaluateSkew(others map[string]time.Duration, voters int) skewResult {
 	return skewResult{skewed: true, ahead: ahead, successor: best}
 }
 
-// measureSkew compares this node's clock with those of the other voters. It returns as soon as a majority is close to
-// this clock, because the median must then be close too. That way a takeover does not wait for a dead node.
-func (c *Clocks) measureSkew(ctx context.Context) skewResult {
-	others := c.Voters.others()
+// measureClockSkew compares this node's clock with those of the other voters. It returns as soon as a majority is close
+// to this node's clock, because the median must then be close too. A new leader therefore does not wait for a dead
+// node.
+func (c *Clocks) measureClockSkew(ctx context.Context) skewResult {
+	others := c.Voters.otherVoters()
 	voters := len(others) + 1
 	majorityAgrees := func(offsets map[string]time.Duration) bool {
 		near := 1
@@ -183,38 +185,38 @@ func (c *Clocks) measureSkew(ctx context.Context) skewResult {
 		}
 		return near > voters/2
 	}
-	offsets := c.queryOffsets(ctx, others, majorityAgrees)
+	offsets := c.queryClockOffsets(ctx, others, majorityAgrees)
 	if majorityAgrees(offsets) {
 		return skewResult{}
 	}
-	return evaluateSkew(offsets, voters)
+	return evaluateClockSkew(offsets, voters)
 }
 
-// TransferIfSkewed compares clocks before a new leader makes any decision, and transfers leadership if this node's
-// clock is too far off. It reports whether it transferred leadership. If no majority responds or agrees, it waits for
-// at most takeoverTimeout, because otherwise no job would ever start.
+// TransferIfSkewed transfers leadership if this node's clock is too far off, and reports whether it did. A new leader
+// calls it before making any decision. It waits at most clockAgreementTimeout for a majority to agree on the time, so
+// that jobs still start without such a majority.
 func (c *Clocks) TransferIfSkewed(ctx context.Context) (transferred bool) {
-	result := c.measureSkew(ctx)
+	result := c.measureClockSkew(ctx)
 	start := time.Now()
-	for result.inconclusive() && time.Since(start) < takeoverTimeout && sleep.For(ctx, takeoverPollInterval) {
-		result = c.measureSkew(ctx)
+	for result.inconclusive() && time.Since(start) < clockAgreementTimeout && sleep.For(ctx, clockAgreementPollInterval) {
+		result = c.measureClockSkew(ctx)
 	}
 	if result.noQuorum && ctx.Err() == nil {
 		c.Log.Warn("leading without a majority to confirm the time")
 	}
-	return c.handleSkew(ctx, result)
+	return c.handleClockSkew(ctx, result)
 }
 
-// handleSkew transfers leadership if result shows that this node's clock is too far off, and reports whether it did. If
-// no other node can take over, or no majority agrees on the time, this node remains the leader and records a problem.
-// It does not exit, because it would then keep restarting and exiting.
-func (c *Clocks) handleSkew(ctx context.Context, result skewResult) (transferred bool) {
+// handleClockSkew transfers leadership if the result shows that this node's clock is too far off, and reports whether
+// it did. If no other node can take over, or no majority agrees on the time, this node remains the leader and records a
+// problem. Exiting instead would only cause a restart loop.
+func (c *Clocks) handleClockSkew(ctx context.Context, result skewResult) (transferred bool) {
 	if !result.skewed {
 		c.problem.Store(nil)
 		return false
 	}
 	ahead := result.ahead.Round(time.Millisecond)
-	reason := errNoAgreement.Error() + ": set their clocks"
+	reason := errClocksDisagree.Error() + ": set their clocks"
 	if result.successor != "" {
 		c.Log.Error("this node's wall clock is off: transferring leadership",
 			"by", ahead, "node", c.Voters.Roster.NameOf(result.successor))
@@ -237,13 +239,13 @@ func (c *Clocks) handleSkew(ctx context.Context, result skewResult) (transferred
 func (c *Clocks) Watch(ctx context.Context) error {
 	defer c.problem.Store(nil)
 	for wasSkewed := false; sleep.For(ctx, clockCheckInterval); {
-		result := c.measureSkew(ctx)
+		result := c.measureClockSkew(ctx)
 		if result.skewed && !wasSkewed {
 			wasSkewed = true
 			continue
 		}
 		wasSkewed = result.skewed
-		if c.handleSkew(ctx, result) {
+		if c.handleClockSkew(ctx, result) {
 			<-ctx.Done() // the cluster cancels ctx after a transfer
 		}
 	}

@@ -53,7 +53,7 @@ func TestEvaluateSkew(t *testing.T) {
 			skewResult{skewed: true, ahead: 8*s + s/2, successor: "b"}},
 	}
 	for name, tt := range tests {
-		if got := evaluateSkew(tt.others, tt.voters); got != tt.want {
+		if got := evaluateClockSkew(tt.others, tt.voters); got != tt.want {
 			t.Errorf("%s: %+v, want %+v", name, got, tt.want)
 		}
 	}

@@ -31,9 +31,9 @@ const (
 	// maxReserveBytes is the size of the reserve file on a large disk. It is enough for a snapshot and for hours of
 	// claims, starts and results.
 	maxReserveBytes = 64 << 20
-	// minFreeForOutput is how many bytes must be free for output to be accepted. On a small disk, MinFreeDiskPercent
-	// percent is enough.
-	minFreeForOutput = 4 * maxReserveBytes
+	// minFreeBytesForOutput is the free disk space below which output is no longer accepted. A small disk needs only
+	// MinFreeDiskPercent percent free.
+	minFreeBytesForOutput = 4 * maxReserveBytes
 )
 
 // DiskGuard monitors the free space on the data directory's file system.
@@ -56,7 +56,7 @@ func NewDiskGuard(dir string, stat func() (free, total uint64), log *slog.Logger
 // NearlyFull reports whether the disk is so full that output must not be accepted.
 func (g *DiskGuard) NearlyFull() bool { return g.nearlyFull.Load() }
 
-// LowOnSpace reports whether free space is below its target, in which case reclaimable space should be released
+// LowOnSpace reports whether the free disk space is below its target. If so, reclaimable space should be released
 // immediately.
 func (g *DiskGuard) LowOnSpace() bool { return g.lowOnSpace.Load() }
 
@@ -92,32 +92,36 @@ func (g *DiskGuard) Available() uint64 {
 	return free - min(free, minFreeBytes(total))
 }
 
-func (g *DiskGuard) reserveFile() string { return filepath.Join(g.dir, "reserve") }
+func (g *DiskGuard) reserveFilePath() string { return filepath.Join(g.dir, "reserve") }
 
 // minFreeBytes returns how many bytes must be free on a disk of the given size for output to be accepted.
-func minFreeBytes(total uint64) uint64 { return min(minFreeForOutput, total*MinFreeDiskPercent/100) }
+func minFreeBytes(total uint64) uint64 {
+	return min(minFreeBytesForOutput, total*MinFreeDiskPercent/100)
+}
 
 // hasAmpleSpace reports whether there is enough free space to create the reserve file and still accept output for a
 // while.
-func hasAmpleSpace(free, total uint64) bool { return free > minFreeBytes(total)+2*reserveBytes(total) }
+func hasAmpleSpace(free, total uint64) bool {
+	return free > minFreeBytes(total)+2*reserveFileSize(total)
+}
 
-// reserveBytes returns the size of the reserve file for a disk of the given size. On a small disk it is only a small
-// fraction.
-func reserveBytes(total uint64) uint64 { return min(maxReserveBytes, total/64) }
+// reserveFileSize returns the size in bytes of the reserve file, which holds back space for emergencies, on a disk of
+// the given size. On a small disk, the file takes only a small fraction of the space.
+func reserveFileSize(total uint64) uint64 { return min(maxReserveBytes, total/64) }
 
 // targetFreeBytes returns how many bytes should stay free on a disk of the given size. The oldest output is deleted to
 // keep that much free. It is well above minFreeBytes, to leave space for the output that arrives within a few seconds.
 func targetFreeBytes(total uint64) uint64 {
-	return minFreeBytes(total) + min(minFreeForOutput, total/8)
+	return minFreeBytes(total) + min(minFreeBytesForOutput, total/8)
 }
 
-// minOutputBytes is how much output is kept however full the disk is. If even that does not fit, other data is filling
-// the disk.
+// minOutputBytes is how much output is always kept, even on a full disk. If that much does not fit, other data is
+// filling the disk.
 const minOutputBytes = 16 << 20
 
-// OutputCapacity returns how many bytes of output the disk can hold in total, or 0 if its size is unknown. The
-// outputBytes argument is the space that output uses now. OutputRoom leaves snapshotBytes free for the next snapshot,
-// which is written while the older ones still exist.
+// OutputCapacity returns how many bytes of output the disk can hold in total, or 0 if the disk's size is unknown.
+// outputBytes is the space that output uses now. snapshotBytes are kept free for the next snapshot, which is written
+// while the older ones still exist.
 func (g *DiskGuard) OutputCapacity(outputBytes, snapshotBytes int64) uint64 {
 	free, total := g.Free()
 	if total == 0 {
@@ -128,18 +132,18 @@ func (g *DiskGuard) OutputCapacity(outputBytes, snapshotBytes int64) uint64 {
 	return max(capacity-min(capacity, keepFree), minOutputBytes)
 }
 
-// If no file sets output_total, it is raised to a tenth of the smallest disk, but to at most maxAutoOutputBytes. The
-// limit exists because the index's memory use and the duration of a search grow with the stored output.
+// If no file sets output_total, that limit is raised to a tenth of the smallest disk, up to maxAutoOutputBytes. The cap
+// exists because more stored output makes the index larger in memory and searches slower.
 const (
 	outputDiskDivisor  = 10
 	maxAutoOutputBytes = 8 << 30
 )
 
-// StorageLimits returns output_total and feed_total adjusted to the nodes' disks. A result of 0 means that the setting
-// applies unchanged. It also returns the node whose lack of space lowers output_total the most, if any. Large disks
-// raise output_total only if raise is set.
+// StorageLimits adjusts the settings output_total and feed_total to the nodes' disks. A result of 0 means that the
+// setting applies unchanged. Large disks raise output_total only if mayRaiseOutput is true. The last result is the node
+// whose lack of space lowers output_total the most, if any.
 func StorageLimits(
-	hosts map[string]HostReport, settings *saltpeter.Settings, raise bool,
+	hosts map[string]HostReport, settings *saltpeter.Settings, mayRaiseOutput bool,
 ) (output, feed int64, node string) {
 	outputLimit, feedLimit := uint64(settings.OutputTotal), uint64(settings.FeedTotal) //nolint:gosec // never negative
 	// Start at the maximum, so that no stored output is deleted just because no node responded.
@@ -149,7 +153,7 @@ func StorageLimits(
 			autoOutput = min(autoOutput, host.DiskAll/outputDiskDivisor)
 		}
 	}
-	if raise && autoOutput > outputLimit {
+	if mayRaiseOutput && autoOutput > outputLimit {
 		outputLimit = autoOutput
 		output = int64(autoOutput) //nolint:gosec // at most maxAutoOutputBytes
 	}
@@ -185,10 +189,10 @@ func (g *DiskGuard) LimitRaftLog(timings *cluster.Timings) {
 // ReleaseReserve deletes the reserve file if the disk is too full for the node to start otherwise.
 func (g *DiskGuard) ReleaseReserve() error {
 	free, total := g.Free()
-	if total == 0 || free >= reserveBytes(total) {
+	if total == 0 || free >= reserveFileSize(total) {
 		return nil
 	}
-	err := os.Remove(g.reserveFile())
+	err := os.Remove(g.reserveFilePath())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -219,16 +223,16 @@ func (g *DiskGuard) Watch(ctx context.Context) error {
 			}
 		}
 		if hasAmpleSpace(free, total) {
-			g.createReserve(int64(reserveBytes(total)))
+			g.createReserveFile(int64(reserveFileSize(total)))
 		}
 	}
 	return nil
 }
 
-// createReserve creates the reserve file if it does not exist. Errors are not fatal, because the node also works
-// without a reserve.
-func (g *DiskGuard) createReserve(size int64) {
-	f, err := os.OpenFile(g.reserveFile(), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+// createReserveFile creates the file that holds back disk space for emergencies, if it does not exist. Errors are not
+// fatal, because the node also works without the file.
+func (g *DiskGuard) createReserveFile(size int64) {
+	f, err := os.OpenFile(g.reserveFilePath(), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return // usually because the file already exists
 	}
@@ -237,7 +241,7 @@ func (g *DiskGuard) createReserve(size int64) {
 		g.log.Debug("no reserve on this file system", "err", err)
 		// The file prevents further attempts, which is right only if the file system can never allocate space.
 		if !errors.Is(err, errors.ErrUnsupported) {
-			_ = os.Remove(g.reserveFile())
+			_ = os.Remove(g.reserveFilePath())
 		}
 	}
 }
@@ -255,7 +259,7 @@ func (g *DiskGuard) TransferIfNearlyFull(ctx context.Context, voters Voters) err
 			g.noSuccessor.Store(false)
 			continue
 		}
-		if successor := voters.pickByFreeSpace(ctx); successor != "" && voters.transferTo(ctx, successor) == nil {
+		if successor := voters.pickSuccessorByFreeSpace(ctx); successor != "" && voters.transferTo(ctx, successor) == nil {
 			g.log.Warn("leadership transferred: this node's disk is nearly full",
 				"node", voters.Roster.NameOf(successor))
 			<-ctx.Done() // the cluster cancels ctx after a transfer

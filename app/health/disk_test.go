@@ -21,7 +21,7 @@ func TestReserveCreatedAndReleased(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() { _ = g.Watch(ctx) }()
 		time.Sleep(2 * diskCheckInterval)
-		if f, err := os.Stat(g.reserveFile()); err != nil || f.Size() != 2<<20 {
+		if f, err := os.Stat(g.reserveFilePath()); err != nil || f.Size() != 2<<20 {
 			t.Errorf("the reserve is not held back: %v", err)
 		}
 		cancel()
@@ -30,7 +30,7 @@ func TestReserveCreatedAndReleased(t *testing.T) {
 		if err := g.ReleaseReserve(); err != nil {
 			t.Error(err)
 		}
-		if _, err := os.Stat(g.reserveFile()); !os.IsNotExist(err) {
+		if _, err := os.Stat(g.reserveFilePath()); !os.IsNotExist(err) {
 			t.Errorf("the reserve is still held back: %v", err)
 		}
 		if err := g.ReleaseReserve(); err != nil {
@@ -41,9 +41,9 @@ func TestReserveCreatedAndReleased(t *testing.T) {
 
 func TestReserveRetriedAfterFailure(t *testing.T) {
 	g := NewDiskGuard(t.TempDir(), nil, slog.New(slog.DiscardHandler))
-	g.createReserve(-1) // the allocation fails
-	g.createReserve(4096)
-	if f, err := os.Stat(g.reserveFile()); err != nil || f.Size() != 4096 {
+	g.createReserveFile(-1) // the allocation fails
+	g.createReserveFile(4096)
+	if f, err := os.Stat(g.reserveFilePath()); err != nil || f.Size() != 4096 {
 		t.Errorf("the second attempt did not create the reserve: %v", err)
 	}
 }
@@ -63,7 +63,7 @@ func TestWatchDetectsNearlyFullDisk(t *testing.T) {
 		for _, tt := range []struct {
 			free           uint64
 			wantNearlyFull bool
-		}{{total, false}, {minFreeForOutput - 1, true}, {minFreeForOutput, false}, {0, true}, {total, false}} {
+		}{{total, false}, {minFreeBytesForOutput - 1, true}, {minFreeBytesForOutput, false}, {0, true}, {total, false}} {
 			synctest.Wait()
 			free.Store(tt.free)
 			time.Sleep(2 * diskCheckInterval)

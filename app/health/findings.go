@@ -33,8 +33,8 @@ func (f *Findings) AddMachine(level, check, id, hint, format string, args ...any
 // OneLine formats a multi-line error, such as the joined errors of several masters, as a single line.
 func OneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }
 
-// AddMasters appends a check for each Salt master that has a problem. A failing master is only a warning, because
-// commands keep running for an hour without any master. A master whose minions don't respond is a failure.
+// AddMasters appends a check for each Salt master that has a problem. The check fails if none of the master's minions
+// respond. Other problems are only warnings, because commands keep running for an hour without any master.
 func (f *Findings) AddMasters(masters []api.SaltMaster) {
 	for i := range masters {
 		m := &masters[i]

@@ -9,15 +9,15 @@ import (
 const (
 	// maxRoundTripMillis is the longest round trip at which leadership is stable. It scales with raft_multiplier.
 	maxRoundTripMillis = 150
-	// warnElections is the number of leaders in ten minutes that triggers a warning. A rolling restart of all nodes
-	// causes fewer.
-	warnElections     = 6
-	maxRaftMultiplier = 10
+	// electionWarningThreshold is the number of leaders in ten minutes that triggers a warning. A rolling restart of
+	// all nodes causes fewer.
+	electionWarningThreshold = 6
+	maxRaftMultiplier        = 10
 )
 
-// checkLinks warns if the network between the nodes is too slow for Raft's timeouts. The signs are long round trips and
-// frequent leader changes.
-func (f *Findings) checkLinks(reports map[string]HostReport) {
+// checkNetworkLinks warns if the network between the nodes is too slow for Raft's timeouts. The signs are long round
+// trips and frequent leader changes.
+func (f *Findings) checkNetworkLinks(reports map[string]HostReport) {
 	roundTrip := int64(0)
 	multiplier := maxRaftMultiplier
 	elections := 0
@@ -35,7 +35,7 @@ func (f *Findings) checkLinks(reports map[string]HostReport) {
 			"round trips between nodes take up to %d ms: "+
 				"leadership may be unstable (leaders in the last ten minutes: %d)",
 			roundTrip, elections)
-	case elections >= warnElections:
+	case elections >= electionWarningThreshold:
 		f.Add(api.LevelWarn, "links", "",
 			"look for slow disks, slow links and nodes that restart; for slow links "+hint,
 			"%d leaders in the last ten minutes", elections)

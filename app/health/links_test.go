@@ -22,7 +22,7 @@ func TestCheckLinksSuggestsMultiplier(t *testing.T) {
 		"an older program": {HostReport{}, ""},
 	} {
 		var f Findings
-		f.checkLinks(map[string]HostReport{"a": {Slow: test.host.Slow}, "b": test.host})
+		f.checkNetworkLinks(map[string]HostReport{"a": {Slow: test.host.Slow}, "b": test.host})
 		warned := len(f) == 1 && f[0].Level == api.LevelWarn && strings.Contains(f[0].Hint, test.want)
 		if (test.want == "" && len(f) > 0) || (test.want != "" && !warned) {
 			t.Errorf("%s: %+v", name, f)

@@ -63,14 +63,14 @@ func TestClockCheckAtTakeover(t *testing.T) {
 		"its own is off": {fakeCluster{
 			ahead: map[string]time.Duration{"b": 40 * s, "c": 41 * s}, newLeader: "b",
 		}, 0, false},
-		"nobody answers": {fakeCluster{}, takeoverTimeout, false},
+		"nobody answers": {fakeCluster{}, clockAgreementTimeout, false},
 		"they answer a little later": {fakeCluster{ahead: map[string]time.Duration{"b": 0, "c": 0}, silentFor: 2 * s},
 			2 * s, false},
 		"a late one says it is off": {fakeCluster{
 			ahead: map[string]time.Duration{"b": -40 * s, "c": -40 * s}, silentFor: 2 * s, newLeader: "b",
 		}, 2 * s, false},
 		"no majority agrees": {fakeCluster{ahead: map[string]time.Duration{"b": 40 * s, "c": -40 * s}},
-			takeoverTimeout, true},
+			clockAgreementTimeout, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -16,7 +16,7 @@ type Voters struct {
 	Roster  commit.Roster
 }
 
-func (v Voters) others() []cluster.Member {
+func (v Voters) otherVoters() []cluster.Member {
 	return slices.DeleteFunc(v.Reports.node.Members(), func(m cluster.Member) bool { return m.Self || !m.Voter })
 }
 
@@ -29,10 +29,10 @@ func (v Voters) transferTo(ctx context.Context, id string) error {
 	return nil
 }
 
-// pickByFreeSpace returns the ID of the voter with the most free disk space, or "" if none has enough. It skips voters
-// whose clock is off, because they would transfer leadership back.
-func (v Voters) pickByFreeSpace(ctx context.Context) (id string) {
-	others := v.others()
+// pickSuccessorByFreeSpace returns the ID of the other voter with the most free disk space, or "" if none has enough.
+// It skips voters with a wrong clock, because they would transfer leadership back.
+func (v Voters) pickSuccessorByFreeSpace(ctx context.Context) (id string) {
+	others := v.otherVoters()
 	reports := v.Reports.QueryAll(ctx, others)
 	offsets := []time.Duration{0} // this node's own offset
 	for _, report := range reports {

@@ -26,10 +26,11 @@ type Gateways struct {
 	Own string
 }
 
-// URLsForJob returns the URLs that a job's wrappers dial: the job's saltpeter_server_host if it has one, then this
-// node, then the other members. saltpeter_server_host is a load balancer or another address that always reaches a node.
-// It is listed twice, which makes wrappers dial it first, because the nodes' own addresses may be behind a firewall and
-// cost each machine a timeout.
+// URLsForJob returns the gateway URLs that a job's wrappers dial: the job's saltpeter_server_host if it has one, then
+// this node, then the other members.
+//
+// saltpeter_server_host is an address that always reaches a node, such as a load balancer. It is listed twice, which
+// makes wrappers dial it first. The nodes' own addresses may be behind a firewall and cost each machine a timeout.
 func (g *Gateways) URLsForJob(job *saltpeter.Job) []string {
 	urls := g.All()
 	own, err := url.Parse(urls[0])

@@ -41,10 +41,11 @@ type LaunchKeys struct {
 	Log     *slog.Logger
 }
 
-// RecordNewestKey records in the replicated state that new launches use the newest key of this leader, which is the
-// first in its key file. Any node that publishes such a launch, even after a change of leader, uses that key. Until a
-// key is recorded, and while any member's version is too old to record one, launches use the first key of the node that
-// publishes them.
+// RecordNewestKey records in the replicated state that new launches must use this leader's newest key, which is the
+// first in its key file. Every node then uses that key for those launches, even after a leader change.
+//
+// Until a key is recorded, each node uses the first key in its own file. No key can be recorded while a member's
+// version is too old for that.
 func (k *LaunchKeys) RecordNewestKey(ctx context.Context, lead *commit.Leadership) error {
 	if k.State.View().NewestLaunchKey() == k.Keyring.NewestID() {
 		return nil
@@ -87,9 +88,9 @@ func (k *LaunchKeys) LocalMachineKey(
 	return name, key, ok
 }
 
-// CheckKeyFile returns an error, which stops the node, if the key file lacks a key that unfinished runs need. The
-// wrappers of those runs could not connect to this node's gateway. Watch first waits for a barrier, because a snapshot
-// alone may be too old to show which runs are unfinished.
+// CheckKeyFile returns an error, which stops the node, if the key file lacks a key that unfinished runs need. Without
+// the key, the wrappers of those runs could not connect to this node's gateway. CheckKeyFile first waits until this
+// node has caught up, because an old snapshot may not show which runs are unfinished.
 func (k *LaunchKeys) CheckKeyFile(ctx context.Context) error {
 	for {
 		if err := k.Barrier(ctx); err == nil {
@@ -104,7 +105,7 @@ func (k *LaunchKeys) CheckKeyFile(ctx context.Context) error {
 // checkKeysInUse returns an error if runs need a key that the keyring does not list.
 func (k *LaunchKeys) checkKeysInUse() error {
 	for key, runs := range k.State.View().KeysInUse(k.Wall().UnixMilli()) {
-		if k.Keyring.HasKey(key) { // Lists also returns true for the empty key
+		if k.Keyring.HasKey(key) { // HasKey also returns true for the empty key
 			continue
 		}
 		var runIDs []string
@@ -127,18 +128,19 @@ func (k *LaunchKeys) checkKeysInUse() error {
 	return nil
 }
 
-// Verify checks a start token against the epoch in this node's replicated state. A node that is behind, such as one
-// that has just started, may have an old epoch, so Verify waits for a barrier before it rejects a token.
+// Verify checks a launch's start token, which is valid only in the epoch (generation of the replicated state) that
+// issued it. A node that is behind may still have an old epoch, so Verify catches up with the leader before it rejects
+// a token.
 func (k *LaunchKeys) Verify(ctx context.Context, launch saltpeter.LaunchID, token string) error {
-	if k.verifyLocally(launch, token) == nil {
+	if k.verifyTokenWithLocalState(launch, token) == nil {
 		return nil
 	}
 	if err := k.Barrier(ctx); err != nil {
 		return fmt.Errorf("%w: %w", wsgateway.ErrTokenUnchecked, err)
 	}
-	return k.verifyLocally(launch, token)
+	return k.verifyTokenWithLocalState(launch, token)
 }
 
-func (k *LaunchKeys) verifyLocally(launch saltpeter.LaunchID, token string) error {
+func (k *LaunchKeys) verifyTokenWithLocalState(launch saltpeter.LaunchID, token string) error {
 	return k.Keyring.VerifyStartToken(token, k.State.View().Epoch(), k.Cluster, launch.String())
 }

@@ -18,7 +18,8 @@ import (
 type Scheduler interface {
 	// Contact records a sign of life from the target's wrapper.
 	Contact(ref saltpeter.TargetRef)
-	// Doubts reports whether the target's grant holder is silent and its machine may have rebooted.
+	// Doubts reports whether the wrapper that was allowed to start the target has gone silent on a machine that may
+	// have rebooted.
 	Doubts(ref saltpeter.TargetRef) bool
 }
 
@@ -50,8 +51,9 @@ func NewLeader(options Options) *Leader {
 	}
 }
 
-// Hello returns the runs of a launch on the wrapper's machine. It waits for a barrier before it reports that there are
-// none. Returning runs needs no barrier, because no command starts without a committed grant.
+// Hello returns the runs that a launch has started on the wrapper's machine. Before it reports that there are none, it
+// waits for a barrier to be sure that its state is current. A non-empty answer needs no barrier, because no command
+// starts until the leader has committed a grant for it.
 func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
 	l.options.Launched(info)
 	view := l.options.State.View()
@@ -75,7 +77,7 @@ func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltp
 		}
 		var delay time.Duration
 		if run.Splay == nil { // if run.Splay is set, the splay delay has already passed before the launch
-			delay = max(l.remainingDelay(&target, job.SplayDelay(target.Machine)), 0)
+			delay = max(l.remainingDelaySinceLaunch(&target, job.SplayDelay(target.Machine)), 0)
 		}
 		runs = append(runs, saltpeter.LaunchedRun{
 			Ref:          target.Ref,
@@ -102,8 +104,9 @@ func lookupRunAndJob(view *fsm.View, ref saltpeter.TargetRef) (run *saltpeter.Ru
 	return run, job, ok
 }
 
-// Start commits a grant request and, if it is granted, returns the spec of the command. A request that would not change
-// the state gets no log entry of its own, and is answered after a barrier.
+// Start handles a wrapper's request for a grant, which is the permission to start a command. It commits the request
+// and, if granted, returns the command's spec. A request that would not change the state is answered after a barrier,
+// without a log entry of its own.
 func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
 	// A granted target's silence is measured from its request, so record the contact before the commit. A request for
 	// another machine's target does not count as contact.
@@ -117,7 +120,7 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 			return saltpeter.GrantResponse{After: delay}, nil
 		}
 	}
-	outcome, decided, err := l.checkAlreadyDecided(ctx, req.Ref, &req.Sight, req.Nonce)
+	outcome, decided, err := l.lookupGrantDecision(ctx, req.Ref, &req.Sight, req.Nonce)
 	if err != nil {
 		return saltpeter.GrantResponse{}, err
 	}
@@ -131,7 +134,7 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 	}
 	resp := saltpeter.GrantResponse{Granted: outcome.Granted, Refusal: outcome.Refusal, Kill: outcome.Kill}
 	if outcome.Granted {
-		resp.Spec = l.buildSpec(req.Ref)
+		resp.Spec = l.buildCommandSpec(req.Ref)
 		if resp.Spec == nil {
 			return resp, fmt.Errorf("spec of granted target %+v is gone", req.Ref)
 		}
@@ -139,10 +142,12 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 	return resp, nil
 }
 
-// checkAlreadyDecided reports whether a request would leave the state unchanged, and if so returns its outcome. It
-// waits for a barrier before it trusts the replicated state. If the grant holder's machine may have rebooted, a
-// different wrapper is rejected at once, so that it is not recorded as a second host with the same name.
-func (l *Leader) checkAlreadyDecided(
+// lookupGrantDecision returns the outcome of a wrapper's request to start a target, if that outcome is already decided
+// and needs no commit. It waits for a barrier before it trusts the replicated state.
+//
+// If another wrapper holds the grant and the machine may have rebooted, the request is rejected at once. This keeps the
+// new wrapper from being recorded as a second host with the same name.
+func (l *Leader) lookupGrantDecision(
 	ctx context.Context, ref saltpeter.TargetRef, info *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
 ) (outcome fsm.GrantResult, decided bool, err error) {
 	target, _ := l.options.State.View().Target(ref)
@@ -160,18 +165,19 @@ func (l *Leader) checkAlreadyDecided(
 	return outcome, decided, nil
 }
 
-// remainingDelay returns how much is left of a delay that began when target was launched. The result never exceeds
-// delay, even if the clock was set back.
-func (l *Leader) remainingDelay(target *saltpeter.Target, delay time.Duration) time.Duration {
+// remainingDelaySinceLaunch returns how much is left of a delay that began when the target was launched. The result
+// never exceeds the full delay, even if the clock was set back.
+func (l *Leader) remainingDelaySinceLaunch(target *saltpeter.Target, delay time.Duration) time.Duration {
 	return delay - time.Duration(max(l.options.Committer.WrapperEnv().Millis-target.LaunchedMillis, 0))*time.Millisecond
 }
 
-// maxOldWrapperDelay is how long a wrapper that predates splay keeps requesting a grant.
+// maxOldWrapperDelay is how long an old wrapper keeps asking for permission to start. It applies to wrappers that don't
+// support splay, the per-machine start delay.
 const maxOldWrapperDelay = 14 * time.Minute
 
-// remainingSplay returns how long target must still wait for its splay delay to end. Only wrappers that predate splay
-// request a grant before then, and they are asked to retry. If the job's splay is longer than such wrappers keep
-// retrying, all delays are scaled down to fit.
+// remainingSplay returns how long the target must still wait for its splay, the per-machine start delay. Only old
+// wrappers without splay support ask to start early, and they are told to retry. They give up after maxOldWrapperDelay,
+// so a longer splay is scaled down to fit.
 func (l *Leader) remainingSplay(target *saltpeter.Target) time.Duration {
 	run, job, ok := lookupRunAndJob(l.options.State.View(), target.Ref)
 	if !ok || target.State != saltpeter.Launched || job.Splay == 0 || run.Splay != nil {
@@ -181,12 +187,12 @@ func (l *Leader) remainingSplay(target *saltpeter.Target) time.Duration {
 	if job.Splay > maxOldWrapperDelay {
 		delay = time.Duration(delay.Seconds() / job.Splay.Seconds() * float64(maxOldWrapperDelay))
 	}
-	return l.remainingDelay(target, delay)
+	return l.remainingDelaySinceLaunch(target, delay)
 }
 
-// buildSpec returns everything that a wrapper needs to run a target's command, or nil if the replicated state no longer
-// has the run.
-func (l *Leader) buildSpec(ref saltpeter.TargetRef) *saltpeter.CommandSpec {
+// buildCommandSpec returns everything that a wrapper needs to run a target's command, or nil if the replicated state no
+// longer has the run.
+func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef) *saltpeter.CommandSpec {
 	view := l.options.State.View()
 	run, job, ok := lookupRunAndJob(view, ref)
 	if !ok {
@@ -225,8 +231,8 @@ func (l *Leader) buildSpec(ref saltpeter.TargetRef) *saltpeter.CommandSpec {
 	return spec
 }
 
-// commandEnv returns the job's environment variables merged with the run's. The run's variables are those that a user
-// set for it and those that identify the run that triggered it.
+// commandEnv returns the job's environment variables merged with the run's. A run has two kinds of variables: those set
+// by a user, and those that identify the run that triggered it.
 func commandEnv(run *saltpeter.Run, job *saltpeter.Job) map[string]string {
 	variables := run.Variables()
 	if len(variables) == 0 {
@@ -264,7 +270,7 @@ func (l *Leader) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltp
 	}
 	l.options.Scheduler.Contact(req.Ref)
 	if target.State == saltpeter.Granted {
-		resp.Spec = l.buildSpec(req.Ref)
+		resp.Spec = l.buildCommandSpec(req.Ref)
 	}
 	return resp, nil
 }
@@ -272,7 +278,7 @@ func (l *Leader) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltp
 // RefuseLock records in the replicated state that another run holds the job's lock on a machine.
 func (l *Leader) RefuseLock(ctx context.Context, refusal saltpeter.LockRefusal) (struct{}, error) {
 	l.options.Launched(refusal.Sight)
-	_, decided, err := l.checkAlreadyDecided(ctx, refusal.Ref, &refusal.Sight, saltpeter.Nonce{})
+	_, decided, err := l.lookupGrantDecision(ctx, refusal.Ref, &refusal.Sight, saltpeter.Nonce{})
 	if err == nil && !decided {
 		_, err = l.options.Committer.Propose(ctx, cluster.Normal, l.options.Committer.WrapperEnv(),
 			&fsm.RefuseLock{Refusal: refusal})
@@ -280,9 +286,10 @@ func (l *Leader) RefuseLock(ctx context.Context, refusal saltpeter.LockRefusal) 
 	return struct{}{}, err
 }
 
-// Heartbeats records the heartbeats of grant holders. A wrapper does not repeat its started message, so if its target
-// was assumed lost, Heartbeats reports started on its behalf. That marks the target as running again, which matters for
-// the overlap check.
+// Heartbeats records heartbeats from the wrappers that were allowed to start the given targets.
+//
+// If a target was assumed lost, Heartbeats also marks it as running again, which matters for the check against
+// overlapping runs. It does so by reporting "started" on behalf of the wrapper, which never repeats that message.
 func (l *Leader) Heartbeats(ctx context.Context, refs []saltpeter.TargetRef) (struct{}, error) {
 	view := l.options.State.View()
 	var reconnected []saltpeter.Report
@@ -303,19 +310,21 @@ func (l *Leader) Heartbeats(ctx context.Context, refs []saltpeter.TargetRef) (st
 	return struct{}{}, nil
 }
 
-// Report commits the updates of grant holders. If disk space is low, it accepts numbered updates only up to the first
-// one with output. If a machine sends too many small chunks, it accepts as many as the rate limit allows. In both cases
-// the response has Later set, and the wrapper resends the rest.
+// Report commits updates, such as output and results, from the wrappers that run commands.
+//
+// It defers updates in two cases. If disk space is low, it accepts numbered updates only up to the first one with
+// output. If a machine sends too many small chunks, it accepts only as many as the rate limit allows. The response's
+// Later field then tells the wrapper to resend the rest.
 func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
 	// The local gateway keeps using its slice until the updates are committed, so modify a copy.
 	reports = slices.Clone(reports)
-	admitted := make([]admission, len(reports))
+	admitted := make([]admittedUpdates, len(reports))
 	view := l.options.State.View()
 	diskShort := l.options.DiskShort()
 	for i := range reports {
 		deferred := false
 		if diskShort {
-			reports[i].Updates, deferred = deferOutput(reports[i].Updates)
+			reports[i].Updates, deferred = deferOutputUpdates(reports[i].Updates)
 		}
 		admitted[i] = l.admitReport(view, &reports[i])
 		admitted[i].deferred = admitted[i].deferred || deferred
@@ -339,9 +348,10 @@ func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]salt
 	return responses, nil
 }
 
-// deferOutput returns the updates before the first one that has output, plus any later unnumbered updates, which a
-// wrapper sends only once. deferred reports whether any updates were omitted.
-func deferOutput(updates []saltpeter.Update) (kept []saltpeter.Update, deferred bool) {
+// deferOutputUpdates drops the numbered updates from the first one with output onward, so that the wrapper resends them
+// later. It keeps unnumbered updates, because a wrapper sends those only once. The second result reports whether any
+// update was dropped.
+func deferOutputUpdates(updates []saltpeter.Update) (kept []saltpeter.Update, deferred bool) {
 	for i := range updates {
 		deferred = deferred || len(updates[i].Data) > 0
 		if !deferred || updates[i].Seq == 0 {

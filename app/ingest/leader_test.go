@@ -50,7 +50,7 @@ func TestSpecUsesTimingsOfRun(t *testing.T) {
 	if got := store.View().Settings().LostAfter; got != 3*time.Second {
 		t.Fatalf("lost_after is %s", got)
 	}
-	if spec := leader.buildSpec(ref); spec.Heartbeat != 5*time.Second || spec.ExecWithin != 20*time.Second {
+	if spec := leader.buildCommandSpec(ref); spec.Heartbeat != 5*time.Second || spec.ExecWithin != 20*time.Second {
 		t.Errorf("a grant says %s, %s", spec.Heartbeat, spec.ExecWithin)
 	}
 	target, _ := store.View().Target(ref)

@@ -18,7 +18,7 @@ func (l LeaderClient) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]
 	return peer.AskLeader[[]saltpeter.LaunchedRun](ctx, l.Peers, peer.Hello, info)
 }
 
-// Start asks the leader for a grant.
+// Start asks the leader for a grant, which is a wrapper's permission to start its command.
 func (l LeaderClient) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
 	return peer.AskLeader[saltpeter.GrantResponse](ctx, l.Peers, peer.Start, req)
 }
@@ -28,7 +28,7 @@ func (l LeaderClient) Resume(ctx context.Context, req saltpeter.ResumeRequest) (
 	return peer.AskLeader[saltpeter.ResumeResponse](ctx, l.Peers, peer.Resume, req)
 }
 
-// Report forwards the updates of grant holders to the leader.
+// Report forwards updates from wrappers, such as output and results, to the leader.
 func (l LeaderClient) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
 	return peer.AskLeader[[]saltpeter.ReportResponse](ctx, l.Peers, peer.Report, reports)
 }
@@ -39,7 +39,7 @@ func (l LeaderClient) Lock(ctx context.Context, refusal saltpeter.LockRefusal) e
 	return err
 }
 
-// Heard notifies l.Alive and the leader of the targets that sent heartbeats.
+// Heard passes the targets that sent heartbeats to the Alive callback and to the leader.
 func (l LeaderClient) Heard(ctx context.Context, refs []saltpeter.TargetRef) error {
 	l.Alive(refs)
 	_, err := peer.AskLeader[struct{}](ctx, l.Peers, peer.Heartbeats, refs)

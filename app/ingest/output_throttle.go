@@ -13,15 +13,15 @@ import (
 // could still fill the Raft log with tiny chunks. A correct wrapper stays far below this limit. It sends at most ten
 // chunks per second, even while catching up, because it merges the small chunks that are waiting.
 const (
-	freeChunks    = 1000                  // chunks per target before the limit applies; most commands have fewer
-	chunkInterval = 50 * time.Millisecond // average time between chunks at the limit
-	chunkBurst    = 500
+	chunksExemptFromLimit = 1000                  // chunks per target before the limit applies; most commands have fewer
+	chunkInterval         = 50 * time.Millisecond // average time between chunks at the limit
+	chunkBurst            = 500
 	// Chunks of at least largeChunkBytes are not rate limited, because output_limit already bounds their number.
 	largeChunkBytes = 4 << 10
 )
 
-// admission is the part of a report that may be committed now.
-type admission struct {
+// admittedUpdates is the part of a wrapper's report that may be committed now.
+type admittedUpdates struct {
 	updates  []saltpeter.Update
 	cost     int  // charged to the rate limit after the commit
 	deferred bool // some numbered updates were omitted and must be sent again
@@ -29,12 +29,12 @@ type admission struct {
 
 // admitReport selects the updates of a report that may be committed now. It replaces output beyond the storage limit
 // with a skip update that records only the number of bytes.
-func (l *Leader) admitReport(view *fsm.View, report *saltpeter.Report) (result admission) {
+func (l *Leader) admitReport(view *fsm.View, report *saltpeter.Report) (result admittedUpdates) {
 	target, known := view.Target(report.Ref)
 	if target.Done || (target.Won && target.Nonce != report.Nonce) {
-		return admission{} // the state machine would reject all updates
+		return admittedUpdates{} // the state machine would reject all updates
 	}
-	maxStored := maxStoredBytes(view, report.Ref)
+	maxStored := maxStoredOutputBytes(view, report.Ref)
 	allowance := l.chunkLimiter.Available(report.Ref)
 	nextSeq := target.NextSeq
 	for _, update := range report.Updates {
@@ -64,20 +64,20 @@ func (l *Leader) admitReport(view *fsm.View, report *saltpeter.Report) (result a
 	return result
 }
 
-// chunkCost returns the number of chunks that update counts as for the rate limit. nextSeq is the sequence number that
-// the state machine expects.
+// chunkCost returns how many output chunks the given update counts as for the rate limit. nextSeq is the sequence
+// number that the state machine expects.
 func chunkCost(update *saltpeter.Update, nextSeq uint64) int {
 	if update.Seq == 0 {
 		return 0
 	}
-	exempt := update.Seq <= freeChunks || len(update.Data) >= largeChunkBytes
+	exempt := update.Seq <= chunksExemptFromLimit || len(update.Data) >= largeChunkBytes
 	if update.Seq == nextSeq && exempt {
 		return 0
 	}
 	return 1 + len(update.Data)/largeChunkBytes
 }
 
-func maxStoredBytes(view *fsm.View, ref saltpeter.TargetRef) uint64 {
+func maxStoredOutputBytes(view *fsm.View, ref saltpeter.TargetRef) uint64 {
 	if _, job, ok := lookupRunAndJob(view, ref); ok {
 		return fsm.MaxStoredOutput(job)
 	}

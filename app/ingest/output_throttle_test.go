@@ -41,7 +41,7 @@ func TestReportThrottlesSmallChunks(t *testing.T) {
 		for !later {
 			next, later = send()
 		}
-		if next != freeChunks+chunkBurst+1 {
+		if next != chunksExemptFromLimit+chunkBurst+1 {
 			t.Errorf("%d pieces at once", next-1)
 		}
 		if got, _ := store.View().Target(ref); got.Text != "told once" {

@@ -28,8 +28,8 @@ func NewProofVerifier(
 	return &ProofVerifier{settings: settings, barrier: barrier, fileKeys: fileKeys, saltKeys: saltKeys}
 }
 
-// Verify implements wsgateway.IdentityVerifier. A rejection is final for the wrapper, so Verify waits for a barrier and
-// checks again before it rejects a proof. Until then, this node's settings may predate the launch or lack some Salt
+// Verify implements wsgateway.IdentityVerifier. A rejection is final for the wrapper, so Verify catches up with the
+// leader and checks again before it rejects a proof. A node that is behind may have outdated settings or miss some Salt
 // masters.
 func (p *ProofVerifier) Verify(ctx context.Context, machine string, proof *wire.Proof, transcript []byte) error {
 	err := p.activeVerifier().Verify(ctx, machine, proof, transcript)

@@ -11,9 +11,11 @@ import (
 // minBarrierInterval is the shortest time between the starts of two shared barriers.
 const minBarrierInterval = 100 * time.Millisecond
 
-// SharedBarrier wraps barrier so that concurrent callers share one call, with at most ten calls per second. Use it for
-// responses that change nothing, such as "not found" or a decision made long ago. Anyone can repeat such requests, and
-// each barrier costs an entry in the Raft log.
+// SharedBarrier wraps a barrier function, which waits until this node has caught up, so that concurrent callers share
+// one call. It makes at most ten calls per second.
+//
+// Use it for responses that change nothing, such as "not found" or a decision made long ago. Anyone can repeat such
+// requests, and each barrier costs an entry in the Raft log.
 func SharedBarrier(barrier func(context.Context) error) func(context.Context) error {
 	return (&barrierGroup{barrier: barrier}).wait
 }
@@ -21,47 +23,47 @@ func SharedBarrier(barrier func(context.Context) error) func(context.Context) er
 type barrierGroup struct {
 	barrier func(context.Context) error
 
-	mu        sync.Mutex    // guards the fields below
-	next      *barrierRound // the round that has not started yet, or nil if no caller is waiting
-	lastStart time.Time     // when the previous round started
+	mu        sync.Mutex         // guards the fields below
+	next      *sharedBarrierCall // the call that has not started yet, or nil if no caller is waiting
+	lastStart time.Time          // when the previous call started
 }
 
-// barrierRound is one barrier call and its result, shared by all callers that joined before it started.
-type barrierRound struct {
+// sharedBarrierCall is one barrier call and its result, shared by all callers that joined before it started.
+type sharedBarrierCall struct {
 	done chan struct{} // closed once err is set
 	err  error
 }
 
-// wait joins the next round and returns its result. The first caller to join runs the barrier with its own context. If
-// that context is canceled, the other callers get the error too and have to retry.
+// wait joins the next shared barrier call and returns its result. The first caller to join runs the barrier with its
+// own context. If that context is canceled, the other callers get the error too and have to retry.
 func (g *barrierGroup) wait(ctx context.Context) error {
 	g.mu.Lock()
-	round := g.next
+	call := g.next
 	isFirst := g.next == nil
 	delay := time.Until(g.lastStart.Add(minBarrierInterval))
 	if isFirst {
-		round = &barrierRound{done: make(chan struct{})}
-		g.next = round
+		call = &sharedBarrierCall{done: make(chan struct{})}
+		g.next = call
 	}
 	g.mu.Unlock()
 	if isFirst {
-		g.runRound(ctx, round, delay)
+		g.runSharedCall(ctx, call, delay)
 	}
 	select {
-	case <-round.done:
-		return round.err
+	case <-call.done:
+		return call.err
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (g *barrierGroup) runRound(ctx context.Context, round *barrierRound, delay time.Duration) {
+func (g *barrierGroup) runSharedCall(ctx context.Context, call *sharedBarrierCall, delay time.Duration) {
 	if delay > 0 {
 		sleep.For(ctx, delay)
 	}
 	g.mu.Lock()
 	g.next, g.lastStart = nil, time.Now()
 	g.mu.Unlock()
-	round.err = g.barrier(ctx)
-	close(round.done)
+	call.err = g.barrier(ctx)
+	close(call.done)
 }

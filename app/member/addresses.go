@@ -18,14 +18,14 @@ func (m *Membership) Advertise() (string, error) {
 		addrs, err := m.opts.Lookup(ctx, host)
 		// The name was valid when this node became a member, so a DNS outage must not stop the node.
 		if err != nil && m.Standing == Clustered {
-			return skipLookup(host)
+			return placeholderLookup(host)
 		}
 		return addrs, err
 	})
 }
 
-// skipLookup is a substitute for a DNS lookup. It always succeeds with a placeholder address.
-func skipLookup(string) ([]string, error) { return []string{"0.0.0.0"}, nil }
+// placeholderLookup is a substitute for a DNS lookup. It always succeeds with a placeholder address.
+func placeholderLookup(string) ([]string, error) { return []string{"0.0.0.0"}, nil }
 
 // Addresses returns the addresses at which other nodes may be found: first those of the members, then the join
 // addresses.

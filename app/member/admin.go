@@ -20,7 +20,7 @@ func (o *Overview) Init(ctx context.Context, by saltpeter.Actor, force bool) (ap
 	}
 	o.Log.Info("cluster begun", "cluster", id, "actor", by.Name)
 	out := api.ClusterBegun{ID: id, Node: o.Roster.Name}
-	if addr, err := o.Membership.opts.Node.AdvertiseNode(skipLookup); err == nil {
+	if addr, err := o.Membership.opts.Node.AdvertiseNode(placeholderLookup); err == nil {
 		out.Address = addr
 	}
 	return out, nil

@@ -46,12 +46,13 @@ func nonMemberIDs(members []cluster.Member, nodes []fsm.NodeRecord) (ids []strin
 	return ids
 }
 
-// ForgetFormerMembers deletes the records of nodes that are not members. These are nodes that were removed, were lost
-// with a majority, or asked to join and were not admitted.
+// ForgetFormerMembers deletes the records of nodes that are not members. Such nodes were removed, were dropped in a
+// recovery from a lost majority, or asked to join and were not admitted. The records stay while any member's version is
+// too old to delete them.
 //
-// It compares the records with the members, instead of relying on the removal to delete them, so that a crash can't
-// leave one behind. Membership changes are blocked meanwhile, because a joining node's record is written just before it
-// becomes a member. The records are kept while any member's version is too old to delete them.
+// It finds the records by comparing them with the member list, so that a crash during a removal can't leave one behind.
+// It blocks membership changes while it works, because a joining node's record is written just before that node becomes
+// a member.
 func (a *Admitter) ForgetFormerMembers(ctx context.Context, env fsm.Envelope) error {
 	if len(nonMemberIDs(a.Node.Members(), a.Roster.State.View().Nodes())) == 0 {
 		return nil
@@ -76,9 +77,9 @@ func (a *Admitter) ForgetFormerMembers(ctx context.Context, env fsm.Envelope) er
 	return err
 }
 
-// ValidateJoin validates a joining node's name and version, which package cluster knows nothing about. It returns the
-// reason for rejecting the node, or "" to admit it. It also records both, so that the name is reserved and the node's
-// capabilities apply as soon as it is a member.
+// ValidateJoin checks a joining node's name and version, which package cluster knows nothing about. It returns the
+// reason for rejecting the node, or "" to admit it. It records an accepted node's name and version, so that the name is
+// reserved and the node's capabilities count as soon as it is a member.
 func (a *Admitter) ValidateJoin(ctx context.Context, req cluster.JoinRequest) (reason string, err error) {
 	if a.Membership.Recovering() {
 		return "", errors.New("a new epoch is about to begin")

@@ -35,7 +35,7 @@ type Announcer struct {
 	Facts  func() NodeInfo
 	Log    *slog.Logger
 
-	agedLogIndex atomic.Uint64 // an index that has been in this node's log for at least minLogAge
+	agedLogIndex atomic.Uint64 // a log index that is at least minAnnouncedIndexAge old
 }
 
 // Self returns this node's up-to-date node record, as it should appear in the replicated state.
@@ -55,7 +55,7 @@ func (a *Announcer) Self() fsm.NodeRecord {
 
 // Run updates this node's record whenever it differs from [Announcer.Self], until ctx ends.
 func (a *Announcer) Run(ctx context.Context) error {
-	var tracker agedIndexTracker
+	var tracker agedLogIndexTracker
 	for {
 		a.agedLogIndex.Store(tracker.update(time.Now(), a.Roster.State.AppliedIndex()))
 		if self := a.Self(); a.Roster.Lookup(self.ID) != self {
@@ -73,18 +73,20 @@ func (a *Announcer) Run(ctx context.Context) error {
 	}
 }
 
-// minLogAge is how long an entry must have been in this node's log before the node announces its index. The delay lets
-// a cluster start from disk backups that were taken one after another, without any of them being rejected as outdated.
-const minLogAge = time.Hour
+// minAnnouncedIndexAge is how long an entry must have been in this node's Raft log before the node announces the
+// entry's index. The delay lets a cluster start from disk backups that were taken at slightly different times, without
+// rejecting any of them as outdated.
+const minAnnouncedIndexAge = time.Hour
 
-// agedIndexTracker tracks an index that has been in this node's log for at least minLogAge.
-type agedIndexTracker struct {
+// agedLogIndexTracker tracks the index of an entry that has been in this node's Raft log for at least
+// minAnnouncedIndexAge.
+type agedLogIndexTracker struct {
 	aged, candidate uint64
 	candidateAt     time.Time // when the log reached candidate
 }
 
-func (t *agedIndexTracker) update(now time.Time, applied uint64) (aged uint64) {
-	if now.Sub(t.candidateAt) >= minLogAge {
+func (t *agedLogIndexTracker) update(now time.Time, applied uint64) (aged uint64) {
+	if now.Sub(t.candidateAt) >= minAnnouncedIndexAge {
 		t.aged = t.candidate
 		t.candidate = applied
 		t.candidateAt = now

@@ -13,37 +13,39 @@ import (
 )
 
 const (
-	// duplicateScanInterval is how often the join addresses that belong to no member are probed for duplicate clusters.
-	duplicateScanInterval = 5 * time.Second
+	// duplicateClusterScanInterval is how often a node looks for other clusters that use its key. It probes the join
+	// addresses that belong to no member.
+	duplicateClusterScanInterval = 5 * time.Second
 	// identifyTimeout is how long a node may take to identify itself. It allows for slow links.
 	identifyTimeout = 3 * time.Second
-	// duplicateTTL is how long a node of a duplicate cluster is still reported after it was last seen.
-	duplicateTTL = 30 * time.Second
+	// duplicateClusterTTL is how long a node of another cluster with the same key is still reported after it was last
+	// seen.
+	duplicateClusterTTL = 30 * time.Second
 )
 
-// duplicateSet tracks the nodes of duplicate clusters, by address. A duplicate cluster is another cluster with the same
-// key, so both start the same jobs. Each cluster discovers the other by probing its own join addresses, or by receiving
-// a request from the other.
-type duplicateSet struct {
+// duplicateClusterNodes tracks the nodes of duplicate clusters, by address. A duplicate cluster is another cluster with
+// the same key, so both start the same jobs. A cluster discovers a duplicate by probing its own join addresses, or by
+// receiving a request from the duplicate.
+type duplicateClusterNodes struct {
 	mu   sync.Mutex // guards seen
-	seen map[string]duplicateNode
+	seen map[string]duplicateClusterSighting
 }
 
-type duplicateNode struct {
+type duplicateClusterSighting struct {
 	clusterID string
 	lastSeen  time.Time
 }
 
-func (s *duplicateSet) add(addr, clusterID string) {
+func (s *duplicateClusterNodes) add(addr, clusterID string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.seen) < 64 {
-		s.seen[addr] = duplicateNode{clusterID, time.Now()}
+		s.seen[addr] = duplicateClusterSighting{clusterID, time.Now()}
 	}
 }
 
-// remove deletes a node that no longer belongs to a duplicate cluster.
-func (s *duplicateSet) remove(addr string) {
+// remove deletes the node at addr, which no longer belongs to another cluster with the same key.
+func (s *duplicateClusterNodes) remove(addr string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.seen, addr)
@@ -54,8 +56,8 @@ func (s *duplicateSet) remove(addr string) {
 func (m *Membership) DuplicateClusters() map[string]string {
 	m.duplicates.mu.Lock()
 	defer m.duplicates.mu.Unlock()
-	maps.DeleteFunc(m.duplicates.seen, func(_ string, node duplicateNode) bool {
-		return time.Since(node.lastSeen) > duplicateTTL
+	maps.DeleteFunc(m.duplicates.seen, func(_ string, node duplicateClusterSighting) bool {
+		return time.Since(node.lastSeen) > duplicateClusterTTL
 	})
 	out := map[string]string{}
 	for addr, node := range m.duplicates.seen {
@@ -64,10 +66,10 @@ func (m *Membership) DuplicateClusters() map[string]string {
 	return out
 }
 
-// Faults returns the problems with this node's membership other than the one that [Membership.Problem] reports. They
-// are an unconfirmed address and duplicate clusters.
+// Faults describes two kinds of membership problems: this node's address is unconfirmed, or another cluster uses the
+// same key. [Membership.Problem] does not report these.
 func (m *Membership) Faults() []string {
-	faults := m.addressFaults()
+	faults := m.unconfirmedAddressFaults()
 	duplicates := m.DuplicateClusters()
 	for _, addr := range slices.Sorted(maps.Keys(duplicates)) {
 		faults = append(faults,
@@ -77,16 +79,16 @@ func (m *Membership) Faults() []string {
 	return faults
 }
 
-// addressFaults returns the reason why this node takes no part in elections while its address is unconfirmed. It
-// returns nil if the node does take part.
-func (m *Membership) addressFaults() []string {
+// unconfirmedAddressFaults returns an explanation if this node stays out of elections because its address is
+// unconfirmed. Otherwise it returns nil.
+func (m *Membership) unconfirmedAddressFaults() []string {
 	if reason := m.node.Status().Silent; reason != "" {
 		return []string{reason}
 	}
 	return nil
 }
 
-// RecordDuplicateCluster records that a node of a duplicate cluster sent a request to this node.
+// RecordDuplicateCluster records that this node received a request from another cluster that uses the same key.
 func (m *Membership) RecordDuplicateCluster(req cluster.JoinRequest) {
 	// Ignore a node that ran alone and is now configured to join. It has no address and is idle.
 	if m.Standing == Clustered && req.Addr != req.ID {
@@ -94,8 +96,9 @@ func (m *Membership) RecordDuplicateCluster(req cluster.JoinRequest) {
 	}
 }
 
-// scanForDuplicates probes the join addresses that belong to no member, and updates the set of duplicate clusters.
-func (m *Membership) scanForDuplicates(ctx context.Context) {
+// scanForDuplicateClusters looks for other clusters that use this cluster's key, and records what it finds. It probes
+// the join addresses that belong to no member.
+func (m *Membership) scanForDuplicateClusters(ctx context.Context) {
 	members := m.node.Members()
 	addrs := slices.DeleteFunc(m.joinAddresses(ctx), func(addr string) bool {
 		return slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Addr == addr })

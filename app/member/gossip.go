@@ -79,8 +79,8 @@ func (m *Membership) joinHosts() (hosts []string) {
 	return hosts
 }
 
-// AlternateAddresses returns the join addresses and the addresses known from gossip. Members may be found there if they
-// are no longer at their recorded addresses. Any node that responds still has to prove its identity.
+// AlternateAddresses returns the addresses at which to look for members that have moved: the join addresses and those
+// known from gossip. Any node that responds there still has to prove its identity.
 func (m *Membership) AlternateAddresses(g Gossip) []string {
 	out := m.joinAddresses(context.Background())
 	if g == nil {

@@ -13,9 +13,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
-// identity is the contents of node.json. It lasts as long as the data directory, so a node that loses its directory
+// nodeIdentity is the contents of node.json. It lasts as long as the data directory, so a node that loses its directory
 // gets a new ID.
-type identity struct {
+type nodeIdentity struct {
 	NodeID    string `json:"node_id"`    // UUID
 	ClusterID string `json:"cluster_id"` // UUID; empty while the node waits to be admitted
 
@@ -53,7 +53,7 @@ const (
 	Removed
 )
 
-func (id *identity) state() State {
+func (id *nodeIdentity) state() State {
 	switch {
 	case id.Removed != "":
 		return Removed
@@ -69,7 +69,7 @@ func (id *identity) state() State {
 func identityPath(dir string) string { return filepath.Join(dir, "node.json") }
 
 // save atomically writes the identity to node.json in dir.
-func (id *identity) save(dir string) error {
+func (id *nodeIdentity) save(dir string) error {
 	text, err := json.MarshalIndent(id, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encode node identity: %w", err)
@@ -77,9 +77,9 @@ func (id *identity) save(dir string) error {
 	return fileutil.WriteAtomic(identityPath(dir), append(text, '\n'))
 }
 
-// loadIdentity reads node.json from the data directory, or creates it. A new file uses the given IDs, or random ones if
-// they are empty. If join is set, a new node has no cluster ID yet.
-func loadIdentity(dir, nodeID, clusterID string, join bool) (identity, error) {
+// loadOrCreateIdentity reads node.json from the data directory, or creates it. A new file uses the given IDs, or random
+// ones if they are empty. If isJoining is true, a new node gets no cluster ID yet.
+func loadOrCreateIdentity(dir, nodeID, clusterID string, isJoining bool) (nodeIdentity, error) {
 	id, exists, err := readIdentity(dir)
 	if err != nil {
 		return id, err
@@ -90,20 +90,20 @@ func loadIdentity(dir, nodeID, clusterID string, join bool) (identity, error) {
 		if otherNode || otherCluster {
 			return id, fmt.Errorf("data directory %s belongs to node %s of cluster %s", dir, id.NodeID, id.ClusterID)
 		}
-		if id.ClusterID != "" || join {
+		if id.ClusterID != "" || isJoining {
 			return id, nil
 		}
 	} else {
 		id.NodeID = cmp.Or(nodeID, uuid.New())
 	}
-	if !join {
+	if !isJoining {
 		id.ClusterID = cmp.Or(clusterID, uuid.New())
 	}
 	return id, id.save(dir)
 }
 
 // readIdentity reads node.json from the data directory, and reports whether the file exists.
-func readIdentity(dir string) (id identity, exists bool, err error) {
+func readIdentity(dir string) (id nodeIdentity, exists bool, err error) {
 	path := identityPath(dir)
 	text, err := os.ReadFile(path)
 	switch {

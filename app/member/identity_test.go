@@ -12,33 +12,33 @@ import (
 
 func TestLoadIdentityPersistsInDataDir(t *testing.T) {
 	dir := t.TempDir()
-	first, err := loadIdentity(dir, "", "", false)
+	first, err := loadOrCreateIdentity(dir, "", "", false)
 	if err != nil || len(first.NodeID) != 36 || first.NodeID == first.ClusterID {
 		t.Fatalf("%+v, %v", first, err)
 	}
-	if again, err := loadIdentity(dir, "", "", false); err != nil || again != first {
+	if again, err := loadOrCreateIdentity(dir, "", "", false); err != nil || again != first {
 		t.Fatalf("%+v, %v", again, err)
 	}
-	if _, err := loadIdentity(dir, "another", first.ClusterID, false); err == nil {
+	if _, err := loadOrCreateIdentity(dir, "another", first.ClusterID, false); err == nil {
 		t.Fatal("another node was let into the directory")
 	}
 	if err := os.WriteFile(filepath.Join(dir, "node.json"), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := loadIdentity(dir, "", "", false); err == nil || !strings.Contains(err.Error(), "node.json") {
+	if _, err := loadOrCreateIdentity(dir, "", "", false); err == nil || !strings.Contains(err.Error(), "node.json") {
 		t.Fatalf("a torn file: %v", err)
 	}
 }
 
 func TestIdentityState(t *testing.T) {
 	tests := map[string]struct {
-		id   identity
+		id   nodeIdentity
 		want State
 	}{
-		"as before there were clusters": {identity{NodeID: "n", ClusterID: "c"}, Standalone},
-		"to be admitted":                {identity{NodeID: "n"}, Waiting},
-		"a member":                      {identity{NodeID: "n", ClusterID: "c", Several: true, Log: true}, Clustered},
-		"removed":                       {identity{NodeID: "n", ClusterID: "c", Several: true, Removed: "x"}, Removed},
+		"as before there were clusters": {nodeIdentity{NodeID: "n", ClusterID: "c"}, Standalone},
+		"to be admitted":                {nodeIdentity{NodeID: "n"}, Waiting},
+		"a member":                      {nodeIdentity{NodeID: "n", ClusterID: "c", Several: true, Log: true}, Clustered},
+		"removed":                       {nodeIdentity{NodeID: "n", ClusterID: "c", Several: true, Removed: "x"}, Removed},
 	}
 	for name, tt := range tests {
 		if got := tt.id.state(); got != tt.want {
@@ -49,13 +49,13 @@ func TestIdentityState(t *testing.T) {
 
 // The leader's goroutine and the membership watcher both update node.json. Neither may overwrite the other's update.
 func TestUpdateIdentityConcurrently(t *testing.T) {
-	m := &Membership{opts: Options{Node: &config.Node{DataDir: t.TempDir()}}, id: identity{NodeID: "n"}}
+	m := &Membership{opts: Options{Node: &config.Node{DataDir: t.TempDir()}}, id: nodeIdentity{NodeID: "n"}}
 	var wg sync.WaitGroup
 	const updatesPerGoroutine = 10
 	for range 2 {
 		wg.Go(func() {
 			for range updatesPerGoroutine {
-				if err := m.updateIdentity(func(id *identity) error { id.Epoch++; return nil }); err != nil {
+				if err := m.updateIdentity(func(id *nodeIdentity) error { id.Epoch++; return nil }); err != nil {
 					t.Error(err)
 				}
 			}

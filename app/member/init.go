@@ -11,8 +11,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
-// Init makes this node the first member of a new cluster, after which the node restarts. With force, the caller asserts
-// that no node at a join address is or will be part of another cluster.
+// Init makes this node the first member of a new cluster, and then restarts the node. It fails if another cluster may
+// exist at the join addresses. By passing force, the caller asserts that there is none and never will be.
 func (m *Membership) Init(ctx context.Context, force bool) (clusterID string, err error) {
 	if m.Standing == Removed {
 		return "", saltpeter.Errorf(saltpeter.CodeConflict, "%w", ErrRemoved).
@@ -68,11 +68,10 @@ func (m *Membership) checkNoExistingCluster(ctx context.Context) error {
 	return nil
 }
 
-// enterCluster records that this node is a member of the cluster, triggers a restart, and returns the cluster ID. If
-// isFounder is set and a concurrent request has just founded a cluster on this node, it returns that cluster's ID
-// instead.
+// enterCluster records that this node is a member of the given cluster, triggers a restart, and returns the cluster ID.
+// If two concurrent calls both found a cluster (isFounder), both return the ID from the first.
 func (m *Membership) enterCluster(clusterID string, isFounder bool) (string, error) {
-	err := m.updateAndRestart(func(id *identity) error {
+	err := m.restartWithUpdatedIdentity(func(id *nodeIdentity) error {
 		switch {
 		case isFounder && id.Found:
 			clusterID = id.ClusterID
@@ -88,8 +87,8 @@ func (m *Membership) enterCluster(clusterID string, isFounder bool) (string, err
 	return clusterID, err
 }
 
-// checkOnlyMember returns an error unless this node is the only member of its cluster. A node that was just admitted
-// and does not know any members yet also gets the error.
+// checkOnlyMember returns an error unless this node is the only member of its cluster. It also fails on a newly
+// admitted node that knows no members yet.
 func (m *Membership) checkOnlyMember() error {
 	members := m.node.Members()
 	if len(members) == 1 && members[0].Self {

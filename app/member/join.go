@@ -29,7 +29,7 @@ const outcomeKeyMismatch cluster.Outcome = "other key"
 // joinUntilAdmitted sends join requests until a cluster admits this node or ctx ends.
 func (m *Membership) joinUntilAdmitted(ctx context.Context) error {
 	for {
-		verdict, reason := m.requestJoin(ctx)
+		verdict, reason := m.sendJoinRequests(ctx)
 		if verdict.Outcome == cluster.Admitted {
 			m.opts.Log.Info("admitted", "cluster", verdict.ClusterID)
 			_, err := m.enterCluster(verdict.ClusterID, false)
@@ -41,7 +41,7 @@ func (m *Membership) joinUntilAdmitted(ctx context.Context) error {
 			return err
 		}
 		if verdict.NewID && m.Standing == Waiting {
-			return m.renewID(reason)
+			return m.restartWithNewID(reason)
 		}
 		if (verdict.Outcome == cluster.RetryLater || verdict.Outcome == outcomeKeyMismatch) && m.Standing == Undecided {
 			reason = "this node ran alone and is now set to join others, so it is idle: run spctl cluster init to " +
@@ -56,11 +56,11 @@ func (m *Membership) joinUntilAdmitted(ctx context.Context) error {
 	}
 }
 
-// renewID restarts a node that is not yet a member under a new ID. This is needed when a host was cloned after the
-// node's first start, so that all clones have the same ID. None of them has any data tied to that ID.
-func (m *Membership) renewID(reason string) error {
+// restartWithNewID gives a new ID to a node that is not yet a member, and restarts the node. This is needed if a host
+// was cloned after the node's first start, so that all clones have the same ID. No data is tied to that ID yet.
+func (m *Membership) restartWithNewID(reason string) error {
 	m.opts.Log.Warn("this node takes a new id", "reason", reason)
-	return m.updateAndRestart(func(id *identity) error {
+	return m.restartWithUpdatedIdentity(func(id *nodeIdentity) error {
 		if id.ClusterID == "" {
 			id.NodeID = uuid.New()
 		}
@@ -68,9 +68,9 @@ func (m *Membership) renewID(reason string) error {
 	})
 }
 
-// requestJoin sends one join request to every other node concurrently. It stops early if a node admits this one or
-// reports that it was removed. It returns the deciding response and a description for users.
-func (m *Membership) requestJoin(ctx context.Context) (verdict cluster.JoinResponse, reason string) {
+// sendJoinRequests asks all other nodes concurrently to admit this node. It stops early if one of them admits this node
+// or says that this node was removed. It returns the deciding response and a description for users.
+func (m *Membership) sendJoinRequests(ctx context.Context) (verdict cluster.JoinResponse, reason string) {
 	// Resolve the addresses first, so that a slow DNS server does not use up the requests' timeout.
 	addrs := m.Addresses(ctx)
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
@@ -87,12 +87,12 @@ func (m *Membership) requestJoin(ctx context.Context) (verdict cluster.JoinRespo
 		})
 	}
 	wg.Wait()
-	return m.summarizeResponses(addrs, responses)
+	return m.summarizeJoinResponses(addrs, responses)
 }
 
-// summarizeResponses returns the deciding response to a round of join requests. If none is decisive, it returns
-// cluster.RetryLater with a message that lists all responses.
-func (m *Membership) summarizeResponses(addrs []string, responses []nodeResponse) (cluster.JoinResponse, string) {
+// summarizeJoinResponses picks the deciding response among the responses to join requests. If none is decisive, it
+// returns cluster.RetryLater with a message that lists all responses.
+func (m *Membership) summarizeJoinResponses(addrs []string, responses []nodeResponse) (cluster.JoinResponse, string) {
 	var messages []string
 	var rejection *nodeResponse
 	for i, resp := range responses {

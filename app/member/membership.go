@@ -49,8 +49,8 @@ type Options struct {
 	Log    *slog.Logger
 }
 
-// Membership manages this node's identity and cluster membership, which are stored in node.json. It also tracks why the
-// node is not a working member, if it is not.
+// Membership manages this node's identity and cluster membership, which are stored in node.json. If the node is not a
+// working member, Membership also tracks the reason.
 type Membership struct {
 	// NodeID, ClusterID and Standing hold the node's identity and state at startup. They change only on a restart.
 	NodeID, ClusterID string
@@ -60,19 +60,19 @@ type Membership struct {
 	node       Cluster // nil until Attach
 	startedAt  time.Time
 	restart    chan error // receives ErrRestart, which Run then returns
-	duplicates duplicateSet
+	duplicates duplicateClusterNodes
 
 	saveMu sync.Mutex // held for a whole update of node.json, so that no update is lost
 
 	mu      sync.Mutex // guards the fields below
-	id      identity
+	id      nodeIdentity
 	problem string
 }
 
 // Open loads this node's identity from its data directory, or creates a new identity.
 func Open(opts Options) (*Membership, error) {
 	join := len(opts.Node.Join) > 0
-	id, err := loadIdentity(opts.Node.DataDir, opts.NodeID, opts.ClusterID, join)
+	id, err := loadOrCreateIdentity(opts.Node.DataDir, opts.NodeID, opts.ClusterID, join)
 	state := id.state()
 	if state == Standalone && join {
 		state = Undecided
@@ -85,7 +85,7 @@ func Open(opts Options) (*Membership, error) {
 		startedAt:  time.Now(),
 		restart:    make(chan error, 1),
 		id:         id,
-		duplicates: duplicateSet{seen: map[string]duplicateNode{}},
+		duplicates: duplicateClusterNodes{seen: map[string]duplicateClusterSighting{}},
 	}, err
 }
 
@@ -110,11 +110,11 @@ func (m *Membership) Run(ctx context.Context) error {
 			return nil
 		}
 	})
-	g.Go(func() error { return m.maintain(ctx) })
+	g.Go(func() error { return m.maintainMembership(ctx) })
 	return g.Wait()
 }
 
-func (m *Membership) maintain(ctx context.Context) error {
+func (m *Membership) maintainMembership(ctx context.Context) error {
 	if m.opts.Static {
 		return nil
 	}
@@ -131,15 +131,15 @@ func (m *Membership) maintain(ctx context.Context) error {
 }
 
 // identity returns the current contents of node.json.
-func (m *Membership) identity() identity {
+func (m *Membership) identity() nodeIdentity {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.id
 }
 
-// updateIdentity applies update to the identity, saves it to node.json, and then stores it in memory. Nothing changes
-// if update returns an error.
-func (m *Membership) updateIdentity(update func(*identity) error) error {
+// updateIdentity calls the given function to change a copy of the node's identity. It saves the result to node.json and
+// then keeps it in memory. Nothing changes if the function returns an error.
+func (m *Membership) updateIdentity(update func(*nodeIdentity) error) error {
 	m.saveMu.Lock()
 	defer m.saveMu.Unlock()
 	id := m.identity()
@@ -155,8 +155,8 @@ func (m *Membership) updateIdentity(update func(*identity) error) error {
 	return nil
 }
 
-// updateAndRestart updates the identity and triggers a restart of the node.
-func (m *Membership) updateAndRestart(update func(*identity) error) error {
+// restartWithUpdatedIdentity updates the node's identity in node.json and triggers a restart of the node.
+func (m *Membership) restartWithUpdatedIdentity(update func(*nodeIdentity) error) error {
 	if err := m.updateIdentity(update); err != nil {
 		return err
 	}
@@ -167,8 +167,9 @@ func (m *Membership) updateAndRestart(update func(*identity) error) error {
 	return nil
 }
 
-// Recovering reports whether a manual recovery made this node the only member and the new epoch has not started yet.
-// Until it starts, the node serves no requests and admits no members.
+// Recovering reports whether a manual recovery has made this node the only member, but is not finished yet. The
+// recovery finishes when the node begins a new epoch of the replicated state. Until then, the node serves no requests
+// and admits no members.
 func (m *Membership) Recovering() bool { return m.identity().Recovered }
 
 // IsFounder reports whether this node has to write the first entry of its cluster's log.
@@ -205,8 +206,8 @@ func (m *Membership) setProblem(reason string) bool {
 	return changed
 }
 
-// recordLogExists records in node.json that this node has a Raft log, once it has one. It returns an error if the node
-// had a log and lost it, because the node would then vote without knowing what it has acknowledged.
+// recordLogExists records in node.json that this node has a Raft log, as soon as the log has entries. It returns an
+// error if the node has lost its log, because the node would then vote without knowing what it has acknowledged.
 func (m *Membership) recordLogExists() error {
 	if m.Standing != Clustered {
 		return nil
@@ -218,7 +219,7 @@ func (m *Membership) recordLogExists() error {
 	case !hasLog:
 		return m.newDataLossError("the raft log of this node is gone from %s", m.opts.Node.DataDir)
 	}
-	return m.updateIdentity(func(id *identity) error {
+	return m.updateIdentity(func(id *nodeIdentity) error {
 		id.Log, id.Found = true, false
 		return nil
 	})

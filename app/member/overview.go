@@ -80,7 +80,7 @@ func (o *Overview) Inspect(ctx context.Context) (api.Cluster, map[string]health.
 		member := memberStatus(m, o.Roster.Lookup(m.ID), reports[m.ID], reports[nodeStatus.LeaderID],
 			m.ID == nodeStatus.LeaderID)
 		if gossipPeer, ok := gossipPeers[m.ID]; ok {
-			addGossip(&member, gossipPeer)
+			addGossipToStatus(&member, gossipPeer)
 		}
 		if host, ok := hosts[m.ID]; ok {
 			addHostReport(&member, &host)
@@ -135,9 +135,9 @@ func memberStatus(
 	return out
 }
 
-// addGossip adds the information from gossip to a member's status. If the member did not respond, gossip also supplies
-// its version, files digest and clock offset.
-func addGossip(out *api.ClusterMember, p gossip.Peer) {
+// addGossipToStatus adds the information from gossip to a member's status. If the member did not respond, gossip also
+// supplies its version, configuration digest and clock offset.
+func addGossipToStatus(out *api.ClusterMember, p gossip.Peer) {
 	out.Seen, out.SeenAddress = p.State, cmp.Or(p.About.Node, p.Gossip)
 	if out.State != "unreachable" {
 		return
@@ -161,7 +161,8 @@ func GossipPeersByID(g Gossip) map[string]gossip.Peer {
 	return out
 }
 
-// SummarizeSchedules counts the jobs, the unfinished runs and the ticks that were missed in the last 24 hours.
+// SummarizeSchedules counts the jobs, the unfinished runs, and the scheduled times that were missed in the last 24
+// hours.
 func SummarizeSchedules(view *fsm.View, now time.Time) *api.Schedules {
 	out := &api.Schedules{Jobs: view.JobCount(), Running: view.UnfinishedCount()}
 	since := now.Unix() - 24*3600
@@ -176,7 +177,7 @@ func SummarizeSchedules(view *fsm.View, now time.Time) *api.Schedules {
 	return out
 }
 
-// addLeaderStats adds the statistics that only the leader reports to the cluster's status.
+// addLeaderStats adds the leader's statistics to the cluster's status.
 func addLeaderStats(out *api.Cluster, stats *health.LeaderStats) {
 	out.LedMillis = &stats.Millis
 	if stats.Next != 0 {
@@ -201,11 +202,11 @@ func addHostReport(out *api.ClusterMember, host *health.HostReport) {
 // Health checks the cluster and all its members.
 func (o *Overview) Health(ctx context.Context) (api.Health, error) {
 	if o.Membership.Standing == Clustered {
-		o.Membership.scanForDuplicates(ctx)
+		o.Membership.scanForDuplicateClusters(ctx)
 	}
 	status, reports := o.Inspect(ctx)
 	// Omit the faults about duplicate clusters, because CheckCluster reports those in more detail.
-	status.Faults = o.Membership.addressFaults()
+	status.Faults = o.Membership.unconfirmedAddressFaults()
 	findings := health.Findings(health.CheckCluster(&status, reports, o.Membership.DuplicateClusters()).Checks)
 	if o.Masters != nil {
 		findings.AddMasters(o.Masters(ctx))

@@ -19,7 +19,7 @@ type Recovery struct {
 // InspectRecovery returns what [Recover] would do to the stopped node, without changing anything. Errors that are meant
 // for users are of type *saltpeter.Error.
 func InspectRecovery(n config.Node) (Recovery, error) {
-	id, raftDir, err := loadRecoverable(n)
+	id, raftDir, err := loadRecoverableNode(n)
 	if err != nil {
 		return Recovery{}, err
 	}
@@ -28,10 +28,11 @@ func InspectRecovery(n config.Node) (Recovery, error) {
 	return recovery, explainRecoveryError(n, err)
 }
 
-// Recover makes the stopped node the only member of its cluster. The node begins a new epoch when it starts. A crash
-// during Recover leaves the node either unchanged or recovered, and it is safe to call Recover again.
+// Recover makes the stopped node the only member of its cluster. On its next start, the node begins a new epoch
+// (generation) of the replicated state. A crash during Recover leaves the node either unchanged or recovered, and it is
+// safe to call Recover again.
 func Recover(n config.Node) error {
-	id, raftDir, err := loadRecoverable(n)
+	id, raftDir, err := loadRecoverableNode(n)
 	if err != nil {
 		return err
 	}
@@ -53,8 +54,8 @@ func Recover(n config.Node) error {
 	return explainRecoveryError(n, err)
 }
 
-// loadRecoverable returns the node's identity and Raft directory, or an error if the node can't be recovered.
-func loadRecoverable(n config.Node) (identity, string, error) {
+// loadRecoverableNode returns the node's identity and Raft directory, or an error if the node can't be recovered.
+func loadRecoverableNode(n config.Node) (nodeIdentity, string, error) {
 	id, exists, err := readIdentity(n.DataDir)
 	switch {
 	case err != nil:
@@ -84,10 +85,10 @@ func explainRecoveryError(n config.Node, err error) error {
 	return err
 }
 
-// FinishRecovery calls begin to start the new epoch of a recovered node. It must run before the node does any other
-// work as the leader. The currentEpoch argument is the epoch of the replicated state. The new epoch's number is saved
+// FinishRecovery completes a manual recovery by calling beginEpoch, which starts a new epoch (generation) of the
+// replicated state. It must run before the node does any other work as the leader. It saves the new epoch's number
 // first, so that a crash can't cause two epochs to be started.
-func (m *Membership) FinishRecovery(currentEpoch uint64, begin func(epoch uint64) error) error {
+func (m *Membership) FinishRecovery(currentEpoch uint64, beginEpoch func(epoch uint64) error) error {
 	id := m.identity()
 	if !id.Recovered {
 		return nil
@@ -95,18 +96,18 @@ func (m *Membership) FinishRecovery(currentEpoch uint64, begin func(epoch uint64
 	if len(m.node.Members()) == 1 {
 		if id.Epoch == 0 {
 			id.Epoch = currentEpoch + 1
-			if err := m.updateIdentity(func(current *identity) error {
+			if err := m.updateIdentity(func(current *nodeIdentity) error {
 				current.Epoch = id.Epoch
 				return nil
 			}); err != nil {
 				return err
 			}
 		}
-		if err := begin(id.Epoch); err != nil {
+		if err := beginEpoch(id.Epoch); err != nil {
 			return err
 		}
 	}
-	return m.updateIdentity(func(current *identity) error {
+	return m.updateIdentity(func(current *nodeIdentity) error {
 		current.Recovered, current.Epoch = false, 0
 		return nil
 	})

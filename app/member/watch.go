@@ -13,8 +13,8 @@ import (
 // is still a member.
 const leaderContactTimeout = 5 * time.Second
 
-// watchMembership runs until ctx ends. It records when this node first has a log, scans for duplicate clusters, and
-// detects whether this node was removed.
+// watchMembership monitors this node's membership until ctx ends. It records when the node first has a Raft log, looks
+// for other clusters with the same key, and detects whether the node was removed.
 func (m *Membership) watchMembership(ctx context.Context) error {
 	var lastScan time.Time
 	for sleep.For(ctx, joinInterval) {
@@ -23,18 +23,18 @@ func (m *Membership) watchMembership(ctx context.Context) error {
 				return err
 			}
 		}
-		if time.Since(lastScan) > duplicateScanInterval {
-			m.scanForDuplicates(ctx)
+		if time.Since(lastScan) > duplicateClusterScanInterval {
+			m.scanForDuplicateClusters(ctx)
 			lastScan = time.Now()
 		}
-		if !m.mayBeRemoved() {
+		if !m.mayHaveBeenRemoved() {
 			m.setProblem("")
 			continue
 		}
 		wasUnconfirmed := m.node.Status().Silent != ""
-		verdict, reason := m.requestJoin(ctx)
+		verdict, reason := m.sendJoinRequests(ctx)
 		if verdict.Outcome == cluster.Removed {
-			return m.updateAndRestart(func(id *identity) error {
+			return m.restartWithUpdatedIdentity(func(id *nodeIdentity) error {
 				id.Removed = verdict.Reason
 				return nil
 			})
@@ -52,8 +52,8 @@ func (m *Membership) watchMembership(ctx context.Context) error {
 	return nil
 }
 
-// mayBeRemoved reports whether there are signs that this node is no longer a member.
-func (m *Membership) mayBeRemoved() bool {
+// mayHaveBeenRemoved reports whether there are signs that this node is no longer a member.
+func (m *Membership) mayHaveBeenRemoved() bool {
 	status := m.node.Status()
 	if len(status.Members) > 0 && !slices.ContainsFunc(status.Members, func(m cluster.Member) bool { return m.Self }) {
 		return true

@@ -14,19 +14,22 @@ import (
 // refers to them.
 
 const (
-	// maxRetiredBytes is how many bytes of retired files may wait for a snapshot before compaction pauses. Compacting
-	// them writes up to half as many bytes in new files.
+	// maxRetiredBytes is the total size of retired files at which compaction pauses. A retired file is an old segment
+	// file that will be deleted after the next snapshot. Compacting this much writes up to half as many bytes in new
+	// files.
 	maxRetiredBytes = 256 << 20
-	// retiredSnapshotDelay is the minimum time between snapshots while less than maxRetiredBytes is retired. Snapshots
-	// are delayed because each one writes the whole replicated state.
-	retiredSnapshotDelay = time.Minute
-	// smallRetiredSnapshotDelay replaces retiredSnapshotDelay if the retired files are smaller than a snapshot.
-	smallRetiredSnapshotDelay = time.Hour
-	// maxCompactDuration is how long compaction may run in each five-second housekeeping round. The rest of the round
-	// lets a node that is fetching segments catch up with the compacted ones.
+	// cleanupSnapshotInterval is the minimum time between the snapshots that allow old segment files to be deleted. It
+	// applies while those files total less than maxRetiredBytes. Snapshots are spaced out because each one writes the
+	// whole replicated state.
+	cleanupSnapshotInterval = time.Minute
+	// smallCleanupSnapshotInterval replaces cleanupSnapshotInterval if the files to delete are smaller than a snapshot.
+	smallCleanupSnapshotInterval = time.Hour
+	// maxCompactDuration is how long compaction may run in each five-second cycle of the leader's housekeeping. The
+	// rest of the cycle lets a node that is fetching segments catch up with the compacted ones.
 	maxCompactDuration = 5 * time.Second / 2
-	// retiredPollInterval is how often paused compaction checks whether the retired files have been deleted.
-	retiredPollInterval = 100 * time.Millisecond
+	// pausedCompactionPollInterval is how often paused compaction checks whether the old segment files have been
+	// deleted.
+	pausedCompactionPollInterval = 100 * time.Millisecond
 )
 
 // Compactor reclaims the disk space of output that retention has dropped.
@@ -41,13 +44,13 @@ func NewCompactor(state *fsm.Store, lowOnSpace func() bool) Compactor {
 	return Compactor{state, lowOnSpace}
 }
 
-// Compact runs one round of compaction. It proposes each range of segments that is worth compacting, until none is left
-// or the round's time is up.
+// Compact proposes compacting each range of segments that is worth it, until none is left or maxCompactDuration has
+// passed.
 func (c Compactor) Compact(ctx context.Context, leader Leadership) error {
 	store := c.state.Output()
 	for deadline := time.Now().Add(maxCompactDuration); time.Now().Before(deadline); {
-		if c.retiredBytes() >= maxRetiredBytes || (c.lowOnSpace() && c.retiredBytes() > 0) {
-			if !sleep.For(ctx, retiredPollInterval) {
+		if c.retiredFileBytes() >= maxRetiredBytes || (c.lowOnSpace() && c.retiredFileBytes() > 0) {
+			if !sleep.For(ctx, pausedCompactionPollInterval) {
 				return nil
 			}
 			continue
@@ -67,8 +70,8 @@ func (c Compactor) Compact(ctx context.Context, leader Leadership) error {
 	return nil
 }
 
-// retiredBytes returns the size of the files that will be deleted after the next snapshot.
-func (c Compactor) retiredBytes() (bytes int64) {
+// retiredFileBytes returns the size of the old segment files that will be deleted after the next snapshot.
+func (c Compactor) retiredFileBytes() (bytes int64) {
 	if store := c.state.Output(); store != nil {
 		bytes += store.Usage().Retired
 	}
@@ -78,19 +81,20 @@ func (c Compactor) retiredBytes() (bytes int64) {
 	return bytes
 }
 
-// SnapshotDue reports whether a snapshot should be taken now so that the retired files can be deleted.
+// SnapshotDue reports whether a snapshot should be taken now, so that the old files of compacted segments can be
+// deleted.
 func (c Compactor) SnapshotDue(sinceSnapshot time.Duration) bool {
-	return shouldSnapshot(c.retiredBytes(), c.state.SnapshotSize(), sinceSnapshot, c.lowOnSpace())
+	return shouldSnapshotToFreeSpace(c.retiredFileBytes(), c.state.SnapshotSize(), sinceSnapshot, c.lowOnSpace())
 }
 
-func shouldSnapshot(retiredBytes, snapshotBytes int64, sinceSnapshot time.Duration, lowOnSpace bool) bool {
+func shouldSnapshotToFreeSpace(retiredBytes, snapshotBytes int64, sinceSnapshot time.Duration, lowOnSpace bool) bool {
 	switch {
 	case retiredBytes >= maxRetiredBytes:
 		return true
 	case retiredBytes <= 0:
 		return false
-	case lowOnSpace || sinceSnapshot >= smallRetiredSnapshotDelay:
+	case lowOnSpace || sinceSnapshot >= smallCleanupSnapshotInterval:
 		return true
 	}
-	return sinceSnapshot >= retiredSnapshotDelay && retiredBytes >= snapshotBytes
+	return sinceSnapshot >= cleanupSnapshotInterval && retiredBytes >= snapshotBytes
 }

@@ -31,21 +31,21 @@ func (f Feed) Bounds() (first, next uint64) {
 	return bounds.First, bounds.Next
 }
 
-// Events calls yield for each event in order, starting at sequence number from, until yield returns false.
-func (f Feed) Events(from uint64, yield func(saltpeter.Event) bool) error {
-	return f.Records(from, func(r sinks.Record) bool { return yield(r.Event) })
+// Events calls yield for each event in order, starting at sequence number firstSeq, until yield returns false.
+func (f Feed) Events(firstSeq uint64, yield func(saltpeter.Event) bool) error {
+	return f.Records(firstSeq, func(r sinks.Record) bool { return yield(r.Event) })
 }
 
-// Records is like [Feed.Events], but also passes each event's stored bytes. They are valid only during the call to
-// yield.
-func (f Feed) Records(from uint64, yield func(sinks.Record) bool) error {
+// Records calls yield for each event like [Feed.Events], but also passes the event's stored bytes. The bytes are valid
+// only during that call.
+func (f Feed) Records(firstSeq uint64, yield func(sinks.Record) bool) error {
 	store := f.state.Feed()
 	if store == nil {
 		return nil
 	}
 	var decodeErr error
 	var record sinks.Record // reused for all events, because decoding makes it escape to the heap
-	err := store.Read(from, func(seq uint64, data []byte) bool {
+	err := store.Read(firstSeq, func(seq uint64, data []byte) bool {
 		record = sinks.Record{Stored: data}
 		if decodeErr = cbor.Unmarshal(data, &record.Event); decodeErr != nil {
 			decodeErr = fmt.Errorf("decode event %d: %w", seq, decodeErr)

@@ -17,30 +17,31 @@ import (
 // be recovered, and no output can be read at all while the node waits for them. The leader therefore asks every member,
 // and abandons the segments that all members lack.
 
-// minMissingRounds is how many checks in a row must find a segment missing on all members before it is abandoned. One
-// check is not enough, because it queries the members at different times.
-const minMissingRounds = 2
+// missingChecksBeforeAbandon is how many checks in a row must find a segment missing on all members before the segment
+// is abandoned. One check is not enough, because it queries the members at different times.
+const missingChecksBeforeAbandon = 2
 
-// missingRequest asks a node which segments it lacks. Feed selects the change feed instead of the output.
-type missingRequest struct {
+// missingSegmentsRequest asks a node which segment files it lacks. If Feed is true, it asks about the change feed's
+// segments instead of the output's.
+type missingSegmentsRequest struct {
 	Feed bool `cbor:"1,keyasint,omitempty"`
 }
 
-// missingResponse lists the segments that a node lacks.
-type missingResponse struct {
+// missingSegmentsResponse lists the segment files that a node lacks.
+type missingSegmentsResponse struct {
 	Segments []fsm.LostSegment `cbor:"1,keyasint,omitempty"`
 }
 
 // HandleMissing handles a peer.MissingSegments request.
 func (s Segments) HandleMissing(ctx context.Context, payload []byte) ([]byte, error) {
-	return peer.NewNodeHandler(s.listMissing)(ctx, payload)
+	return peer.NewNodeHandler(s.listMissingSegments)(ctx, payload)
 }
 
-// listMissing returns the segments that this node lacks. Segments that it does not know of yet are not missing, because
-// it will create them from the log.
-func (s Segments) listMissing(req missingRequest) (missingResponse, error) {
-	var out missingResponse
-	store := s.storeFor(req.Feed)
+// listMissingSegments returns the segments that this node lacks. That excludes segments from log entries that the node
+// has not applied yet, because it will create those itself.
+func (s Segments) listMissingSegments(req missingSegmentsRequest) (missingSegmentsResponse, error) {
+	var out missingSegmentsResponse
+	store := s.segmentStore(req.Feed)
 	if store == nil {
 		return out, outlog.ErrSegmentsMissing
 	}
@@ -70,17 +71,18 @@ type LossTracker struct {
 // Losses returns a new tracker of lost segments, for use during one leader term.
 func (s Segments) Losses() *LossTracker { return &LossTracker{s, map[bool]map[fsm.LostSegment]int{}} }
 
-// AbandonLost checks once which segments all members lack, and proposes abandoning those that have been missing for
-// enough checks. A member that does not respond, or is too old for the request, is assumed to have every segment.
+// AbandonLost checks once which segments all members lack, and proposes abandoning those that were missing in enough
+// checks in a row. A member that does not respond, or whose version doesn't support the request, is assumed to have
+// every segment.
 func (l *LossTracker) AbandonLost(ctx context.Context, leader Leadership) error {
 	s := l.segments
 	for _, feed := range []bool{false, true} {
-		missingOnAll := s.findMissingOnAll(ctx, feed, append([]string{s.roster.ID}, s.peers.OtherNodeIDs()...))
+		missingOnAll := s.findSegmentsMissingOnAll(ctx, feed, append([]string{s.roster.ID}, s.peers.OtherNodeIDs()...))
 		counts := map[fsm.LostSegment]int{}
 		var lost []fsm.LostSegment
 		for _, segment := range missingOnAll {
 			counts[segment] = l.missingRounds[feed][segment] + 1
-			if counts[segment] >= minMissingRounds || len(s.peers.Members()) == 1 {
+			if counts[segment] >= missingChecksBeforeAbandon || len(s.peers.Members()) == 1 {
 				lost = append(lost, segment)
 			}
 		}
@@ -89,7 +91,7 @@ func (l *LossTracker) AbandonLost(ctx context.Context, leader Leadership) error 
 			continue
 		}
 		cmd := &fsm.LoseSegments{
-			Round: s.state.View().NextLossRound(), Feed: feed, Segments: lost[:min(len(lost), maxLostPerCommand)],
+			Round: s.state.View().NextLossRound(), Feed: feed, Segments: lost[:min(len(lost), maxLostSegmentsPerCommand)],
 		}
 		_, err := leader.Propose(ctx, cluster.Normal, cmd)
 		if errors.Is(err, commit.ErrTooOld) {
@@ -105,22 +107,22 @@ func (l *LossTracker) AbandonLost(ctx context.Context, leader Leadership) error 
 	return nil
 }
 
-// maxLostPerCommand limits the segments in one LoseSegments command, so that it fits into a log entry.
-const maxLostPerCommand = 5000
+// maxLostSegmentsPerCommand limits the size of one LoseSegments command, so that it fits into a log entry.
+const maxLostSegmentsPerCommand = 5000
 
-// findMissingOnAll returns the segments that all the given members lack. It returns nil if any of them does not
+// findSegmentsMissingOnAll returns the segments that all the given members lack. It returns nil if any member does not
 // respond, because that member may have every segment.
-func (s Segments) findMissingOnAll(ctx context.Context, feed bool, ids []string) []fsm.LostSegment {
+func (s Segments) findSegmentsMissingOnAll(ctx context.Context, feed bool, ids []string) []fsm.LostSegment {
 	var missingOnAll []fsm.LostSegment
 	for i, id := range ids {
-		resp, err := peer.Ask[missingResponse](ctx, s.peers, id, peer.MissingSegments, missingRequest{feed})
+		resp, err := peer.Ask[missingSegmentsResponse](ctx, s.peers, id, peer.MissingSegments, missingSegmentsRequest{feed})
 		if err != nil {
 			return nil
 		}
 		if i == 0 {
 			missingOnAll = resp.Segments
 		} else {
-			missingOnAll = intersect(missingOnAll, resp.Segments)
+			missingOnAll = intersectSegments(missingOnAll, resp.Segments)
 		}
 		if len(missingOnAll) == 0 {
 			return nil
@@ -129,9 +131,8 @@ func (s Segments) findMissingOnAll(ctx context.Context, feed bool, ids []string)
 	return missingOnAll
 }
 
-// CheckRemoval returns an error if the leaving member has the only copy of a segment, because the other members have
-// yet to fetch it. If the member does not respond, and so may never return, force allows the removal and that output is
-// lost.
+// CheckRemoval returns an error if the leaving member has the only copy of an output segment. force overrides the check
+// only if that member does not respond and so may never return. The output is then lost.
 func (s Segments) CheckRemoval(ctx context.Context, leaving cluster.Member, force bool) error {
 	var remaining []string
 	for _, m := range s.peers.Members() {
@@ -142,13 +143,13 @@ func (s Segments) CheckRemoval(ctx context.Context, leaving cluster.Member, forc
 	soleCopies := 0
 	responded := true
 	for _, feed := range []bool{false, true} {
-		missingOnAll := s.findMissingOnAll(ctx, feed, remaining)
+		missingOnAll := s.findSegmentsMissingOnAll(ctx, feed, remaining)
 		if len(missingOnAll) == 0 {
 			continue
 		}
-		resp, err := peer.Ask[missingResponse](ctx, s.peers, leaving.ID, peer.MissingSegments, missingRequest{feed})
+		resp, err := peer.Ask[missingSegmentsResponse](ctx, s.peers, leaving.ID, peer.MissingSegments, missingSegmentsRequest{feed})
 		responded = responded && err == nil
-		soleCopies += len(missingOnAll) - len(intersect(missingOnAll, resp.Segments))
+		soleCopies += len(missingOnAll) - len(intersectSegments(missingOnAll, resp.Segments))
 	}
 	if soleCopies == 0 || (force && !responded) {
 		return nil
@@ -162,8 +163,8 @@ func (s Segments) CheckRemoval(ctx context.Context, leaving cluster.Member, forc
 	return e.WithHint("start it and wait until the others have fetched them, or use --force to give them up")
 }
 
-// intersect returns the segments that are in both x and y, in the order of x.
-func intersect(x, y []fsm.LostSegment) (out []fsm.LostSegment) {
+// intersectSegments returns the segments that are in both x and y, in the order of x.
+func intersectSegments(x, y []fsm.LostSegment) (out []fsm.LostSegment) {
 	inY := make(map[fsm.LostSegment]bool, len(y))
 	for _, segment := range y {
 		inY[segment] = true

@@ -15,16 +15,16 @@ import (
 )
 
 const (
-	// maxPackNewDuration is how long one housekeeping round may spend on runs that ended during this leader term. It is
+	// newRunsPackTimeLimit is how long one call of Pack may spend on runs that ended during this leader term. It is
 	// checked before each run.
-	maxPackNewDuration = 3 * time.Second
-	// maxPackOldDuration is how long one housekeeping round may spend on runs that ended before this leader term.
-	maxPackOldDuration = time.Second / 2
-	// maxOldRunsPerRound is how many runs from before this leader term one round scans.
-	maxOldRunsPerRound = 20_000
-	// maxCommandBytes is how many bytes of packs one command may carry.
-	maxCommandBytes = cluster.MaxCommand - 4<<10
-	// partOverheadBytes is the space that a part needs in a command in addition to its data.
+	newRunsPackTimeLimit = 3 * time.Second
+	// oldRunsPackTimeLimit is how long one call of Pack may spend on runs that ended before this leader term.
+	oldRunsPackTimeLimit = time.Second / 2
+	// maxOldRunsPerScan is how many runs from before this leader term one call of Pack scans.
+	maxOldRunsPerScan = 20_000
+	// maxPackCommandBytes is how many bytes of packed output one command may carry.
+	maxPackCommandBytes = cluster.MaxCommand - 4<<10
+	// partOverheadBytes is the space that one part of the packed output needs in a command, in addition to its data.
 	partOverheadBytes = 48
 )
 
@@ -55,7 +55,7 @@ func NewPacker(state *fsm.Store, log *slog.Logger) *Packer {
 	return p
 }
 
-// Pack runs one round of packing.
+// Pack packs the output of finalized runs for a limited time. Later calls continue with the remaining runs.
 func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 	view := p.state.View()
 	store := p.state.Output()
@@ -65,13 +65,13 @@ func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 	newRuns, _ := view.RunsToPack(p.nextRun, 0, math.MaxInt)
 	p.newQueue, p.nextRun = append(p.newQueue, newRuns...), view.NextRun()
 	if len(p.oldQueue) == 0 && p.oldRunsBelow > 0 {
-		p.oldQueue, p.oldRunsBelow = view.RunsToPack(0, p.oldRunsBelow, maxOldRunsPerRound)
+		p.oldQueue, p.oldRunsBelow = view.RunsToPack(0, p.oldRunsBelow, maxOldRunsPerScan)
 	}
 	var retry []uint64
-	err := p.packQueue(ctx, leader, &p.oldQueue, &retry, maxPackOldDuration)
+	err := p.packQueuedRuns(ctx, leader, &p.oldQueue, &retry, oldRunsPackTimeLimit)
 	// Pack new runs last, so that few runs end between packing and retention.
 	if err == nil {
-		err = p.packQueue(ctx, leader, &p.newQueue, &retry, maxPackNewDuration)
+		err = p.packQueuedRuns(ctx, leader, &p.newQueue, &retry, newRunsPackTimeLimit)
 	}
 	p.newQueue = append(p.newQueue, retry...)
 	if errors.Is(err, commit.ErrTooOld) {
@@ -80,24 +80,24 @@ func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 	return err
 }
 
-// packQueue packs the runs in queue until it is empty or limit has passed. It appends the runs that the next round must
-// check again to retry.
-func (p *Packer) packQueue(ctx context.Context, leader Leadership, queue, retry *[]uint64, limit time.Duration) error {
-	deadline := time.Now().Add(limit)
+// packQueuedRuns packs the output of the queued runs, until the queue is empty or the time limit has passed. Runs that
+// the next call of Pack must check again are appended to *recheckLater.
+func (p *Packer) packQueuedRuns(ctx context.Context, leader Leadership, queue, recheckLater *[]uint64, timeLimit time.Duration) error {
+	deadline := time.Now().Add(timeLimit)
 	for len(*queue) > 0 && time.Now().Before(deadline) && ctx.Err() == nil {
 		run := (*queue)[0]
 		parts, wait, err := p.state.PackParts(run)
 		switch {
 		case wait || len(parts) > 0 || errors.Is(err, outlog.ErrSegmentsMissing):
 			// Even a packed run is checked again, because late output can invalidate its parts.
-			*retry = append(*retry, run)
+			*recheckLater = append(*recheckLater, run)
 		case err != nil && !errors.Is(err, outlog.ErrNoOutput):
 			p.log.Warn("the output of a run can't be read, so it isn't packed",
 				"component", "outlog", "run", run, "err", err)
 		}
 		for _, part := range parts {
-			if p.pendingBytes+len(part.Data)+partOverheadBytes > maxCommandBytes {
-				if err := p.flush(ctx, leader); err != nil {
+			if p.pendingBytes+len(part.Data)+partOverheadBytes > maxPackCommandBytes {
+				if err := p.proposePendingParts(ctx, leader); err != nil {
 					return err
 				}
 			}
@@ -106,11 +106,11 @@ func (p *Packer) packQueue(ctx context.Context, leader Leadership, queue, retry 
 		}
 		*queue = (*queue)[1:]
 	}
-	return p.flush(ctx, leader)
+	return p.proposePendingParts(ctx, leader)
 }
 
-// flush proposes the pending parts, if there are any.
-func (p *Packer) flush(ctx context.Context, leader Leadership) error {
+// proposePendingParts proposes the parts of packed output that have accumulated, if there are any.
+func (p *Packer) proposePendingParts(ctx context.Context, leader Leadership) error {
 	cmd := p.pending
 	p.pending = fsm.PackOutput{}
 	p.pendingBytes = 0

@@ -172,7 +172,7 @@ func TestShouldSnapshot(t *testing.T) {
 		{160 * mib, 150 * mib, time.Minute, false, true},
 		{maxRetiredBytes, 500 * mib, time.Second, false, true}, // compaction is paused until the snapshot
 	} {
-		if got := shouldSnapshot(tt.retired, tt.snapshot, tt.since, tt.lowOnSpace); got != tt.want {
+		if got := shouldSnapshotToFreeSpace(tt.retired, tt.snapshot, tt.since, tt.lowOnSpace); got != tt.want {
 			t.Errorf("%+v: %t", tt, got)
 		}
 	}

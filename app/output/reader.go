@@ -12,7 +12,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// outputRequest asks for up to Size bytes of a target's stored output, starting at Off.
+// outputRequest asks another node for a chunk of a target's stored output. Off is the chunk's byte offset, and Size is
+// its maximum length.
 type outputRequest struct {
 	_    struct{} `cbor:",toarray"`
 	Ref  saltpeter.TargetRef
@@ -92,7 +93,7 @@ func (r *Reader) fetchChunk(off int64, size int) (outputChunk, error) {
 	}
 	var errs []error
 	for _, id := range ids {
-		chunk, err := r.fetchChunkFrom(id, off, size)
+		chunk, err := r.fetchChunkFromNode(id, off, size)
 		if err == nil {
 			r.lastPeer = id
 			return chunk, nil
@@ -107,13 +108,13 @@ func (r *Reader) fetchChunk(off int64, size int) (outputChunk, error) {
 	}
 }
 
-// errBehind means that another node has applied fewer log entries than this one.
-var errBehind = errors.New("it is behind this node")
+// errPeerBehind means that another node has applied fewer log entries than this one.
+var errPeerBehind = errors.New("it is behind this node")
 
-// fetchChunkFrom requests a chunk from one node. If that node has less output than this node's replicated state shows,
-// it may be lagging, and the reader would miss acknowledged output. Its response is then accepted only if it has
-// applied at least as many entries as this node.
-func (r *Reader) fetchChunkFrom(id string, off int64, size int) (outputChunk, error) {
+// fetchChunkFromNode requests a chunk of output from one node. If that node reports less output than this node expects,
+// it may be lagging and missing acknowledged output. In that case, its response is accepted only if it has applied at
+// least as many log entries as this node.
+func (r *Reader) fetchChunkFromNode(id string, off int64, size int) (outputChunk, error) {
 	view := r.store.state.View()
 	req := outputRequest{Ref: r.ref, Off: off, Size: size}
 	chunk, err := peer.Ask[outputChunk](r.ctx, r.store.peers, id, peer.Output, req)
@@ -126,7 +127,7 @@ func (r *Reader) fetchChunkFrom(id string, off int64, size int) (outputChunk, er
 	case err != nil:
 		return outputChunk{}, err
 	case status.Applied < view.Index():
-		return outputChunk{}, fmt.Errorf("ask %s: %w", id, errBehind)
+		return outputChunk{}, fmt.Errorf("ask %s: %w", id, errPeerBehind)
 	}
 	// The node has caught up, so request the chunk again and accept it. The state may count bytes that no node has,
 	// after a restore without output.

@@ -26,8 +26,9 @@ type Scanner struct {
 // NewScanner returns a Scanner for a state machine. It starts no goroutines.
 func NewScanner(state *fsm.Store) *Scanner { return &Scanner{state: state} }
 
-// keyRange is the range of the run keys in one segment, including both ends.
-type keyRange struct{ low, high uint64 }
+// runKeyRange is the inclusive range of run keys in one segment. A run key is the number under which a run's output is
+// stored.
+type runKeyRange struct{ low, high uint64 }
 
 // Scan searches the output from the newest segment to the oldest, and returns the number of damaged segments. If this
 // node lacks segments, it fails with CodeUnavailable, which makes clients try the next node.
@@ -41,7 +42,7 @@ func (s *Scanner) Scan(ctx context.Context, scan *grep.Scan) (unreadable int, er
 	if !store.Complete() {
 		return 0, toSearchError(outlog.ErrSegmentsMissing)
 	}
-	keys, err := s.buildKeyIndex(ctx, view, store, scan)
+	keys, err := s.buildRunKeyIndex(ctx, view, store, scan)
 	if err != nil || !scan.OnProgress(scan.MaxRun) {
 		return 0, toSearchError(err)
 	}
@@ -50,7 +51,7 @@ func (s *Scanner) Scan(ctx context.Context, scan *grep.Scan) (unreadable int, er
 	stats, err := store.Search(ctx, &outlog.Query{
 		Lines: scan.Matcher,
 		Segment: func(low, high uint64) bool {
-			newest := keys.newestRunIn(keyRange{low, high}, scan)
+			newest := keys.newestRunInSegment(runKeyRange{low, high}, scan)
 			if newest > 0 {
 				remaining = append(remaining, newest)
 			}
@@ -102,21 +103,23 @@ func toSearchError(err error) error {
 	return fmt.Errorf("search output: %w", err)
 }
 
-// keyIndex maps the keys in the segments to run numbers.
-type keyIndex struct {
+// runKeyIndex maps the keys under which output is stored to run numbers. The two differ only for output that was
+// restored from a backup.
+type runKeyIndex struct {
 	restored restoredRuns
-	// mixed holds the highest ordinary run number in each segment that also contains restored keys. The segment's key
-	// range does not show that number.
-	mixed map[keyRange]uint64
+	// mixed covers the segments that hold both ordinary and restored output. It gives each one's highest ordinary run
+	// number, which the segment's key range does not show.
+	mixed map[runKeyRange]uint64
 }
 
-// buildKeyIndex returns the keyIndex for a scan. It reads no segments unless the store contains output from a backup.
-func (s *Scanner) buildKeyIndex(
+// buildRunKeyIndex returns the mapping from storage keys to run numbers for a search. It reads segments only if the
+// store contains output from a backup.
+func (s *Scanner) buildRunKeyIndex(
 	ctx context.Context, view *fsm.View, store *outlog.Store, scan *grep.Scan,
-) (keyIndex, error) {
-	keys := keyIndex{mixed: map[keyRange]uint64{}}
+) (runKeyIndex, error) {
+	keys := runKeyIndex{mixed: map[runKeyRange]uint64{}}
 	hasRestored := false
-	var mixed []keyRange
+	var mixed []runKeyRange
 	var highest uint64
 	_, err := store.Search(ctx, &outlog.Query{
 		Lines: scan.Matcher,
@@ -125,7 +128,7 @@ func (s *Scanner) buildKeyIndex(
 			if low > scan.MaxRun || high < fsm.RestoredKey {
 				return false
 			}
-			mixed = append(mixed, keyRange{low, high})
+			mixed = append(mixed, runKeyRange{low, high})
 			return true
 		},
 		Run: func(key uint64) bool {
@@ -148,8 +151,9 @@ func (s *Scanner) buildKeyIndex(
 	return keys, err
 }
 
-// newestRunIn returns the newest run within the scan's range that a segment may contain, or 0 if there is none.
-func (k keyIndex) newestRunIn(segment keyRange, scan *grep.Scan) (newest uint64) {
+// newestRunInSegment returns the newest run that a segment may contain, among the runs that the search covers. It
+// returns 0 if there is none.
+func (k runKeyIndex) newestRunInSegment(segment runKeyRange, scan *grep.Scan) (newest uint64) {
 	if high := cmp.Or(k.mixed[segment], segment.high); segment.low <= scan.MaxRun && high >= scan.MinRun {
 		newest = min(high, scan.MaxRun)
 	}
@@ -181,9 +185,9 @@ func (s *Scanner) loadRestoredRuns(view *fsm.View) restoredRuns {
 	return s.restored
 }
 
-// lowerBound returns the index of the first run whose key is at least key.
-func (rs restoredRuns) lowerBound(key uint64) int {
-	i, _ := slices.BinarySearchFunc(rs, key, func(r restoredRun, key uint64) int { return cmp.Compare(r.key, key) })
+// lowerBound returns the index of the first run whose key is at least minKey.
+func (rs restoredRuns) lowerBound(minKey uint64) int {
+	i, _ := slices.BinarySearchFunc(rs, minKey, func(r restoredRun, key uint64) int { return cmp.Compare(r.key, key) })
 	return i
 }
 

@@ -27,7 +27,8 @@ const (
 	maxChunkBytes = 256 << 10
 )
 
-// segmentRequest asks for the bytes of segment No, starting at Off. Feed selects the change feed instead of the output.
+// segmentRequest asks another node for a chunk of a segment file. No is the segment's number and Off is the byte
+// offset. If Feed is true, the segment belongs to the change feed instead of the output.
 type segmentRequest struct {
 	_    struct{} `cbor:",toarray"`
 	Feed bool
@@ -64,20 +65,20 @@ func (s Segments) WithSpaceLimit(available func() uint64) Segments {
 }
 
 // MissingCount returns the number of segments that this node is waiting for. A store that has all its segments but
-// can't read them counts as one.
+// can't read them adds 1 to the count.
 func (s Segments) MissingCount() (n int) {
 	for _, feed := range []bool{false, true} {
-		if store := s.storeFor(feed); store != nil && !store.Complete() {
+		if store := s.segmentStore(feed); store != nil && !store.Complete() {
 			n += max(len(store.Missing()), 1)
 		}
 	}
 	return n
 }
 
-// storeFor returns the change feed's store if feed is set, and otherwise the output store. It returns nil before the
-// first log entry is applied.
-func (s Segments) storeFor(feed bool) outlog.SegmentStore {
-	if feed {
+// segmentStore returns the change feed's store if isFeed is true, and otherwise the output store. It returns nil before
+// the first log entry is applied.
+func (s Segments) segmentStore(isFeed bool) outlog.SegmentStore {
+	if isFeed {
 		if f := s.state.Feed(); f != nil {
 			return f
 		}
@@ -93,7 +94,7 @@ func (s Segments) HandleSegment(ctx context.Context, payload []byte) ([]byte, er
 }
 
 func (s Segments) readChunk(req segmentRequest) (segmentChunk, error) {
-	store := s.storeFor(req.Feed)
+	store := s.segmentStore(req.Feed)
 	if store == nil {
 		return segmentChunk{}, outlog.ErrSegmentsMissing
 	}
@@ -122,8 +123,8 @@ func (s Segments) readChunk(req segmentRequest) (segmentChunk, error) {
 // Fetch keeps fetching the segments that this node lacks, until ctx ends.
 func (s Segments) Fetch(ctx context.Context) error {
 	for interval := minFetchInterval; sleep.For(ctx, interval); {
-		outputOK := s.fetchMissing(ctx, s.storeFor(false), false)
-		feedOK := s.fetchMissing(ctx, s.storeFor(true), true)
+		outputOK := s.fetchMissingSegments(ctx, s.segmentStore(false), false)
+		feedOK := s.fetchMissingSegments(ctx, s.segmentStore(true), true)
 		if outputOK && feedOK {
 			interval = minFetchInterval
 		} else {
@@ -133,9 +134,9 @@ func (s Segments) Fetch(ctx context.Context) error {
 	return nil
 }
 
-// fetchMissing makes one attempt to fetch every missing segment, trying each node in turn. It reports whether it made
-// progress or nothing is missing.
-func (s Segments) fetchMissing(ctx context.Context, store outlog.SegmentStore, feed bool) bool {
+// fetchMissingSegments makes one attempt to fetch every missing segment, trying each node in turn. It returns true if
+// it made progress or if nothing is missing.
+func (s Segments) fetchMissingSegments(ctx context.Context, store outlog.SegmentStore, feed bool) bool {
 	if store == nil {
 		return true
 	}
@@ -193,8 +194,8 @@ func (s Segments) fetchSegment(
 	return errors.Join(errs...)
 }
 
-// segmentStream reads a segment from another node, one chunk at a time. It must not outlive the call that ctx belongs
-// to.
+// segmentStream reads a segment from another node, one chunk at a time. It stores a context, so it must not outlive the
+// call that created it.
 type segmentStream struct {
 	ctx    context.Context //nolint:containedctx // Read has no context parameter
 	peers  *peer.Client

@@ -37,7 +37,7 @@ func (s *unreadableStore) Reindex() error {
 // If the segments are present but could not be read, fetchMissing tries to read them again.
 func TestFetchMissingRetriesReindex(t *testing.T) {
 	s, store := Segments{log: slog.New(slog.DiscardHandler)}, &unreadableStore{failuresLeft: 1}
-	if s.fetchMissing(t.Context(), store, false) || !s.fetchMissing(t.Context(), store, false) ||
+	if s.fetchMissingSegments(t.Context(), store, false) || !s.fetchMissingSegments(t.Context(), store, false) ||
 		store.failuresLeft >= 0 {
 		t.Errorf("not tried again: %+v", store)
 	}
@@ -46,7 +46,7 @@ func TestFetchMissingRetriesReindex(t *testing.T) {
 func TestIntersect(t *testing.T) {
 	x := []fsm.LostSegment{{No: 1, Last: 1}, {No: 2, Last: 4, Gen: 1}, {No: 5, Last: 5}}
 	y := []fsm.LostSegment{{No: 5, Last: 5}, {No: 2, Last: 4}, {No: 1, Last: 1}}
-	if got := intersect(x, y); !slices.Equal(got, []fsm.LostSegment{{No: 1, Last: 1}, {No: 5, Last: 5}}) {
+	if got := intersectSegments(x, y); !slices.Equal(got, []fsm.LostSegment{{No: 1, Last: 1}, {No: 5, Last: 5}}) {
 		t.Errorf("%+v", got)
 	}
 }
@@ -109,7 +109,7 @@ func TestStoreReadsFromPeerUntilFetched(t *testing.T) {
 	}
 	assertReadable()
 	segments := NewSegments(incomplete.Store.Store, peers, commit.Roster{}, slog.New(slog.DiscardHandler))
-	if !segments.fetchMissing(t.Context(), localStore, false) || s.Incomplete() || segments.MissingCount() != 0 {
+	if !segments.fetchMissingSegments(t.Context(), localStore, false) || s.Incomplete() || segments.MissingCount() != 0 {
 		t.Fatalf("%d segments are lacking still", segments.MissingCount())
 	}
 	assertReadable()

@@ -31,9 +31,9 @@ func (s Store) outputKey(ref saltpeter.TargetRef) (outlog.Key, bool) {
 	return s.state.View().OutputKey(ref)
 }
 
-// read reads a target's output from this node's store. It returns io.EOF at the end, or immediately if nothing is
-// stored.
-func (s Store) read(ref saltpeter.TargetRef, p []byte, off int64) (int, error) {
+// readLocalOutput reads a target's output from this node's store. It returns io.EOF at the end, or immediately if
+// nothing is stored.
+func (s Store) readLocalOutput(ref saltpeter.TargetRef, p []byte, off int64) (int, error) {
 	store := s.state.Output()
 	key, known := s.outputKey(ref)
 	if store == nil || !known {
@@ -46,10 +46,11 @@ func (s Store) read(ref saltpeter.TargetRef, p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// gaps returns the places where a target's output is missing, in order. Output that retention deleted, or that a
-// restore did not include, is a gap at the beginning, because a lost machine may still send more. Any other missing
-// bytes are a gap at the end.
-func (s Store) gaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) {
+// findOutputGaps returns the places where a target's output is missing, in order.
+//
+// Output that retention deleted, or that a restore left out, is reported as a gap at the beginning, because a machine
+// that was lost may still append more. Other unaccounted bytes are reported as a gap at the end.
+func (s Store) findOutputGaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) {
 	view := s.state.View()
 	store := s.state.Output()
 	target, known := view.Target(ref)
@@ -92,7 +93,9 @@ type localOutput struct {
 	ref   saltpeter.TargetRef
 }
 
-func (o localOutput) ReadAt(p []byte, off int64) (int, error) { return o.store.read(o.ref, p, off) }
+func (o localOutput) ReadAt(p []byte, off int64) (int, error) {
+	return o.store.readLocalOutput(o.ref, p, off)
+}
 
 func (o localOutput) Size() int64 {
 	if store := o.store.state.Output(); store != nil {
@@ -110,7 +113,7 @@ func (o localOutput) Size() int64 {
 }
 
 func (o localOutput) Gaps() []saltpeter.Gap {
-	gaps, err := o.store.gaps(o.ref)
+	gaps, err := o.store.findOutputGaps(o.ref)
 	if err != nil {
 		return nil // reading the output itself reports the error
 	}
@@ -126,13 +129,13 @@ func (o localOutput) More() <-chan struct{} { return o.store.changes.Next() }
 
 // Output implements sinks.Outputs. It reads a target's output from this node's store.
 func (s Store) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error) {
-	n, err := s.read(ref, p, off)
+	n, err := s.readLocalOutput(ref, p, off)
 	return n, s.toSinkError(ref, err)
 }
 
 // Gaps implements sinks.Outputs. It returns the places where a target's output is missing.
 func (s Store) Gaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) {
-	gaps, err := s.gaps(ref)
+	gaps, err := s.findOutputGaps(ref)
 	return gaps, s.toSinkError(ref, err)
 }
 

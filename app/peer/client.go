@@ -68,9 +68,8 @@ func AskLeader[Resp any](ctx context.Context, c *Client, kind LeaderKind, req an
 	return resp, nil
 }
 
-// AskLeaderWithRetry sends req to the leader, and repeats it while the outcome is unknown and ctx is not done. The
-// request must be idempotent. retried reports whether an earlier attempt may have been handled. Errors are suitable for
-// users.
+// AskLeaderWithRetry sends an idempotent request to the leader, and repeats it while the outcome is unknown and ctx is
+// not done. The second result is true if an earlier attempt may have been handled. Errors are suitable for users.
 func AskLeaderWithRetry[Resp any](
 	ctx context.Context, c *Client, kind LeaderKind, req any,
 ) (resp Resp, retried bool, err error) {
@@ -154,18 +153,18 @@ func (c *Client) OtherNodeIDs() []string {
 	return ids
 }
 
-// AskAll runs call concurrently for each member, with a timeout of StatusTimeout. It returns the responses for which
-// call reported ok, by node ID.
+// AskAll calls the query function concurrently for each member, with a timeout of StatusTimeout. It returns the
+// successful responses by node ID.
 func AskAll[T any](
-	ctx context.Context, members []cluster.Member, call func(context.Context, cluster.Member) (resp T, ok bool),
+	ctx context.Context, members []cluster.Member, query func(context.Context, cluster.Member) (resp T, ok bool),
 ) map[string]T {
-	return AskAllWithin(ctx, StatusTimeout, members, call)
+	return AskAllWithin(ctx, StatusTimeout, members, query)
 }
 
-// AskAllWithin is like AskAll with a custom timeout.
+// AskAllWithin queries all members concurrently like AskAll, but with a custom timeout.
 func AskAllWithin[T any](
 	ctx context.Context, timeout time.Duration, members []cluster.Member,
-	call func(context.Context, cluster.Member) (resp T, ok bool),
+	query func(context.Context, cluster.Member) (resp T, ok bool),
 ) map[string]T {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -176,7 +175,7 @@ func AskAllWithin[T any](
 	)
 	for _, m := range members {
 		wg.Go(func() {
-			resp, ok := call(ctx, m)
+			resp, ok := query(ctx, m)
 			if !ok {
 				return
 			}

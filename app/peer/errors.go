@@ -19,14 +19,14 @@ func OutcomeUnknownError(err error) error {
 	return &saltpeter.Error{Code: saltpeter.CodeTimeout, Message: "no leader confirmed the change in time", Err: err}
 }
 
-// ToUserError converts a cluster error into a user-facing error. It covers a missing leader, a node that is shutting
-// down, an unknown outcome and a request that is too large for a log entry, and returns other errors unchanged. retried
-// means that an earlier attempt may have been handled.
-func ToUserError(err error, retried bool) error {
+// ToUserError converts a cluster error into a user-facing error. It handles a missing leader, a node that is shutting
+// down, an unknown outcome and an oversized request. Other errors are returned unchanged. wasRetried means that an
+// earlier attempt of the request may have been handled.
+func ToUserError(err error, wasRetried bool) error {
 	closed := errors.Is(err, cluster.ErrClosed)
 	leaderless := errors.Is(err, cluster.ErrNotLeader)
 	switch {
-	case errors.Is(err, cluster.ErrUnknown), retried && (closed || leaderless):
+	case errors.Is(err, cluster.ErrUnknown), wasRetried && (closed || leaderless):
 		return OutcomeUnknownError(err)
 	case closed:
 		return &saltpeter.Error{

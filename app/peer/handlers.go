@@ -101,8 +101,8 @@ func NewLeaderHandler[Req, Resp any](f func(context.Context, Req) (Resp, error))
 	}
 }
 
-// convertTo returns v as a T. If v is not a T already, it is decoded from CBOR: directly if it is a []byte, and
-// otherwise after encoding it, as if it had been sent to another node.
+// convertTo converts a request or response to type T. A value that is already a T is returned unchanged. A []byte is
+// decoded from CBOR. Any other value is encoded and then decoded, as if it had been sent to another node.
 func convertTo[T any](v any) (out T, err error) {
 	if typed, ok := v.(T); ok {
 		return typed, nil

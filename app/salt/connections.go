@@ -59,8 +59,8 @@ type Connections struct {
 	Client *saltclient.Masters
 
 	opts          Options
-	endpoints     endpointPool
-	localLauncher atomic.Pointer[cachedLauncher] // cached for the most recently requested settings
+	endpoints     saltAPIPool
+	localLauncher atomic.Pointer[cachedLocalLauncher] // cached for the most recently requested settings
 }
 
 // New returns Connections for the given options. Call Run to start them.
@@ -79,8 +79,8 @@ func New(opts Options) *Connections {
 	return c
 }
 
-// Run serves the Salt master on this host and monitors all masters until ctx is done. It waits until the active
-// settings first select Salt, because with the local launcher a master on this host must be left alone.
+// Run serves the Salt master on this host and monitors all masters until ctx is done. It does not start until the
+// active settings select Salt, because a cluster that only simulates machines must leave this host's master alone.
 func (c *Connections) Run(ctx context.Context) error {
 	// Wait for a barrier first, because a starting node replays outdated settings from its log.
 	for {
@@ -179,9 +179,9 @@ func toAPIMasters(states []saltclient.MasterState) (out []api.SaltMaster) {
 	return out
 }
 
-// flagSilentMasters sets a problem on each working master through which no minion responds. If minions respond through
-// another master, it only adds a note, because minions may be connected to just one of several masters.
-func flagSilentMasters(masters []api.SaltMaster) {
+// flagMastersWithoutResponses marks the working masters through which no minion responds. Such a master gets a problem,
+// or only a note if minions respond through another master. Minions may be connected to just one of several masters.
+func flagMastersWithoutResponses(masters []api.SaltMaster) {
 	anyResponsive := slices.ContainsFunc(masters, func(m api.SaltMaster) bool { return m.Problem == "" && !m.Silent })
 	for i := range masters {
 		m := &masters[i]
@@ -205,15 +205,15 @@ func silentMasterProblem(master string, minions int) string {
 func (c *Connections) launchPublication(
 	launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
 ) (*saltclient.Publication, error) {
-	return c.newStarter().Publication(launch, job, window)
+	return c.newWrapperStarter().Publication(launch, job, window)
 }
 
 // standbyPublication returns the Salt publication that starts standby wrappers for a job.
 func (c *Connections) standbyPublication(job *saltpeter.Job, spread time.Duration) (*saltclient.Publication, error) {
-	return c.newStarter().StandbyPublication(job, spread)
+	return c.newWrapperStarter().StandbyPublication(job, spread)
 }
 
-func (c *Connections) newStarter() *saltclient.Starter {
+func (c *Connections) newWrapperStarter() *saltclient.Starter {
 	settings := c.opts.State.View().Settings()
 	return &saltclient.Starter{
 		Cluster:  c.opts.ClusterID,
@@ -224,14 +224,14 @@ func (c *Connections) newStarter() *saltclient.Starter {
 	}
 }
 
-// NewQueryID returns a random ID for a publication that is not a launch, such as a ping.
+// NewQueryID returns a random ID for a Salt publication that is not a launch, such as a ping.
 //
-// A minion ignores an ID that it has already seen, so the ID must never equal that of a future launch. The state
-// machine assigns launch IDs as max(last + 1, the leader's time). They always increase, and a new one is never an hour
-// in the past unless a leader's clock was off by that much. So NewQueryID picks a time between one and two hours ago.
+// A minion ignores an ID that it has already seen, so the ID must never equal that of a future launch. Launch IDs are
+// increasing timestamps: max(last ID + 1, the leader's time). A new one is never an hour in the past, unless a leader's
+// clock was off by that much. NewQueryID therefore picks a time between one and two hours ago.
 //
-// A collision with a past launch would only cost the response to this query. Even so, IDs that the replicated state
-// lists for any of the machines are skipped.
+// A collision with a past launch would only lose the response to this query. Even so, NewQueryID avoids the IDs of
+// known launches on the given machines.
 func (c *Connections) NewQueryID(machines []string) saltpeter.LaunchID {
 	v := c.opts.State.View()
 	for {

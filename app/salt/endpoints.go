@@ -8,16 +8,16 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// endpointPool caches connections to salt-api. A connection keeps its session for as long as its entry in the settings
+// saltAPIPool caches connections to salt-api. A connection keeps its session for as long as its entry in the settings
 // is unchanged.
-type endpointPool struct {
+type saltAPIPool struct {
 	mu    sync.Mutex // guards conns
 	conns map[saltpeter.SaltAPI]*saltclient.API
 }
 
-// update returns a connection for each of the given entries, in the same order, and closes the connections of all other
-// entries.
-func (p *endpointPool) update(entries []saltpeter.SaltAPI) []saltclient.Master {
+// syncConnections returns a connection for each of the given salt-api endpoints, in the same order. It closes the
+// connections to all other endpoints.
+func (p *saltAPIPool) syncConnections(entries []saltpeter.SaltAPI) []saltclient.Master {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	current := make(map[saltpeter.SaltAPI]*saltclient.API, len(entries))

@@ -8,15 +8,15 @@ import (
 
 // A connection is reused until its entry changes, and connections are returned in the order of the settings.
 func TestEndpointPoolReusesConnections(t *testing.T) {
-	var pool endpointPool
+	var pool saltAPIPool
 	one, two := saltpeter.SaltAPI{URL: "http://a", User: "x"}, saltpeter.SaltAPI{URL: "http://b"}
-	first := pool.update([]saltpeter.SaltAPI{one, two})
-	second := pool.update([]saltpeter.SaltAPI{two, one})
+	first := pool.syncConnections([]saltpeter.SaltAPI{one, two})
+	second := pool.syncConnections([]saltpeter.SaltAPI{two, one})
 	if first[0] != second[1] || first[1] != second[0] || first[0].Name() != "http://a" {
 		t.Error("not the same ways")
 	}
 	one.User = "y"
-	if changed := pool.update([]saltpeter.SaltAPI{one}); changed[0] == first[0] || len(pool.conns) != 1 {
+	if changed := pool.syncConnections([]saltpeter.SaltAPI{one}); changed[0] == first[0] || len(pool.conns) != 1 {
 		t.Error("a changed entry has the old session")
 	}
 }

@@ -28,13 +28,13 @@ func (c *Connections) localLauncherFor(settings *saltpeter.Settings) *local.Laun
 	if cached := c.localLauncher.Load(); cached != nil && cached.settings == settings {
 		return cached.Launcher
 	}
-	cached := &cachedLauncher{settings: settings, Launcher: c.newLocalLauncher(settings)}
+	cached := &cachedLocalLauncher{settings: settings, Launcher: c.newLocalLauncher(settings)}
 	c.localLauncher.Store(cached)
 	return cached.Launcher
 }
 
-// cachedLauncher is a local launcher together with the settings that it was created for.
-type cachedLauncher struct {
+// cachedLocalLauncher is a launcher for simulated machines, together with the settings that it was created for.
+type cachedLocalLauncher struct {
 	*local.Launcher
 	settings *saltpeter.Settings
 }
@@ -83,8 +83,8 @@ var errDirectStartUnsupported = saltpeter.Errorf(saltpeter.CodeInvalid,
 	"start: direct is not supported by this version: leave it out (sp_wrapper starts the command), "+
 		"or set use_wrapper: false (Salt alone runs it)")
 
-// Resolve returns the machines that a job matches. It rejects jobs with start: direct before anything is launched,
-// because they need the wrapper of the Python Saltpeter.
+// Resolve returns the machines that a job matches. It rejects a job with the setting "start: direct" before anything is
+// launched, because that mode needs the wrapper from the Python version of Saltpeter.
 func (l saltLauncher) Resolve(
 	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
 ) ([]saltpeter.ResolvedMachine, error) {

@@ -48,18 +48,18 @@ func (c *Connections) listMasters() []saltclient.Master {
 	}
 	others := c.opts.Peers.OtherNodeIDs()
 	view := c.opts.State.View()
-	masters = append(masters, c.endpoints.update(view.Settings().SaltAPI)...)
+	masters = append(masters, c.endpoints.syncConnections(view.Settings().SaltAPI)...)
 	for _, n := range view.Nodes() {
 		if n.Salt && slices.Contains(others, n.ID) {
-			masters = append(masters, c.remoteMaster(n.Name, n.ID, c.opts.Term))
+			masters = append(masters, c.newRemoteMasterClient(n.Name, n.ID, c.opts.Term))
 		}
 	}
 	return masters
 }
 
-// remoteMaster returns a client for the master on another node's host. That node rejects publications from a leader
-// whose term is older than the newest term it knows.
-func (c *Connections) remoteMaster(name, id string, term func() uint64) *saltclient.Remote {
+// newRemoteMasterClient returns a client for the Salt master on another node's host. The client sends this node's Raft
+// term, so that the other node can reject publications from an outdated leader.
+func (c *Connections) newRemoteMasterClient(name, id string, term func() uint64) *saltclient.Remote {
 	send := func(ctx context.Context, request []byte) ([]byte, error) {
 		b, err := c.opts.Peers.AskBytes(ctx, id, peer.Salt, request)
 		if errors.Is(err, cluster.ErrUnknown) {

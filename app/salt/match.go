@@ -36,13 +36,13 @@ func (c *Connections) Masters(ctx context.Context) []api.SaltMaster {
 			masters[i].Silent = onLeader.Silent
 		}
 	}
-	flagSilentMasters(masters)
+	flagMastersWithoutResponses(masters)
 	return masters
 }
 
-// Match returns the machines that a target expression matches now, and pings them if ping is set. It works on any node,
-// because all nodes have access to the same masters.
-func (c *Connections) Match(ctx context.Context, targetType string, targets []string, ping bool) (api.Matched, error) {
+// Match returns the machines that a target expression matches now, and pings them if shouldPing is true. It works on
+// any node, because all nodes have access to the same masters.
+func (c *Connections) Match(ctx context.Context, targetType string, targets []string, shouldPing bool) (api.Matched, error) {
 	settings := c.opts.State.View().Settings()
 	launcher := c.Launcher(settings)
 	if launcher == nil {
@@ -52,7 +52,7 @@ func (c *Connections) Match(ctx context.Context, targetType string, targets []st
 		TargetType: targetType,
 		Targets:    targets,
 		Launcher:   settings.Launcher,
-		Pinged:     ping,
+		Pinged:     shouldPing,
 		Machines:   []api.MatchedMachine{},
 	}
 	var err error
@@ -73,7 +73,7 @@ func (c *Connections) Match(ctx context.Context, targetType string, targets []st
 		}
 	}
 	result.Unknown = len(result.Machines) - len(known)
-	if !ping {
+	if !shouldPing {
 		return result, nil
 	}
 	up, err := pingMachines(ctx, launcher, known)
@@ -101,8 +101,8 @@ func pingMachines(ctx context.Context, launcher scheduler.Launcher, machines []s
 	return up, err
 }
 
-// addLocalMatches adds the local launcher's matches to result. A listed machine that this host does not simulate is
-// resolved as down, and added as unknown.
+// addLocalMatches adds the simulated machines that matched to the result. A machine that was listed by name but is not
+// simulated on this host is added as unknown.
 func addLocalMatches(result *api.Matched, found []saltpeter.ResolvedMachine) {
 	for _, f := range found {
 		result.Machines = append(result.Machines, api.MatchedMachine{Machine: f.Machine, Known: f.Up})
@@ -110,7 +110,8 @@ func addLocalMatches(result *api.Matched, found []saltpeter.ResolvedMachine) {
 	slices.SortFunc(result.Machines, func(a, b api.MatchedMachine) int { return strings.Compare(a.Machine, b.Machine) })
 }
 
-// addSaltMatches asks the masters to match the expression in result, and adds the matching machines to result.
+// addSaltMatches asks the Salt masters to evaluate the result's target expression, and adds the matching machines to
+// the result.
 func (c *Connections) addSaltMatches(ctx context.Context, result *api.Matched) error {
 	matches, failed, err := c.Client.MatchMinions(ctx, saltclient.Expression{
 		Type: result.TargetType, Text: result.Targets,

@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// initialSyncTimeout is how long after the start of a leadership a launch may wait for the nodes to list their
-	// standby wrappers.
+	// initialSyncTimeout is how long a new leader lets launches wait for the nodes to list their standby wrappers. It
+	// is measured from the start of the leadership.
 	initialSyncTimeout = 300 * time.Millisecond
-	// dispatchTimeout limits the delivery of a launch to one node. After a timeout, the leader relies on the wrappers'
-	// grant requests to learn which of them received the launch.
+	// dispatchTimeout limits the delivery of a launch to one node. After a timeout, the leader learns which wrappers
+	// received the launch when they ask for permission to start.
 	dispatchTimeout = time.Second
 )
 
@@ -36,13 +36,13 @@ type LeaderRegistry struct {
 	mu           sync.Mutex    // guards the fields below
 	ready        chan struct{} // closed when Ask has returned
 	leadingSince time.Time
-	nodes        map[string]*nodeState         // nil while this node is not the leader
+	nodes        map[string]*nodeStandbys      // nil while this node is not the leader
 	wrappers     map[standbyKey][]standbyEntry // each list is sorted with the newest wrapper first
 	lastSeq      uint64
 }
 
-// standbyKey identifies the standby wrappers on one machine that accept the same launches. See scheduler.Prestarter for
-// the meaning of place.
+// standbyKey identifies the standby wrappers on one machine that accept the same launches. scheduler.Prestarter
+// explains the place field.
 type standbyKey struct{ machine, place string }
 
 // standbyEntry describes one standby wrapper and the node that it is connected to.
@@ -54,8 +54,8 @@ type standbyEntry struct {
 	seq       uint64 // order in which the leader learned of the wrappers
 }
 
-// nodeState is the leader's view of one node's LocalRegistry.
-type nodeState struct {
+// nodeStandbys is the leader's view of the standby wrappers that are connected to one node.
+type nodeStandbys struct {
 	incarnation, lastChange uint64
 	keys                    map[uint64]standbyKey
 }
@@ -66,12 +66,12 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 	r.mu.Lock()
 	r.leadingSince = time.Now()
 	r.ready = ready
-	r.nodes = make(map[string]*nodeState)
+	r.nodes = make(map[string]*nodeStandbys)
 	r.wrappers = make(map[standbyKey][]standbyEntry)
 	r.mu.Unlock()
 	go func() {
 		defer close(ready)
-		r.Ask(ctx, func(update Update) { r.applyAndNotify(&update) })
+		r.Ask(ctx, func(update Update) { r.processUpdate(&update) })
 	}()
 	defer func() { <-ready }()
 	<-ctx.Done()
@@ -85,12 +85,12 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 
 // HandleUpdate applies an update from a node's LocalRegistry and returns the leader's response.
 func (r *LeaderRegistry) HandleUpdate(_ context.Context, update Update) (UpdateResponse, error) {
-	return UpdateResponse{Again: !r.applyAndNotify(&update), Stay: r.Stay()}, nil
+	return UpdateResponse{Again: !r.processUpdate(&update), Stay: r.Stay()}, nil
 }
 
-// applyAndNotify applies an update and passes the machines of new wrappers to r.Came. It returns false if the node has
-// to send a full update.
-func (r *LeaderRegistry) applyAndNotify(update *Update) bool {
+// processUpdate applies a node's update and passes the machines with new standby wrappers to the Came callback. It
+// returns false if the node has to send a full update.
+func (r *LeaderRegistry) processUpdate(update *Update) bool {
 	added, ok := r.applyUpdate(update)
 	if len(added) > 0 {
 		r.Came(added)
@@ -98,8 +98,8 @@ func (r *LeaderRegistry) applyAndNotify(update *Update) bool {
 	return ok
 }
 
-// applyUpdate applies an update and returns the machines of the wrappers that it added. ok is false if this node is not
-// leading, or if the update does not follow from the changes that are already known.
+// applyUpdate applies a node's update and returns the machines with new standby wrappers. ok is false if this node is
+// not the leader, or if the update builds on changes that the leader has not received.
 func (r *LeaderRegistry) applyUpdate(update *Update) (added []string, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -122,7 +122,7 @@ func (r *LeaderRegistry) applyUpdate(update *Update) (added []string, ok bool) {
 		}
 	case update.All:
 		r.removeNode(update.Node)
-		state = &nodeState{incarnation: update.Life, keys: make(map[uint64]standbyKey)}
+		state = &nodeStandbys{incarnation: update.Life, keys: make(map[uint64]standbyKey)}
 		r.nodes[update.Node] = state
 	case !sameIncarnation || update.From > state.lastChange:
 		return nil, false
@@ -165,7 +165,7 @@ func (r *LeaderRegistry) removeNode(node string) {
 }
 
 // removeWrapper removes one wrapper of a node. The caller must hold r.mu.
-func (r *LeaderRegistry) removeWrapper(node string, state *nodeState, id uint64) {
+func (r *LeaderRegistry) removeWrapper(node string, state *nodeStandbys, id uint64) {
 	key, known := state.keys[id]
 	if !known {
 		return
@@ -188,8 +188,9 @@ func (r *LeaderRegistry) Waits(machine, place string) bool {
 	return len(r.wrappers[standbyKey{machine, place}]) > 0
 }
 
-// newestPerHost returns the wrappers that receive a machine's launches, which is normally just the newest. If several
-// hosts use the same machine name, it returns the newest for each boot ID, so that the conflict is detected.
+// newestPerHost selects the standby wrappers that receive a machine's launches, which is normally just the newest one.
+// If several hosts use the same machine name, it selects the newest on each host (by boot ID), so that the conflict is
+// detected.
 func newestPerHost(entries []standbyEntry) []standbyEntry {
 	if len(entries) < 2 {
 		return entries
@@ -208,9 +209,9 @@ func newestPerHost(entries []standbyEntry) []standbyEntry {
 func (r *LeaderRegistry) Hand(
 	ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
 ) (missed []uint32) {
-	dispatches, missed := r.groupByNode(place, launch, run)
+	dispatches, missed := r.splitLaunchByNode(place, launch, run)
 	if len(missed) > 0 && r.waitForInitialSync(ctx) {
-		dispatches, missed = r.groupByNode(place, launch, run)
+		dispatches, missed = r.splitLaunchByNode(place, launch, run)
 	}
 	results := make(chan []uint32, len(dispatches))
 	for node, dispatch := range dispatches {
@@ -241,9 +242,9 @@ func (r *LeaderRegistry) waitForInitialSync(ctx context.Context) bool {
 	return true
 }
 
-// groupByNode splits a launch into one Dispatch for each node that has standby wrappers for it. missed lists the
-// targets that have no standby wrapper.
-func (r *LeaderRegistry) groupByNode(
+// splitLaunchByNode splits a launch into one Dispatch for each node that has standby wrappers for it. The second result
+// lists the targets that have no standby wrapper.
+func (r *LeaderRegistry) splitLaunchByNode(
 	place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
 ) (dispatches map[string]*Dispatch, missed []uint32) {
 	r.mu.Lock()

@@ -6,8 +6,8 @@ import (
 
 // Nodes of different versions exchange the types in this file, so fields may be added but never changed or removed.
 
-// Update notifies the leader of changes to the standby wrappers on one node. Life is a random ID that changes when the
-// node restarts. Within one Life, changes are numbered from 1.
+// Update notifies the leader of changes to the standby wrappers on one node. The Life field is a random ID that changes
+// whenever the node restarts. After each restart, changes are numbered from 1 again.
 type Update struct {
 	Node string           `cbor:"1,keyasint"`
 	Life uint64           `cbor:"2,keyasint"`

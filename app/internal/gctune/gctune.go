@@ -10,10 +10,13 @@ import (
 	"runtime/metrics"
 )
 
-// These constants limit how much the heap may grow between two collections. Most of a large node's heap is the
-// long-lived replicated state, so with the default of 100% a million targets would take twice the memory they need (see
-// "bench record"). A small heap may always grow by a fixed amount. Otherwise a busy node would collect dozens of times
-// per second, using a tenth of its CPU time (see "bench runs").
+// These constants limit how much the heap may grow between two garbage collections.
+//
+// A large heap may grow by less than the default of 100%, because most of it is the long-lived replicated state. With
+// the default, a million targets would take twice the memory they need (see "bench record").
+//
+// A small heap may always grow by a fixed amount. Otherwise a busy node would collect dozens of times per second, using
+// a tenth of its CPU time (see "bench runs").
 const (
 	minGrowthPercent = 50
 	maxGrowthPercent = 800      // reached only by heaps of a few MiB
@@ -42,7 +45,7 @@ func Run(ctx context.Context) error {
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	current := 0
 	for {
-		collected := nextCollection()
+		collected := notifyOnNextGC()
 		metrics.Read(live)
 		// Changing the target stops the world for a few microseconds, so ignore changes of 10% or less.
 		if percent := growthPercent(live[0].Value.Uint64()); 10*abs(percent-current) > current {
@@ -58,9 +61,9 @@ func Run(ctx context.Context) error {
 	}
 }
 
-// nextCollection returns a channel that is closed after the next garbage collection. It detects the collection through
+// notifyOnNextGC returns a channel that is closed after the next garbage collection. It detects the collection through
 // the cleanup of an unreachable object.
-func nextCollection() <-chan struct{} {
+func notifyOnNextGC() <-chan struct{} {
 	done := make(chan struct{})
 	runtime.AddCleanup(new([64]byte), func(done chan struct{}) { close(done) }, done)
 	return done

@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// scanInterval is how often Reap scans for zombies. It is also how long other code in this process has to wait for a
-// child that it started, before the child counts as an orphan.
+// scanInterval is how often Reap scans for zombies. Other code in this process must wait for its own exited children
+// within this time, or they count as orphans.
 const scanInterval = 10 * time.Second
 
 // Reap reaps orphaned zombies until ctx is done. It returns immediately unless this process is PID 1.
@@ -30,24 +30,24 @@ func Reap(ctx context.Context) {
 	for {
 		select {
 		case <-ticker.C:
-			zombies = reapOnce(zombies)
+			zombies = reapOrphansOnce(zombies)
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// reapOnce reaps the zombie children that are orphans. A zombie in another session can only have been inherited, so it
-// is reaped immediately. A zombie in this process's session may be a child that other code is about to wait for, so it
-// is reaped only if it is in previous, the result of the last scan.
+// reapOrphansOnce reaps the zombie children that are orphans. A zombie in another session can only have been inherited,
+// so it is reaped immediately. A zombie in this process's session is reaped only if the previous scan saw it too,
+// because other code may be about to wait for it.
 //
-// reapOnce returns the zombies that it left alone. They are keyed by the contents of their stat file, which no longer
-// change.
-func reapOnce(previous map[string]bool) map[string]bool {
+// The result holds the zombies that were left alone, for the next call. They are keyed by the contents of their stat
+// files, which no longer change.
+func reapOrphansOnce(previousZombies map[string]bool) map[string]bool {
 	zombies := map[string]bool{}
 	ownSession := 0
 	if text, err := os.ReadFile("/proc/self/stat"); err == nil {
-		ownSession = parseStat(string(text)).session
+		ownSession = parseProcStat(string(text)).session
 	}
 	files, _ := filepath.Glob("/proc/[0-9]*/stat") // Glob fails only for a malformed pattern
 	for _, file := range files {
@@ -56,11 +56,11 @@ func reapOnce(previous map[string]bool) map[string]bool {
 			continue // the process is already gone
 		}
 		stat := string(text)
-		p := parseStat(stat)
+		p := parseProcStat(stat)
 		if p.state != "Z" || p.parent != os.Getpid() {
 			continue
 		}
-		if p.session != ownSession || previous[stat] {
+		if p.session != ownSession || previousZombies[stat] {
 			_, _ = syscall.Wait4(p.pid, nil, syscall.WNOHANG, nil)
 		} else {
 			zombies[stat] = true
@@ -74,7 +74,7 @@ type procStat struct {
 	state                string
 }
 
-func parseStat(stat string) (p procStat) {
+func parseProcStat(stat string) (p procStat) {
 	pidText, _, _ := strings.Cut(stat, " ")
 	p.pid, _ = strconv.Atoi(pidText)
 	// Skip the command name, which may contain any character.

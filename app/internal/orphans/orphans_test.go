@@ -41,16 +41,16 @@ func TestReapOnce(t *testing.T) {
 	defer unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0)
 
 	exists := inheritZombie(t, "setsid sh -c 'echo $$' &")
-	zombies := reapOnce(nil)
+	zombies := reapOrphansOnce(nil)
 	if exists() {
 		t.Error("an orphan of another session is still there after one look")
 	}
 	exists = inheritZombie(t, "sh -c 'echo $$' &")
-	zombies = reapOnce(zombies)
+	zombies = reapOrphansOnce(zombies)
 	if !exists() {
 		t.Error("what may be a child of this process was taken at the first look")
 	}
-	zombies = reapOnce(zombies)
+	zombies = reapOrphansOnce(zombies)
 	if exists() {
 		t.Error("an orphan is still there after two looks")
 	}
@@ -62,7 +62,7 @@ func TestReapOnce(t *testing.T) {
 	if err := unix.Waitid(unix.P_PID, cmd.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil); err != nil {
 		t.Fatal(err)
 	}
-	reapOnce(zombies)
+	reapOrphansOnce(zombies)
 	_ = cmd.Wait() // the error only reports the exit code
 	if status, ok := cmd.ProcessState.Sys().(syscall.WaitStatus); !ok || status.ExitStatus() != 3 {
 		t.Errorf("a child that has just ended was taken from who started it: %v", cmd.ProcessState)

@@ -22,21 +22,21 @@ type Disks struct {
 	ClockSuspect  bool // the leader's clock may be wrong
 }
 
-// nodeLimit is how much output one node's disk allows.
-type nodeLimit struct {
+// nodeOutputLimit is how much output one node's disk allows.
+type nodeOutputLimit struct {
 	bytes        int64
 	node         string
 	isLowOnSpace bool // the limit comes from free space, not from disk size or the settings
 }
 
-// Limit returns the next output limit, given the previous one.
+// Limit returns the next limit on stored output, given the previous one.
 //
-// The smallest disk sets the limit, as long as that deletes no stored output. Otherwise the limit only stops the output
-// from growing. It falls below the stored amount only after most nodes have been low on space for history_delay.
+// Normally the smallest disk sets the limit. If that would delete stored output, the limit only stops the output from
+// growing. Stored output is deleted only after most nodes have been low on space for history_delay.
 func (d Disks) Limit(previous fsm.DiskLimit) fsm.DiskLimit {
-	ceiling := d.limitOf(nil).bytes
+	ceiling := d.outputLimitForHosts(nil).bytes
 	current := min(cmp.Or(previous.Bytes, ceiling), ceiling)
-	limits := d.nodeLimits()
+	limits := d.nodeOutputLimits()
 	if len(limits) == 0 {
 		return fsm.DiskLimit{Bytes: current}
 	}
@@ -69,23 +69,23 @@ func (d Disks) Limit(previous fsm.DiskLimit) fsm.DiskLimit {
 	return next
 }
 
-// nodeLimits returns the limit of each node that reported its disk size, lowest first.
-func (d Disks) nodeLimits() []nodeLimit {
-	var limits []nodeLimit
+// nodeOutputLimits returns the output limit of each node that reported its disk size, lowest first.
+func (d Disks) nodeOutputLimits() []nodeOutputLimit {
+	var limits []nodeOutputLimit
 	for name, host := range d.Hosts {
 		if host.DiskAll > 0 {
-			limit := d.limitOf(map[string]health.HostReport{name: host})
+			limit := d.outputLimitForHosts(map[string]health.HostReport{name: host})
 			limit.node = name
 			limits = append(limits, limit)
 		}
 	}
-	slices.SortFunc(limits, func(a, b nodeLimit) int {
+	slices.SortFunc(limits, func(a, b nodeOutputLimit) int {
 		return cmp.Or(cmp.Compare(a.bytes, b.bytes), cmp.Compare(a.node, b.node))
 	})
 	return limits
 }
 
-func (d Disks) limitOf(hosts map[string]health.HostReport) nodeLimit {
+func (d Disks) outputLimitForHosts(hosts map[string]health.HostReport) nodeOutputLimit {
 	bytes, _, lowNode := health.StorageLimits(hosts, &d.Settings, d.CanRaiseTotal)
-	return nodeLimit{bytes: cmp.Or(bytes, d.Settings.OutputTotal), isLowOnSpace: lowNode != ""}
+	return nodeOutputLimit{bytes: cmp.Or(bytes, d.Settings.OutputTotal), isLowOnSpace: lowNode != ""}
 }

@@ -31,7 +31,7 @@ func (a *Announcer) Warnings(view *fsm.View) []saltpeter.Alert {
 		text := fmt.Sprintf(format, args...)
 		warnings = append(warnings, saltpeter.Alert{Kind: saltpeter.AlertHistory, Name: name, Text: text})
 	}
-	if deletion := a.delayedDeletion(view); deletion != (api.Deletion{}) {
+	if deletion := a.estimatePendingDeletion(view); deletion != (api.Deletion{}) {
 		// Lowering a limit again restarts the delay. The alert's name includes the deadline, so that this raises a new
 		// alert.
 		at := time.UnixMilli(view.DelayEnds())
@@ -57,8 +57,9 @@ func (a *Announcer) Warnings(view *fsm.View) []saltpeter.Alert {
 	return warnings
 }
 
-// delayedDeletion returns an estimate of what lowered history limits will delete when their delay ends.
-func (a *Announcer) delayedDeletion(view *fsm.View) api.Deletion {
+// estimatePendingDeletion estimates how much history will be deleted when recently lowered limits take effect, at the
+// end of their delay.
+func (a *Announcer) estimatePendingDeletion(view *fsm.View) api.Deletion {
 	delayEnd := view.DelayEnds()
 	if delayEnd == 0 {
 		return api.Deletion{}

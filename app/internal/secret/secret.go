@@ -10,20 +10,20 @@ import (
 	"strings"
 )
 
-// Read returns the value of the environment variable, if variable is not empty. Otherwise it returns the contents of
-// file without trailing line breaks. Nothing is cached, so a secret can be changed while the node runs.
+// Read returns a secret from the environment variable envVar or, if envVar is empty, from the file at filePath. It
+// strips the file's trailing line breaks. Nothing is cached, so a secret can be changed while the node runs.
 //
 // settingPrefix names the settings in error messages, such as "password" for password_file and password_env. Errors
 // include neither the path nor the variable's name, because a user may have put the secret itself there by mistake.
-func Read(settingPrefix, file, variable string) (string, error) {
-	if variable != "" {
-		text, ok := os.LookupEnv(variable)
+func Read(settingPrefix, filePath, envVar string) (string, error) {
+	if envVar != "" {
+		text, ok := os.LookupEnv(envVar)
 		if !ok {
 			return "", fmt.Errorf("the environment variable named in %s_env is not set", settingPrefix)
 		}
 		return text, nil
 	}
-	b, err := os.ReadFile(file)
+	b, err := os.ReadFile(filePath)
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		err = e.Err
 	}
