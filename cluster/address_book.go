@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// keyMoves is the stable store key under which the address book is saved.
-const keyMoves = "Moves"
+// addressMovesKey is the key under which the address book is saved in Raft's stable store.
+const addressMovesKey = "Moves"
 
 // addressMove is a member's new address that this node has confirmed. It overrides the address in the Raft
 // configuration.
@@ -21,9 +21,9 @@ type addressMove struct {
 	To   string
 }
 
-// addressBook resolves the current address of each member: its address in the Raft configuration, or the confirmed
-// address that it has moved to (see address_change.go). Moves are saved in the stable store, because a restart must not
-// revoke a confirmation.
+// addressBook resolves the current address of each member. That is the address in the Raft configuration, unless the
+// member has moved to a confirmed new one (see address_change.go). Moves are saved in Raft's stable store, because a
+// restart must not revoke a confirmation.
 type addressBook struct {
 	stable raft.StableStore
 	// configuredAddr returns a member's address in the Raft configuration, or "" for a non-member.
@@ -38,7 +38,7 @@ func (b *addressBook) load() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.moves = map[string]addressMove{}
-	data, err := b.stable.Get([]byte(keyMoves))
+	data, err := b.stable.Get([]byte(addressMovesKey))
 	if isNotFound(err) {
 		return nil
 	}
@@ -75,8 +75,9 @@ func (b *addressBook) recordMove(id, addr string) error {
 	return b.saveLocked(next)
 }
 
-// prune deletes the moves of members whose configured address has changed since the move was recorded.
-func (b *addressBook) prune() error {
+// pruneExpiredMoves deletes each move whose member has a different address in the Raft configuration than when the move
+// was recorded.
+func (b *addressBook) pruneExpiredMoves() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	next := maps.Clone(b.moves)
@@ -90,7 +91,7 @@ func (b *addressBook) saveLocked(next map[string]addressMove) error {
 	}
 	data, err := json.Marshal(next)
 	if err == nil {
-		err = b.stable.Set([]byte(keyMoves), data)
+		err = b.stable.Set([]byte(addressMovesKey), data)
 	}
 	if err != nil {
 		return fmt.Errorf("save changed node address: %w", err)

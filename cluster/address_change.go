@@ -31,17 +31,18 @@ import (
 // must confirm the move.
 
 const (
-	// addressCheckInterval is the time between a node's checks of its own address, while they are needed.
+	// addressCheckInterval is how often a node checks its own address while its Raft traffic is blocked or it knows of
+	// no leader.
 	addressCheckInterval = time.Second
-	// identifyTimeoutFactor is the number of election timeouts that a node is given to identify itself.
-	identifyTimeoutFactor = 3
+	// electionTimeoutsToIdentify is how long another node may take to report its identity, in election timeouts.
+	electionTimeoutsToIdentify = 3
 )
 
 // errAddressUnconfirmed is the error for Raft connections from or to a node whose address is not confirmed.
 var errAddressUnconfirmed = errors.New("this node's address is not confirmed")
 
-// errNotReached is the error for vote requests that this node makes before any other node has connected to it.
-var errNotReached = errors.New("no other node has reached this one at its address")
+// errNotReachedByPeer is the error for this node's vote requests until another node has connected to this one.
+var errNotReachedByPeer = errors.New("no other node has reached this one at its address")
 
 // AddressStatus is the result of one node's check of another member's address. It is empty if the check failed.
 type AddressStatus string
@@ -57,8 +58,8 @@ const (
 	AddressConfirmed AddressStatus = "taken"
 )
 
-// addressState tracks whether the other members recognize this node at its current address.
-type addressState struct {
+// ownAddressState tracks whether the other members recognize this node at its current address.
+type ownAddressState struct {
 	instance string      // random ID of this process; see Node.Instance
 	reached  atomic.Bool // another member has connected to this node by its ID
 	forced   atomic.Bool // an operator has declared that no other node uses this ID
@@ -69,16 +70,16 @@ type addressState struct {
 	reason string     // why Raft traffic is blocked; empty if it is not
 }
 
-// silentReason returns why Raft traffic is blocked, or "" if it is allowed.
-func (s *addressState) silentReason() string {
+// raftBlockedReason returns why this node's Raft traffic is blocked, or "" if it is allowed.
+func (s *ownAddressState) raftBlockedReason() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.reason
 }
 
-// setSilentReason sets the reason for blocking Raft traffic, and reports whether it changed. An empty reason unblocks
-// the traffic.
-func (s *addressState) setSilentReason(reason string) bool {
+// setRaftBlockedReason blocks Raft traffic for the given reason, or unblocks it if the reason is empty. It reports
+// whether the reason has changed.
+func (s *ownAddressState) setRaftBlockedReason(reason string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	changed := s.reason != reason
@@ -96,30 +97,30 @@ func (n *Node) configuredAddr(id string) string {
 	return ""
 }
 
-// isAddressConfirmed reports whether this node advertises its configured address or a confirmed new one. It is also
-// true if this node is not in the Raft configuration, or there are no other voters.
-func (n *Node) isAddressConfirmed() bool {
+// isOwnAddressConfirmed reports whether this node advertises either its address in the Raft configuration or a
+// confirmed new one. A node that is not in the configuration, or has no other voters to ask, counts as confirmed.
+func (n *Node) isOwnAddressConfirmed() bool {
 	addr := n.configuredAddr(n.cfg.ID)
 	return addr == "" || len(n.otherVoters()) == 0 || n.addressBook.resolve(n.cfg.ID, addr) == n.cfg.Advertise
 }
 
-// silenceIfMoved blocks Raft traffic at startup if this node's address is not confirmed.
-func (n *Node) silenceIfMoved() {
-	if !n.isAddressConfirmed() {
-		n.addrState.setSilentReason(n.movedMessage("the others are being asked"))
+// blockRaftIfMoved blocks Raft traffic at startup if this node is at a new address that is not confirmed yet.
+func (n *Node) blockRaftIfMoved() {
+	if !n.isOwnAddressConfirmed() {
+		n.addrState.setRaftBlockedReason(n.describeAddressChange("the others are being asked"))
 	}
 }
 
-func (n *Node) movedMessage(detail string) string {
+func (n *Node) describeAddressChange(detail string) string {
 	return fmt.Sprintf("this node was at %s and is at %s now: it has moved, or its data directory is a copy; %s",
 		n.configuredAddr(n.cfg.ID), n.cfg.Advertise, detail)
 }
 
-// watchAddress checks this node's address with the other voters: once at startup, and then periodically while Raft
+// watchOwnAddress checks this node's address with the other voters: once at startup, and then periodically while Raft
 // traffic is blocked or no leader is known.
-func (n *Node) watchAddress(ctx context.Context) {
+func (n *Node) watchOwnAddress(ctx context.Context) {
 	for {
-		if err := n.addressBook.prune(); err != nil {
+		if err := n.addressBook.pruneExpiredMoves(); err != nil {
 			n.log.Warn("address book", "err", err)
 		}
 		n.checkOwnAddress(ctx)
@@ -127,19 +128,19 @@ func (n *Node) watchAddress(ctx context.Context) {
 			if !sleep.For(ctx, addressCheckInterval+rand.N(addressCheckInterval/4)) {
 				return
 			}
-			if n.addrState.silentReason() != "" || n.LeaderID() == "" {
+			if n.addrState.raftBlockedReason() != "" || n.LeaderID() == "" {
 				break
 			}
 		}
 	}
 }
 
-// Insist records an operator's declaration that no other node uses this node's ID, and then tries to get the node's
-// address confirmed with fewer voters. It returns the reason why Raft traffic is still blocked, or "" on success.
+// Insist tries to get this node's new address confirmed by fewer voters than usual. Call it when an operator has
+// declared that no other node uses this node's ID. It returns why Raft traffic is still blocked, or "" on success.
 func (n *Node) Insist(ctx context.Context) (reason string) {
 	n.addrState.forced.Store(true)
 	n.checkOwnAddress(ctx)
-	return n.addrState.silentReason()
+	return n.addrState.raftBlockedReason()
 }
 
 // addressPoll holds the responses of the other voters to a check of this node's address.
@@ -148,8 +149,8 @@ type addressPoll struct {
 	voters    int                     // number of voters, including this node
 }
 
-// approvals returns the number of voters that have confirmed this node's address or are willing to.
-func (p addressPoll) approvals() int {
+// countApprovals returns the number of voters that have confirmed this node's address or are willing to.
+func (p addressPoll) countApprovals() int {
 	count := 0
 	for _, resp := range p.responses {
 		if resp.Place != "" {
@@ -159,7 +160,7 @@ func (p addressPoll) approvals() int {
 	return count
 }
 
-// allApprove reports whether every member in others has approved this node's address.
+// allApprove reports whether all of the given members have approved this node's address.
 func (p addressPoll) allApprove(others []Member) bool {
 	return !slices.ContainsFunc(others, func(m Member) bool { return p.responses[m.ID].Place == "" })
 }
@@ -175,8 +176,8 @@ func (p addressPoll) requiredApprovals(forced bool) int {
 	return p.voters - quorum + 1
 }
 
-// rejectionReason returns the reason from the first voter, in ID order, that considers this node a copy or outdated. It
-// returns "" if there is none.
+// rejectionReason returns a voter's reason for considering this node's data directory a copy or outdated, or "" if no
+// voter does. If several do, the voter with the lowest ID is used.
 func (p addressPoll) rejectionReason() string {
 	for _, id := range slices.Sorted(maps.Keys(p.responses)) {
 		switch resp := p.responses[id]; resp.Outcome {
@@ -189,15 +190,15 @@ func (p addressPoll) rejectionReason() string {
 	return ""
 }
 
-// missingCommit returns the highest commit index in the responses, and reports whether that entry is missing from a
-// majority of the logs. If so, some of the data directories are older copies. Voters that did not respond are assumed
-// to have the entry. lastIndex is the last index of this node's log.
-func (p addressPoll) missingCommit(lastIndex uint64) (commitIndex uint64, missing bool) {
+// findUnderreplicatedCommit detects that some data directories are older copies. It returns the highest commit index
+// that a voter reported, and whether fewer than a majority of the voters have that entry. Voters that did not respond
+// are assumed to have it.
+func (p addressPoll) findUnderreplicatedCommit(ownLastIndex uint64) (commitIndex uint64, missing bool) {
 	for _, resp := range p.responses {
 		commitIndex = max(commitIndex, resp.Commit)
 	}
 	logsWithEntry := p.voters - 1 - len(p.responses)
-	if lastIndex >= commitIndex {
+	if ownLastIndex >= commitIndex {
 		logsWithEntry++
 	}
 	for _, resp := range p.responses {
@@ -218,12 +219,12 @@ func (n *Node) checkOwnAddress(ctx context.Context) {
 		return
 	}
 	if len(n.otherVoters()) == 0 || n.configuredAddr(n.cfg.ID) == "" {
-		n.addrState.setSilentReason("")
+		n.addrState.setRaftBlockedReason("")
 		return
 	}
-	confirmed := n.isAddressConfirmed()
+	confirmed := n.isOwnAddressConfirmed()
 	moved := false
-	poll := n.pollVoters(ctx, false)
+	poll := n.pollVotersAboutAddress(ctx, false)
 	for _, resp := range poll.responses {
 		switch {
 		case resp.Place == AddressKnown && resp.At == n.configuredAddr(n.cfg.ID):
@@ -240,12 +241,12 @@ func (n *Node) checkOwnAddress(ctx context.Context) {
 	}
 	reason := poll.rejectionReason()
 	if reason == "" && !confirmed {
-		reason = n.unconfirmedReason(poll)
+		reason = n.unconfirmedAddressReason(poll)
 	}
-	if reason == "" && (moved || !n.isAddressConfirmed()) {
+	if reason == "" && (moved || !n.isOwnAddressConfirmed()) {
 		reason = n.confirmOwnAddress(ctx, confirmed)
 	}
-	if ctx.Err() == nil && n.addrState.setSilentReason(reason) {
+	if ctx.Err() == nil && n.addrState.setRaftBlockedReason(reason) {
 		if reason != "" {
 			n.log.Warn("raft is paused until this node's address is confirmed", "reason", reason)
 		} else {
@@ -254,13 +255,14 @@ func (n *Node) checkOwnAddress(ctx context.Context) {
 	}
 }
 
-// unconfirmedReason explains why poll is not enough to confirm this node's new address, or returns "" if it is.
-func (n *Node) unconfirmedReason(poll addressPoll) string {
-	if commitIndex, missing := poll.missingCommit(n.raft.LastIndex()); missing && !n.addrState.forced.Load() {
-		return n.movedMessage(fmt.Sprintf("entry %d is missing on too many of the nodes that answer: "+
+// unconfirmedAddressReason explains why the voters' responses do not confirm this node's new address. It returns "" if
+// they do.
+func (n *Node) unconfirmedAddressReason(poll addressPoll) string {
+	if commitIndex, missing := poll.findUnderreplicatedCommit(n.raft.LastIndex()); missing && !n.addrState.forced.Load() {
+		return n.describeAddressChange(fmt.Sprintf("entry %d is missing on too many of the nodes that answer: "+
 			"some of their data directories are older copies", commitIndex))
 	}
-	if poll.approvals() >= poll.requiredApprovals(n.addrState.forced.Load()) {
+	if poll.countApprovals() >= poll.requiredApprovals(n.addrState.forced.Load()) {
 		return ""
 	}
 	var problems []string
@@ -275,20 +277,22 @@ func (n *Node) unconfirmedReason(poll addressPoll) string {
 			problems = append(problems, resp.Reason)
 		}
 	}
-	return n.movedMessage(
+	return n.describeAddressChange(
 		strings.Join(problems, ", ") + ". If no other node runs with this directory: spctl cluster moved")
 }
 
-// confirmOwnAddress requests that the other voters save this node's new address, and then saves it locally. It returns
-// the reason if that fails. It checks the responses again, because another node with the same ID may have made the same
-// request since the first poll.
-func (n *Node) confirmOwnAddress(ctx context.Context, confirmed bool) (reason string) {
-	poll := n.pollVoters(ctx, true)
+// confirmOwnAddress asks the other voters to save this node's new address, and then saves it locally. It returns the
+// reason for a failure, or "" on success.
+//
+// Although the caller has already polled the voters, their responses are checked again. Another node with the same ID
+// may have asked them in the meantime.
+func (n *Node) confirmOwnAddress(ctx context.Context, alreadyConfirmed bool) (reason string) {
+	poll := n.pollVotersAboutAddress(ctx, true)
 	if reason := poll.rejectionReason(); reason != "" {
 		return reason
 	}
-	if !confirmed && poll.approvals() < poll.requiredApprovals(n.addrState.forced.Load()) {
-		return n.unconfirmedReason(poll)
+	if !alreadyConfirmed && poll.countApprovals() < poll.requiredApprovals(n.addrState.forced.Load()) {
+		return n.unconfirmedAddressReason(poll)
 	}
 	if err := n.addressBook.recordMove(n.cfg.ID, n.cfg.Advertise); err != nil {
 		return err.Error()
@@ -296,9 +300,9 @@ func (n *Node) confirmOwnAddress(ctx context.Context, confirmed bool) (reason st
 	return ""
 }
 
-// pollVoters queries all other voters about this node's address, both at their known addresses and at those from
-// Config.Elsewhere. If confirm is true, the voters also save the new address.
-func (n *Node) pollVoters(ctx context.Context, confirm bool) addressPoll {
+// pollVotersAboutAddress asks all other voters to check this node's address. It tries their known addresses and those
+// from Config.Elsewhere. If confirm is true, the voters also save this node's new address.
+func (n *Node) pollVotersAboutAddress(ctx context.Context, confirm bool) addressPoll {
 	// Get these addresses first, so that slow DNS lookups don't use up the timeout for the queries.
 	var extraAddrs []string
 	if n.cfg.Elsewhere != nil {
@@ -335,7 +339,7 @@ func (n *Node) pollVoters(ctx context.Context, confirm bool) addressPoll {
 		query(m.ID, m.Addr)
 		// If this node has moved, the others may have too, even to each other's addresses. In that case, allow the
 		// address to be queried again below without an ID.
-		if n.isAddressConfirmed() {
+		if n.isOwnAddressConfirmed() {
 			queried = append(queried, m.Addr)
 		}
 	}
@@ -353,10 +357,12 @@ func (n *Node) pollVoters(ctx context.Context, confirm bool) addressPoll {
 }
 
 // identifyTimeout returns how long to wait for a node to identify itself.
-func (n *Node) identifyTimeout() time.Duration { return identifyTimeoutFactor * n.cfg.Timings.Election }
+func (n *Node) identifyTimeout() time.Duration {
+	return electionTimeoutsToIdentify * n.cfg.Timings.Election
+}
 
-// isLogAheadOf reports whether this node's log is more up to date than the responder's. If so, its Raft configuration
-// is also at least as recent.
+// isLogAheadOf reports whether this node's log is more up to date than that of the node that sent resp. If so, this
+// node's Raft configuration is also at least as recent.
 func (n *Node) isLogAheadOf(resp JoinResponse) bool {
 	term := n.lastLogTerm()
 	return term > resp.LastTerm || (term == resp.LastTerm && n.raft.LastIndex() > resp.Last)

@@ -28,7 +28,7 @@ func cloneMemory(t *testing.T, src *Memory) *Memory {
 			t.Fatal(err)
 		}
 	}
-	for _, key := range []string{keyTerm, "LastVoteTerm", "LastVoteCand", keyMoves} {
+	for _, key := range []string{currentTermKey, "LastVoteTerm", "LastVoteCand", addressMovesKey} {
 		if value, err := src.store.Get([]byte(key)); err == nil {
 			if err := out.store.Set([]byte(key), value); err != nil {
 				t.Fatal(err)
@@ -272,7 +272,7 @@ func TestAddressBookPersistsMoves(t *testing.T) {
 	if got := open().resolve("b", configured); got != "b:3" {
 		t.Errorf("after a change of the configuration b is at %s", got)
 	}
-	if b := open(); b.prune() != nil || len(open().moves) != 0 {
+	if b := open(); b.pruneExpiredMoves() != nil || len(open().moves) != 0 {
 		t.Errorf("moves that are over stay: %v", open().moves)
 	}
 }

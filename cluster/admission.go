@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// JoinRequest describes a node that wants to join the cluster or to check that it is still a member. With Returns set,
-// it is a query that never changes the membership.
+// JoinRequest is sent by a node that wants to join the cluster, or to check that it is still a member. If the Returns
+// field is true, the request is only a query and never changes the membership.
 type JoinRequest struct {
 	ID, Name  string
 	Addr      string // address of the sender's node port
@@ -28,9 +28,10 @@ type JoinRequest struct {
 
 	// Instance identifies the sender's process. See [Node.Instance].
 	Instance string `json:",omitempty"`
-	// Where, in a query, requests the address that the receiver has for the sender (see address_change.go).
+	// Where asks the receiver of a query for the address that it has for the sender (see address_change.go).
 	Where bool `json:",omitempty"`
-	// Settle, together with Where, requests that the receiver confirm and save the sender's new address.
+	// Settle asks the receiver to confirm and save the sender's new address. It applies only if the Where field is
+	// true.
 	Settle bool `json:",omitempty"`
 	// Insist is set if an operator has declared that no other node uses the sender's ID.
 	Insist bool `json:",omitempty"`
@@ -69,9 +70,10 @@ type JoinResponse struct {
 	// Idle is the responder's Config.Idle.
 	Idle bool `json:",omitempty"`
 
-	// The following fields respond to JoinRequest.Where. At is the address that the responder has for the sender, and
-	// Place is the result of checking it. Last, LastTerm and Commit are the last index, last term and commit index of
-	// the responder's log.
+	// The following fields are set in response to JoinRequest.Where:
+	//   - Place is the result of checking the sender's address.
+	//   - At is the address that the responder has for the sender.
+	//   - Last, LastTerm and Commit are the last index, last term and commit index of the responder's log.
 	Place                  AddressStatus `json:",omitempty"`
 	At                     string        `json:",omitempty"`
 	Last, LastTerm, Commit uint64        `json:",omitempty"`
@@ -85,11 +87,12 @@ type JoinResponse struct {
 // joinTimeout limits one join request, including the time to forward it to the leader.
 const joinTimeout = 10 * time.Second
 
-// RequestJoin sends a request to admit this node to the node at addr, which forwards it to the leader. A node without a
-// Raft configuration calls it to become a member. A node that has no contact with a leader calls it to find out whether
-// it was removed.
+// RequestJoin asks the cluster to admit this node. The request goes to the node at addr, which forwards it to the
+// leader. A node without a Raft configuration calls RequestJoin to become a member. A node that has no contact with a
+// leader calls it to find out whether it has been removed.
 //
-// An error means that there was no response. It wraps keys.ErrPeer if the other node has a different cluster key.
+// An error means that there was no response. The error wraps keys.ErrPeer if the other node has a different cluster
+// key.
 func (n *Node) RequestJoin(ctx context.Context, addr string) (JoinResponse, error) {
 	resp, err := n.sendJoinRequest(ctx, "", addr, JoinRequest{})
 	if err == nil {
@@ -107,31 +110,31 @@ func (n *Node) Who(ctx context.Context, addr string) (JoinResponse, error) {
 // the same data directory.
 func (n *Node) Instance() string { return n.addrState.instance }
 
-// Outdated queries all other members to find out whether this node's log was once longer than it is now. If so, the
-// data directory is an older copy, and the node would vote without the entries that it has acknowledged. Call Outdated
-// before Run, while Raft does not yet contact other nodes.
+// Outdated asks all other members whether this node's log was once longer than it is now. If so, the data directory is
+// an older copy, and this node would vote without entries that it has acknowledged. Call Outdated before Run, while
+// Raft does not yet contact other nodes.
 //
-// The result comes from the first member, leader or not, that reports the problem. original is the address of another
-// process that runs on the newer directory, or "" if none is known. Both results are empty if no member reports the
-// problem before ctx ends, because a node that may be healthy must not be locked out.
+// The results come from the first member, leader or not, that reports the problem. originalAddr is the address of the
+// process that runs on the newer directory, or "" if none is known. If no member reports the problem before ctx ends,
+// both results are empty, because a node that may be healthy must not be locked out.
 //
-// A node whose address has changed skips this check here, and makes it while the new address is being confirmed (see
-// address_change.go).
-func (n *Node) Outdated(ctx context.Context) (reason, original string) {
-	if !n.isAddressConfirmed() {
+// If this node's address has changed, Outdated does nothing. The log is then checked while the new address is being
+// confirmed (see address_change.go).
+func (n *Node) Outdated(ctx context.Context) (reason, originalAddr string) {
+	if !n.isOwnAddressConfirmed() {
 		return "", ""
 	}
 	others := slices.DeleteFunc(n.Members(), func(m Member) bool { return m.Self })
-	resp, _ := firstAccepted(ctx, others, func(ctx context.Context, m Member) (JoinResponse, bool) {
+	resp, _ := queryMembersUntilOK(ctx, others, func(ctx context.Context, m Member) (JoinResponse, bool) {
 		resp, err := n.sendJoinRequest(ctx, m.ID, m.Addr, JoinRequest{Returns: true})
 		return resp, err == nil && resp.Outcome == Outdated
 	})
 	return resp.Reason, resp.At
 }
 
-// firstAccepted calls query for all members concurrently and returns the first result that is ok. It then cancels the
-// remaining calls.
-func firstAccepted[T any](
+// queryMembersUntilOK calls query for all members concurrently. As soon as one call succeeds, it cancels the others and
+// returns the successful result.
+func queryMembersUntilOK[T any](
 	ctx context.Context, members []Member, query func(context.Context, Member) (result T, ok bool),
 ) (first T, found bool) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -218,17 +221,17 @@ func (n *Node) serveJoinConn(ctx context.Context, conn net.Conn, id string) erro
 	if req.Returns {
 		encoded, err = json.Marshal(n.handleJoinQuery(ctx, req))
 	} else {
-		encoded, err = n.forwardJoin(ctx, f)
+		encoded, err = n.forwardJoinToLeader(ctx, f)
 	}
 	respFrame := frame{typ: frameResponse, payload: encodeResponse(encoded, err)}
 	_, err = conn.Write(respFrame.appendTo(nil))
 	return err
 }
 
-// handleJoinQuery responds to a JoinRequest that has Returns set. It checks whether the sender's log has lost entries
-// that it is known to have had. If req.Where is set, it also checks the sender's address.
+// handleJoinQuery responds to a JoinRequest that is only a query (see JoinRequest.Returns). It checks whether the
+// sender's log has lost entries, and checks the sender's address if req.Where is true.
 func (n *Node) handleJoinQuery(ctx context.Context, req JoinRequest) JoinResponse {
-	resp := n.withIdentity(JoinResponse{Outcome: Admitted})
+	resp := n.withOwnIdentity(JoinResponse{Outcome: Admitted})
 	if req.ClusterID != n.cfg.ClusterID || req.ClusterID == "" {
 		return resp
 	}
@@ -245,27 +248,27 @@ func (n *Node) handleJoinQuery(ctx context.Context, req JoinRequest) JoinRespons
 		resp.Outcome = Outdated
 		resp.Reason = fmt.Sprintf("its log ends at entry %d, and %s knows that it had entry %d",
 			req.LastIndex, n.cfg.Name, knownIndex)
-		resp.At = n.findOriginal(ctx, req)
+		resp.At = n.findOriginalNodeAddr(ctx, req)
 	}
 	return resp
 }
 
-// withIdentity returns resp with the fields that describe this node filled in.
-func (n *Node) withIdentity(resp JoinResponse) JoinResponse {
+// withOwnIdentity returns resp after filling in the fields that describe this node.
+func (n *Node) withOwnIdentity(resp JoinResponse) JoinResponse {
 	resp.ClusterID = n.cfg.ClusterID
 	resp.ID = n.cfg.ID
 	resp.Name = n.cfg.Name
 	resp.Instance = n.addrState.instance
-	resp.Silent = n.addrState.silentReason() != ""
+	resp.Silent = n.addrState.raftBlockedReason() != ""
 	resp.Idle = n.cfg.Idle
 	return resp
 }
 
-// forwardJoin passes a join request to the leader, over at most one hop, and returns the encoded JoinResponse. If no
-// leader responds, the outcome is RetryLater.
-func (n *Node) forwardJoin(ctx context.Context, f *frame) ([]byte, error) {
+// forwardJoinToLeader passes a join request to the leader, over at most one hop, and returns the encoded JoinResponse.
+// If no leader responds, the outcome is RetryLater.
+func (n *Node) forwardJoinToLeader(ctx context.Context, f *frame) ([]byte, error) {
 	retryLater := func(reason string) ([]byte, error) {
-		return json.Marshal(n.withIdentity(JoinResponse{Outcome: RetryLater, Reason: reason}))
+		return json.Marshal(n.withOwnIdentity(JoinResponse{Outcome: RetryLater, Reason: reason}))
 	}
 	if n.cfg.Idle {
 		return retryLater(n.cfg.Name + " ran alone and can't admit nodes")
@@ -283,9 +286,9 @@ func (n *Node) forwardJoin(ctx context.Context, f *frame) ([]byte, error) {
 	return encoded, nil
 }
 
-// handleJoin decides an encoded JoinRequest and returns the encoded JoinResponse. It fails unless this node is the
-// leader.
-func (n *Node) handleJoin(ctx context.Context, payload []byte) ([]byte, error) {
+// handleJoinAsLeader admits or rejects the sender of an encoded JoinRequest, and returns the encoded JoinResponse. It
+// fails unless this node is the leader.
+func (n *Node) handleJoinAsLeader(ctx context.Context, payload []byte) ([]byte, error) {
 	var req JoinRequest
 	if err := json.Unmarshal(payload, &req); err != nil {
 		return nil, fmt.Errorf("%w: application: %w", errMalformedFrame, err)
@@ -299,7 +302,7 @@ func (n *Node) handleJoin(ctx context.Context, payload []byte) ([]byte, error) {
 	if _, err := n.proposeBarrier(ctx); err != nil {
 		return nil, err
 	}
-	resp, err := n.admit(ctx, req)
+	resp, err := n.admitNode(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -313,8 +316,8 @@ func (n *Node) handleJoin(ctx context.Context, payload []byte) ([]byte, error) {
 	return json.Marshal(resp)
 }
 
-// admit validates a join request and, if it is from an acceptable new node, adds that node as a non-voter.
-func (n *Node) admit(ctx context.Context, req JoinRequest) (JoinResponse, error) {
+// admitNode validates a join request. If the sender is an acceptable new node, it is added as a non-voter.
+func (n *Node) admitNode(ctx context.Context, req JoinRequest) (JoinResponse, error) {
 	resp := n.checkJoinRequest(req)
 	if resp.Outcome == "" && n.cfg.Vet != nil {
 		reason, err := n.cfg.Vet(ctx, req)
@@ -339,8 +342,8 @@ func (n *Node) admit(ctx context.Context, req JoinRequest) (JoinResponse, error)
 	return resp, nil
 }
 
-// checkJoinRequest compares req with the current members. An empty Outcome means that the node is new and does not
-// conflict with any member.
+// checkJoinRequest decides the response to req by comparing its sender with the current members. If the sender is new
+// and conflicts with no member, the response has an empty Outcome.
 func (n *Node) checkJoinRequest(req JoinRequest) JoinResponse {
 	reject := func(format string, args ...any) JoinResponse {
 		return JoinResponse{Outcome: Refused, Reason: fmt.Sprintf(format, args...)}

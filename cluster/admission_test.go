@@ -215,7 +215,7 @@ func TestAdmitRejectsWithReason(t *testing.T) {
 			if name == "a new one, the last try" {
 				continue
 			}
-			resp, err := tc.nodes[leader].admit(ctxCanceledAfter(time.Second), tt.req)
+			resp, err := tc.nodes[leader].admitNode(ctxCanceledAfter(time.Second), tt.req)
 			if err != nil || resp.Outcome != tt.outcome || !strings.Contains(resp.Reason, tt.reason) {
 				t.Errorf("%s: %+v, %v", name, resp, err)
 			}
@@ -224,7 +224,7 @@ func TestAdmitRejectsWithReason(t *testing.T) {
 			t.Fatalf("%d members after refusals", n)
 		}
 		last := tests["a new one, the last try"]
-		resp, err := tc.nodes[leader].admit(ctxCanceledAfter(time.Second), last.req)
+		resp, err := tc.nodes[leader].admitNode(ctxCanceledAfter(time.Second), last.req)
 		if err != nil || resp.Outcome != Admitted {
 			t.Fatalf("%+v, %v", resp, err)
 		}

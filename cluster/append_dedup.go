@@ -9,16 +9,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// maxDedupDelay is the longest time that a redundant AppendEntries request is delayed. It is then sent anyway, in case
-// the follower missed something.
-const maxDedupDelay = 250 * time.Millisecond
+// maxRedundantAppendDelay is the longest time that a redundant AppendEntries request is delayed. The request is then
+// sent anyway, in case the follower missed something.
+const maxRedundantAppendDelay = 250 * time.Millisecond
 
 // appendDeduper delays AppendEntries requests that contain nothing new for the follower. Raft resends the commit index
 // every commitTimeout so that followers learn of commits quickly, and these requests would be most of an idle cluster's
 // work. When a new entry is stored, it is added to the delayed request, which is then sent at once.
 type appendDeduper struct {
 	store *checksumStore
-	gate  *sendGate
+	gate  *downFollowerGate
 	// transferring reports whether a leadership transfer is in progress. Requests must not be delayed then, because the
 	// transfer waits for their responses.
 	transferring func() bool
@@ -30,40 +30,44 @@ type appendDeduper struct {
 // followerPosition is the term, last index and commit index that a follower has received from the leader.
 type followerPosition struct{ term, last, commit uint64 }
 
-func positionAfter(args *raft.AppendEntriesRequest) followerPosition {
+func followerPositionAfter(args *raft.AppendEntriesRequest) followerPosition {
 	return followerPosition{args.Term, args.PrevLogEntry + uint64(len(args.Entries)), args.LeaderCommitIndex}
 }
 
-// recordResult records the follower's position if it accepted the request. Otherwise it forgets the position, because
-// an unreachable follower may have restarted.
+// recordResult records the follower's log position after an accepted request. After any other request it forgets the
+// position, because an unreachable follower may have restarted.
 func (d *appendDeduper) recordResult(id raft.ServerID, args *raft.AppendEntriesRequest, accepted bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if accepted {
-		d.acked[id] = positionAfter(args)
+		d.acked[id] = followerPositionAfter(args)
 		return
 	}
 	delete(d.acked, id)
 }
 
-// mustSendNow reports whether a request must be sent without delay. That is the case unless it is empty, repeats the
-// follower's position, and leaves no entry uncommitted. It is always the case during a leadership transfer.
+// mustSendNow reports whether an AppendEntries request must be sent without delay. A request may be delayed only if all
+// of the following hold:
+//   - It has no entries.
+//   - It repeats the position that the follower has already acknowledged.
+//   - All entries that precede it are committed.
+//   - No leadership transfer is in progress.
 func (d *appendDeduper) mustSendNow(id raft.ServerID, args *raft.AppendEntriesRequest) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.transferring() || len(args.Entries) > 0 || args.LeaderCommitIndex < args.PrevLogEntry ||
-		d.acked[id] != positionAfter(args)
+		d.acked[id] != followerPositionAfter(args)
 }
 
-// waitForEntries waits up to maxDedupDelay for entries that the follower does not have yet, and adds them to args. It
-// returns an error if the node is closing or is no longer the follower's leader.
+// waitForEntries waits up to maxRedundantAppendDelay for entries that the follower does not have yet, and adds them to
+// the request. It returns an error if this node is closing or is no longer the follower's leader.
 func (d *appendDeduper) waitForEntries(id raft.ServerID, args *raft.AppendEntriesRequest) error {
-	timer := time.NewTimer(maxDedupDelay)
+	timer := time.NewTimer(maxRedundantAppendDelay)
 	defer timer.Stop()
 	for keepWaiting := true; keepWaiting; {
 		appended := d.store.appended.changed()
 		changed := d.gate.changed()
-		if d.transferring() || len(d.entriesAfter(args)) > 0 {
+		if d.transferring() || len(d.cachedEntriesAfter(args)) > 0 {
 			break
 		}
 		select {
@@ -76,7 +80,7 @@ func (d *appendDeduper) waitForEntries(id raft.ServerID, args *raft.AppendEntrie
 			return ErrClosed
 		}
 	}
-	entries := d.entriesAfter(args)
+	entries := d.cachedEntriesAfter(args)
 	// Check leadership after reading the entries. If this node is still the leader, no other leader can have written
 	// them.
 	if !d.gate.isLeaderOf(string(id), args.Term) {
@@ -86,9 +90,9 @@ func (d *appendDeduper) waitForEntries(id raft.ServerID, args *raft.AppendEntrie
 	return nil
 }
 
-// entriesAfter returns the cached entries that follow args.PrevLogEntry and belong to args.Term. Only the leader of
-// that term can have written them.
-func (d *appendDeduper) entriesAfter(args *raft.AppendEntriesRequest) (entries []*raft.Log) {
+// cachedEntriesAfter returns the cached log entries that follow args.PrevLogEntry. It returns only entries of the
+// request's term, which no other leader can have written.
+func (d *appendDeduper) cachedEntriesAfter(args *raft.AppendEntriesRequest) (entries []*raft.Log) {
 	for index := args.PrevLogEntry + 1; len(entries) < maxAppendEntries; index++ {
 		log := new(raft.Log)
 		if !d.store.cache.get(index, log) || log.Term != args.Term {
@@ -99,7 +103,7 @@ func (d *appendDeduper) entriesAfter(args *raft.AppendEntriesRequest) (entries [
 	return entries
 }
 
-// heartbeatAcks records, for each follower, when the last heartbeat that it acknowledged was sent.
+// heartbeatAcks records the send time of the last heartbeat that each follower acknowledged.
 type heartbeatAcks struct {
 	mu     sync.Mutex // guards sentAt
 	sentAt map[raft.ServerID]time.Time
@@ -111,9 +115,9 @@ func (h *heartbeatAcks) record(id raft.ServerID, sentAt time.Time) {
 	h.sentAt[id] = sentAt
 }
 
-// lastMajorityAck returns the latest time such that a majority of the voters has acknowledged a heartbeat sent then or
-// later. It is meaningful only on the leader.
-func (n *Node) lastMajorityAck() time.Time {
+// lastMajorityAckTime returns when this leader last had contact with a majority of the voters. Contact with a voter
+// dates from the sending of the last heartbeat that the voter acknowledged. The result is meaningless on a follower.
+func (n *Node) lastMajorityAckTime() time.Time {
 	now := time.Now()
 	n.transport.heartbeats.mu.Lock()
 	defer n.transport.heartbeats.mu.Unlock()

@@ -59,7 +59,7 @@ func TestIdleDiskNodeDoesNotGrowLog(t *testing.T) {
 		defer runNode(t, n)()
 		time.Sleep(10 * time.Second)
 		before := n.raft.LastIndex()
-		for range maxIdleTicks {
+		for range idleTicksBeforeEmptyEntry {
 			time.Sleep(time.Second)
 			if age, known := n.LeaderContact(); !known || age > 2*time.Second {
 				t.Fatalf("the leader heard of itself %s ago (%t)", age, known)

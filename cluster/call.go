@@ -25,13 +25,14 @@ func WithLeaderWait(ctx context.Context, maxWait time.Duration) context.Context 
 	return context.WithValue(ctx, leaderWaitKey{}, maxWait)
 }
 
-// Call sends a request to the leader's Handler: directly if this node is the leader, otherwise over the link in one
-// hop. It retries as long as the request has certainly not reached a handler, which is the case while no leader is
-// known or the receiver is no longer the leader. So ctx should have a deadline or come from WithLeaderWait. An error
-// that wraps ErrUnknown means that the request may have been handled.
+// Call sends a request to the leader's Handler, directly if this node is the leader, and otherwise in one network hop.
 //
-// encode returns the payload for req, and is called only if the request is sent to another node. The result is the
-// value that the Handler returned, which is a []byte if it comes from another node.
+// Call retries while no leader is known or the receiver is no longer the leader, because the request has then certainly
+// not been handled. So ctx should have a deadline or come from WithLeaderWait. An error that wraps ErrUnknown means
+// that the request may have been handled.
+//
+// The encode function returns the payload for req, and is called only if the request goes to another node. Call returns
+// the Handler's result, which is a []byte if it comes from another node.
 func (n *Node) Call(
 	ctx context.Context, prio Priority, kind byte, req any, encode func() ([]byte, error),
 ) (any, error) {
@@ -54,7 +55,7 @@ func (n *Node) Call(
 	return resp, err
 }
 
-func checkPayload(payload []byte) error {
+func checkPayloadSize(payload []byte) error {
 	if len(payload) > MaxPayload {
 		return fmt.Errorf("%w: payload of %d bytes (allowed: %d)", ErrTooLarge, len(payload), MaxPayload)
 	}
@@ -67,7 +68,7 @@ func (n *Node) Ask(ctx context.Context, id string, prio Priority, kind byte, pay
 	if prio >= numPriorities {
 		return nil, fmt.Errorf("ask: unknown priority %d", prio)
 	}
-	if err := checkPayload(payload); err != nil {
+	if err := checkPayloadSize(payload); err != nil {
 		return nil, err
 	}
 	for _, m := range n.Members() {
@@ -83,8 +84,8 @@ func (n *Node) Ask(ctx context.Context, id string, prio Priority, kind byte, pay
 	return nil, fmt.Errorf("ask %s: no member has this id", id)
 }
 
-// retryUntilHandled calls attempt until it succeeds or returns an error after which the request may have been handled.
-// It stops when ctx ends, the node closes, or the limit set by WithLeaderWait expires.
+// retryUntilHandled calls attempt repeatedly, as long as its error shows that the request was certainly not handled. It
+// gives up when ctx ends, the node closes, or the limit from WithLeaderWait expires.
 func (n *Node) retryUntilHandled(ctx context.Context, attempt func(context.Context) error) error {
 	var waitExpired <-chan time.Time
 	if maxWait, ok := ctx.Value(leaderWaitKey{}).(time.Duration); ok {
@@ -118,8 +119,9 @@ func asNotLeader(err error) error {
 	return fmt.Errorf("%w: %w", ErrNotLeader, err)
 }
 
-// callLeader makes one attempt to send f to the leader. If this node is the leader, it calls handleLocally, or handles
-// f itself if that is nil. Otherwise it calls encode, unless that is nil, to fill in a missing payload.
+// callLeader makes one attempt to send a request frame to the leader, and returns the response payload. Both callbacks
+// are optional. If this node is the leader, handleLocally is called instead of handleFrame. If another node is, encode
+// is called to fill in a missing payload.
 func (n *Node) callLeader(
 	ctx context.Context, f *frame, encode func() ([]byte, error), handleLocally func(context.Context) error,
 ) ([]byte, error) {
@@ -135,7 +137,7 @@ func (n *Node) callLeader(
 	if encode != nil && f.payload == nil {
 		payload, err := encode()
 		if err == nil {
-			err = checkPayload(payload)
+			err = checkPayloadSize(payload)
 		}
 		if err != nil {
 			return nil, err
@@ -160,7 +162,7 @@ func (n *Node) handleFrame(ctx context.Context, f *frame) ([]byte, error) {
 		}
 		return n.cfg.PeerHandler(ctx, f.kind, f.payload)
 	case frameJoin:
-		return n.handleJoin(ctx, f.payload)
+		return n.handleJoinAsLeader(ctx, f.payload)
 	default:
 		resp, err := n.runHandler(ctx, f.kind, f.payload)
 		payload, _ := resp.([]byte)
@@ -188,11 +190,11 @@ func (n *Node) runHandler(ctx context.Context, kind byte, req any) (any, error) 
 	return resp, err
 }
 
-// Barrier waits until this node's state machine has applied every entry whose commit was acknowledged on any node
-// before the call. A read of the state machine after that is linearizable.
+// Barrier waits until this node's state machine has caught up, so that a following read is linearizable. Caught up
+// means that it has applied every entry whose commit any node had acknowledged before the call.
 //
-// Barrier commits one entry through the leader, shared with any other waiting proposals, and returns the entry's index.
-// If there is no leader, it waits for one until ctx ends.
+// Barrier commits one entry through the leader, and returns its index. The entry may also carry other waiting
+// proposals. If there is no leader, Barrier waits for one until ctx ends.
 func (n *Node) Barrier(ctx context.Context) (index uint64, err error) {
 	err = n.retryUntilHandled(ctx, func(ctx context.Context) error {
 		if n.raft.State() == raft.Leader {
@@ -214,19 +216,19 @@ func (n *Node) Barrier(ctx context.Context) (index uint64, err error) {
 	return index, n.fsmAdapter.waitApplied(ctx, index)
 }
 
-// barrierBatcher batches the barriers on a follower. All callers that arrive while one request to the leader is in
-// flight share the next request.
+// barrierBatcher lets concurrent Barrier calls on a follower share requests to the leader. All callers that arrive
+// while one request is in flight share the next one.
 type barrierBatcher struct {
 	request func(ctx context.Context) (uint64, error)
 	wake    chan struct{}
 	closed  <-chan struct{} // closed when the node shuts down
 
 	mu   sync.Mutex // guards next
-	next *barrierRound
+	next *sharedBarrierRequest
 }
 
-// barrierRound is one barrier request to the leader, shared by a batch of callers.
-type barrierRound struct {
+// sharedBarrierRequest is one barrier request to the leader, shared by a batch of callers.
+type sharedBarrierRequest struct {
 	done  chan struct{}
 	index uint64
 	err   error
@@ -236,11 +238,12 @@ func newBarrierBatcher(request func(ctx context.Context) (uint64, error), closed
 	return &barrierBatcher{request: request, wake: make(chan struct{}, 1), closed: closed}
 }
 
-// wait returns the index of a barrier that is requested after this call begins.
+// wait joins the next barrier request to the leader, and returns the log index of that barrier. It never uses a request
+// that was sent before the call.
 func (b *barrierBatcher) wait(ctx context.Context) (uint64, error) {
 	b.mu.Lock()
 	if b.next == nil {
-		b.next = &barrierRound{done: make(chan struct{})}
+		b.next = &sharedBarrierRequest{done: make(chan struct{})}
 	}
 	round := b.next
 	b.mu.Unlock()
@@ -288,7 +291,7 @@ func (n *Node) requestBarrier(ctx context.Context) (uint64, error) {
 	return binary.BigEndian.Uint64(resp), nil
 }
 
-// linkPool holds this node's links to other nodes, and creates them on demand.
+// linkPool holds this node's links, which are its long-lived connections to other nodes. It creates them on demand.
 type linkPool struct {
 	port *nodePort
 	// spawn runs a function in a goroutine that Node.Run owns. It returns false if the node is not running.
@@ -322,13 +325,13 @@ func (p *linkPool) getOrDial(peer Member) (*link, error) {
 	return l, nil
 }
 
-// retireAllExcept retires the links to all nodes except id, so that calls to a disconnected former leader do not wait
-// for it to return.
-func (p *linkPool) retireAllExcept(id string) {
+// retireAllExcept starts closing the links to all nodes except keepID. Otherwise, calls to a disconnected former leader
+// would wait for that node to come back.
+func (p *linkPool) retireAllExcept(keepID string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for peer, l := range p.links {
-		if peer != id {
+		if peer != keepID {
 			l.retire()
 			delete(p.links, peer)
 		}

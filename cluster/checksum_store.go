@@ -20,9 +20,11 @@ const checksumSize = 4
 // checksumStore wraps Raft's log store and stable store. It adds a checksum to every entry and value, caches the newest
 // entries, and fails permanently after the first error.
 //
-// This is needed because bbolt does not detect flipped bits and keeps working after a failed sync, while Raft panics on
-// some store errors and ignores others. The first failure is reported to the node, which shuts down. Where Raft would
-// panic on the error, the calling goroutine exits instead, running its deferred functions.
+// The wrapper is needed because bbolt does not detect flipped bits, and keeps working after a failed sync. Raft, in
+// turn, panics on some store errors and ignores others.
+//
+// The first failure is reported to the node, which shuts down. Where the error would make Raft panic, the store calls
+// runtime.Goexit instead of returning.
 type checksumStore struct {
 	log       raft.LogStore
 	stable    raft.StableStore
@@ -64,9 +66,9 @@ func (s *checksumStore) fail(op string, cause error) error {
 	return err
 }
 
-// runOp runs one operation on an underlying store, unless the store has already failed. A panic, or any error other
-// than "not found", fails the store permanently.
-func (s *checksumStore) runOp(op string, call func() error) (err error) {
+// runStoreOp runs one operation on an underlying store, unless the store has already failed. A panic, or any error
+// other than "not found", fails the store permanently.
+func (s *checksumStore) runStoreOp(op string, call func() error) (err error) {
 	if err := s.err(); err != nil {
 		return err
 	}
@@ -101,9 +103,9 @@ func (s *checksumStore) goexitOnFailure(err error) error {
 	return err
 }
 
-// runIsolated runs f in a new goroutine and waits for it, so that a store failure does not end the caller's goroutine
-// (see goexitOnFailure). It returns f's error joined with the store's failure, if any.
-func (s *checksumStore) runIsolated(f func() error) (err error) {
+// runInOwnGoroutine runs f in a new goroutine and waits for it, so that a store failure does not end the caller's
+// goroutine (see goexitOnFailure). It returns f's error joined with the store's failure, if any.
+func (s *checksumStore) runInOwnGoroutine(f func() error) (err error) {
 	var group sync.WaitGroup
 	group.Go(func() { err = f() })
 	group.Wait()
@@ -112,13 +114,13 @@ func (s *checksumStore) runIsolated(f func() error) (err error) {
 
 // FirstIndex implements raft.LogStore.
 func (s *checksumStore) FirstIndex() (index uint64, err error) {
-	err = s.runOp("read first index", func() error { index, err = s.log.FirstIndex(); return err })
+	err = s.runStoreOp("read first index", func() error { index, err = s.log.FirstIndex(); return err })
 	return index, err
 }
 
 // LastIndex implements raft.LogStore.
 func (s *checksumStore) LastIndex() (index uint64, err error) {
-	err = s.runOp("read last index", func() error { index, err = s.log.LastIndex(); return err })
+	err = s.runStoreOp("read last index", func() error { index, err = s.log.LastIndex(); return err })
 	return index, err
 }
 
@@ -132,7 +134,7 @@ func (s *checksumStore) readLog(index uint64, log *raft.Log) error {
 	if s.cache.get(index, log) {
 		return s.err()
 	}
-	return s.runOp(fmt.Sprintf("read entry %d", index), func() error {
+	return s.runStoreOp(fmt.Sprintf("read entry %d", index), func() error {
 		var stored raft.Log
 		if err := s.log.GetLog(index, &stored); err != nil {
 			return err
@@ -150,7 +152,7 @@ func (s *checksumStore) StoreLogs(logs []*raft.Log) error {
 	for i, log := range logs {
 		checksummed[i] = addChecksum(log)
 	}
-	err := s.runOp("write entries", func() error { return s.log.StoreLogs(checksummed) })
+	err := s.runStoreOp("write entries", func() error { return s.log.StoreLogs(checksummed) })
 	if err == nil {
 		s.cache.put(logs)
 		s.appended.notify()
@@ -161,7 +163,7 @@ func (s *checksumStore) StoreLogs(logs []*raft.Log) error {
 // DeleteRange implements raft.LogStore.
 func (s *checksumStore) DeleteRange(first, last uint64) error {
 	s.cache.deleteRange(first, last)
-	return s.runOp("delete entries", func() error { return s.log.DeleteRange(first, last) })
+	return s.runStoreOp("delete entries", func() error { return s.log.DeleteRange(first, last) })
 }
 
 // addChecksum returns a copy of log with its checksum appended to the extensions.
@@ -172,20 +174,20 @@ func addChecksum(log *raft.Log) *raft.Log {
 	return &out
 }
 
-// verifyChecksum checks the index and checksum of a stored entry, and copies the entry to log without the checksum.
-func verifyChecksum(index uint64, stored, log *raft.Log) error {
+// verifyChecksum checks the index and checksum of a stored entry, and copies the entry to dst without the checksum.
+func verifyChecksum(index uint64, stored, dst *raft.Log) error {
 	n := len(stored.Extensions) - checksumSize
 	if n < 0 {
 		return fmt.Errorf("entry %d has no checksum", index)
 	}
 	want := binary.BigEndian.Uint32(stored.Extensions[n:])
-	*log = *stored
-	log.Extensions = stored.Extensions[:n:n]
+	*dst = *stored
+	dst.Extensions = stored.Extensions[:n:n]
 	if n == 0 {
-		log.Extensions = nil
+		dst.Extensions = nil
 	}
-	if log.Index != index || entryChecksum(log) != want {
-		return fmt.Errorf("entry %d is damaged: checksum %08x, stored %08x", index, entryChecksum(log), want)
+	if dst.Index != index || entryChecksum(dst) != want {
+		return fmt.Errorf("entry %d is damaged: checksum %08x, stored %08x", index, entryChecksum(dst), want)
 	}
 	return nil
 }
@@ -206,12 +208,12 @@ func entryChecksum(log *raft.Log) uint32 {
 // Raft would panic or vote twice.
 func (s *checksumStore) Set(key, value []byte) error {
 	checksummed := binary.BigEndian.AppendUint32(append([]byte(nil), value...), valueChecksum(key, value))
-	return s.goexitOnFailure(s.runOp("write "+string(key), func() error { return s.stable.Set(key, checksummed) }))
+	return s.goexitOnFailure(s.runStoreOp("write "+string(key), func() error { return s.stable.Set(key, checksummed) }))
 }
 
 // Get implements raft.StableStore.
 func (s *checksumStore) Get(key []byte) (value []byte, err error) {
-	err = s.runOp("read "+string(key), func() error {
+	err = s.runStoreOp("read "+string(key), func() error {
 		checksummed, err := s.stable.Get(key)
 		if err != nil {
 			return normalizeNotFound(err)
@@ -255,8 +257,8 @@ func (s *checksumStore) GetUint64(key []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(value), nil
 }
 
-// verifyLog reads the log backward from its end to the first gap, so that damage causes an error at startup instead of
-// a later panic in Raft. It returns the first and last index of that range, with last 0 for an empty log. A gap is not
+// verifyLog reads the log backward, from its end to the nearest gap, so that damage causes an error at startup instead
+// of a later panic in Raft. It returns the first and last index that it read, or zeros for an empty log. A gap is not
 // damage, because installing a snapshot leaves one.
 func (s *checksumStore) verifyLog() (first, last uint64, err error) {
 	oldest, err := s.FirstIndex()
@@ -278,20 +280,20 @@ func (s *checksumStore) verifyLog() (first, last uint64, err error) {
 	}
 }
 
-// keyTerm is the stable store key under which Raft saves its current term.
-const keyTerm = "CurrentTerm"
+// currentTermKey is the key under which Raft saves its current term in the stable store.
+const currentTermKey = "CurrentTerm"
 
-// verifyTerm checks that the stored term is at least the term of the entry at index last. A node that has lost its term
-// could vote twice in one term.
-func (s *checksumStore) verifyTerm(last uint64) error {
-	if last == 0 {
+// verifyStoredTerm checks that the term in the stable store is not older than the term of the log entry at lastIndex. A
+// node that has lost its stored term could vote twice in one term.
+func (s *checksumStore) verifyStoredTerm(lastIndex uint64) error {
+	if lastIndex == 0 {
 		return nil
 	}
 	var log raft.Log
-	if err := s.readLog(last, &log); err != nil {
+	if err := s.readLog(lastIndex, &log); err != nil {
 		return err
 	}
-	term, err := s.GetUint64([]byte(keyTerm))
+	term, err := s.GetUint64([]byte(currentTermKey))
 	if isNotFound(err) || (err == nil && term < log.Term) {
 		return s.fail("check the term",
 			fmt.Errorf("the stored term is %d, the log's is %d: it is damaged", term, log.Term))
@@ -299,13 +301,13 @@ func (s *checksumStore) verifyTerm(last uint64) error {
 	return err
 }
 
-// bootstrap writes the first log entry, which is identical on all nodes of the cluster. It replaces
-// raft.BootstrapCluster, which does nothing if the node was killed between writing its term and its first entry. Such a
-// node would wait forever.
+// bootstrap writes the first log entry, which is identical on all nodes of the cluster. It is used instead of
+// raft.BootstrapCluster. That function does nothing if the node was killed between writing its term and its first
+// entry, so the node would wait forever.
 func (s *checksumStore) bootstrap(conf raft.Configuration) error {
-	_, err := s.GetUint64([]byte(keyTerm))
+	_, err := s.GetUint64([]byte(currentTermKey))
 	if isNotFound(err) {
-		err = s.SetUint64([]byte(keyTerm), 1)
+		err = s.SetUint64([]byte(currentTermKey), 1)
 	}
 	if err != nil {
 		return err

@@ -69,7 +69,7 @@ func TestChecksumStoreMatchesPlainLog(t *testing.T) {
 				}
 				bytes := 0
 				for i := range s.cache.logs {
-					bytes += cachedSize(&s.cache.logs[i])
+					bytes += cachedEntrySize(&s.cache.logs[i])
 				}
 				if bytes != s.cache.bytes {
 					t.Fatalf("the cache counts %d bytes and has %d", s.cache.bytes, bytes)

@@ -64,8 +64,8 @@ type Config struct {
 	Advertise string // host:port at which other nodes reach Listener
 	// Peers are the initial voters if the data directory is new. If empty, this node is the only voter.
 	Peers []Peer
-	// Wait disables bootstrapping. A node with a new data directory then has no Raft configuration until it is admitted
-	// to a cluster (see [Node.RequestJoin]).
+	// Wait keeps a node with a new data directory from starting a cluster of its own. The node then has no Raft
+	// configuration until it is admitted to a cluster (see [Node.RequestJoin]).
 	Wait bool
 	// TLS secures connections between nodes. If nil, node IDs are not verified, which is only for tests.
 	TLS *keys.NodeTLS
@@ -78,15 +78,15 @@ type Config struct {
 	PeerHandler func(ctx context.Context, kind byte, payload []byte) ([]byte, error)
 
 	// SnapshotDue reports whether a snapshot is needed even though fewer than Timings.SnapshotBytes were applied. It is
-	// called every Timings.Tick with the time since the last snapshot, not counting snapshots that Raft takes on its
-	// own. It may be nil.
+	// called every Timings.Tick, and may be nil. Its argument is the time since the last snapshot, ignoring snapshots
+	// that Raft takes on its own.
 	SnapshotDue func(since time.Duration) bool
 
 	// Vet validates a node before the leader admits it. A non-empty reason rejects the node. Calls are never
 	// concurrent. It may be nil.
 	Vet func(ctx context.Context, req JoinRequest) (reason string, err error)
-	// LogOf returns an index that the log of member id is known to have reached, or 0 if none is known. It may be nil.
-	// See [Node.Outdated].
+	// LogOf returns how far the given member's log is known to have reached, as a log index, or 0 if that is unknown.
+	// It may be nil. See [Node.Outdated].
 	LogOf func(id string) uint64
 	// Elsewhere returns addresses at which members may be found, in addition to those in the Raft configuration. It may
 	// be nil.
@@ -133,8 +133,8 @@ type Timings struct {
 	Tick time.Duration
 	// StallTicks is the number of watchdog ticks without progress after which the node fails. The default is 10.
 	StallTicks int
-	// SnapshotBytes is the size of the applied entries that triggers a snapshot. The default is 32 MiB, or half the
-	// size of the last snapshot if that is more.
+	// SnapshotBytes is how many bytes of entries must be applied to trigger a snapshot. The default is 32 MiB, or half
+	// the size of the last snapshot if that is more.
 	SnapshotBytes int64
 	// SnapshotEvery is how often Raft checks whether SnapshotLogs is reached. The default is 2 minutes.
 	SnapshotEvery time.Duration

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	logFile = "raft.db"
-	// snapshotsKept retains the newest snapshot and the previous one, which an operator may want to inspect. Raft may
-	// use the previous one only as usableSnapshots allows.
+	raftLogFileName = "raft.db"
+	// snapshotsKept is the number of snapshots on disk: the newest, and the previous one for an operator to inspect.
+	// gaplessSnapshotStore decides whether Raft may use the previous one.
 	snapshotsKept = 2
 	// fileLockTimeout is how long to wait for the previous process to release the log file.
 	fileLockTimeout = time.Second
@@ -27,15 +27,15 @@ const (
 
 // openBoltStore opens the Raft log file in dir, creating it if necessary.
 func openBoltStore(dir string) (store *raftboltdb.BoltStore, err error) {
-	path := filepath.Join(dir, logFile)
+	path := filepath.Join(dir, raftLogFileName)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrStore, err)
 	}
-	if err := checkBoltFile(path); err != nil {
+	if err := checkBoltFileLength(path); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrStore, path, err)
 	}
-	// bbolt memory-maps the file, so damage that checkBoltFile missed causes a memory fault or a panic in bbolt. Turn
-	// both into errors.
+	// bbolt memory-maps the file, so damage that checkBoltFileLength missed causes a memory fault or a panic in bbolt.
+	// Turn both into errors.
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
@@ -52,10 +52,10 @@ func openBoltStore(dir string) (store *raftboltdb.BoltStore, err error) {
 		NoFreelistSync: true,
 		FreelistType:   bbolt.FreelistMapType,
 	}})
-	return store, wrapOpenErr(path, err)
+	return store, wrapBoltOpenErr(path, err)
 }
 
-func wrapOpenErr(path string, err error) error {
+func wrapBoltOpenErr(path string, err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -66,9 +66,9 @@ func wrapOpenErr(path string, err error) error {
 	}
 }
 
-// scanBoltPages reads every page in use, so that a damaged page panics in this goroutine, where the panic can be
-// recovered. When bbolt opens a file for writing, it scans the pages in a separate goroutine, where a panic would crash
-// the process without a helpful message.
+// scanBoltPages reads every page in use, so that a damaged page causes a panic that the caller can recover from.
+// Otherwise bbolt would find the damage in its own goroutine when it opens the file for writing, and crash the process
+// without a helpful message.
 func scanBoltPages(path string) error {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) || (err == nil && info.Size() == 0) {
@@ -76,18 +76,18 @@ func scanBoltPages(path string) error {
 	}
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: fileLockTimeout})
 	if err != nil {
-		return wrapOpenErr(path, err)
+		return wrapBoltOpenErr(path, err)
 	}
 	err = db.View(func(tx *bbolt.Tx) error {
 		return tx.ForEach(func(_ []byte, b *bbolt.Bucket) error {
 			return b.ForEach(func(_, _ []byte) error { return nil })
 		})
 	})
-	return wrapOpenErr(path, errors.Join(err, db.Close()))
+	return wrapBoltOpenErr(path, errors.Join(err, db.Close()))
 }
 
-// The layout of a bbolt file, as far as checkBoltFile needs it. The file starts with two meta pages. Each has a 16-byte
-// header followed by the meta fields.
+// The layout of a bbolt file, as far as checkBoltFileLength needs it. The file starts with two meta pages. Each has a
+// 16-byte header followed by the meta fields.
 const (
 	boltMagic          = 0xED0CDAED
 	metaHeaderSize     = 16
@@ -97,9 +97,9 @@ const (
 	maxPageSize        = 64 << 10
 )
 
-// checkBoltFile checks that a bbolt file is at least as long as its newest meta page requires. If a full disk or an
-// incomplete copy truncated the file, bbolt would read past its end. A missing file is not an error.
-func checkBoltFile(path string) error {
+// checkBoltFileLength checks that a bbolt file is at least as long as its newest meta page requires. If a full disk or
+// an incomplete copy truncated the file, bbolt would read past its end. A missing file is not an error.
+func checkBoltFileLength(path string) error {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -114,7 +114,7 @@ func checkBoltFile(path string) error {
 	}
 	minSize, found := int64(0), false
 	var newestTxID uint64
-	for _, offset := range metaOffsets() {
+	for _, offset := range possibleMetaPageOffsets() {
 		page := make([]byte, metaHeaderSize+metaSize)
 		if _, err := f.ReadAt(page, offset); err != nil {
 			continue
@@ -141,9 +141,9 @@ func checkBoltFile(path string) error {
 	return nil
 }
 
-// metaOffsets returns the offset of the first meta page and every possible offset of the second. The second depends on
-// the page size, which is stored in the first page and may be damaged.
-func metaOffsets() []int64 {
+// possibleMetaPageOffsets returns all offsets at which a bbolt file may have one of its two meta pages. The first is at
+// offset 0. The second has a candidate for every page size, because the page size recorded in the first may be damaged.
+func possibleMetaPageOffsets() []int64 {
 	offsets := []int64{0}
 	for size := int64(minPageSize); size <= maxPageSize; size *= 2 {
 		offsets = append(offsets, size)

@@ -27,23 +27,25 @@ func (p *diskProbe) start() {
 	}()
 }
 
-// check makes two calls that block if the storage hangs. Mkdir of the existing directory fails, but blocks while the
-// file system is frozen. The read uses O_DIRECT, so it bypasses the caches and reaches the disk. Errors are ignored,
-// because writing the next entry will reveal a real failure.
+// check blocks if the storage hangs. It makes two calls:
+//   - A Mkdir of the existing directory, which normally fails at once but blocks while the file system is frozen.
+//   - A read with O_DIRECT, which bypasses the caches and reaches the disk.
+//
+// Errors are ignored, because writing the next log entry will reveal a real failure.
 func (p *diskProbe) check() {
 	_ = os.Mkdir(p.dir, 0o700)
-	f, err := os.OpenFile(filepath.Join(p.dir, logFile), os.O_RDONLY|unix.O_DIRECT, 0)
+	f, err := os.OpenFile(filepath.Join(p.dir, raftLogFileName), os.O_RDONLY|unix.O_DIRECT, 0)
 	if err != nil { // for example, an in-memory file system without O_DIRECT
 		return
 	}
 	defer f.Close()
-	_, _ = f.ReadAt(alignedPage(), 0)
+	_, _ = f.ReadAt(newPageAlignedBuffer(), 0)
 }
 
 const pageSize = 4096
 
-// alignedPage returns a page-aligned buffer, as O_DIRECT requires.
-func alignedPage() []byte {
+// newPageAlignedBuffer returns a page-aligned buffer, as O_DIRECT requires.
+func newPageAlignedBuffer() []byte {
 	buf := make([]byte, 2*pageSize)
 	offset := (pageSize - int(uintptr(unsafe.Pointer(&buf[0]))%pageSize)) % pageSize
 	return buf[offset : offset+pageSize]

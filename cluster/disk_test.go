@@ -105,7 +105,7 @@ func TestRestartFromDisk(t *testing.T) {
 }
 
 func TestOpenReportsDamage(t *testing.T) {
-	path := func(dir string) string { return filepath.Join(dir, logFile) }
+	path := func(dir string) string { return filepath.Join(dir, raftLogFileName) }
 	tests := map[string]struct {
 		damage   func(t *testing.T, dir string)
 		wantText string

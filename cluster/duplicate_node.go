@@ -5,9 +5,9 @@ import (
 	"fmt"
 )
 
-// checkMemberAddress handles JoinRequest.Where. It finds out which processes respond at the sender's known and
-// advertised addresses, and writes the result to resp. If req.Settle is set and the sender has really moved, it saves
-// the new address.
+// checkMemberAddress finds out whether the sender of req is at its known address, has moved, or is a copy, and writes
+// the result to resp. To do so, it asks which process responds at the known address and at the advertised one. If the
+// sender has really moved and req.Settle is true, it saves the new address.
 func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *JoinResponse) {
 	configuredAddr := n.configuredAddr(req.ID)
 	if configuredAddr == "" {
@@ -32,7 +32,7 @@ func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Jo
 		resp.Place = AddressKnown
 		// Both addresses lead to the same process, so the new one is an alias of the old one.
 		if reachedAtNewAddr {
-			n.confirmMove(req, resp)
+			n.confirmAddressMove(req, resp)
 		}
 	case responded && (!atKnownAddr.Silent || req.Addr != configuredAddr):
 		resp.Outcome = Copied
@@ -43,15 +43,16 @@ func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Jo
 		resp.Reason = fmt.Sprintf("%s does not reach it at %s", n.cfg.Name, req.Addr)
 	case req.Settle:
 		resp.Place = AddressConfirmed
-		n.confirmMove(req, resp)
+		n.confirmAddressMove(req, resp)
 	default:
 		resp.Place = AddressFree
 	}
 }
 
-// findOriginal returns the address at which another process runs with the sender's ID, or "" if there is none. It uses
-// a short timeout, because the address may belong to the sender itself, which does not accept connections yet.
-func (n *Node) findOriginal(ctx context.Context, req JoinRequest) string {
+// findOriginalNodeAddr returns the address of another process that runs with the same ID as the sender of req, or "" if
+// there is none. It uses a short timeout, because the address may belong to the sender itself, which does not accept
+// connections yet.
+func (n *Node) findOriginalNodeAddr(ctx context.Context, req JoinRequest) string {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Timings.Election)
 	defer cancel()
 	addr := n.addressBook.resolve(req.ID, n.configuredAddr(req.ID))
@@ -61,8 +62,9 @@ func (n *Node) findOriginal(ctx context.Context, req JoinRequest) string {
 	return addr
 }
 
-// confirmMove saves the sender's new address, which this node uses from now on. It reports a failure in resp.
-func (n *Node) confirmMove(req JoinRequest, resp *JoinResponse) {
+// confirmAddressMove saves the new address of the sender of req, and this node uses that address from now on. A failure
+// is reported in resp.
+func (n *Node) confirmAddressMove(req JoinRequest, resp *JoinResponse) {
 	if err := n.addressBook.recordMove(req.ID, req.Addr); err != nil {
 		resp.Place, resp.Reason = "", err.Error()
 		return

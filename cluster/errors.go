@@ -42,9 +42,9 @@ func (e *NotLeaderError) Error() string {
 // Is makes errors.Is(err, ErrNotLeader) true.
 func (e *NotLeaderError) Is(target error) bool { return target == ErrNotLeader }
 
-// handlerError is an error that a handler returned on another node. Only the text of such an error crosses the link,
-// except that ErrUnknown, ErrNotLeader, ErrClosed and ErrTooLarge are preserved. A handler must encode any other error
-// that its caller needs to recognize in the response payload.
+// handlerError is an error that a handler returned on another node. Only its text is transmitted. Callers can recognize
+// just four remote errors, which are sent differently: ErrUnknown, ErrNotLeader, ErrClosed and ErrTooLarge. To make any
+// other error recognizable, a handler must encode it in the response payload.
 type handlerError struct{ Text string }
 
 func (e *handlerError) Error() string { return e.Text }

@@ -68,7 +68,7 @@ func readFrame(r *bufio.Reader) (*frame, error) {
 		return nil, fmt.Errorf("%w: length %d", errMalformedFrame, size)
 	}
 	if _, err := io.ReadFull(r, header[4:]); err != nil {
-		return nil, unexpectedEOF(err)
+		return nil, asUnexpectedEOF(err)
 	}
 	f := &frame{
 		typ: frameType(header[4]), prio: Priority(header[5]), kind: header[6], id: binary.BigEndian.Uint64(header[7:]),
@@ -78,12 +78,12 @@ func readFrame(r *bufio.Reader) (*frame, error) {
 	}
 	f.payload = make([]byte, size-(frameHeaderSize-4))
 	if _, err := io.ReadFull(r, f.payload); err != nil {
-		return nil, unexpectedEOF(err)
+		return nil, asUnexpectedEOF(err)
 	}
 	return f, nil
 }
 
-func unexpectedEOF(err error) error {
+func asUnexpectedEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
 	}
@@ -95,7 +95,7 @@ func unexpectedEOF(err error) error {
 const writeBatchSize = 64 << 10
 
 // sendQueue holds the frames that wait to be written to one connection, in priority order. It needs no size limit,
-// because maxOpenRequests limits its producers.
+// because maxOpenRequests already limits how many frames are added.
 type sendQueue struct {
 	wake chan struct{}
 

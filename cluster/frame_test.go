@@ -78,7 +78,7 @@ func FuzzReadFrame(f *testing.F) {
 }
 
 func FuzzPreface(f *testing.F) {
-	f.Add(preface{kind: 'R', cluster: "c", from: "a", to: "b"}.encode())
+	f.Add(preface{kind: 'R', clusterID: "c", fromID: "a", toID: "b"}.encode())
 	f.Fuzz(func(t *testing.T, data []byte) {
 		got, err := readPreface(bytes.NewReader(data))
 		if err == nil && !bytes.HasPrefix(data, got.encode()) {

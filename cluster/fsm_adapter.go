@@ -13,14 +13,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/entry"
 )
 
-// AppliedIndexer is an optional interface for a state machine. AppliedIndex returns the index of the last entry in the
-// state. With it, a barrier on a follower that has just restored a snapshot does not have to wait for the next entry.
+// AppliedIndexer is an optional interface for a state machine. AppliedIndex returns the index of the last entry that
+// the state includes. Without this interface, a follower that has just restored a snapshot can't complete a Barrier
+// call until the next entry arrives.
 type AppliedIndexer interface {
 	AppliedIndex() uint64
 }
 
-// ProgressReporter is an optional interface for a state machine that can take longer to apply an entry than the
-// watchdog allows. Worked returns a counter that increases while such an entry is making progress.
+// ProgressReporter is an optional interface for a state machine whose entries can take so long to apply that the
+// watchdog would assume a hang. The Worked method returns a counter that increases while an entry is making progress.
 type ProgressReporter interface {
 	Worked() uint64
 }
@@ -51,10 +52,10 @@ type fsmAdapter struct {
 
 	advanced *notifier // notified when applied increases
 
-	mu      sync.Mutex // guards the fields below
-	asOf    time.Time  // when a leader appended the last applied entry
-	haltErr error
-	applied uint64
+	mu             sync.Mutex // guards the fields below
+	lastAppendedAt time.Time  // when a leader appended the last applied entry
+	haltErr        error
+	applied        uint64
 }
 
 // applyResult is the value that fsmAdapter.Apply returns, through Raft, to the proposer.
@@ -87,7 +88,7 @@ func (a *fsmAdapter) applyLocked(log *raft.Log) applyResult {
 	if err := a.haltCause(); err != nil {
 		return applyResult{term: log.Term, err: err}
 	}
-	results, err := a.applyAndValidate(log)
+	results, err := a.applyCheckingResults(log)
 	if err != nil {
 		err = fmt.Errorf("%w: entry %d: %w", ErrHalted, log.Index, err)
 		a.halt(err)
@@ -97,14 +98,14 @@ func (a *fsmAdapter) applyLocked(log *raft.Log) applyResult {
 	if len(results) > 0 {
 		a.lastCommandIndex.Store(log.Index)
 	}
-	a.advance(log.Index)
-	a.advanceAsOf(log.AppendedAt)
+	a.advanceAppliedIndex(log.Index)
+	a.advanceLastAppendTime(log.AppendedAt)
 	return applyResult{term: log.Term, results: results}
 }
 
-// applyAndValidate passes an entry to the state machine and checks that it returns one result per command. Otherwise a
-// proposer could receive the result of another command.
-func (a *fsmAdapter) applyAndValidate(log *raft.Log) ([]any, error) {
+// applyCheckingResults passes an entry to the state machine and checks that there is one result per command. Otherwise
+// a proposer could receive the result of another command.
+func (a *fsmAdapter) applyCheckingResults(log *raft.Log) ([]any, error) {
 	switch results := a.inner.Apply(log).(type) {
 	case error:
 		return nil, results
@@ -155,20 +156,21 @@ func (a *fsmAdapter) Restore(r io.ReadCloser) error {
 		if a.stateIndex > before {
 			a.raftIndex = a.stateIndex
 		}
-		a.advance(a.stateIndex)
+		a.advanceAppliedIndex(a.stateIndex)
 	}
 	return nil
 }
 
-// madeProgress reports whether the state machine's Worked counter differs from *last, and updates *last.
-func (a *fsmAdapter) madeProgress(last *uint64) bool {
+// madeProgress reports whether the state machine's progress counter (see ProgressReporter) has changed since the
+// previous check. The counter's value is kept in *lastWorked between checks.
+func (a *fsmAdapter) madeProgress(lastWorked *uint64) bool {
 	worker, ok := a.inner.(ProgressReporter)
 	if !ok {
 		return false
 	}
-	before := *last
-	*last = worker.Worked()
-	return *last != before
+	before := *lastWorked
+	*lastWorked = worker.Worked()
+	return *lastWorked != before
 }
 
 func (a *fsmAdapter) haltCause() error {
@@ -184,7 +186,7 @@ func (a *fsmAdapter) halt(err error) {
 	a.onFailure(err)
 }
 
-func (a *fsmAdapter) advance(index uint64) {
+func (a *fsmAdapter) advanceAppliedIndex(index uint64) {
 	a.mu.Lock()
 	a.applied = max(a.applied, index)
 	a.mu.Unlock()

@@ -15,8 +15,8 @@ import (
 // peer is down.
 const logRepeatInterval = 10 * time.Second
 
-// raftLogger adapts Raft's logger to slog. It lowers each message by one level, because this package logs the events
-// that matter to operators itself. Errors and warnings with the same text are logged at most once per
+// raftLogger adapts Raft's logger to slog. It lowers each message by one level, because this package already logs the
+// events that matter to operators. Errors and warnings with the same text are logged at most once per
 // logRepeatInterval.
 type raftLogger struct {
 	hclog.Logger // no-op implementation of the methods that Raft never calls

@@ -10,16 +10,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// leadership is one period in which this node serves as the leader. It starts when the node's barrier is committed.
+// leadership is one period in which this node serves as the leader. The period starts once the newly elected node has
+// committed a barrier entry.
 type leadership struct {
 	ctx  context.Context // canceled when the leadership ends
 	term uint64
 }
 
-// leadLoop starts and stops the leader's work as this node gains and loses leadership. Raft's LeaderCh coalesces
+// leadershipLoop starts and stops the leader's work as this node gains and loses leadership. Raft's LeaderCh coalesces
 // signals, so two gains can arrive without the loss between them. Every signal therefore stops the work, and a gain
 // restarts it.
-func (n *Node) leadLoop(ctx context.Context) error {
+func (n *Node) leadershipLoop(ctx context.Context) error {
 	var group sync.WaitGroup
 	stop := func() {}
 	defer func() { stop(); group.Wait() }()
@@ -43,8 +44,8 @@ func (n *Node) leadLoop(ctx context.Context) error {
 	}
 }
 
-// lead commits a barrier and then runs the leader's work until ctx ends. Before the barrier, this node may not have
-// applied all entries of earlier leaders, and may not even be the leader.
+// lead commits a barrier entry and then runs the leader's work until ctx ends. Until the barrier is committed, this
+// node may not have applied all entries of earlier leaders, and may not even be the leader.
 func (n *Node) lead(ctx context.Context) {
 	start := time.Now()
 	barrier, err := n.proposeBarrier(ctx)
@@ -53,9 +54,9 @@ func (n *Node) lead(ctx context.Context) {
 		err = n.serveAsLeader(ctx, barrier.term)
 	}
 	if err == nil || ctx.Err() != nil || n.raft.State() != raft.Leader {
-		return // leadLoop has received, or will receive, Raft's signal
+		return // leadershipLoop has received, or will receive, Raft's signal
 	}
-	n.transferOrFail(ctx, err)
+	n.transferLeadershipOrFail(ctx, err)
 }
 
 // serveAsLeader enables Config.Handler, reconciles the membership, and runs Config.Lead. It returns nil only if ctx has
@@ -70,7 +71,7 @@ func (n *Node) serveAsLeader(ctx context.Context, term uint64) error {
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer cancel()
-	group.Go(func() { n.reconcileLoop(ctx) })
+	group.Go(func() { n.reconcileMembersLoop(ctx) })
 	if n.cfg.Lead == nil {
 		<-ctx.Done()
 		return nil
@@ -85,9 +86,9 @@ func (n *Node) serveAsLeader(ctx context.Context, term uint64) error {
 	return fmt.Errorf("leader's work: %w", err)
 }
 
-// transferOrFail transfers leadership after the leader's work has stopped unexpectedly. If the transfer fails, it fails
-// the node, because a leader that does no work is worse than no leader.
-func (n *Node) transferOrFail(ctx context.Context, cause error) {
+// transferLeadershipOrFail transfers leadership after the leader's work has stopped unexpectedly. If the transfer does
+// not succeed, the node is marked as failed, because a leader that does no work is worse than no leader.
+func (n *Node) transferLeadershipOrFail(ctx context.Context, cause error) {
 	n.log.Error("leader's work ended, transferring leadership", "err", cause)
 	if err := n.TransferLeadership(ctx); err != nil && !errors.Is(err, ErrNotLeader) && ctx.Err() == nil {
 		n.fail(fmt.Errorf("%w; transfer leadership: %w", cause, err))
@@ -116,7 +117,7 @@ func (n *notifier) notify() {
 	n.ch = make(chan struct{})
 }
 
-// watchLeader reacts to leader changes until ctx ends. It records the election, retires the links to all nodes except
+// watchLeader reacts to leader changes until ctx ends. It records the election, closes the links to all nodes except
 // the new leader, and wakes the callers that wait for a leader.
 func (n *Node) watchLeader(ctx context.Context) {
 	observations := make(chan raft.Observation, 16)

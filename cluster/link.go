@@ -17,7 +17,8 @@ var maxOpenRequests = [numPriorities]int{High: 2048, Normal: 512, Low: 128}
 
 const (
 	readBufferSize = 64 << 10
-	// drainTimeout is how long a retired link, such as one to a former leader, waits for outstanding responses.
+	// drainTimeout is how long a link that is being closed, such as one to a former leader, waits for outstanding
+	// responses.
 	drainTimeout = 250 * time.Millisecond
 )
 
@@ -95,8 +96,8 @@ func (l *link) roundTrip(ctx context.Context, typ frameType, prio Priority, kind
 	}
 }
 
-// abandon cancels a call whose context has ended. If the request was already sent, its slot stays in use until the
-// response arrives, because the server still counts the request as open.
+// abandon cancels a call whose context has ended. A request that was already sent keeps counting toward maxOpenRequests
+// until its response arrives, because the server still considers it open.
 func (l *link) abandon(ctx context.Context, id uint64, call *pendingCall) ([]byte, error) {
 	if call.state.CompareAndSwap(stateQueued, stateAbandoned) {
 		if l.unregister(id) != nil {
@@ -144,8 +145,8 @@ func (l *link) err() error {
 	return l.closeErr
 }
 
-// run connects and runs the link until the connection breaks, ctx ends or the link is retired. It then fails all
-// pending calls, with ErrUnknown if they were sent and errNotSent otherwise.
+// run connects to the peer and exchanges frames until the connection breaks, ctx ends or l.retire is called. It then
+// fails all pending calls, with ErrUnknown if they were sent and errNotSent otherwise.
 func (l *link) run(ctx context.Context) {
 	err := l.runConn(ctx)
 	l.mu.Lock()
@@ -182,7 +183,7 @@ func (l *link) runConn(ctx context.Context) error {
 	return l.readLoop(conn)
 }
 
-// dial connects to the peer. It aborts if the link is retired first, so that its calls can go to the new leader.
+// dial connects to the peer. Calling l.retire aborts the attempt, so that the waiting calls can go to the new leader.
 func (l *link) dial(ctx context.Context) (net.Conn, error) {
 	ctx, stop := context.WithTimeout(ctx, l.port.timings.RPC)
 	defer stop()
@@ -213,8 +214,8 @@ func (l *link) readLoop(conn net.Conn) error {
 	}
 }
 
-// waitDrained waits until the link is retired, and then until it has no pending calls or drainTimeout has passed. It
-// returns early if ctx ends.
+// waitDrained waits until the link can be closed. That is when l.retire has been called, and then either all pending
+// calls have finished or drainTimeout has passed. It returns early if ctx ends.
 func (l *link) waitDrained(ctx context.Context) {
 	select {
 	case <-l.retired.Done():

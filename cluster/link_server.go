@@ -12,8 +12,9 @@ import (
 // frameHandler handles one request frame on the server side of a link, and returns the response payload.
 type frameHandler func(ctx context.Context, f *frame) ([]byte, error)
 
-// linkServer is the server side of one link. serveLink owns its goroutines: a reader, a writer, and one for each open
-// request, so that requests don't block each other. maxOpenRequests limits their number.
+// linkServer is the server side of one link between nodes. It has a reader, a writer, and one goroutine for each open
+// request, so that requests don't block each other. serveLink owns these goroutines, and maxOpenRequests limits their
+// number.
 type linkServer struct {
 	conn        net.Conn
 	queue       *sendQueue
@@ -71,8 +72,8 @@ func (s *linkServer) readLoop(ctx context.Context, group *sync.WaitGroup) error 
 	}
 }
 
-// registerRequest records an open request and returns its context. It fails if the peer reuses an open id or exceeds
-// maxOpenRequests, which closes the connection and so limits the memory that a peer can use.
+// registerRequest records an open request and returns its context. It fails if the peer reuses the ID of an open
+// request or exceeds maxOpenRequests. The failure closes the connection, so a peer can't use unlimited memory.
 func (s *linkServer) registerRequest(ctx context.Context, f *frame) (context.Context, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

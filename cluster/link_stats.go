@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// rttSmoothing sets the weight of a new sample in the average round-trip time to 1/rttSmoothing.
-	rttSmoothing = 8
+	// rttSmoothingDivisor smooths the average round-trip time: a new sample has a weight of one divided by this number.
+	rttSmoothingDivisor = 8
 	// electionHistoryWindow is how long an election counts in LinkStats.
 	electionHistoryWindow = 10 * time.Minute
 	maxElectionHistory    = 100
@@ -29,7 +29,7 @@ func (r *rttTracker) record(id string, rtt time.Duration) {
 		r.byPeer = map[string]time.Duration{}
 	}
 	if old, known := r.byPeer[id]; known {
-		rtt = old + (rtt-old)/rttSmoothing
+		rtt = old + (rtt-old)/rttSmoothingDivisor
 	}
 	r.byPeer[id] = rtt
 }

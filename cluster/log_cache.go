@@ -33,8 +33,9 @@ func (c *logCache) get(index uint64, log *raft.Log) bool {
 	return true
 }
 
-// put adds entries that were just stored, and evicts the oldest ones if the cache is over its limit. An entry that
-// would leave a gap resets the cache. An entry whose index is already cached replaces that entry and all later ones.
+// put adds entries that were just stored, and evicts the oldest ones if the cache is over its limit. If a new entry
+// would leave a gap, the cache is emptied first. If its index is already cached, the cached entries from that index on
+// are removed first.
 func (c *logCache) put(logs []*raft.Log) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -47,33 +48,33 @@ func (c *logCache) put(logs []*raft.Log) {
 			c.truncateLocked(log.Index)
 		}
 		c.logs = append(c.logs, *log)
-		c.bytes += cachedSize(log)
+		c.bytes += cachedEntrySize(log)
 	}
 	n := 0
 	for ; c.bytes > c.maxBytes && n < len(c.logs); n++ {
-		c.bytes -= cachedSize(&c.logs[n])
+		c.bytes -= cachedEntrySize(&c.logs[n])
 	}
 	c.evictOldestLocked(n)
 }
 
-// deleteRange removes the entries from first to last, inclusive. If that would leave a gap, it also removes all entries
-// after last.
-func (c *logCache) deleteRange(first, last uint64) {
+// deleteRange removes the entries from firstIndex to lastIndex, inclusive. If that would leave a gap, it also removes
+// all later entries.
+func (c *logCache) deleteRange(firstIndex, lastIndex uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	end := c.first + uint64(len(c.logs))
-	if len(c.logs) == 0 || last < c.first || first >= end {
+	if len(c.logs) == 0 || lastIndex < c.first || firstIndex >= end {
 		return
 	}
 	switch {
-	case first > c.first:
-		c.truncateLocked(first)
-	case last+1 >= end:
+	case firstIndex > c.first:
+		c.truncateLocked(firstIndex)
+	case lastIndex+1 >= end:
 		c.resetLocked(0)
 	default:
-		n := int(last + 1 - c.first)
+		n := int(lastIndex + 1 - c.first)
 		for i := range n {
-			c.bytes -= cachedSize(&c.logs[i])
+			c.bytes -= cachedEntrySize(&c.logs[i])
 		}
 		c.evictOldestLocked(n)
 	}
@@ -90,7 +91,7 @@ func (c *logCache) resetLocked(first uint64) {
 func (c *logCache) truncateLocked(index uint64) {
 	n := int(index - c.first)
 	for i := n; i < len(c.logs); i++ {
-		c.bytes -= cachedSize(&c.logs[i])
+		c.bytes -= cachedEntrySize(&c.logs[i])
 	}
 	clear(c.logs[n:])
 	c.logs = c.logs[:n]
@@ -104,5 +105,5 @@ func (c *logCache) evictOldestLocked(n int) {
 	c.first += uint64(n)
 }
 
-// cachedSize estimates the memory that a cached entry uses: its data plus the raft.Log struct.
-func cachedSize(log *raft.Log) int { return len(log.Data) + len(log.Extensions) + 128 }
+// cachedEntrySize estimates the memory that a cached entry uses: its data plus the raft.Log struct.
+func cachedEntrySize(log *raft.Log) int { return len(log.Data) + len(log.Extensions) + 128 }

@@ -38,15 +38,17 @@ func (n *Node) Members() []Member {
 	return members
 }
 
-// membershipHint is the member list that a leader sent in response to this node's join request.
+// membershipHint is the member list that a leader sent in response to this node's join request. It may be newer than
+// this node's Raft configuration.
 type membershipHint struct {
 	members []string
 	// index is the leader's last log index at that time. The hint expires once this node has applied that entry.
 	index uint64
 }
 
-// saveMembershipHint saves the member list from a successful join response. It ignores a response from a term older
-// than this node's last entry, which can come from a node that was left out when the cluster was recovered.
+// saveMembershipHint saves the member list from a successful join response. It ignores a response whose term is older
+// than that of this node's last entry. Such a response can come from a node that was left out when the cluster was
+// recovered.
 func (n *Node) saveMembershipHint(resp JoinResponse) {
 	if resp.Outcome != Admitted || resp.ClusterID != n.cfg.ClusterID || resp.Term < n.lastLogTerm() {
 		return
@@ -62,13 +64,13 @@ func (n *Node) lastLogTerm() uint64 {
 	return term
 }
 
-// acceptsPeer reports whether node id of this cluster may open Raft and link connections to this node. Members always
-// may.
+// acceptsPeer reports whether the given node of this cluster may open Raft and link connections to this node. Members
+// always may.
 //
-// This node's Raft configuration can be outdated, and must not lock out the leader that would update it. So there are
-// two exceptions. Any node is accepted while this node is missing from its own configuration, as after restoring a
-// snapshot from before it joined. Nodes in the membership hint are also accepted, in case all other members were
-// replaced while this node was down.
+// This node's Raft configuration can be outdated, and must not lock out the leader that would update it. So non-members
+// are accepted in two cases:
+//   - This node is missing from its own configuration, as after restoring a snapshot from before it joined.
+//   - The other node is in the membership hint. All other members may have been replaced while this node was down.
 func (n *Node) acceptsPeer(id string) bool {
 	hasSelf := false
 	for _, m := range n.Members() {
@@ -84,9 +86,9 @@ func (n *Node) acceptsPeer(id string) bool {
 	return hint != nil && n.fsmAdapter.appliedIndex() < hint.index && slices.Contains(hint.members, id)
 }
 
-// staticConfiguration returns the initial Raft configuration for a new data directory: c.Peers, or only this node if
-// there are none. All peers must be started with the same list, because it becomes the first entry of every log.
-func (c *Config) staticConfiguration() (raft.Configuration, error) {
+// initialRaftConfiguration returns the Raft configuration for a new data directory: c.Peers, or only this node if there
+// are none. All peers must be started with the same list, because it becomes the first entry of every log.
+func (c *Config) initialRaftConfiguration() (raft.Configuration, error) {
 	peers := c.Peers
 	if len(peers) == 0 {
 		peers = []Peer{{ID: c.ID, Addr: c.Advertise}}
@@ -117,8 +119,8 @@ func (c *Config) staticConfiguration() (raft.Configuration, error) {
 	return conf, errors.Join(errs...)
 }
 
-// warnIfPeersDiffer logs a warning if the static peers differ from the Raft configuration in the log, which takes
-// precedence.
+// warnIfPeersDiffer logs a warning if Config.Peers differs from the Raft configuration in the data directory. The data
+// directory takes precedence.
 func (n *Node) warnIfPeersDiffer(given raft.Configuration) {
 	if len(n.cfg.Peers) == 0 {
 		return
@@ -181,17 +183,18 @@ func (n *Node) Status() Status {
 		ContactAge:   age,
 		ContactKnown: known,
 		Members:      n.Members(),
-		Silent:       n.addrState.silentReason(),
-		AsOf:         n.fsmAdapter.asOfTime(),
+		Silent:       n.addrState.raftBlockedReason(),
+		AsOf:         n.fsmAdapter.lastAppendTime(),
 		Err:          n.failure(),
 	}
 }
 
-// LeaderContact returns the time since this node last had contact with a leader that had a majority. known is false if
-// there has been no such contact since Open.
+// LeaderContact returns the time since this node last had contact with a leader that had a majority. The second result
+// is false if there has been no such contact since Open.
 //
-// On a follower, the contact is the last accepted heartbeat. On the leader, it is the time of sending the last entry
-// that a majority stored or, while there is nothing to commit, the last heartbeat that a majority acknowledged.
+// On a follower, the age is measured from the last accepted heartbeat. On the leader, it is measured from the sending
+// of the last entry that a majority stored. While there is nothing to commit, the leader uses the last heartbeat that a
+// majority acknowledged instead.
 func (n *Node) LeaderContact() (age time.Duration, known bool) { return n.contact.age() }
 
 // LeaderID returns the ID of the current leader as far as this node knows, or "" if it knows of none.

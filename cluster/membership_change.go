@@ -58,9 +58,9 @@ func (n *Node) wrapMembershipErr(err error) error {
 	return wrapUnknown(fmt.Errorf("change members: %w", err))
 }
 
-// reconcileLoop runs on the leader. It writes changed addresses to the Raft configuration, and promotes non-voters that
-// have caught up.
-func (n *Node) reconcileLoop(ctx context.Context) {
+// reconcileMembersLoop runs on the leader. It writes changed addresses to the Raft configuration, and promotes
+// non-voters that have caught up.
+func (n *Node) reconcileMembersLoop(ctx context.Context) {
 	ticker := time.NewTicker(reconcileInterval)
 	defer ticker.Stop()
 	for {
@@ -83,7 +83,7 @@ func (n *Node) reconcileMember(ctx context.Context, m Member) error {
 		wantAddr = n.cfg.Advertise
 	}
 	if wantAddr != n.configuredAddr(m.ID) {
-		return n.updateAddress(ctx, m, wantAddr)
+		return n.updateMemberAddress(ctx, m, wantAddr)
 	}
 	if m.Self || m.Voter {
 		return nil
@@ -94,14 +94,15 @@ func (n *Node) reconcileMember(ctx context.Context, m Member) error {
 	if err != nil || last+maxPromotionLag < n.raft.CommitIndex() {
 		return err
 	}
-	return n.changeMember(ctx, m, func() raft.Future {
+	return n.applyMemberChange(ctx, m, func() raft.Future {
 		return n.raft.AddVoter(raft.ServerID(m.ID), raft.ServerAddress(m.Addr), 0, n.cfg.Timings.RPC)
 	})
 }
 
-// updateAddress sets m's address in the Raft configuration to addr. If the configuration still lists addr for another
-// member that has also moved, that member first gets its ID as a placeholder address, until it is updated in turn.
-func (n *Node) updateAddress(ctx context.Context, m Member, addr string) error {
+// updateMemberAddress sets m's address in the Raft configuration to addr. The configuration may still list addr for
+// another member that has also moved. That member's address is first replaced with a placeholder, its ID, until its own
+// update.
+func (n *Node) updateMemberAddress(ctx context.Context, m Member, addr string) error {
 	for _, other := range n.Members() {
 		if other.ID != m.ID && n.configuredAddr(other.ID) == addr {
 			otherAddr := other.Addr
@@ -111,7 +112,7 @@ func (n *Node) updateAddress(ctx context.Context, m Member, addr string) error {
 			if otherAddr == addr {
 				return fmt.Errorf("%s and %s are both at %s", n.displayName(m.ID), n.displayName(other.ID), addr)
 			}
-			if err := n.setAddress(ctx, other, other.ID); err != nil {
+			if err := n.setConfiguredAddr(ctx, other, other.ID); err != nil {
 				return err
 			}
 			if err := n.addressBook.recordMove(other.ID, otherAddr); err != nil {
@@ -119,19 +120,20 @@ func (n *Node) updateAddress(ctx context.Context, m Member, addr string) error {
 			}
 		}
 	}
-	return n.setAddress(ctx, m, addr)
+	return n.setConfiguredAddr(ctx, m, addr)
 }
 
-// setAddress changes only m's address in the Raft configuration. It uses AddNonvoter, which does not demote an existing
-// voter.
-func (n *Node) setAddress(ctx context.Context, m Member, addr string) error {
-	return n.changeMember(ctx, m, func() raft.Future {
+// setConfiguredAddr changes only m's address in the Raft configuration. It uses AddNonvoter, which does not demote an
+// existing voter.
+func (n *Node) setConfiguredAddr(ctx context.Context, m Member, addr string) error {
+	return n.applyMemberChange(ctx, m, func() raft.Future {
 		return n.raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(addr), 0, n.cfg.Timings.RPC)
 	})
 }
 
-// changeMember runs change under the membership lock, unless m is no longer a member.
-func (n *Node) changeMember(ctx context.Context, m Member, change func() raft.Future) error {
+// applyMemberChange calls the given function, which changes m in the Raft configuration, and waits for the result while
+// holding the membership lock. It does nothing if m is no longer a member.
+func (n *Node) applyMemberChange(ctx context.Context, m Member, change func() raft.Future) error {
 	unlock, err := n.lockMembership(ctx)
 	if err != nil {
 		return err
@@ -147,13 +149,13 @@ func (n *Node) changeMember(ctx context.Context, m Member, change func() raft.Fu
 	return nil
 }
 
-// isLeaderOf reports whether this node is the leader in term and node id is a member.
+// isLeaderOf reports whether this node is the leader in the given term, and the node with the given ID is a member.
 func (n *Node) isLeaderOf(id string, term uint64) bool {
 	return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && n.configuredAddr(id) != ""
 }
 
-// Alive contacts every member and returns, by ID, whether it responded within one second or Timings.RPC, whichever is
-// shorter. This node always counts as alive.
+// Alive contacts every member, and returns a map from member ID to whether the member responded. The timeout is one
+// second or Timings.RPC, whichever is shorter. This node always counts as alive.
 func (n *Node) Alive(ctx context.Context) map[string]bool {
 	ctx, cancel := context.WithTimeout(ctx, min(time.Second, n.cfg.Timings.RPC))
 	defer cancel()
@@ -195,8 +197,8 @@ func FailureTolerance(members []Member, alive map[string]bool) int {
 // Remove removes a member from the Raft configuration. It must be called on the leader. To remove itself, the leader
 // transfers leadership and returns ErrNotLeader, so that the request is retried on the next leader.
 //
-// Remove returns a *RefusedError if the removal is unsafe. force allows a removal after which the cluster can't
-// tolerate a failure, but never one that leaves it without a live majority.
+// Remove returns a *RefusedError if the removal is unsafe. If force is true, the removal may leave the cluster unable
+// to tolerate a failure. It may never leave the cluster without a live majority.
 func (n *Node) Remove(ctx context.Context, id string, force bool) error {
 	unlock, err := n.lockMembership(ctx)
 	if err != nil {
@@ -206,7 +208,7 @@ func (n *Node) Remove(ctx context.Context, id string, force bool) error {
 	if n.raft.State() != raft.Leader {
 		return n.notLeaderErr()
 	}
-	if err := n.checkRemoval(ctx, id, force); err != nil {
+	if err := n.checkMemberRemoval(ctx, id, force); err != nil {
 		return err
 	}
 	if id == n.cfg.ID {
@@ -224,7 +226,7 @@ func (n *Node) Remove(ctx context.Context, id string, force bool) error {
 	return nil
 }
 
-func (n *Node) checkRemoval(ctx context.Context, id string, force bool) error {
+func (n *Node) checkMemberRemoval(ctx context.Context, id string, force bool) error {
 	members := n.Members()
 	remaining := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.ID == id })
 	if len(remaining) == len(members) {

@@ -22,7 +22,7 @@ type metrics struct {
 	snapshots     *prometheus.CounterVec
 }
 
-func newMetrics(contact *contactTracker) *metrics {
+func newMetrics(contact *leaderContactTracker) *metrics {
 	opts := func(name, help string) prometheus.CounterOpts {
 		return prometheus.CounterOpts{Name: "saltpeter_cluster_" + name, Help: help}
 	}

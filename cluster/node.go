@@ -19,9 +19,9 @@ import (
 const (
 	maxAppendEntries    = 64 // entries per AppendEntries request; at most 16 MiB
 	maxIdleConnsPerPeer = 3  // size of Raft's connection pool
-	// commitTimeout is Raft's CommitTimeout. If no further entry follows, a follower learns of a commit after one to
-	// two times this duration. Linearizable reads on a follower wait for that, so Raft's default of 50 ms is too slow
-	// (see the cluster-pages benchmark).
+	// commitTimeout is Raft's CommitTimeout. If no further entry follows, a follower learns of a commit with a delay of
+	// between one and two such timeouts. Linearizable reads on a follower wait that long, so Raft's default of 50 ms is
+	// too slow (see the cluster-pages benchmark).
 	commitTimeout = 10 * time.Millisecond
 	// shutdownTimeout is how long Run and Close wait for goroutines, which a hung disk could block forever.
 	// failedShutdownTimeout applies instead if the node has already failed.
@@ -41,12 +41,12 @@ type Node struct {
 	port       *nodePort
 	transport  *transport
 	raft       *raft.Raft
-	contact    contactTracker
+	contact    leaderContactTracker
 
 	elections electionHistory
 
 	addressBook addressBook
-	addrState   addressState
+	addrState   ownAddressState
 	replayFrom  uint64 // index of the first entry after the snapshot that was restored at startup
 
 	proposer       *proposer
@@ -104,7 +104,7 @@ func (n *Node) open() error {
 			return fmt.Errorf("register metrics: %w", err)
 		}
 	}
-	conf, err := n.cfg.staticConfiguration()
+	conf, err := n.cfg.initialRaftConfiguration()
 	if err != nil {
 		return err
 	}
@@ -125,10 +125,10 @@ func (n *Node) open() error {
 }
 
 // openStores opens the log, the stable store and the snapshots, and checks that they are consistent with each other.
-func (n *Node) openStores(raftLog *raftLogger) (*usableSnapshots, error) {
+func (n *Node) openStores(raftLog *raftLogger) (*gaplessSnapshotStore, error) {
 	var log raft.LogStore
 	var stable raft.StableStore
-	snapshots := &usableSnapshots{}
+	snapshots := &gaplessSnapshotStore{}
 	if n.cfg.Memory != nil {
 		log = n.cfg.Memory.store
 		stable = n.cfg.Memory.store
@@ -179,7 +179,7 @@ func (n *Node) openPort(raftLog *raftLogger) {
 		}
 	}
 	n.links = &linkPool{port: n.port, spawn: n.spawn, links: map[string]*link{}}
-	gate := &sendGate{
+	gate := &downFollowerGate{
 		isLeaderOf: n.isLeaderOf,
 		changed:    n.leaderChange.changed,
 		closing:    n.closing,
@@ -207,7 +207,7 @@ func (n *Node) openPort(raftLog *raftLogger) {
 	}
 }
 
-func (n *Node) startRaft(conf raft.Configuration, snapshots *usableSnapshots, raftLog *raftLogger) error {
+func (n *Node) startRaft(conf raft.Configuration, snapshots *gaplessSnapshotStore, raftLog *raftLogger) error {
 	timings := n.cfg.Timings
 	raftConf := raft.DefaultConfig()
 	raftConf.LocalID = raft.ServerID(n.cfg.ID)
@@ -228,15 +228,15 @@ func (n *Node) startRaft(conf raft.Configuration, snapshots *usableSnapshots, ra
 	// Only the snapshot has been applied so far, because no messages arrive before Run.
 	n.replayFrom = n.raft.AppliedIndex() + 1
 	n.transport.gate.ready.Store(true)
-	n.silenceIfMoved()
+	n.blockRaftIfMoved()
 	n.warnIfPeersDiffer(conf)
 	return n.failure()
 }
 
 // newRaft creates the Raft instance. If the stores are empty and Config.Wait is not set, it first bootstraps them with
 // conf.
-func (n *Node) newRaft(raftConf *raft.Config, conf raft.Configuration, snapshots *usableSnapshots) error {
-	return n.store.runIsolated(func() (err error) {
+func (n *Node) newRaft(raftConf *raft.Config, conf raft.Configuration, snapshots *gaplessSnapshotStore) error {
+	return n.store.runInOwnGoroutine(func() (err error) {
 		if snapshots.isEmpty() && !n.cfg.Wait {
 			err = n.store.bootstrap(conf)
 		}
@@ -291,19 +291,19 @@ func (n *Node) Run(ctx context.Context) error {
 	leadCtx, stopLead := context.WithCancel(runCtx)
 	defer stopLead()
 	leadDone := make(chan struct{})
-	n.spawn(func(context.Context) { defer close(leadDone); n.failIfErr(n.leadLoop(leadCtx)) })
+	n.spawn(func(context.Context) { defer close(leadDone); n.failIfErr(n.leadershipLoop(leadCtx)) })
 	n.spawn(func(ctx context.Context) { n.failIfErr(n.port.run(ctx)) })
 	n.spawn(func(ctx context.Context) { n.failIfErr(n.watchdog(ctx)) })
 	n.spawn(n.proposer.run)
 	n.spawn(func(context.Context) { n.proposer.deliverResults() })
 	n.spawn(func(ctx context.Context) { n.barriers.run(ctx, n.cfg.Timings.RPC) })
 	if len(n.otherVoters()) > 0 {
-		n.fsmAdapter.setStartIndex(n.replayFrom - 1)
+		n.fsmAdapter.setRestoredIndex(n.replayFrom - 1)
 		n.spawn(n.replayCommitted)
 	}
 	n.spawn(n.watchLeader)
 	n.spawn(n.snapshotLoop)
-	n.spawn(n.watchAddress)
+	n.spawn(n.watchOwnAddress)
 
 	select {
 	case <-ctx.Done():
@@ -325,7 +325,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.runMu.Lock() // no goroutine is spawned after this
 	cancel()
 	n.runMu.Unlock()
-	n.waitWithTimeout(n.running.Wait)
+	n.waitWithShutdownTimeout(n.running.Wait)
 	return n.failure()
 }
 
@@ -366,9 +366,10 @@ func (n *Node) transferOnShutdown(ctx context.Context) {
 	}
 }
 
-// waitWithTimeout calls wait and reports whether it returned within the shutdown timeout. If not, it fails the node. A
-// goroutine that is blocked on a hung disk can't be stopped, and the process must still be able to exit.
-func (n *Node) waitWithTimeout(wait func()) bool {
+// waitWithShutdownTimeout calls the given function and reports whether it returned within the shutdown timeout. If not,
+// the node is marked as failed. A goroutine that is blocked on a hung disk can't be stopped, and the process must still
+// be able to exit.
+func (n *Node) waitWithShutdownTimeout(wait func()) bool {
 	done := make(chan struct{})
 	go func() { wait(); close(done) }()
 	timeout := shutdownTimeout
@@ -400,11 +401,11 @@ func (n *Node) snapshotLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
-			saver.maybeSave(n, true)
+			saver.saveIfIdle(n, true)
 			return
 		case <-ticker.C:
 		}
-		saver.maybeSave(n, false)
+		saver.saveIfIdle(n, false)
 		since := time.Since(last)
 		if failed && since < snapshotRetryDelay {
 			continue
@@ -458,7 +459,7 @@ func (n *Node) closeResources() error {
 		// Closing the transport also closes the port. Raft's shutdown would otherwise wait for exchanges on open
 		// connections.
 		errs = append(errs, n.transport.Close())
-		n.waitWithTimeout(func() { _ = stopped.Error() }) // always nil
+		n.waitWithShutdownTimeout(func() { _ = stopped.Error() }) // always nil
 	} else if n.transport != nil {
 		errs = append(errs, n.transport.Close())
 	}
@@ -471,7 +472,7 @@ func (n *Node) closeResources() error {
 		}
 	}
 	var closeErr error
-	if n.disk != nil && n.waitWithTimeout(func() { closeErr = n.disk.Close() }) {
+	if n.disk != nil && n.waitWithShutdownTimeout(func() { closeErr = n.disk.Close() }) {
 		errs = append(errs, closeErr)
 	}
 	// Unregister the metrics so that the node can be reopened in the same process.

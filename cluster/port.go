@@ -18,7 +18,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// The kinds of connection between nodes. The kind is the first byte of the preface, which is sent inside TLS.
+// The kinds of connection between nodes. The kind is the first byte of the preface, which is the first message inside
+// TLS.
 const (
 	connKindRaft = 'R'
 	connKindLink = 'F'
@@ -35,9 +36,9 @@ var errNotRunning = errors.New("the node does not run yet")
 // errConnRejected is wrapped by the errors that explain why an incoming connection was rejected.
 var errConnRejected = errors.New("connection refused")
 
-// nodePort accepts and dials the TCP connections between nodes. Raft, links and join requests share one port. They all
-// use mutual TLS, and the first byte of the preface distinguishes them. Only members may connect (see
-// Node.acceptsPeer), except to send a join request.
+// nodePort accepts and dials the TCP connections between nodes. Raft traffic, links and join requests share one port.
+// All use mutual TLS, and the first byte sent inside TLS distinguishes them. Non-members may connect only to send a
+// join request (see Node.acceptsPeer).
 type nodePort struct {
 	selfID, clusterID string
 	advertise         string
@@ -48,7 +49,7 @@ type nodePort struct {
 	members           func() []Member
 	// acceptsPeer reports whether a node may open Raft and link connections.
 	acceptsPeer func(id string) bool
-	addrState   *addressState
+	addrState   *ownAddressState
 	// serveLink serves an accepted link connection until it ends.
 	serveLink func(ctx context.Context, conn net.Conn, peer string)
 	// serveJoin serves an accepted join connection.
@@ -214,26 +215,28 @@ func (p *nodePort) serverHandshake(
 	if err := p.checkPreface(hello, certID); err != nil {
 		return nil, 0, "", err
 	}
-	return conn, hello.kind, hello.from, conn.SetDeadline(time.Time{})
+	return conn, hello.kind, hello.fromID, conn.SetDeadline(time.Time{})
 }
 
-// checkPreface rejects a connection from a node that dialed a different node, or whose claimed ID differs from certID.
-// Except for join connections, it also rejects non-members and nodes of other clusters. It records when a member has
-// reached this node by its ID.
+// checkPreface validates the first message of an accepted connection. It rejects a caller that meant to dial a
+// different node, or that claims an ID other than certID. Non-members and nodes of other clusters may open only join
+// connections.
+//
+// If a member has dialed this node by its ID, checkPreface also records that this node has been reached.
 func (p *nodePort) checkPreface(hello preface, certID string) error {
 	switch {
 	case hello.kind != connKindRaft && hello.kind != connKindLink && hello.kind != connKindJoin:
 		return fmt.Errorf("%w: unknown connection type %q", errConnRejected, hello.kind)
-	case hello.kind != connKindJoin && hello.cluster != p.clusterID:
-		return fmt.Errorf("%w: it belongs to cluster %q", errConnRejected, hello.cluster)
-	case hello.to != "" && hello.to != p.selfID:
-		return fmt.Errorf("%w: it dialed node %q", errConnRejected, hello.to)
-	case p.tls != nil && hello.from != certID:
+	case hello.kind != connKindJoin && hello.clusterID != p.clusterID:
+		return fmt.Errorf("%w: it belongs to cluster %q", errConnRejected, hello.clusterID)
+	case hello.toID != "" && hello.toID != p.selfID:
+		return fmt.Errorf("%w: it dialed node %q", errConnRejected, hello.toID)
+	case p.tls != nil && hello.fromID != certID:
 		return fmt.Errorf("%w: it claims to be node %q, but its certificate is for %q",
-			errConnRejected, hello.from, certID)
+			errConnRejected, hello.fromID, certID)
 	}
-	accepted := p.acceptsPeer(hello.from)
-	if accepted && hello.to == p.selfID {
+	accepted := p.acceptsPeer(hello.fromID)
+	if accepted && hello.toID == p.selfID {
 		p.addrState.reached.Store(true)
 	}
 	switch {
@@ -241,8 +244,8 @@ func (p *nodePort) checkPreface(hello preface, certID string) error {
 		// The leader checks join requests, so that it can explain a rejection.
 		return nil
 	case !accepted:
-		return fmt.Errorf("%w: node %q is not a member", errConnRejected, hello.from)
-	case hello.kind == connKindRaft && p.addrState.silentReason() != "":
+		return fmt.Errorf("%w: node %q is not a member", errConnRejected, hello.fromID)
+	case hello.kind == connKindRaft && p.addrState.raftBlockedReason() != "":
 		return fmt.Errorf("%w: %w", errConnRejected, errAddressUnconfirmed)
 	}
 	return nil
@@ -283,7 +286,7 @@ func (p *nodePort) clientHandshake(
 		}
 		conn = tlsConn
 	}
-	hello := preface{kind: kind, cluster: p.clusterID, from: p.selfID, to: wantID}
+	hello := preface{kind: kind, clusterID: p.clusterID, fromID: p.selfID, toID: wantID}
 	if _, err := conn.Write(hello.encode()); err != nil {
 		return nil, fmt.Errorf("write preface: %w", err)
 	}
@@ -295,13 +298,13 @@ func (p *nodePort) clientHandshake(
 
 // preface is the first message on a connection. The dialing node sends it.
 type preface struct {
-	kind              byte
-	cluster, from, to string // to is empty if the dialing node knows only the address
+	kind                    byte
+	clusterID, fromID, toID string // toID is empty if the dialing node knows only the address
 }
 
 func (p preface) encode() []byte {
 	out := []byte{p.kind, prefaceVersion}
-	for _, s := range []string{p.cluster, p.from, p.to} {
+	for _, s := range []string{p.clusterID, p.fromID, p.toID} {
 		s = s[:min(len(s), 255)]
 		out = append(append(out, byte(len(s))), s...)
 	}
@@ -317,7 +320,7 @@ func readPreface(r io.Reader) (preface, error) {
 		return preface{}, fmt.Errorf("%w: preface version %d (known: %d)", errConnRejected, head[1], prefaceVersion)
 	}
 	hello := preface{kind: head[0]}
-	for _, field := range []*string{&hello.cluster, &hello.from, &hello.to} {
+	for _, field := range []*string{&hello.clusterID, &hello.fromID, &hello.toID} {
 		var size [1]byte
 		if _, err := io.ReadFull(r, size[:]); err != nil {
 			return preface{}, fmt.Errorf("%w: read preface: %w", errConnRejected, err)
@@ -372,7 +375,7 @@ func (l raftStreamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (n
 	if !l.running.Load() {
 		return nil, errNotRunning
 	}
-	if l.addrState.silentReason() != "" {
+	if l.addrState.raftBlockedReason() != "" {
 		return nil, errAddressUnconfirmed
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)

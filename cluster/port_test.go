@@ -32,22 +32,22 @@ func TestPortAcceptsOnlyMembers(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Each case connects from host x to node a.
-	good := preface{kind: connKindLink, cluster: "test", from: "b", to: "a"}
+	good := preface{kind: connKindLink, clusterID: "test", fromID: "b", toID: "a"}
 	tests := map[string]struct {
 		certID       string
 		modify       func(preface) preface
 		wantAccepted bool
 	}{
 		"a member":                  {"b", func(p preface) preface { return p }, true},
-		"a member that knows no id": {"b", func(p preface) preface { p.to = ""; return p }, true},
-		"no member":                 {"x", func(p preface) preface { p.from = "x"; return p }, false},
+		"a member that knows no id": {"b", func(p preface) preface { p.toID = ""; return p }, true},
+		"no member":                 {"x", func(p preface) preface { p.fromID = "x"; return p }, false},
 		"no member, for Raft": {"x", func(p preface) preface {
-			p.from, p.kind = "x", connKindRaft
+			p.fromID, p.kind = "x", connKindRaft
 			return p
 		}, false},
 		"another's id":       {"c", func(p preface) preface { return p }, false},
-		"another cluster":    {"b", func(p preface) preface { p.cluster = "other"; return p }, false},
-		"another node meant": {"b", func(p preface) preface { p.to = "c"; return p }, false},
+		"another cluster":    {"b", func(p preface) preface { p.clusterID = "other"; return p }, false},
+		"another node meant": {"b", func(p preface) preface { p.toID = "c"; return p }, false},
 		"another protocol":   {"b", func(p preface) preface { p.kind = 'G'; return p }, false},
 	}
 	for name, tt := range tests {
@@ -97,7 +97,7 @@ func TestPortRejectsOtherKeysAndPlainText(t *testing.T) {
 		tc.startAll()
 		defer tc.stopAll()
 		tc.waitForLeader()
-		hello := preface{kind: connKindRaft, cluster: "test", from: "b", to: "a"}.encode()
+		hello := preface{kind: connKindRaft, clusterID: "test", fromID: "b", toID: "a"}.encode()
 		foreign, err := other.NodeTLS("b")
 		if err != nil {
 			t.Fatal(err)
@@ -179,7 +179,7 @@ func TestPortLimitsConnections(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer conn.Close()
-			conn.Write(preface{kind: connKindLink, cluster: "test", from: leader}.encode())
+			conn.Write(preface{kind: connKindLink, clusterID: "test", fromID: leader}.encode())
 			synctest.Wait()
 			tc.nodes[id].port.mu.Lock()
 			open := len(tc.nodes[id].port.conns)
@@ -213,7 +213,7 @@ func TestHandleConnOnClosedPort(t *testing.T) {
 }
 
 func TestPrefaceRoundTrip(t *testing.T) {
-	for _, hello := range []preface{{kind: 'R'}, {kind: 'F', cluster: "c", from: "f", to: "t"}} {
+	for _, hello := range []preface{{kind: 'R'}, {kind: 'F', clusterID: "c", fromID: "f", toID: "t"}} {
 		got, err := readPreface(bytes.NewReader(hello.encode()))
 		if err != nil || got != hello {
 			t.Errorf("%+v came back as %+v, %v", hello, got, err)

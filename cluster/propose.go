@@ -12,11 +12,11 @@ import (
 
 const (
 	// MaxCommand is the maximum size of a command in bytes.
-	MaxCommand       = maxEntryBytes - 16
-	maxEntryBytes    = 256 << 10
-	maxEntryCommands = 1024
-	maxInFlight      = 2       // entries passed to Raft whose outcome is still pending
-	maxQueuedBytes   = 4 << 20 // per priority; further proposals block until there is space
+	MaxCommand         = maxEntryBytes - 16
+	maxEntryBytes      = 256 << 10
+	maxEntryCommands   = 1024
+	maxEntriesInFlight = 2       // entries passed to Raft whose outcome is still pending
+	maxQueuedBytes     = 4 << 20 // per priority; further proposals block until there is space
 	// proposalOverhead is added to a proposal's size when it is counted against maxQueuedBytes, so that the number of
 	// empty proposals is also limited.
 	proposalOverhead = 128
@@ -31,7 +31,7 @@ type Result struct {
 // Propose commits cmd, waits until this node has applied it, and returns the state machine's result. Commands with the
 // same priority are appended in call order. See the package comment for the meaning of errors.
 func (n *Node) Propose(ctx context.Context, prio Priority, cmd []byte) (Result, error) {
-	result, err := n.submit(ctx, &proposal{prio: prio, cmds: [][]byte{cmd}, size: len(cmd) + entry.Overhead(len(cmd))})
+	result, err := n.submitProposal(ctx, &proposal{prio: prio, cmds: [][]byte{cmd}, size: len(cmd) + entry.Overhead(len(cmd))})
 	if err != nil {
 		return Result{}, err
 	}
@@ -40,12 +40,12 @@ func (n *Node) Propose(ctx context.Context, prio Priority, cmd []byte) (Result, 
 
 // proposeBarrier commits an entry and returns its index and term. The entry may also contain other callers' commands.
 func (n *Node) proposeBarrier(ctx context.Context) (commitResult, error) {
-	return n.submit(ctx, &proposal{prio: High})
+	return n.submitProposal(ctx, &proposal{prio: High})
 }
 
-// submit queues a proposal and waits for its result. It fails early if this node is not in the leader state, although
-// only the commit proves that it is the leader.
-func (n *Node) submit(ctx context.Context, p *proposal) (commitResult, error) {
+// submitProposal queues a proposal and waits for its result. It fails early if this node knows that it is not the
+// leader. Passing that check proves nothing, because only a commit proves leadership.
+func (n *Node) submitProposal(ctx context.Context, p *proposal) (commitResult, error) {
 	switch {
 	case n.raft.State() != raft.Leader:
 		return commitResult{}, n.notLeaderErr()
@@ -80,15 +80,16 @@ type proposal struct {
 	err    error
 }
 
-// The states of a proposal or pendingCall. It leaves stateQueued exactly once, by compare-and-swap: to stateSent when
-// it is passed to Raft or the connection, or to stateAbandoned if it is canceled before that.
+// The states of a proposal or pendingCall. Each starts in stateQueued and changes state exactly once, by
+// compare-and-swap. It becomes stateSent when it is passed to Raft or the connection, or stateAbandoned if it is
+// canceled before that.
 const (
 	stateQueued int32 = iota
 	stateSent
 	stateAbandoned
 )
 
-func (p *proposal) cost() int64 { return int64(p.size + proposalOverhead) }
+func (p *proposal) queueCost() int64 { return int64(p.size + proposalOverhead) }
 
 func (p *proposal) finish(result commitResult, err error) {
 	p.result, p.err = result, err
@@ -104,8 +105,8 @@ func (p *proposal) isFinished() bool {
 	}
 }
 
-// wait returns the proposal's result. If ctx ends first, the error wraps ErrUnknown if the proposal may still be
-// committed.
+// wait returns the proposal's result, or an error if ctx ends first. That error wraps ErrUnknown if the proposal may
+// still be committed.
 func (p *proposal) wait(ctx context.Context) (commitResult, error) {
 	select {
 	case <-p.done:

@@ -15,8 +15,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/entry"
 )
 
-// proposer batches queued proposals into log entries. It uses two goroutines. run passes the entries to Raft one at a
-// time, which preserves the order of the queues. deliverResults returns the results to the callers.
+// proposer batches queued proposals into log entries. It uses two goroutines. The run method passes the entries to Raft
+// one at a time, which preserves the order of the queues. The deliverResults method returns the results to the callers.
 type proposer struct {
 	node          *Node
 	wake          chan struct{}
@@ -47,8 +47,8 @@ func newProposer(n *Node) *proposer {
 	p := &proposer{
 		node:      n,
 		wake:      make(chan struct{}, 1),
-		entryDone: make(chan struct{}, maxInFlight),
-		pending:   make(chan *pendingEntry, maxInFlight),
+		entryDone: make(chan struct{}, maxEntriesInFlight),
+		pending:   make(chan *pendingEntry, maxEntriesInFlight),
 	}
 	for i := range p.capacity {
 		p.capacity[i] = semaphore.NewWeighted(maxQueuedBytes)
@@ -58,7 +58,7 @@ func newProposer(n *Node) *proposer {
 
 // add waits until the queue for the proposal's priority has space, and then enqueues the proposal.
 func (p *proposer) add(ctx context.Context, item *proposal) error {
-	if err := p.capacity[item.prio].Acquire(ctx, item.cost()); err != nil {
+	if err := p.capacity[item.prio].Acquire(ctx, item.queueCost()); err != nil {
 		return fmt.Errorf("propose: %w", err)
 	}
 	return p.enqueue(item)
@@ -69,7 +69,7 @@ func (p *proposer) enqueue(item *proposal) error {
 	p.mu.Lock()
 	if p.closed {
 		p.mu.Unlock()
-		p.capacity[item.prio].Release(item.cost())
+		p.capacity[item.prio].Release(item.queueCost())
 		return ErrClosed
 	}
 	p.queues[item.prio] = append(p.queues[item.prio], item)
@@ -80,11 +80,11 @@ func (p *proposer) enqueue(item *proposal) error {
 	return nil
 }
 
-// tryAddEmpty queues an empty proposal for the watchdog without blocking. It returns nil if the proposer is closed, or
-// if the queue is full, in which case other entries will be committed anyway.
-func (p *proposer) tryAddEmpty() *proposal {
+// tryAddEmptyProposal queues an empty proposal for the watchdog without blocking. It returns nil if the proposer is
+// closed or the queue is full. With a full queue, other entries will be committed anyway.
+func (p *proposer) tryAddEmptyProposal() *proposal {
 	item := &proposal{prio: High, done: make(chan struct{})}
-	if !p.capacity[High].TryAcquire(item.cost()) || p.enqueue(item) != nil {
+	if !p.capacity[High].TryAcquire(item.queueCost()) || p.enqueue(item) != nil {
 		return nil
 	}
 	return item
@@ -109,7 +109,7 @@ func (p *proposer) run(ctx context.Context) {
 			timer, overdue = nil, true
 		}
 		// sendEntry can block in Raft, and select doesn't prefer ctx.Done, so ctx may have ended by now.
-		for ctx.Err() == nil && p.shouldSend(overdue) {
+		for ctx.Err() == nil && p.shouldSendEntry(overdue) {
 			p.sendEntry()
 			timer, overdue = nil, false
 		}
@@ -119,10 +119,12 @@ func (p *proposer) run(ctx context.Context) {
 	}
 }
 
-// shouldSend reports whether to send an entry now. An entry is sent when it is full or overdue, unless maxInFlight
-// entries are in flight. With none in flight, it is also sent once it has as many proposals as the previous entry,
-// because callers that propose in a loop return together.
-func (p *proposer) shouldSend(overdue bool) bool {
+// shouldSendEntry reports whether to pass the queued proposals to Raft now, as one entry. Nothing is sent while
+// maxEntriesInFlight entries are in flight. Otherwise an entry is sent when it is full or overdue.
+//
+// If no entry is in flight, reaching the previous entry's number of proposals is also enough. Callers that propose in a
+// loop all come back at about the same time.
+func (p *proposer) shouldSendEntry(overdue bool) bool {
 	if !p.hasQueued() {
 		return false
 	}
@@ -133,15 +135,15 @@ func (p *proposer) shouldSend(overdue bool) bool {
 	switch {
 	case inFlight == 0:
 		return overdue || full || p.queueLenLocked() >= int(p.lastBatchSize.Load())
-	case inFlight < maxInFlight:
+	case inFlight < maxEntriesInFlight:
 		return overdue || full
 	default:
 		return false
 	}
 }
 
-// lingerTime returns how long an entry waits for more proposals. With another entry in flight, that is about the
-// duration of a disk sync, because a second small entry slows down all callers. Otherwise it is just long enough for
+// lingerTime returns how long an entry waits for more proposals. While another entry is in flight, the wait is about as
+// long as a disk sync, because a second small entry slows down all callers. Otherwise the wait is just long enough for
 // the previous entry's callers to propose again.
 func (p *proposer) lingerTime() time.Duration {
 	if p.inFlight.Load() == 0 {
@@ -184,7 +186,7 @@ func (p *proposer) sendEntry() {
 	} else {
 		pending.future = p.node.raft.Apply(data, 0)
 	}
-	p.pending <- pending // never blocks, because the channel's capacity is maxInFlight
+	p.pending <- pending // never blocks, because the channel's capacity is maxEntriesInFlight
 }
 
 // dequeueBatch removes the proposals for the next entry from the queues, in priority order, and returns them with the
@@ -220,7 +222,7 @@ func (p *proposer) removeFirstLocked(prio, n int) {
 	for _, item := range p.queues[prio][:n] {
 		p.bytes -= item.size
 		p.commands -= len(item.cmds)
-		cost += item.cost()
+		cost += item.queueCost()
 	}
 	p.queues[prio] = slices.Delete(p.queues[prio], 0, n)
 	if cost > 0 {

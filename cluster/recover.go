@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// recoveryTermIncrement is how much recovery increases the term. It is large enough that no leader of the lost majority
-// can have written an entry with the same index and term.
+// recoveryTermIncrement is how much Recover increases the term. It is so large that no leader among the lost nodes can
+// have written an entry with the same index and term as the recovery's entry.
 const recoveryTermIncrement = 1 << 20
 
 // ErrNothingToRecover means that a data directory contains no Raft state.
@@ -30,7 +30,7 @@ type Lost struct {
 // Inspect reads the data directory of a stopped node. The error wraps ErrStore if a node is running on the directory,
 // and ErrNothingToRecover if the directory has no Raft state.
 func Inspect(dir, id string) (Lost, error) {
-	r, err := openRecovery(dir)
+	r, err := openStoppedNodeStores(dir)
 	if err != nil {
 		return Lost{}, err
 	}
@@ -44,7 +44,7 @@ func Inspect(dir, id string) (Lost, error) {
 // The change is a single entry appended to the log, so a crash leaves either the old state or the new one. Calling
 // Recover again has no effect.
 func Recover(dir, id string) (Lost, error) {
-	r, err := openRecovery(dir)
+	r, err := openStoppedNodeStores(dir)
 	if err != nil {
 		return Lost{}, err
 	}
@@ -55,30 +55,30 @@ func Recover(dir, id string) (Lost, error) {
 	return info, errors.Join(err, r.disk.Close())
 }
 
-// recovery is the data directory of a stopped node, opened by Inspect or Recover.
-type recovery struct {
+// stoppedNodeStores holds the log and snapshots of a stopped node, opened by Inspect or Recover.
+type stoppedNodeStores struct {
 	disk      io.Closer
 	store     *checksumStore
-	snapshots *usableSnapshots
+	snapshots *gaplessSnapshotStore
 }
 
-func openRecovery(dir string) (*recovery, error) {
-	if _, err := os.Stat(filepath.Join(dir, logFile)); errors.Is(err, fs.ErrNotExist) {
+func openStoppedNodeStores(dir string) (*stoppedNodeStores, error) {
+	if _, err := os.Stat(filepath.Join(dir, raftLogFileName)); errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%w in %s", ErrNothingToRecover, dir)
 	}
 	disk, err := openBoltStore(dir)
 	if err != nil {
 		return nil, err
 	}
-	r := &recovery{disk: disk, store: newChecksumStore(disk, disk, func(error) {})}
-	if err := r.loadAndVerify(dir); err != nil {
+	r := &stoppedNodeStores{disk: disk, store: newChecksumStore(disk, disk, func(error) {})}
+	if err := r.openVerifiedSnapshots(dir); err != nil {
 		return nil, errors.Join(err, disk.Close())
 	}
 	return r, nil
 }
 
-// loadAndVerify opens the snapshots and runs the same consistency checks as a node's startup.
-func (r *recovery) loadAndVerify(dir string) (err error) {
+// openVerifiedSnapshots opens the snapshots, and checks them and the log for consistency as a node does at startup.
+func (r *stoppedNodeStores) openVerifiedSnapshots(dir string) (err error) {
 	if r.snapshots, err = openSnapshots(dir, newRaftLogger(slog.New(slog.DiscardHandler))); err != nil {
 		return err
 	}
@@ -91,8 +91,9 @@ func (r *recovery) loadAndVerify(dir string) (err error) {
 	return r.snapshots.verify()
 }
 
-// inspect finds the end of the log and the latest Raft configuration. self is node id's entry in that configuration.
-func (r *recovery) inspect(id string) (info Lost, self raft.Server, err error) {
+// inspect finds the end of the log and the latest Raft configuration. It also returns the configuration's entry for the
+// node with the given ID.
+func (r *stoppedNodeStores) inspect(id string) (info Lost, self raft.Server, err error) {
 	usable, err := r.snapshots.List()
 	if err != nil {
 		return info, self, fmt.Errorf("%w: list snapshots: %w", ErrStore, err)
@@ -130,17 +131,17 @@ func (r *recovery) inspect(id string) (info Lost, self raft.Server, err error) {
 	return info, self, nil
 }
 
-// makeSoleVoter increases the term, and then appends a Raft configuration with self as the only member.
-func (r *recovery) makeSoleVoter(info Lost, self raft.Server) error {
-	term, err := r.store.GetUint64([]byte(keyTerm))
+// makeSoleVoter increases the term, and then appends a Raft configuration in which this node is the only member.
+func (r *stoppedNodeStores) makeSoleVoter(info Lost, self raft.Server) error {
+	term, err := r.store.GetUint64([]byte(currentTermKey))
 	if err != nil && !isNotFound(err) {
 		return err
 	}
 	term = max(term, info.LastTerm) + recoveryTermIncrement
 	self.Suffrage = raft.Voter
 	conf := raft.Configuration{Servers: []raft.Server{self}}
-	return r.store.runIsolated(func() error {
-		if err := r.store.SetUint64([]byte(keyTerm), term); err != nil {
+	return r.store.runInOwnGoroutine(func() error {
+		if err := r.store.SetUint64([]byte(currentTermKey), term); err != nil {
 			return err
 		}
 		return r.store.StoreLog(&raft.Log{

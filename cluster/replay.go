@@ -11,23 +11,23 @@ import (
 // power failure would show only the state of its last snapshot, or none. So the node itself replays the entries that
 // are certainly committed, and skips them when Raft applies them later.
 //
-// The log shows which entries these are. A leader proposes an entry only while fewer than maxInFlight others are
-// pending, so all command entries of a term are committed except possibly the last maxInFlight. To cover those too, the
-// node saves its applied index whenever no new entries arrive.
+// The log shows which entries these are. A leader proposes an entry only while fewer than maxEntriesInFlight others are
+// pending, so all command entries of a term are committed except possibly the last maxEntriesInFlight. To cover those
+// too, the node saves its applied index whenever no new entries arrive.
 
-// keyCommitted is the stable store key for the index of an entry that is known to be committed.
-const keyCommitted = "Committed"
+// committedIndexKey is the key in Raft's stable store for the index of an entry that is known to be committed.
+const committedIndexKey = "Committed"
 
-// provenCommitIndex returns the highest index up to last that is certainly committed, or 0 if there is none. It does
-// not read entries before first.
-func (s *checksumStore) provenCommitIndex(first, last uint64) uint64 {
-	saved, err := s.GetUint64([]byte(keyCommitted))
-	if err != nil || saved > last { // no index was saved, or the log was truncated
+// provenCommitIndex returns the highest log index that is certainly committed, or 0 if there is none. The result is at
+// most lastIndex, and no entry below firstIndex is read.
+func (s *checksumStore) provenCommitIndex(firstIndex, lastIndex uint64) uint64 {
+	saved, err := s.GetUint64([]byte(committedIndexKey))
+	if err != nil || saved > lastIndex { // no index was saved, or the log was truncated
 		saved = 0
 	}
 	var term uint64
 	commands := 0
-	for index := last; index >= max(first, saved+1); index-- {
+	for index := lastIndex; index >= max(firstIndex, saved+1); index-- {
 		var log raft.Log
 		if s.readLog(index, &log) != nil {
 			break
@@ -37,7 +37,7 @@ func (s *checksumStore) provenCommitIndex(first, last uint64) uint64 {
 		}
 		if log.Type == raft.LogCommand {
 			commands++
-			if commands > maxInFlight {
+			if commands > maxEntriesInFlight {
 				return index
 			}
 		}
@@ -45,8 +45,8 @@ func (s *checksumStore) provenCommitIndex(first, last uint64) uint64 {
 	return saved
 }
 
-// replayCommitted applies the entries that are certainly committed. A sole voter does not need this, because it becomes
-// the leader immediately.
+// replayCommitted applies, at startup, the log entries that are certainly committed. A cluster's only voter does not
+// need this, because it becomes the leader immediately.
 func (n *Node) replayCommitted(ctx context.Context) {
 	commitIndex := n.store.provenCommitIndex(n.replayFrom, n.raft.LastIndex())
 	for index := n.replayFrom; index <= commitIndex && ctx.Err() == nil && n.failure() == nil; index++ {
@@ -60,7 +60,7 @@ func (n *Node) replayCommitted(ctx context.Context) {
 	}
 	var log raft.Log
 	if commitIndex > 0 && n.store.readLog(commitIndex, &log) == nil {
-		n.fsmAdapter.advanceAsOf(log.AppendedAt)
+		n.fsmAdapter.advanceLastAppendTime(log.AppendedAt)
 	}
 }
 
@@ -74,38 +74,37 @@ func (a *fsmAdapter) replay(log *raft.Log) {
 	}
 }
 
-// setStartIndex records that the state restored at startup includes all entries up to index.
-func (a *fsmAdapter) setStartIndex(index uint64) {
+// setRestoredIndex records that the state restored at startup includes all entries up to the given index.
+func (a *fsmAdapter) setRestoredIndex(index uint64) {
 	a.applyMu.Lock()
 	defer a.applyMu.Unlock()
 	a.stateIndex = max(a.stateIndex, index)
 }
 
-func (a *fsmAdapter) advanceAsOf(at time.Time) {
+func (a *fsmAdapter) advanceLastAppendTime(at time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if at.After(a.asOf) {
-		a.asOf = at
+	if at.After(a.lastAppendedAt) {
+		a.lastAppendedAt = at
 	}
 }
 
-// asOfTime returns when a leader appended the last applied entry, or the zero time if that is unknown.
-func (a *fsmAdapter) asOfTime() time.Time {
+// lastAppendTime returns when a leader appended the last applied entry, or the zero time if that is unknown.
+func (a *fsmAdapter) lastAppendTime() time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.asOf
+	return a.lastAppendedAt
 }
 
-// commitIndexSaver saves the applied index in the stable store, so that a restart can also replay the newest entries,
-// which no later entry proves to be committed.
+// commitIndexSaver saves the applied index in the stable store, so that a restart can replay even the newest entries.
+// The log alone does not prove that those entries are committed.
 type commitIndexSaver struct {
 	lastSeen, saved uint64
 }
 
-// maybeSave is called every Timings.Tick. It saves the applied index if commands were applied since the last save, and
-// the index has not changed since the previous call. If stopping is true, it does not wait for the index to stop
-// changing.
-func (s *commitIndexSaver) maybeSave(n *Node, stopping bool) {
+// saveIfIdle saves the applied index once it has stopped changing between two calls, or immediately if the node is
+// stopping. It does nothing unless commands were applied since the last save. It is called every Timings.Tick.
+func (s *commitIndexSaver) saveIfIdle(n *Node, stopping bool) {
 	applied := n.fsmAdapter.appliedIndex()
 	lastCommand := n.fsmAdapter.lastCommandIndex.Load()
 	idle := applied == s.lastSeen || stopping
@@ -113,7 +112,7 @@ func (s *commitIndexSaver) maybeSave(n *Node, stopping bool) {
 	if !idle || lastCommand <= s.saved || n.failure() != nil {
 		return
 	}
-	err := n.store.runIsolated(func() error { return n.store.SetUint64([]byte(keyCommitted), applied) })
+	err := n.store.runInOwnGoroutine(func() error { return n.store.SetUint64([]byte(committedIndexKey), applied) })
 	if err == nil {
 		s.saved = applied
 	}

@@ -67,7 +67,7 @@ func (newerStateFSM) AppliedIndex() uint64        { return 7 }
 // saved under an index older than its contents.
 func TestSnapshotSkippedWhileStateIsAhead(t *testing.T) {
 	adapter := newFSMAdapter(newerStateFSM{}, nil)
-	adapter.setStartIndex(7)
+	adapter.setRestoredIndex(7)
 	if err := adapter.Restore(io.NopCloser(strings.NewReader(""))); err != nil || adapter.stateIndex != 7 {
 		t.Fatalf("%v: at %d", err, adapter.stateIndex)
 	}

@@ -13,10 +13,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// usableSnapshots is a snapshot store that, until started is set, lists only the snapshots that leave no gap before the
-// log. At startup, Raft falls back to an older snapshot if the newest can't be loaded, even if the log was compacted up
-// to the newest. The entries between the two would be lost unnoticed.
-type usableSnapshots struct {
+// gaplessSnapshotStore is a snapshot store that, while Raft starts, hides snapshots that end before the log begins.
+// Raft falls back to an older snapshot if the newest can't be loaded, even if the log was compacted up to the newest.
+// The entries between the two snapshots would be lost unnoticed.
+type gaplessSnapshotStore struct {
 	raft.SnapshotStore
 	first, last uint64 // the log's last contiguous range; last is 0 if the log is empty
 	newest      string // ID of the newest snapshot on disk, even if it is unreadable
@@ -24,7 +24,7 @@ type usableSnapshots struct {
 }
 
 // openSnapshots opens the snapshot store in a data directory.
-func openSnapshots(dir string, log hclog.Logger) (*usableSnapshots, error) {
+func openSnapshots(dir string, log hclog.Logger) (*gaplessSnapshotStore, error) {
 	newest, err := newestSnapshotID(dir)
 	if err != nil {
 		return nil, err
@@ -33,19 +33,19 @@ func openSnapshots(dir string, log hclog.Logger) (*usableSnapshots, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: open snapshots: %w", ErrStore, err)
 	}
-	return &usableSnapshots{SnapshotStore: store, newest: newest}, nil
+	return &gaplessSnapshotStore{SnapshotStore: store, newest: newest}, nil
 }
 
 // loadLogRange verifies the log and the term in s, and records the range of entries that the log holds.
-func (u *usableSnapshots) loadLogRange(s *checksumStore) (err error) {
+func (u *gaplessSnapshotStore) loadLogRange(s *checksumStore) (err error) {
 	if u.first, u.last, err = s.verifyLog(); err != nil {
 		return err
 	}
-	return s.verifyTerm(u.last)
+	return s.verifyStoredTerm(u.last)
 }
 
 // List implements raft.SnapshotStore.
-func (u *usableSnapshots) List() ([]*raft.SnapshotMeta, error) {
+func (u *gaplessSnapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	all, err := u.SnapshotStore.List()
 	if err != nil || u.started.Load() {
 		return all, err
@@ -59,18 +59,18 @@ func (u *usableSnapshots) List() ([]*raft.SnapshotMeta, error) {
 	return usable, nil
 }
 
-// isUsable reports whether the snapshot and the log together hold all entries. A snapshot that ends after the log is
-// usable only if it is the newest.
-func (u *usableSnapshots) isUsable(meta *raft.SnapshotMeta) bool {
+// isUsable reports whether the snapshot and the log together hold all entries. If the snapshot extends beyond the end
+// of the log, it must also be the newest snapshot.
+func (u *gaplessSnapshotStore) isUsable(meta *raft.SnapshotMeta) bool {
 	if u.last == 0 || meta.Index > u.last {
 		return u.newest == "" || meta.ID == u.newest
 	}
 	return meta.Index+1 >= u.first
 }
 
-// verify returns an error if the log needs a snapshot and no usable one can be opened. Opening a snapshot verifies its
-// checksum.
-func (u *usableSnapshots) verify() error {
+// verify checks that at least one usable snapshot can be opened, which includes verifying its checksum. No snapshot is
+// required if the log is complete without one.
+func (u *gaplessSnapshotStore) verify() error {
 	usable, err := u.List()
 	if err != nil {
 		return fmt.Errorf("%w: list snapshots: %w", ErrStore, err)
@@ -92,7 +92,7 @@ func (u *usableSnapshots) verify() error {
 }
 
 // isEmpty reports whether there are no log entries and no snapshots.
-func (u *usableSnapshots) isEmpty() bool {
+func (u *gaplessSnapshotStore) isEmpty() bool {
 	all, err := u.SnapshotStore.List()
 	return err == nil && len(all) == 0 && u.newest == "" && u.last == 0
 }

@@ -59,17 +59,17 @@ func (n *Node) otherVoters() []Member {
 // catchUpPollInterval is the time between queries for a voter's last log index.
 const catchUpPollInterval = 5 * time.Millisecond
 
-// findSuccessor returns the first other voter whose log reaches this node's current last index. If id is not empty, it
-// considers only that voter. It returns ErrNoSuccessor if none catches up within an election timeout.
+// findSuccessor picks a voter to take over leadership: the first one whose log catches up with this node's. If id is
+// not empty, it considers only that voter. It returns ErrNoSuccessor if none catches up within an election timeout.
 //
-// A connected follower catches up within milliseconds. One that was down may respond and still receive no entries for
-// seconds, because Raft backs off after every failure. A transfer to that follower would time out.
+// A connected follower catches up within milliseconds. A follower that was recently down may respond but receive no
+// entries for seconds, because Raft backs off after every failure. A transfer to that follower would time out.
 func (n *Node) findSuccessor(ctx context.Context, id string) (Member, error) {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Timings.Election)
 	defer cancel()
 	last := n.raft.LastIndex()
 	voters := slices.DeleteFunc(n.otherVoters(), func(m Member) bool { return id != "" && m.ID != id })
-	successor, found := firstAccepted(ctx, voters, func(ctx context.Context, m Member) (Member, bool) {
+	successor, found := queryMembersUntilOK(ctx, voters, func(ctx context.Context, m Member) (Member, bool) {
 		return m, n.waitForCatchUp(ctx, m, last)
 	})
 	if !found {

@@ -10,18 +10,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// transport extends Raft's network transport. It:
+// transport extends Raft's network transport in four ways:
 //
-//   - records when this node last accepted a leader's heartbeat. Raft's LastContact is unsuitable, because it is also
-//     updated when a vote is granted and when a leader steps down, no matter how long it was paused.
-//   - blocks replication to a node that is down until it responds again (see sendGate).
-//   - requests no votes until another node has connected to this one (see address_change.go).
-//   - delays redundant AppendEntries requests (see appendDeduper).
+//   - It records when this node last accepted a leader's heartbeat. Raft's LastContact is unsuitable, because it is
+//     also updated when a vote is granted and when a leader steps down, however long that leader was paused.
+//   - It blocks replication to a node that is down until the node responds again (see downFollowerGate).
+//   - It requests no votes until another node has connected to this one (see address_change.go).
+//   - It delays redundant AppendEntries requests (see appendDeduper).
 type transport struct {
 	*raft.NetworkTransport
-	contact    *contactTracker
-	gate       *sendGate
-	addrState  *addressState
+	contact    *leaderContactTracker
+	gate       *downFollowerGate
+	addrState  *ownAddressState
 	deduper    *appendDeduper
 	heartbeats heartbeatAcks
 	roundTrips rttTracker
@@ -33,7 +33,7 @@ func (t *transport) RequestVote(
 	id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
 ) error {
 	if !t.addrState.reached.Load() {
-		return errNotReached
+		return errNotReachedByPeer
 	}
 	return t.NetworkTransport.RequestVote(id, target, args, resp)
 }
@@ -87,15 +87,15 @@ func (t *transport) InstallSnapshot(
 	})
 }
 
-// sendGate blocks the leader's requests to a follower after a send has failed, until a heartbeat reaches that follower
-// again.
+// downFollowerGate blocks the leader's requests to a follower after a send has failed, until a heartbeat reaches that
+// follower again.
 //
-// Without it, Raft would retry with a backoff that doubles up to 10 s (replicateTo in replication.go of v1.7). A
-// follower that came back would receive no entries for that long, and commits that need it would stall.
-type sendGate struct {
+// Without the gate, Raft would retry with a backoff that doubles up to 10 s (replicateTo in replication.go of v1.7). A
+// follower that came back would receive no entries for that long, and commits that need the follower would stall.
+type downFollowerGate struct {
 	// ready is set once Raft has started. isLeaderOf must not be called before that.
 	ready atomic.Bool
-	// isLeaderOf reports whether this node is the leader in term and node id is a member.
+	// isLeaderOf reports whether this node is the leader in the given term, and the node with the given ID is a member.
 	isLeaderOf func(id string, term uint64) bool
 	// changed returns a channel that is closed when the leader changes or a member is removed.
 	changed func() <-chan struct{}
@@ -105,7 +105,7 @@ type sendGate struct {
 	down map[raft.ServerID]chan struct{}
 }
 
-func (g *sendGate) send(id raft.ServerID, term uint64, send func() error) error {
+func (g *downFollowerGate) send(id raft.ServerID, term uint64, send func() error) error {
 	if err := g.waitUntilUp(id, term); err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func (g *sendGate) send(id raft.ServerID, term uint64, send func() error) error 
 	return err
 }
 
-func (g *sendGate) waitUntilUp(id raft.ServerID, term uint64) error {
+func (g *downFollowerGate) waitUntilUp(id raft.ServerID, term uint64) error {
 	for g.ready.Load() {
 		changed := g.changed()
 		g.mu.Lock()
@@ -143,7 +143,7 @@ func (g *sendGate) waitUntilUp(id raft.ServerID, term uint64) error {
 	return nil
 }
 
-func (g *sendGate) markUp(id raft.ServerID) {
+func (g *downFollowerGate) markUp(id raft.ServerID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if recovered := g.down[id]; recovered != nil {
@@ -170,14 +170,14 @@ func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	})
 }
 
-// contactTracker records when this node last had contact with a leader. See Node.LeaderContact for what counts as
+// leaderContactTracker records when this node last had contact with a leader. See Node.LeaderContact for what counts as
 // contact.
-type contactTracker struct {
+type leaderContactTracker struct {
 	mu   sync.Mutex // guards last
 	last time.Time
 }
 
-func (c *contactTracker) record(at time.Time) {
+func (c *leaderContactTracker) record(at time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if at.After(c.last) {
@@ -186,7 +186,7 @@ func (c *contactTracker) record(at time.Time) {
 }
 
 // age returns the time since the last contact. ok is false if there has been none since the node was opened.
-func (c *contactTracker) age() (age time.Duration, ok bool) {
+func (c *leaderContactTracker) age() (age time.Duration, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.last.IsZero() {

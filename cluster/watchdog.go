@@ -27,25 +27,25 @@ func (m *callMonitor) begin() func() {
 	}
 }
 
-// isStuck reports whether a call is running and none has finished since the previous check. *last holds the number of
-// finished calls from that check, and is updated.
-func (m *callMonitor) isStuck(last *uint64) bool {
+// isStuck reports whether a call is running and none has finished since the previous check. The number of finished
+// calls is kept in *lastFinished between checks.
+func (m *callMonitor) isStuck(lastFinished *uint64) bool {
 	finished := m.finished.Load()
-	same := finished == *last
-	*last = finished
+	same := finished == *lastFinished
+	*lastFinished = finished
 	return same && m.active.Load() > 0
 }
 
-// maxIdleTicks is the number of watchdog ticks without any entry after which a leader commits an empty one. Until then,
-// it relies on the disk probe.
-const maxIdleTicks = 300
+// idleTicksBeforeEmptyEntry is how many watchdog ticks an idle leader waits before it commits an empty entry to prove
+// that it still can. Until then, the watchdog relies on the diskProbe.
+const idleTicksBeforeEmptyEntry = 300
 
-// stallYields is how many times the watchdog yields to the other goroutines before it rechecks something that seems
-// stalled. A commit takes about half that many scheduling rounds.
-const stallYields = 32
+// yieldsBeforeStallRecheck is how many times the watchdog yields to other goroutines before it rechecks an operation
+// that seems stalled. A commit needs about half that many turns of the scheduler.
+const yieldsBeforeStallRecheck = 32
 
-// watchdog returns an error if the node stops making progress. For example, a leader with a hung disk still sends
-// heartbeats from another goroutine, so it is never replaced although it can't commit.
+// watchdog returns an error if the node stops making progress. For example, a leader with a hung disk can't commit, but
+// still sends heartbeats from another goroutine and so is never replaced.
 //
 // The watchdog counts its own ticks instead of elapsed time, so that a process that was paused does not look hung. It
 // also yields between checks, because in an overloaded process a finished call may just be waiting to be scheduled.
@@ -70,14 +70,14 @@ func (n *Node) watchdog(ctx context.Context) error {
 		if pending || committed != lastCommitted {
 			idleTicks = 0
 		}
-		emptyEntryDue := isLeader && (n.probe == nil || idleTicks >= maxIdleTicks)
+		emptyEntryDue := isLeader && (n.probe == nil || idleTicks >= idleTicksBeforeEmptyEntry)
 		if emptyEntryDue && (emptyEntry == nil || emptyEntry.isFinished()) {
-			emptyEntry = n.proposer.tryAddEmpty()
+			emptyEntry = n.proposer.tryAddEmptyProposal()
 			idleTicks = 0
 			pending = true
 		}
 		if isLeader && !pending {
-			n.contact.record(n.lastMajorityAck())
+			n.contact.record(n.lastMajorityAckTime())
 		}
 		if n.probe != nil {
 			disk.update(n.probe.calls.isStuck(&diskFinished))
@@ -100,7 +100,7 @@ func (n *Node) watchdog(ctx context.Context) error {
 			}
 			stalled = stalled || ticks > 0
 		}
-		for i := 0; stalled && i < stallYields && ctx.Err() == nil; i++ {
+		for i := 0; stalled && i < yieldsBeforeStallRecheck && ctx.Err() == nil; i++ {
 			runtime.Gosched()
 		}
 	}

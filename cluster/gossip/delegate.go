@@ -95,8 +95,8 @@ func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 	return nil
 }
 
-// peers returns the recorded members, sorted by ID and all in state Gone. It also forgets nodes that are no longer
-// members.
+// peers returns the recorded members, sorted by ID. Each has the state Gone, which the caller corrects for live
+// members. It also forgets nodes that are no longer members.
 func (d *delegate) peers() []Peer {
 	members := d.cfg.Members()
 	d.mu.Lock()

@@ -33,8 +33,8 @@ const (
 	// streamTimeout limits one TCP exchange, including the dial and any wait for an unresponsive peer.
 	streamTimeout    = time.Second
 	broadcastTimeout = 200 * time.Millisecond // for update and leave messages
-	// reclaimDelay is how long a node must be gone before it may rejoin with a different address.
-	reclaimDelay = time.Millisecond
+	// rejoinAtNewAddrDelay is how long a node must be gone before it may rejoin with a different address.
+	rejoinAtNewAddrDelay = time.Millisecond
 	// fullSyncInterval is how often two nodes exchange their full state. The exchange picks up a new address that was
 	// announced while the old one still seemed alive.
 	fullSyncInterval = 10 * time.Second
@@ -132,7 +132,7 @@ func (g *Gossip) memberlistConfig(
 	conf.AdvertisePort = g.port
 	conf.AdvertiseAddr = g.resolveIP(g.cfg.Advertise)
 	conf.TCPTimeout = streamTimeout
-	conf.DeadNodeReclaimTime = reclaimDelay
+	conf.DeadNodeReclaimTime = rejoinAtNewAddrDelay
 	conf.PushPullInterval = fullSyncInterval
 	conf.Delegate = g.delegate
 	conf.Alive = g.delegate
@@ -146,8 +146,8 @@ func (g *Gossip) memberlistConfig(
 // lookupTimeout limits a DNS lookup.
 const lookupTimeout = time.Second
 
-// resolveIP returns the IP address of a host or host:port, or "" if the lookup fails. If the advertised address is "",
-// memberlist uses the address of one of the network interfaces.
+// resolveIP returns the IP address of a host or host:port, or "" if the lookup fails. When memberlist is given "" as
+// the address to advertise, it uses that of a network interface.
 func (g *Gossip) resolveIP(addr string) string {
 	if host, _, err := net.SplitHostPort(addr); err == nil {
 		addr = host
@@ -240,8 +240,8 @@ func (g *Gossip) Close() error {
 	return nil
 }
 
-// logWriter forwards memberlist's log at debug level. The health changes in that log are already shown in the cluster's
-// status.
+// logWriter forwards memberlist's log to slog. It uses debug level, because the cluster's status already shows the
+// health changes that memberlist logs.
 type logWriter struct{ log *slog.Logger }
 
 func (w logWriter) Write(p []byte) (int, error) {

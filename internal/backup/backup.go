@@ -74,8 +74,8 @@ type Totals struct {
 	SHA256 string `cbor:"-" json:"sha256"`          // hex checksum of the file, excluding the checksum itself
 }
 
-// Frame is a numbered chunk of a target's output, as stored in the replicated state. It holds either data or, if Skip
-// is set, the number of bytes that were omitted.
+// Frame is a numbered chunk of a target's output, as stored in the replicated state. A frame whose Skip field is true
+// has no data, and instead records how many bytes were omitted.
 type Frame struct {
 	_        struct{} `cbor:",toarray"`
 	Run      uint64
@@ -105,8 +105,8 @@ var decMode = mustDecMode(cbor.DecOptions{
 	UTF8:             cbor.UTF8DecodeInvalid,
 })
 
-// mustDecMode returns the decoding mode for constant options. It panics on an error, which would be a bug that every
-// test detects.
+// mustDecMode returns the CBOR decoding mode for constant options. It panics if they are invalid, a bug that any test
+// would reveal.
 func mustDecMode(o cbor.DecOptions) cbor.DecMode {
 	m, err := o.DecMode()
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"io"
 )
 
-// Read reads and verifies a whole backup. It calls visit, unless that is nil, for each snapshot part and output part in
-// file order. The caller must not act on the parts until Read has returned without an error.
+// Read reads and verifies a whole backup. It passes each snapshot part and output part, in file order, to the optional
+// visit function. The caller must not act on the parts until Read has returned without an error.
 //
 // The error wraps ErrNotBackup, ErrNewerFormat or ErrDamaged, or comes from visit or src.
 func Read(src io.Reader, visit func(Kind, []byte) error) (Metadata, Totals, error) {
@@ -28,13 +28,13 @@ func Read(src io.Reader, visit func(Kind, []byte) error) (Metadata, Totals, erro
 	return about, totals, nil
 }
 
-// ReadMetadata reads only the description of a backup. It does not verify the rest of the file.
+// ReadMetadata reads only the Metadata at the start of a backup. It does not verify the rest of the file.
 func ReadMetadata(src io.Reader) (Metadata, error) {
 	r := &reader{src: bufio.NewReader(src), checksum: sha256.New()}
 	return r.readMetadata()
 }
 
-// readMetadata reads the header and the description at the start of a backup.
+// readMetadata reads the header and the Metadata at the start of a backup.
 func (r *reader) readMetadata() (about Metadata, err error) {
 	if err := r.readHeader(); err != nil {
 		return about, err
@@ -91,7 +91,7 @@ func wrapTruncated(err error) error {
 	return err
 }
 
-// ReadByte implements io.ByteReader, so that the bytes that binary.ReadUvarint reads are included in the checksum.
+// ReadByte reads one byte and adds it to the checksum. It implements io.ByteReader for binary.ReadUvarint.
 func (r *reader) ReadByte() (byte, error) {
 	b, err := r.src.ReadByte()
 	if err == nil {
@@ -160,8 +160,8 @@ func (r *reader) readParts(visit func(Kind, []byte) error) (Totals, error) {
 	}
 }
 
-// verifyTrailer reads the checksum after the last part. It verifies the checksum, that the counted totals match the
-// declared totals, and that the file ends there.
+// verifyTrailer checks the end of a backup. The checksum after the last part must be correct, the counted totals must
+// match the declared totals, and no bytes may follow.
 func (r *reader) verifyTrailer(counted, declared Totals) (Totals, error) {
 	want := r.checksum.Sum(nil)
 	got := make([]byte, checksumSize)

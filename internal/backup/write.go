@@ -25,7 +25,7 @@ type Writer struct {
 	frameBytes  int // estimated encoded size of frames
 }
 
-// NewWriter starts a backup on dst by writing the header and the description.
+// NewWriter starts a backup on dst by writing the header and the Metadata.
 func NewWriter(dst io.Writer, about Metadata) *Writer {
 	w := &Writer{dst: dst, checksum: sha256.New()}
 	w.buffered = bufio.NewWriterSize(io.MultiWriter(dst, w.checksum), 64<<10)

@@ -26,8 +26,8 @@ const (
 	maxRefreshWait = 100 * time.Millisecond
 	// dialDelay is the delay between connection attempts to the addresses of one host.
 	dialDelay = 250 * time.Millisecond
-	// lookupTimeout limits one lookup, and refreshTimeout a lookup for a host that has cached addresses. The latter is
-	// shorter, so that a query that was lost during an outage does not delay the refresh once the server is back.
+	// lookupTimeout limits the lookup of a host without cached addresses, and refreshTimeout that of a host with them.
+	// Refreshes time out sooner, so that a query lost during a DNS outage does not delay the next one for long.
 	lookupTimeout  = 10 * time.Second
 	refreshTimeout = 3 * time.Second
 	// maxHosts limits the size of the cache. A cluster has only a few node names.
@@ -117,8 +117,8 @@ func (c *Cache) Addresses(ctx context.Context, name string) ([]string, error) {
 	return nil, fmt.Errorf("look up %s: no address", name)
 }
 
-// getOrRefresh returns the cached addresses of a host. Unless they are fresh, it also makes sure that a lookup is
-// running, and returns a channel that is closed when that lookup ends.
+// getOrRefresh returns the cached addresses of a host. If they are stale or missing, it also starts a lookup unless one
+// is running, and returns a channel that is closed when the lookup ends.
 func (c *Cache) getOrRefresh(name string) (addrs []string, lookupDone <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -214,8 +214,8 @@ func (c *Cache) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return dialAny(ctx, hostPorts, new(net.Dialer).DialContext)
 }
 
-// dialAny dials addrs in order, dialDelay apart or immediately after a failure. It returns the first connection that
-// succeeds, and closes any others.
+// dialAny returns the first connection to any of addrs that succeeds, and closes any others. It starts the attempts in
+// order, each one dialDelay after the previous one, or immediately after a failure.
 func dialAny(
 	ctx context.Context, addrs []string, dial func(ctx context.Context, network, addr string) (net.Conn, error),
 ) (net.Conn, error) {

@@ -17,8 +17,8 @@ var ErrUntrustedLink = errors.New("a second name of another file, or a link that
 // process's umask decides who may read a new file. isSymlink reports whether path is a symbolic link.
 //
 // OpenAppend is meant for directories that other users can write to, where a name may be a link to any file. It rejects
-// a file that has several hard links. It follows a symbolic link only if this user or root created the link and no
-// other user could have.
+// a file that has several hard links. It follows a symbolic link only if the link belongs to this user or root, and no
+// other user can replace it.
 func OpenAppend(path string, extraFlags int) (f *os.File, isSymlink bool, err error) {
 	flags := os.O_WRONLY | os.O_APPEND | extraFlags
 	f, err = os.OpenFile(path, flags|unix.O_NOFOLLOW, 0o666)

@@ -9,13 +9,15 @@ import (
 
 // WriteAtomic creates or replaces the file at path, with mode 0600. Even after a power loss, the file is either written
 // completely or not at all.
-func WriteAtomic(path string, content []byte) error { return writeAndCommit(path, content, os.Rename) }
+func WriteAtomic(path string, content []byte) error {
+	return writeViaTempFile(path, content, os.Rename)
+}
 
 // CreateAtomic is like WriteAtomic, but leaves an existing file unchanged and returns an error that wraps fs.ErrExist.
 // If several callers try at the same time, exactly one succeeds.
-func CreateAtomic(path string, content []byte) error { return writeAndCommit(path, content, os.Link) }
+func CreateAtomic(path string, content []byte) error { return writeViaTempFile(path, content, os.Link) }
 
-func writeAndCommit(path string, content []byte, install func(from, to string) error) error {
+func writeViaTempFile(path string, content []byte, install func(from, to string) error) error {
 	f, err := NewAtomicFile(path)
 	if err != nil {
 		return err
@@ -34,8 +36,8 @@ type AtomicFile struct {
 	path string
 }
 
-// NewAtomicFile creates a temporary file that Replace moves to path. The caller must call Discard, which does nothing
-// after a successful Replace.
+// NewAtomicFile creates a temporary file, which the Replace method later moves to the given path. The caller must
+// always call Discard, which does nothing after a successful Replace.
 func NewAtomicFile(path string) (*AtomicFile, error) {
 	f, err := os.CreateTemp(filepath.Dir(path), ".new-*")
 	if err != nil {

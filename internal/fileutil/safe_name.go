@@ -14,11 +14,11 @@ const MaxNameLen = 200
 
 // SafeName converts any name, such as that of a job or machine, to a file name. It is a pure function.
 //
-// Bytes that are unsafe in a file name, "%" and a leading dot are escaped as %XX. Other names are unchanged. A result
-// that would be too long is truncated, and ends in "%-" and a hash.
+// It escapes unsafe bytes, "%" and a leading dot as %XX, and keeps everything else. A result that would be too long is
+// truncated, and ends in "%-" and a hash.
 //
 // Different names always have different results, so that a user who can name a job can't reach another job's log or
-// lock file. Without "%-" the escaping is reversible, and with it the hash distinguishes the names.
+// lock file. The escaping is reversible, and the hash distinguishes truncated names.
 func SafeName(name string) string {
 	if isPlainName(name) {
 		return name

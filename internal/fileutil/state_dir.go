@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// WrapperProgram is the program name whose state directory holds the state of the wrappers for all machines on a host,
-// whether Salt or the local launcher started them.
+// WrapperProgram is the program name to pass to StateDir for the wrapper's state. All wrappers on a host use that
+// directory, whichever machine they run for and whether Salt or the local launcher started them.
 const WrapperProgram = "sp_wrapper"
 
 // StateDir returns the default directory in which a program keeps its state on this host. That is /var/lib/PROGRAM for
@@ -34,9 +34,8 @@ func userStateDir(program string) string {
 
 // MakeStateDir creates dir and its parents, accessible only to this user.
 //
-// If dir is inside the program's StateDir and that directory belongs to another user, MakeStateDir fails. Under /tmp,
-// any user could create the directory first, and then use links to choose which of this user's files are overwritten or
-// removed.
+// It fails if dir is inside the program's StateDir, and the StateDir belongs to another user. Under /tmp, any user
+// could create the StateDir first, and then use links to choose which of this user's files are overwritten or removed.
 func MakeStateDir(program, dir string) error {
 	return makePrivateDir(StateDir(program), dir, os.Geteuid())
 }

@@ -30,15 +30,15 @@ type Keyring struct {
 // keySet holds the secrets and CAs derived from one cluster key.
 type keySet struct {
 	id            string
-	nodeCA        authority
-	gatewayCA     authority
+	nodeCA        certAuthority
+	gatewayCA     certAuthority
 	tokenKey      []byte
 	gossipKey     []byte
 	machineSecret []byte // derives the keys of simulated machines
 }
 
-// authority is a CA whose private key and certificate are derived deterministically from a cluster key.
-type authority struct {
+// certAuthority is a CA whose private key and certificate are derived deterministically from a cluster key.
+type certAuthority struct {
 	key  ed25519.PrivateKey
 	cert *x509.Certificate
 }
@@ -79,16 +79,16 @@ func deriveKeySet(k Key) (keySet, error) {
 		return ks, err
 	}
 	var err error
-	if ks.nodeCA, err = newAuthority(nodeSeed, "saltpeter nodes "+ks.id); err != nil {
+	if ks.nodeCA, err = newCertAuthority(nodeSeed, "saltpeter nodes "+ks.id); err != nil {
 		return ks, err
 	}
-	ks.gatewayCA, err = newAuthority(gatewaySeed, "saltpeter wrappers "+ks.id)
+	ks.gatewayCA, err = newCertAuthority(gatewaySeed, "saltpeter wrappers "+ks.id)
 	return ks, err
 }
 
-// newAuthority creates a CA from seed. The same seed and name always produce the same certificate, because the serial
-// number and dates are fixed and Ed25519 signatures are deterministic.
-func newAuthority(seed []byte, name string) (authority, error) {
+// newCertAuthority creates a CA from a seed. The same seed and name always produce the same certificate, because the
+// serial number and dates are fixed and Ed25519 signatures are deterministic.
+func newCertAuthority(seed []byte, name string) (certAuthority, error) {
 	key := ed25519.NewKeyFromSeed(seed)
 	template := &x509.Certificate{
 		SerialNumber:          big.NewInt(1),
@@ -102,17 +102,18 @@ func newAuthority(seed []byte, name string) (authority, error) {
 	}
 	der, err := x509.CreateCertificate(nil, template, template, key.Public(), key)
 	if err != nil {
-		return authority{}, fmt.Errorf("sign certificate of %q: %w", name, err)
+		return certAuthority{}, fmt.Errorf("sign certificate of %q: %w", name, err)
 	}
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
-		return authority{}, fmt.Errorf("parse certificate of %q: %w", name, err)
+		return certAuthority{}, fmt.Errorf("parse certificate of %q: %w", name, err)
 	}
-	return authority{key: key, cert: cert}, nil
+	return certAuthority{key: key, cert: cert}, nil
 }
 
-// issue generates a private key and signs a leaf certificate for it. It returns the certificate chain and the key.
-func (a authority) issue(template *x509.Certificate) ([][]byte, ed25519.PrivateKey, error) {
+// issueLeafCert generates a private key and signs a leaf certificate for it. It returns the certificate chain and the
+// key.
+func (a certAuthority) issueLeafCert(template *x509.Certificate) ([][]byte, ed25519.PrivateKey, error) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, nil, fmt.Errorf("generate key: %w", err)
@@ -134,7 +135,7 @@ func (a authority) issue(template *x509.Certificate) ([][]byte, ed25519.PrivateK
 }
 
 // spkiHash returns the SHA-256 of the CA's public key in its SubjectPublicKeyInfo encoding.
-func (a authority) spkiHash() [sha256.Size]byte {
+func (a certAuthority) spkiHash() [sha256.Size]byte {
 	return sha256.Sum256(a.cert.RawSubjectPublicKeyInfo)
 }
 
@@ -153,12 +154,12 @@ func (r *Keyring) NewestID() string { return r.sets[0].id }
 
 // HasKey reports whether the keyring has the key with the given ID. An empty ID selects the newest key.
 func (r *Keyring) HasKey(id string) bool {
-	_, ok := r.findSet(id)
+	_, ok := r.findKeySet(id)
 	return ok
 }
 
-// findSet returns the keySet for a key ID. An empty ID selects the newest key.
-func (r *Keyring) findSet(id string) (keySet, bool) {
+// findKeySet returns the keySet for a key ID. An empty ID selects the newest key.
+func (r *Keyring) findKeySet(id string) (keySet, bool) {
 	for _, ks := range r.sets {
 		if ks.id == id || id == "" {
 			return ks, true
@@ -167,17 +168,19 @@ func (r *Keyring) findSet(id string) (keySet, bool) {
 	return keySet{}, false
 }
 
-// LaunchCredentials returns the credentials for a launch under the key with the given ID: a start token, and the pin of
-// that key's gateway CA. An empty ID selects the newest key. ok is false if the keyring does not have the key.
-func (r *Keyring) LaunchCredentials(id string, epoch uint64, cluster, launch string) (token string, pin Pin, ok bool) {
-	ks, ok := r.findSet(id)
+// LaunchCredentials returns what a wrapper needs for a launch: a start token, and the pin with which to verify the
+// gateway's certificate. Both derive from the cluster key keyID, or from the newest key if keyID is empty. ok is false
+// if the keyring does not have that key.
+func (r *Keyring) LaunchCredentials(keyID string, epoch uint64, cluster, launch string) (token string, pin Pin, ok bool) {
+	ks, ok := r.findKeySet(keyID)
 	if !ok {
 		return "", Pin{}, false
 	}
 	return ks.startToken(epoch, cluster, launch), Pin(ks.gatewayCA.spkiHash()), true
 }
 
-// Pin returns the pin of the newest key's gateway CA. Launches include it so that wrappers can verify the gateway.
+// Pin returns the public key hash of the gateway CA that derives from the newest key. Launches include the hash so that
+// wrappers can verify the gateway.
 func (r *Keyring) Pin() Pin { return Pin(r.sets[0].gatewayCA.spkiHash()) }
 
 // Pin is the SHA-256 of the public key (SPKI) of the CA that must have signed a gateway's certificate.
@@ -198,9 +201,9 @@ func ParsePin(s string) (Pin, error) {
 	return p, nil
 }
 
-// ServerName returns the TLS server name (SNI) that a client sends to request a gateway certificate from the pinned CA.
-// It consists of 40 hex digits of the pin's hash, followed by a suffix that does not exist in DNS.
+// ServerName returns the TLS server name (SNI) with which a client asks the gateway for a certificate signed by the
+// pinned CA. The name is 40 hex digits of a hash of the pin, followed by a suffix that does not exist in DNS.
 func (p Pin) ServerName() string {
 	sum := sha256.Sum256(append([]byte("saltpeter sni v1 "), p[:]...))
-	return hex.EncodeToString(sum[:20]) + wrapperSuffix
+	return hex.EncodeToString(sum[:20]) + wrapperServerNameSuffix
 }

@@ -7,12 +7,12 @@ import (
 	"encoding/binary"
 )
 
-// MachineKey returns the private key that authenticates a simulated machine, derived from the cluster key with the
-// given ID. An empty ID selects the newest key. ok is false if the keyring does not have that key.
+// MachineKey returns the private key that authenticates a simulated machine. It is derived from the cluster key keyID,
+// or from the newest key if keyID is empty. ok is false if the keyring does not have that cluster key.
 //
-// All nodes derive the same key, so any node can simulate the machine.
-func (r *Keyring) MachineKey(id, cluster, machine string) (key ed25519.PrivateKey, ok bool) {
-	ks, ok := r.findSet(id)
+// All nodes derive the same machine key, so any node can simulate the machine.
+func (r *Keyring) MachineKey(keyID, cluster, machine string) (key ed25519.PrivateKey, ok bool) {
+	ks, ok := r.findKeySet(keyID)
 	if !ok {
 		return nil, false
 	}

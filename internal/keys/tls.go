@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	wrapperSuffix = ".wrappers.saltpeter"
-	nodeSuffix    = ".nodes.saltpeter"
+	wrapperServerNameSuffix = ".wrappers.saltpeter"
+	nodeServerNameSuffix    = ".nodes.saltpeter"
 	// Each leaf certificate contains a URI of the form <uriScheme>://<role>/<id>, such as saltpeter://server/<node id>.
 	uriScheme   = "saltpeter"
 	roleServer  = "server"
@@ -24,7 +24,7 @@ const (
 // ErrPeer is wrapped by the error of a handshake in which this side rejected the peer's certificate.
 var ErrPeer = errors.New("certificate refused")
 
-// ErrOtherKey is the ErrPeer for a peer whose certificate does not come from any key in this keyring.
+// ErrOtherKey means that a peer's certificate does not derive from any key in this keyring. It wraps ErrPeer.
 var ErrOtherKey = fmt.Errorf("%w: not from a key that is listed here", ErrPeer)
 
 // NodeTLS provides a node's configuration for mutual TLS with other nodes. It presents a certificate with the node's
@@ -53,8 +53,8 @@ func (r *Keyring) NodeTLS(nodeID string) (*NodeTLS, error) {
 
 // issueTLSCert issues a leaf certificate for role and id. The chain includes the CA's certificate, so that a client
 // that has only a pin can verify it.
-func (a authority) issueTLSCert(role, id string, dnsNames []string) (tls.Certificate, error) {
-	chain, key, err := a.issue(&x509.Certificate{
+func (a certAuthority) issueTLSCert(role, id string, dnsNames []string) (tls.Certificate, error) {
+	chain, key, err := a.issueLeafCert(&x509.Certificate{
 		Subject:     pkix.Name{CommonName: id},
 		DNSNames:    dnsNames,
 		URIs:        []*url.URL{{Scheme: uriScheme, Host: role, Path: "/" + id}},
@@ -110,10 +110,10 @@ func (n *NodeTLS) Client(wantID string) *tls.Config {
 // PeerID returns the node ID of the peer on a connection whose handshake is complete.
 func (n *NodeTLS) PeerID(cs tls.ConnectionState) (string, error) { return n.keyring.verifyPeer(cs) }
 
-// certForServerName returns the certificate for the newest key whose ID the client listed in its server name. If there
-// is none, it returns the certificate for this node's newest key.
+// certForServerName picks this node's certificate for a client. The client's TLS server name lists its key IDs, and the
+// newest key that both sides have is used. If they share none, this node's newest key is used.
 func (n *NodeTLS) certForServerName(serverName string) *tls.Certificate {
-	clientKeyIDs := strings.Split(strings.TrimSuffix(serverName, nodeSuffix), ".")
+	clientKeyIDs := strings.Split(strings.TrimSuffix(serverName, nodeServerNameSuffix), ".")
 	for i, ks := range n.keyring.sets {
 		if slices.Contains(clientKeyIDs, ks.id) {
 			return &n.certs[i]
@@ -122,8 +122,8 @@ func (n *NodeTLS) certForServerName(serverName string) *tls.Certificate {
 	return &n.certs[0]
 }
 
-// certForCAs returns the certificate for the newest key whose CA the server accepts. If there is none, it returns the
-// certificate for this node's newest key.
+// certForCAs picks this node's client certificate, given the CAs that the server accepts. It uses the newest key whose
+// CA is accepted, or this node's newest key if none is.
 func (n *NodeTLS) certForCAs(subjects [][]byte) *tls.Certificate {
 	for i, ks := range n.keyring.sets {
 		isOurCA := func(subject []byte) bool { return string(subject) == string(ks.nodeCA.cert.RawSubject) }
@@ -141,7 +141,7 @@ func (r *Keyring) nodeServerName() string {
 	for _, ks := range r.sets {
 		ids = append(ids, ks.id)
 	}
-	return strings.Join(ids, ".") + nodeSuffix
+	return strings.Join(ids, ".") + nodeServerNameSuffix
 }
 
 func (r *Keyring) nodeCAPool() *x509.CertPool {
@@ -198,7 +198,7 @@ func (r *Keyring) WrapperTLS() (*tls.Config, error) {
 	}
 	return &tls.Config{
 		MinVersion:       tls.VersionTLS13,
-		CurvePreferences: wrapperCurves(),
+		CurvePreferences: wrapperKeyExchanges(),
 		NextProtos:       []string{"http/1.1"}, // WebSocket connections are upgraded from HTTP/1.1
 		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 			if cert, ok := certs[strings.ToLower(hello.ServerName)]; ok {
@@ -209,10 +209,10 @@ func (r *Keyring) WrapperTLS() (*tls.Config, error) {
 	}, nil
 }
 
-// wrapperCurves returns the key exchanges for wrapper connections. It omits the ML-KEM hybrid, which makes a handshake
-// 50% more expensive (see BenchmarkWrapperHandshake). That matters because thousands of wrappers connect at once after
-// a failover, and each handshake delays a start.
-func wrapperCurves() []tls.CurveID { return []tls.CurveID{tls.X25519, tls.CurveP256} }
+// wrapperKeyExchanges returns the TLS key exchanges for wrapper connections. It omits the ML-KEM hybrid, which makes a
+// handshake 50% more expensive (see BenchmarkWrapperHandshake). The cost matters because thousands of wrappers connect
+// at once after a failover, and each handshake delays a start.
+func wrapperKeyExchanges() []tls.CurveID { return []tls.CurveID{tls.X25519, tls.CurveP256} }
 
 // PinnedClientTLS returns the TLS configuration that a wrapper uses to dial a gateway. It accepts only a gateway
 // certificate signed by the CA that matches pin, regardless of host name and dates.
@@ -220,14 +220,14 @@ func PinnedClientTLS(pin Pin) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
 		ServerName:         pin.ServerName(),
-		CurvePreferences:   wrapperCurves(),
+		CurvePreferences:   wrapperKeyExchanges(),
 		NextProtos:         []string{"http/1.1"},
 		InsecureSkipVerify: true, // VerifyConnection checks the pin; names and dates don't matter
-		VerifyConnection:   func(cs tls.ConnectionState) error { return verifyPinned(cs, pin) },
+		VerifyConnection:   func(cs tls.ConnectionState) error { return verifyPinnedGatewayCert(cs, pin) },
 	}
 }
 
-func verifyPinned(cs tls.ConnectionState, pin Pin) error {
+func verifyPinnedGatewayCert(cs tls.ConnectionState, pin Pin) error {
 	if len(cs.PeerCertificates) < 2 {
 		return fmt.Errorf("%w: the authority's certificate was not sent", ErrPeer)
 	}

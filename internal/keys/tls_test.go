@@ -87,7 +87,7 @@ func TestNodeHandshakeRejectsInvalidCertificates(t *testing.T) {
 	a, b := mustNodeTLS(t, r, "a"), mustNodeTLS(t, r, "b")
 	otherKeyNode := mustNodeTLS(t, mustKeyring(t, testKey(2)), "b")
 	ks := r.sets[0]
-	clientWithCert := func(a authority, role string) *tls.Config {
+	clientWithCert := func(a certAuthority, role string) *tls.Config {
 		cert, err := a.issueTLSCert(role, "b", nil)
 		if err != nil {
 			t.Fatal(err)

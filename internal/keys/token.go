@@ -12,9 +12,9 @@ import (
 // launch.
 var ErrToken = errors.New("start token refused")
 
-// StartToken returns the token for a launch, signed with the newest key. The token only allows its holder to request a
-// grant for that launch, in that epoch of that cluster. It consists of 43 characters of URL-safe base64. It has no
-// expiry time, because the launch itself expires.
+// StartToken returns the token with which a wrapper requests permission to start a launch. The token is valid only for
+// the given launch, cluster and cluster epoch. It is signed with the newest key, and consists of 43 characters of
+// URL-safe base64. It has no expiry time, because the launch itself expires.
 func (r *Keyring) StartToken(epoch uint64, cluster, launch string) string {
 	return r.sets[0].startToken(epoch, cluster, launch)
 }

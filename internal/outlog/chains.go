@@ -9,9 +9,9 @@ import (
 
 // frameChain links each frame in a segment to the next frame with the same key.
 //
-// The in-memory index records only extents. If the frames of many keys are finely interleaved, reading one key would
-// mean reading the frames of all keys, and that would be repeated for every key. Instead the whole segment is scanned
-// once, and the resulting chain is kept in a chainCache.
+// The in-memory index records only extents, which are ranges that may also contain other keys' frames. If many keys are
+// finely interleaved, every read of one key would have to read the frames of all keys. Instead the whole segment is
+// scanned once, and the resulting chain is kept in a chainCache.
 type frameChain struct {
 	// mu guards the fields below. One reader builds the chain while the others wait.
 	mu        sync.Mutex
@@ -21,13 +21,13 @@ type frameChain struct {
 	scannedTo int64 // file offset at which the next scan starts
 }
 
-// extend adds the frames between c.scannedTo and the end of v to the chain.
+// extend adds the frames of the segment that have not been scanned yet to the chain.
 func (c *frameChain) extend(v *segmentView) error {
 	c.scannedTo = max(c.scannedTo, magicLen)
 	if c.lastByKey == nil {
 		c.lastByKey = make(map[Key]int32)
 	}
-	scan := newScanner(v, c.scannedTo, 4*readBufferSize, nil)
+	scan := newFrameScanner(v, c.scannedTo, 4*readBufferSize, nil)
 	for {
 		r, off, err := scan.next()
 		if errors.Is(err, io.EOF) {
@@ -50,7 +50,8 @@ func (c *frameChain) extend(v *segmentView) error {
 	}
 }
 
-// offsetsAfter returns the offsets of up to limit frames that follow the frame at off and have the same key.
+// offsetsAfter returns the offsets of the next frames that have the same key as the frame at offset off. It returns at
+// most limit offsets.
 func (c *frameChain) offsetsAfter(v *segmentView, off int64, limit int, sealed bool) ([]uint32, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -73,8 +74,8 @@ func (c *frameChain) offsetsAfter(v *segmentView, off int64, limit int, sealed b
 	return offsets, nil
 }
 
-// chainCache holds the chains of the most recently used segments. A chain costs 8 bytes per frame. The head segment's
-// chain also costs a few dozen bytes per key.
+// chainCache holds the frameChains of the most recently used segments. A chain costs 8 bytes per frame. The chain of
+// the segment that is still growing also costs a few dozen bytes per key.
 type chainCache struct {
 	// mu guards entries.
 	mu      sync.Mutex
@@ -89,7 +90,8 @@ type cachedChain struct {
 
 const maxCachedChains = 4
 
-// get returns the chain for a segment file in the given store epoch. It adds an empty chain if none is cached.
+// get returns the chain for a segment file, adding an empty chain if none is cached. The epoch is the store's restore
+// counter, so chains from before a Restore are not reused.
 func (c *chainCache) get(name string, epoch uint64) *frameChain {
 	c.mu.Lock()
 	defer c.mu.Unlock()

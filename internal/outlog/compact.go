@@ -8,12 +8,14 @@ import (
 	"slices"
 )
 
-// NextCompaction returns the first range of segments that is worth passing to Compact. A range qualifies in two cases:
-//   - Each of its segments is at least half dead. The range includes as many as compact into one segment.
-//   - The live frames of its segments together fit into half a segment.
+// NextCompaction returns the first range of segment numbers that is worth passing to Compact. A range qualifies in two
+// cases:
+//   - At least half of each segment is dead (deleted) frames. The range includes as many such segments as fit into one
+//     after compaction.
+//   - The live frames of all its segments together fit into half a segment.
 //
 // Compacting until no range is left keeps the store within twice the size of its live frames.
-func (s *Store) NextCompaction() (from, to uint64, ok bool) {
+func (s *Store) NextCompaction() (firstNo, lastNo uint64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if !s.complete {
@@ -21,25 +23,26 @@ func (s *Store) NextCompaction() (from, to uint64, ok bool) {
 	}
 	sealed := s.segs[:len(s.segs)-1]
 	// Until a segment with dead frames is found, drop frames have nothing to delete and can be reclaimed too.
-	noDeadBefore := true
+	earlierSegmentsClean := true
 	for i, seg := range sealed {
-		if !seg.isEmpty() && s.isHalfDead(seg, noDeadBefore) {
-			from, to = s.widenRange(sealed, i, noDeadBefore)
-			return from, to, true
+		if !seg.isEmpty() && s.isHalfDead(seg, earlierSegmentsClean) {
+			firstNo, lastNo = s.widenCompactionRange(sealed, i, earlierSegmentsClean)
+			return firstNo, lastNo, true
 		}
-		if count := s.countMergeable(sealed[i:]); count > 1 {
+		if count := s.countMergeableSegments(sealed[i:]); count > 1 {
 			return seg.No, sealed[i+count-1].Last, true
 		}
-		noDeadBefore = noDeadBefore && s.deadBytes(seg) == 0
+		earlierSegmentsClean = earlierSegmentsClean && s.deadBytes(seg) == 0
 	}
 	return 0, 0, false
 }
 
-// NextDropCleanup returns the oldest segment with dead frames, but only if the drop frames in sealed segments add up to
-// more than one segment. Later drop frames must be kept for as long as that segment has dead frames.
+// NextDropCleanup returns a segment to compact so that drop frames, which are deletion markers, can be freed. It is the
+// oldest segment with deleted frames, because all later drop frames must be kept until those frames are gone. ok is
+// false unless the drop frames in sealed segments add up to more than one segment.
 //
 // Compact the result once instead of looping until ok is false, because the next segment may then become the oldest.
-func (s *Store) NextDropCleanup() (from, to uint64, ok bool) {
+func (s *Store) NextDropCleanup() (firstNo, lastNo uint64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if !s.complete {
@@ -59,34 +62,35 @@ func (s *Store) NextDropCleanup() (from, to uint64, ok bool) {
 	return oldest.No, oldest.Last, true
 }
 
-// deadBytes returns the total size of the dead frames in seg.
+// deadBytes returns the total size of the frames in seg that have been dropped or replaced by a pack.
 func (s *Store) deadBytes(seg *segment) int64 {
 	return seg.dataBytes - s.index.liveBytes[uint32(seg.No)]
 }
 
-// reclaimableBytes returns how many bytes compacting seg would free. noDeadBefore means that no earlier segment has
-// dead frames, in which case the drop frames in seg are freed too.
-func (s *Store) reclaimableBytes(seg *segment, noDeadBefore bool) int64 {
-	if noDeadBefore {
+// reclaimableBytes returns how many bytes compacting seg would free. That is the size of its dead (deleted) frames. If
+// no earlier segment has dead frames, the deletion markers in seg count too.
+func (s *Store) reclaimableBytes(seg *segment, earlierSegmentsClean bool) int64 {
+	if earlierSegmentsClean {
 		return s.deadBytes(seg) + seg.dropBytes
 	}
 	return s.deadBytes(seg)
 }
 
-func (s *Store) isHalfDead(seg *segment, noDeadBefore bool) bool {
-	return seg.compactErr == nil && s.reclaimableBytes(seg, noDeadBefore)*2 >= seg.Bytes
+func (s *Store) isHalfDead(seg *segment, earlierSegmentsClean bool) bool {
+	return seg.compactErr == nil && s.reclaimableBytes(seg, earlierSegmentsClean)*2 >= seg.Bytes
 }
 
-// widenRange returns a compaction range around the half-dead segment sealed[i]. The range includes the empty segments
-// directly before it, which cost nothing and disappear from the list. It also includes the half-dead segments after it,
-// as long as the result fits into one segment and at most two segments' worth of bytes must be read. Reading is limited
-// because it blocks the writer.
-func (s *Store) widenRange(sealed []*segment, i int, noDeadBefore bool) (from, to uint64) {
+// widenCompactionRange returns the range of segment numbers to compact together with sealed[i], which is at least half
+// dead. The range also includes:
+//   - The empty segments directly before it, which cost nothing and disappear from the list.
+//   - The half-dead segments after it, as long as the result fits into one segment and at most two segments' worth of
+//     bytes must be read. Reading is limited because it blocks the writer.
+func (s *Store) widenCompactionRange(sealed []*segment, i int, earlierSegmentsClean bool) (from, to uint64) {
 	j := i
-	for keptBytes, readBytes := int64(0), int64(0); j < len(sealed) && s.isHalfDead(sealed[j], noDeadBefore); j++ {
+	for keptBytes, readBytes := int64(0), int64(0); j < len(sealed) && s.isHalfDead(sealed[j], earlierSegmentsClean); j++ {
 		seg := sealed[j]
-		keptBytes += seg.Bytes - s.reclaimableBytes(seg, noDeadBefore)
-		if !seg.isFullyReclaimable(s.index, noDeadBefore) {
+		keptBytes += seg.Bytes - s.reclaimableBytes(seg, earlierSegmentsClean)
+		if !seg.isFullyReclaimable(s.index, earlierSegmentsClean) {
 			readBytes += seg.Bytes
 		}
 		if j > i && (keptBytes > s.opts.SegmentBytes || readBytes > 2*s.opts.SegmentBytes) {
@@ -99,15 +103,16 @@ func (s *Store) widenRange(sealed []*segment, i int, noDeadBefore bool) (from, t
 	return sealed[i].No, sealed[j-1].Last
 }
 
-// isFullyReclaimable reports whether compaction would keep no frame of seg, so that seg need not be read. noDeadBefore
-// means that no earlier segment has dead frames.
-func (seg *segment) isFullyReclaimable(idx *index, noDeadBefore bool) bool {
-	return idx.liveBytes[uint32(seg.No)] == 0 && (noDeadBefore || seg.dropBytes == 0)
+// isFullyReclaimable reports whether compaction would keep no frame of seg, so that seg need not be read.
+// earlierSegmentsClean means that no earlier segment has dead (deleted) frames.
+func (seg *segment) isFullyReclaimable(idx *index, earlierSegmentsClean bool) bool {
+	return idx.liveBytes[uint32(seg.No)] == 0 && (earlierSegmentsClean || seg.dropBytes == 0)
 }
 
-// countMergeable returns how many segments at the start of sealed fit together into half a segment. It stops before
-// more than one segment's worth of bytes would have to be read, because reading blocks the writer.
-func (s *Store) countMergeable(sealed []*segment) int {
+// countMergeableSegments returns how many leading segments of the list would fit together into half a segment after
+// compaction. It stops before more than one segment's worth of bytes would have to be read, because reading blocks the
+// writer.
+func (s *Store) countMergeableSegments(sealed []*segment) int {
 	var keptBytes, readBytes int64
 	for i, seg := range sealed {
 		keptBytes += s.index.liveBytes[uint32(seg.No)] + seg.dropBytes
@@ -119,19 +124,20 @@ func (s *Store) countMergeable(sealed []*segment) int {
 	return len(sealed)
 }
 
-// Compact replaces the sealed segments numbered from..to with a single segment. The new segment contains their live
-// frames and the drop frames that are still needed. Compact is called from a replicated command, so all nodes end up
-// with the same segment, which is empty if no frame is left.
+// Compact replaces the sealed segments numbered firstNo to lastNo with a single segment. The new segment contains their
+// live frames and the deletion markers that are still needed, and may be empty. Compact is called from a replicated
+// command, so all nodes end up with the same segment.
 //
-// A node that is missing segments records the result as missing too. So does a node with a corrupt source segment, if
-// Options.PeersHaveCopies is set. Without Options.PeersHaveCopies the node keeps the sources, and CompactionErr reports
-// the error.
-func (s *Store) Compact(from, to uint64) error {
+// A node that is missing segments records the result as missing too, to be fetched from a peer.
+//
+// If a source segment is corrupt, the outcome depends on Options.PeersHaveCopies. With that option, the result is
+// recorded as missing. Without it, the node keeps the sources, and CompactionErr reports the error.
+func (s *Store) Compact(firstNo, lastNo uint64) error {
 	if err := s.Failed(); err != nil {
 		return err
 	}
 	s.mu.RLock()
-	start, end := s.segs.sealedRange(from, to)
+	start, end := s.segs.sealedRange(firstNo, lastNo)
 	sources := s.segs[start:end:end]
 	complete := s.complete
 	idx := s.index
@@ -151,7 +157,7 @@ func (s *Store) Compact(from, to uint64) error {
 		s.replaceSegments(sources, out, nil)
 		return nil
 	}
-	c := compactor{store: s, out: out, index: idx, relocations: make(map[Key]*relocation)}
+	c := compactor{store: s, out: out, index: idx, relocations: make(map[Key]*keyRelocation)}
 	defer c.close()
 	for _, seg := range s.segs[:start] {
 		if seg.dataBytes > c.index.liveBytes[uint32(seg.No)] {
@@ -162,12 +168,14 @@ func (s *Store) Compact(from, to uint64) error {
 		return s.abortCompaction(sources, out, err)
 	}
 	s.replaceSegments(sources, out, c.relocations)
-	return s.reindexInWriter() // a source may have been marked as missing in the meantime
+	return s.reindexIgnoringMismatch() // a source may have been marked as missing in the meantime
 }
 
-// abortCompaction handles an error during compaction. A write error fails the store permanently. After a read error,
-// the result is marked as missing so that it is fetched from another node. If no other node has copies, or the error is
-// a disk error rather than missing or corrupt data, the sources are kept unchanged.
+// abortCompaction handles an error during compaction:
+//   - A write error fails the store permanently.
+//   - If source data is absent or corrupt and other nodes have copies, the result is marked as missing, to be fetched
+//     from a peer.
+//   - After any other read error, the source segments are kept unchanged.
 func (s *Store) abortCompaction(sources []*segment, out *segment, err error) error {
 	if storeErr := s.Failed(); storeErr != nil {
 		return storeErr
@@ -201,16 +209,16 @@ func (s *Store) CompactionErr() error {
 	return errors.Join(errs...)
 }
 
-// replaceSegments replaces sources with out in the segment list and updates the index.
-func (s *Store) replaceSegments(sources []*segment, out *segment, relocations map[Key]*relocation) {
+// replaceSegments replaces the source segments of a compaction with the merged segment, and updates the index.
+func (s *Store) replaceSegments(sources []*segment, merged *segment, relocations map[Key]*keyRelocation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.replaceSegmentsLocked(sources, out, relocations)
+	s.replaceSegmentsLocked(sources, merged, relocations)
 }
 
-func (s *Store) replaceSegmentsLocked(sources []*segment, out *segment, relocations map[Key]*relocation) {
+func (s *Store) replaceSegmentsLocked(sources []*segment, merged *segment, relocations map[Key]*keyRelocation) {
 	i := slices.Index(s.segs, sources[0])
-	s.segs = slices.Concat(s.segs[:i], []*segment{out}, s.segs[i+len(sources):])
+	s.segs = slices.Concat(s.segs[:i], []*segment{merged}, s.segs[i+len(sources):])
 	s.retired = append(s.retired, sources...)
 	s.dirDirty = true
 	if s.index == nil {
@@ -219,14 +227,14 @@ func (s *Store) replaceSegmentsLocked(sources []*segment, out *segment, relocati
 	for _, seg := range sources {
 		delete(s.index.liveBytes, uint32(seg.No))
 	}
-	s.index.liveBytes[uint32(out.No)] = out.dataBytes
+	s.index.liveBytes[uint32(merged.No)] = merged.dataBytes
 	for k, reloc := range relocations {
-		s.index.replaceExtents(k, uint32(out.No), uint32(out.Last), reloc.extents)
+		s.index.replaceExtents(k, uint32(merged.No), uint32(merged.Last), reloc.extents)
 	}
 }
 
-// relocation collects the new extents of one key in the segment that a compaction writes.
-type relocation struct {
+// keyRelocation collects the new locations of one key's frames in the segment that a compaction writes.
+type keyRelocation struct {
 	pos     uint64 // position of the next frame's data in the key's stream
 	extents []extent
 }
@@ -236,7 +244,7 @@ type compactor struct {
 	store       *Store
 	index       *index
 	earlierDead []segmentStats // stats of the segments before the range that have dead frames
-	relocations map[Key]*relocation
+	relocations map[Key]*keyRelocation
 	out         *segment
 	outFile     *fileHandle
 	buf         []byte
@@ -261,7 +269,7 @@ func (c *compactor) copySegment(seg *segment) error {
 	}
 	defer c.store.files.release(h)
 	view := &segmentView{info: seg.SegmentInfo, flushed: seg.Bytes, file: h}
-	scan := newScanner(view, magicLen, 4*readBufferSize, nil)
+	scan := newFrameScanner(view, magicLen, 4*readBufferSize, nil)
 	for {
 		r, off, err := scan.next()
 		if errors.Is(err, io.EOF) {
@@ -283,14 +291,14 @@ func (c *compactor) copySegment(seg *segment) error {
 	}
 }
 
-// needsDropFrame reports whether a drop frame for run must be kept, because earlier segments may still contain frames
-// that it deletes.
+// needsDropFrame reports whether a deletion marker for the given run must be kept. That is the case if earlier segments
+// may still contain frames that the marker deletes.
 func (c *compactor) needsDropFrame(run uint64) bool {
 	return slices.ContainsFunc(c.earlierDead, func(s segmentStats) bool { return s.minRun <= run && run <= s.maxRun })
 }
 
-// relocateIfLive reports whether the frame r at offset off of segment seg is live. If so, it records the frame's
-// location in the new segment.
+// relocateIfLive reports whether frame r is live, that is, not deleted. If so, it records the frame's location in the
+// new segment. seg and off are the frame's old segment number and offset.
 func (c *compactor) relocateIfLive(r *record, seg uint32, off int64) bool {
 	reloc := c.relocations[r.key]
 	if reloc == nil {
@@ -304,7 +312,7 @@ func (c *compactor) relocateIfLive(r *record, seg uint32, off int64) bool {
 			return false // the key was dropped after this frame and then reused
 		}
 		i := slices.IndexFunc(exts, func(ext extent) bool { return ext.seg >= seg })
-		reloc = &relocation{pos: exts[i].pos}
+		reloc = &keyRelocation{pos: exts[i].pos}
 		c.relocations[r.key] = reloc
 	}
 	outSeg := uint32(c.out.No)

@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// compactEntry is a 16-byte form of entry, for a key that has one small extent and no Skip frames.
+// compactEntry is a 16-byte form of an index entry. It is for a key whose frames form one small extent and include no
+// Skip frames.
 type compactEntry struct {
 	seg, off                        uint32
 	diskBytes, storedBytes, lastSeq uint16
@@ -14,7 +15,7 @@ type compactEntry struct {
 }
 
 // toCompactEntry converts e to a compactEntry and reports whether e fits in that form.
-func toCompactEntry(e *entry) (compactEntry, bool) {
+func toCompactEntry(e *indexEntry) (compactEntry, bool) {
 	compact := compactEntry{
 		e.seg, e.off, uint16(e.diskBytes), uint16(e.storedBytes), uint16(e.lastSeq), int16(e.target),
 	}
@@ -23,8 +24,8 @@ func toCompactEntry(e *entry) (compactEntry, bool) {
 	return compact, fits
 }
 
-func (c compactEntry) expand(run uint64) entry {
-	return entry{
+func (c compactEntry) expand(run uint64) indexEntry {
+	return indexEntry{
 		run:         run,
 		target:      uint32(c.target),
 		lastSeq:     uint64(c.lastSeq),
@@ -35,9 +36,9 @@ func (c compactEntry) expand(run uint64) entry {
 	}
 }
 
-// compactIndex holds at most one key per run. Most runs have only one key, because they ran on one machine or are
-// packed. Run numbers are close together, so 64 consecutive runs share a page and a key costs little more than its
-// compactEntry.
+// compactIndex is a memory-saving index that holds at most one key per run. Most runs have only one key, because they
+// ran on one machine or their outputs were merged into a pack. Run numbers are close together, so 64 consecutive runs
+// share a page, and a key costs little more than its compactEntry.
 type compactIndex struct {
 	pages map[uint64]compactPage // keyed by run / 64
 	count int
@@ -56,17 +57,17 @@ func (ci *compactIndex) locate(run uint64) (compactPage, int, bool) {
 	return page, bits.OnesCount64(page.runBits & (bit - 1)), page.runBits&bit != 0
 }
 
-func (ci *compactIndex) get(run uint64) (entry, bool) {
+func (ci *compactIndex) get(run uint64) (indexEntry, bool) {
 	page, i, ok := ci.locate(run)
 	if !ok {
-		return entry{}, false
+		return indexEntry{}, false
 	}
 	return page.entries[i].expand(run), true
 }
 
 // put stores e and reports whether it succeeded. It fails if the run already has another key here, or if e does not fit
 // in a compactEntry. After a failure, the compactIndex has no entry for e's key.
-func (ci *compactIndex) put(e *entry) bool {
+func (ci *compactIndex) put(e *indexEntry) bool {
 	page, i, occupied := ci.locate(e.run)
 	compact, fits := toCompactEntry(e)
 	switch {

@@ -23,7 +23,7 @@ type CrashFS struct {
 	names          map[string]*inode // directory entries as the running process sees them
 	durable        map[string]*inode // directory entries as of the last sync
 	pendingChanges []dirChange       // directory changes that are not synced yet
-	epoch          int               // number of crashes; files opened in an earlier epoch are invalid
+	crashCount     int               // files opened before the latest crash are invalid
 	writeFaults    faultInjector
 	syncFaults     faultInjector
 }
@@ -51,7 +51,7 @@ type inode struct {
 	pending []fileWrite // writes that are not synced yet
 }
 
-// fileWrite is a write of data at offset off, or a truncation to off bytes.
+// fileWrite is one change to a file: either data written at an offset, or a truncation at that offset.
 type fileWrite struct {
 	off      int64
 	data     []byte
@@ -92,7 +92,7 @@ func (c *CrashFS) FailSyncs(err error, n int) {
 func (c *CrashFS) Crash() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.epoch++
+	c.crashCount++
 	nodes := c.reachableInodes()
 	lost := make(map[string]bool)
 	for _, change := range c.pendingChanges {
@@ -108,7 +108,7 @@ func (c *CrashFS) Crash() {
 	}
 	c.pendingChanges = nil
 	for _, node := range nodes {
-		c.resolvePendingWrites(node)
+		c.applyPendingWritesRandomly(node)
 	}
 	c.names = maps.Clone(c.durable)
 }
@@ -128,8 +128,8 @@ func (c *CrashFS) reachableInodes() []*inode {
 	return nodes
 }
 
-// resolvePendingWrites randomly keeps, loses or shortens each unsynced write to node.
-func (c *CrashFS) resolvePendingWrites(node *inode) {
+// applyPendingWritesRandomly keeps, loses or shortens each unsynced write to a file, at random.
+func (c *CrashFS) applyPendingWritesRandomly(node *inode) {
 	keepAll := c.rand.IntN(3) == 0
 	for _, w := range node.pending {
 		draw := c.rand.IntN(3) // 0: keep, 1: lose, 2: shorten
@@ -157,8 +157,8 @@ func (w fileWrite) apply(b []byte) []byte {
 	return b
 }
 
-// Corrupt flips the bits of mask in the byte at offset off, in both the durable and the visible contents of a file. It
-// reports whether that byte exists.
+// Corrupt damages one byte of a file by XORing it with mask, in both the durable and the visible contents. It reports
+// whether the file has a byte at that offset.
 func (c *CrashFS) Corrupt(name string, off int64, mask byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -192,7 +192,7 @@ func (c *CrashFS) Open(name string, create bool) (File, error) {
 		c.names[name] = node
 		c.pendingChanges = append(c.pendingChanges, dirChange{name, node})
 	}
-	f := &crashFile{fs: c, node: node, epoch: c.epoch}
+	f := &crashFile{fs: c, node: node, crashCountAtOpen: c.crashCount}
 	if create && len(node.data) > 0 {
 		f.write(fileWrite{truncate: true})
 	}
@@ -251,14 +251,14 @@ func (c *CrashFS) SyncDir(dir string) error {
 }
 
 type crashFile struct {
-	fs    *CrashFS
-	node  *inode
-	epoch int
+	fs               *CrashFS
+	node             *inode
+	crashCountAtOpen int
 }
 
 // checkValid returns fs.ErrClosed if f was opened before the last crash. The caller must hold f.fs.mu.
 func (f *crashFile) checkValid() error {
-	if f.epoch != f.fs.epoch {
+	if f.crashCountAtOpen != f.fs.crashCount {
 		return fs.ErrClosed
 	}
 	return nil

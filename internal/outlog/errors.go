@@ -6,8 +6,9 @@ import (
 )
 
 var (
-	// ErrFailed means that a write or a sync failed. It is returned together with the cause and is permanent for the
-	// Store or Feed, because the contents of the disk are unknown until the process restarts and reopens the files.
+	// ErrFailed means that a write or a sync failed. It is returned together with the cause. The failure is permanent
+	// for the Store or Feed, because the contents of the disk are unknown until the process restarts and reopens the
+	// files.
 	ErrFailed = errors.New("output store failed")
 	// ErrCorrupt matches every *CorruptError in errors.Is.
 	ErrCorrupt = errors.New("output segment corrupt")

@@ -22,10 +22,11 @@ func OpenFeed(fs FS, dir string, opts Options, m *Manifest) (*Feed, error) {
 	return &Feed{s}, nil
 }
 
-// Append adds a record, unless seq is not greater than the number of the newest record. It then drops the oldest
-// segments until the feed fits in limit bytes, but never drops the head. The limit may change between calls, but must
-// be the same on all nodes.
-func (f *Feed) Append(seq uint64, rec []byte, limit int64) error {
+// Append adds record number seq, and then drops the oldest segments until the feed fits in maxBytes. The newest segment
+// is never dropped. The size limit may change between calls, but must be the same on all nodes.
+//
+// Append does nothing if the feed already has a record numbered seq or higher.
+func (f *Feed) Append(seq uint64, rec []byte, maxBytes int64) error {
 	if seq < f.Bounds().Next {
 		return f.Failed()
 	}
@@ -35,8 +36,8 @@ func (f *Feed) Append(seq uint64, rec []byte, limit int64) error {
 	if err := f.writeFrame(Key{}, Frame{Seq: seq, Kind: Data, Data: rec}); err != nil {
 		return err
 	}
-	if f.countFeedRecord(seq) > limit {
-		return f.trimOldest(limit)
+	if f.countFeedRecord(seq) > maxBytes {
+		return f.trimOldestSegments(maxBytes)
 	}
 	return nil
 }
@@ -62,18 +63,18 @@ func (f *Feed) Bounds() Bounds {
 	return bounds
 }
 
-// Read calls yield for each record numbered from or higher, in order, until yield returns false. It sees the records
-// that exist at the time of the call. If record from was dropped, it starts at the oldest record. rec is valid only
-// during the call to yield. Read returns the same errors as Store.Frames, except ErrNoOutput.
-func (f *Feed) Read(from uint64, yield func(seq uint64, rec []byte) bool) error {
+// Read calls yield for each record numbered fromSeq or higher, in order, until yield returns false. If that record was
+// dropped, Read starts at the oldest one. It sees the records that exist at the time of the call, and a record's bytes
+// are valid only during the call to yield. It returns the same errors as Store.Frames, except ErrNoOutput.
+func (f *Feed) Read(fromSeq uint64, yield func(seq uint64, rec []byte) bool) error {
 	bounds := f.Bounds()
-	if from >= bounds.Next || bounds.First == bounds.Next {
+	if fromSeq >= bounds.Next || bounds.First == bounds.Next {
 		return nil
 	}
-	return f.Frames(Key{}, from, func(frame Frame) bool { return yield(frame.Seq, frame.Data) })
+	return f.Frames(Key{}, fromSeq, func(frame Frame) bool { return yield(frame.Seq, frame.Data) })
 }
 
-// countFeedRecord adds record seq to the head's counters and returns the total size of all segments.
+// countFeedRecord counts a newly appended feed record in the newest segment. It returns the total size of all segments.
 func (s *Store) countFeedRecord(seq uint64) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -94,11 +95,12 @@ func (l segmentList) totalBytes() int64 {
 	return n
 }
 
-// trimOldest retires the oldest segments until the rest fit in limit bytes. It never retires the head.
-func (s *Store) trimOldest(limit int64) error {
+// trimOldestSegments removes the oldest segments from the list until the rest fit in maxBytes, but always keeps the
+// newest. Release deletes their files later.
+func (s *Store) trimOldestSegments(maxBytes int64) error {
 	s.mu.Lock()
 	n := 0
-	for total := s.segs.totalBytes(); total > limit && n < len(s.segs)-1; n++ {
+	for total := s.segs.totalBytes(); total > maxBytes && n < len(s.segs)-1; n++ {
 		total -= s.segs[n].Bytes
 		s.dropped += s.segs[n].Records
 	}
@@ -108,18 +110,18 @@ func (s *Store) trimOldest(limit int64) error {
 		s.index.trimExtents(Key{}, uint32(s.segs[0].No))
 	}
 	s.mu.Unlock()
-	return s.reindexInWriter() // the missing segments may be the ones that were just dropped
+	return s.reindexIgnoringMismatch() // the missing segments may be the ones that were just dropped
 }
 
-// trimExtents removes the extents of k that are in segments before seg.
-func (idx *index) trimExtents(k Key, seg uint32) {
+// trimExtents removes the extents of k that are in segments numbered below firstKeptSeg.
+func (idx *index) trimExtents(k Key, firstKeptSeg uint32) {
 	e, ok := idx.find(k)
 	if !ok {
 		return
 	}
 	o := idx.ensureOverflow(&e)
 	idx.save(&e)
-	i := slices.IndexFunc(o.extents, func(ext extent) bool { return ext.seg >= seg })
+	i := slices.IndexFunc(o.extents, func(ext extent) bool { return ext.seg >= firstKeptSeg })
 	if i < 0 {
 		i = len(o.extents)
 	}
@@ -129,10 +131,10 @@ func (idx *index) trimExtents(k Key, seg uint32) {
 	o.extents = slices.Clone(o.extents[i:])
 }
 
-// Trim drops the oldest segments until the feed fits in limit bytes, like Append.
-func (f *Feed) Trim(limit int64) error {
-	if f.Usage().Total <= limit {
+// Trim drops the oldest segments until the feed fits in maxBytes, as Append does.
+func (f *Feed) Trim(maxBytes int64) error {
+	if f.Usage().Total <= maxBytes {
 		return nil
 	}
-	return f.trimOldest(limit)
+	return f.trimOldestSegments(maxBytes)
 }

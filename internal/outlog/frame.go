@@ -31,7 +31,8 @@ type Key struct {
 
 // Frame is one numbered chunk of output.
 type Frame struct {
-	// Seq starts at 1 and increases. A Skip frame may cover several numbers, and then has the last of them.
+	// Seq is the frame's sequence number, which starts at 1 and increases. A Skip frame that replaces several frames
+	// has the number of the last one.
 	Seq      uint64
 	Kind     Kind
 	AtMillis uint64 // milliseconds since the command started
@@ -125,7 +126,7 @@ func decodeRecord(b []byte) (record, error) {
 	}
 	r := record{size: n}
 	r.Kind = Kind(binary.LittleEndian.Uint32(b[4:]) >> bodyLenBits)
-	d := decoder{buf: b[frameHeaderLen:]}
+	d := varintDecoder{buf: b[frameHeaderLen:]}
 	r.key.Run = d.uvarint()
 	r.key.Target = d.uint32()
 	if !r.isDrop() {
@@ -144,13 +145,14 @@ func decodeRecord(b []byte) (record, error) {
 	return r, nil
 }
 
-// decoder reads numbers from the front of buf. The first missing or invalid number sets failed, which then stays set.
-type decoder struct {
+// varintDecoder reads numbers from the front of buf. After the first missing or invalid number, its failed field stays
+// true.
+type varintDecoder struct {
 	buf    []byte
 	failed bool
 }
 
-func (d *decoder) uvarint() uint64 {
+func (d *varintDecoder) uvarint() uint64 {
 	v, n := binary.Uvarint(d.buf)
 	if n <= 0 {
 		d.failed, d.buf = true, nil
@@ -160,7 +162,7 @@ func (d *decoder) uvarint() uint64 {
 	return v
 }
 
-func (d *decoder) uint32() uint32 {
+func (d *varintDecoder) uint32() uint32 {
 	v := d.uvarint()
 	if v > math.MaxUint32 {
 		d.failed = true

@@ -13,7 +13,7 @@ func (t *hashTable) homeSlot(hash uint64) int { return int(hash & uint64(len(t.s
 
 func (t *hashTable) nextSlot(i int) int { return (i + 1) & (len(t.slots) - 1) }
 
-// find returns the slot of the ID for which matches returns true.
+// find returns the table position of the ID that the matches function accepts, and whether there is one.
 func (t *hashTable) find(hash uint64, matches func(id uint32) bool) (int, bool) {
 	if t.count == 0 {
 		return 0, false

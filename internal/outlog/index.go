@@ -41,8 +41,8 @@ func (e extent) canExtend(seg uint32, off int64, size int) bool {
 	return total <= maxSparseExtent || (contiguous && total <= maxDenseExtent)
 }
 
-// entry is the index's record of one key. It occupies 48 bytes, unless it is stored as a compactEntry.
-type entry struct {
+// indexEntry is the index's record of one key. It occupies 48 bytes, unless it is stored as a compactEntry.
+type indexEntry struct {
 	run, lastSeq, storedBytes uint64
 	target                    uint32
 	nextInRun                 uint32 // ID of the next entry in the run's circular list
@@ -50,27 +50,28 @@ type entry struct {
 	overflowID                uint32 // position in index.overflows plus 1, or 0 for none
 }
 
-// overflow holds the additional data of a key that has several extents or has Skip frames.
-type overflow struct {
+// entryOverflow holds the data that does not fit in an indexEntry. A key needs it if it has several extents or has Skip
+// frames.
+type entryOverflow struct {
 	skippedBytes uint64
 	extents      []extent
 }
 
-func (e *entry) key() Key { return Key{Run: e.run, Target: e.target} }
+func (e *indexEntry) key() Key { return Key{Run: e.run, Target: e.target} }
 
-const entriesPerBlock = 4096
+const entriesPerSlabBlock = 4096
 
-// index maps each key to its extents and counts the live bytes of each segment. A key's entry is stored either in the
-// compactIndex or in a slab, where two open-addressed hash tables find it by key and by run. Entries contain no
-// pointers, so the garbage collector does not scan them.
+// index maps each key to the locations of its frames, and counts the live bytes of each segment. A key's entry is
+// stored either in the compactIndex or in a slab. Two hash tables find slab entries, one by key and one by run. Entries
+// contain no pointers, so the garbage collector does not scan them.
 type index struct {
 	compact       compactIndex
-	slab          [][]entry
+	slab          [][]indexEntry
 	slabUsed      uint32 // number of slab entries allocated so far, including freed ones
 	freeIDs       []uint32
 	byKey         hashTable
 	byRun         hashTable
-	overflows     []overflow
+	overflows     []entryOverflow
 	freeOverflows []uint32
 	liveBytes     map[uint32]int64 // total size of the live frames, by segment number
 }
@@ -79,42 +80,44 @@ func newIndex() *index {
 	return &index{compact: compactIndex{pages: make(map[uint64]compactPage)}, liveBytes: make(map[uint32]int64)}
 }
 
-func (idx *index) entryAt(id uint32) *entry { return &idx.slab[id/entriesPerBlock][id%entriesPerBlock] }
+func (idx *index) entryAt(id uint32) *indexEntry {
+	return &idx.slab[id/entriesPerSlabBlock][id%entriesPerSlabBlock]
+}
 
 func (idx *index) len() int { return idx.byKey.count + idx.compact.count }
 
-func (idx *index) keySlot(k Key) (int, bool) {
+func (idx *index) findKeySlot(k Key) (int, bool) {
 	return idx.byKey.find(hashKey(k), func(id uint32) bool { return idx.entryAt(id).key() == k })
 }
 
-func (idx *index) runSlot(run uint64) (int, bool) {
+func (idx *index) findRunSlot(run uint64) (int, bool) {
 	return idx.byRun.find(hashRun(run), func(id uint32) bool { return idx.entryAt(id).run == run })
 }
 
 // find returns a copy of the entry for k.
-func (idx *index) find(k Key) (entry, bool) {
+func (idx *index) find(k Key) (indexEntry, bool) {
 	if e, ok := idx.compact.get(k.Run); ok && e.target == k.Target {
 		return e, true
 	}
-	slot, ok := idx.keySlot(k)
+	slot, ok := idx.findKeySlot(k)
 	if !ok {
-		return entry{}, false
+		return indexEntry{}, false
 	}
 	return *idx.entryAt(idx.byKey.slots[slot] - 1), true
 }
 
-// findOrNew returns a copy of the entry for k, or a new entry, for the caller to modify and pass to save. No other key
-// may change in between.
-func (idx *index) findOrNew(k Key) entry {
+// findOrNew returns a copy of the entry for k, or a new entry if there is none. The caller modifies the result and
+// stores it with idx.save. No other key may change in between.
+func (idx *index) findOrNew(k Key) indexEntry {
 	e, _ := idx.find(k)
 	e.run, e.target = k.Run, k.Target
 	return e
 }
 
 // save stores an entry that findOrNew returned.
-func (idx *index) save(e *entry) {
+func (idx *index) save(e *indexEntry) {
 	k := e.key()
-	if slot, ok := idx.keySlot(k); ok {
+	if slot, ok := idx.findKeySlot(k); ok {
 		*idx.entryAt(idx.byKey.slots[slot] - 1) = *e
 		return
 	}
@@ -125,7 +128,7 @@ func (idx *index) save(e *entry) {
 	e.nextInRun = id
 	*idx.entryAt(id) = *e
 	idx.byKey.insert(hashKey(k), id, func(id uint32) uint64 { return hashKey(idx.entryAt(id).key()) })
-	if slot, ok := idx.runSlot(k.Run); ok {
+	if slot, ok := idx.findRunSlot(k.Run); ok {
 		first := idx.entryAt(idx.byRun.slots[slot] - 1)
 		idx.entryAt(id).nextInRun, first.nextInRun = first.nextInRun, id
 		return
@@ -139,8 +142,8 @@ func (idx *index) allocEntry() uint32 {
 		idx.freeIDs = idx.freeIDs[:n-1]
 		return id
 	}
-	if idx.slabUsed%entriesPerBlock == 0 {
-		idx.slab = append(idx.slab, make([]entry, entriesPerBlock))
+	if idx.slabUsed%entriesPerSlabBlock == 0 {
+		idx.slab = append(idx.slab, make([]indexEntry, entriesPerSlabBlock))
 	}
 	idx.slabUsed++
 	return idx.slabUsed - 1
@@ -153,7 +156,7 @@ func (idx *index) drop(k Key) {
 		idx.compact.remove(k.Run)
 		return
 	}
-	slot, ok := idx.keySlot(k)
+	slot, ok := idx.findKeySlot(k)
 	if !ok {
 		return
 	}
@@ -161,7 +164,7 @@ func (idx *index) drop(k Key) {
 	e := idx.entryAt(id)
 	idx.releaseEntry(e)
 	idx.byKey.remove(slot, func(id uint32) uint64 { return hashKey(idx.entryAt(id).key()) })
-	runSlot, _ := idx.runSlot(k.Run)
+	runSlot, _ := idx.findRunSlot(k.Run)
 	if e.nextInRun == id {
 		idx.byRun.remove(runSlot, func(id uint32) uint64 { return hashRun(idx.entryAt(id).run) })
 		idx.freeIDs = append(idx.freeIDs, id)
@@ -170,7 +173,7 @@ func (idx *index) drop(k Key) {
 	// Unlinking e from a singly linked ring would require walking the ring. Instead, copy the next entry over e and
 	// free the next entry's ID.
 	nextID := e.nextInRun
-	nextSlot, _ := idx.keySlot(idx.entryAt(nextID).key())
+	nextSlot, _ := idx.findKeySlot(idx.entryAt(nextID).key())
 	*e = *idx.entryAt(nextID)
 	idx.byKey.slots[nextSlot] = id + 1
 	if idx.byRun.slots[runSlot] == nextID+1 {
@@ -184,7 +187,7 @@ func (idx *index) dropRun(run uint64) {
 	if e, ok := idx.compact.get(run); ok {
 		idx.drop(e.key())
 	}
-	slot, ok := idx.runSlot(run)
+	slot, ok := idx.findRunSlot(run)
 	if !ok {
 		return
 	}
@@ -193,7 +196,7 @@ func (idx *index) dropRun(run uint64) {
 	for id := first; ; {
 		e := idx.entryAt(id)
 		idx.releaseEntry(e)
-		if slot, ok := idx.keySlot(e.key()); ok {
+		if slot, ok := idx.findKeySlot(e.key()); ok {
 			idx.byKey.remove(slot, func(id uint32) uint64 { return hashKey(idx.entryAt(id).key()) })
 		}
 		idx.freeIDs = append(idx.freeIDs, id)
@@ -204,12 +207,12 @@ func (idx *index) dropRun(run uint64) {
 	}
 }
 
-// unpackedTargets returns the targets of run that have frames under their own keys, in no particular order.
+// unpackedTargets returns the run's targets that have frames outside a pack, in no particular order.
 func (idx *index) unpackedTargets(run uint64) (targets []uint32) {
 	if e, ok := idx.compact.get(run); ok {
 		targets = append(targets, e.target)
 	}
-	if slot, ok := idx.runSlot(run); ok {
+	if slot, ok := idx.findRunSlot(run); ok {
 		first := idx.byRun.slots[slot] - 1
 		for id := first; ; {
 			e := idx.entryAt(id)
@@ -223,9 +226,10 @@ func (idx *index) unpackedTargets(run uint64) (targets []uint32) {
 	return slices.DeleteFunc(targets, func(t uint32) bool { return t == packTarget })
 }
 
-// dropPackedKeys removes the other keys of k's run if frame seq of k completes the run's pack.
-func (idx *index) dropPackedKeys(k Key, seq uint64) {
-	if !completesPack(k, seq) {
+// dropKeysReplacedByPack removes the per-target keys of a run once its pack is complete. It does nothing unless k and
+// seq identify the last part of a pack.
+func (idx *index) dropKeysReplacedByPack(k Key, seq uint64) {
+	if !isLastPackPart(k, seq) {
 		return
 	}
 	for _, target := range idx.unpackedTargets(k.Run) {
@@ -233,32 +237,32 @@ func (idx *index) dropPackedKeys(k Key, seq uint64) {
 	}
 }
 
-// isPacked reports whether run has a complete pack.
+// isPacked reports whether the outputs of the given run have been merged into a complete pack.
 func (idx *index) isPacked(run uint64) bool {
 	e, ok := idx.find(PackKey(run))
 	return ok && e.lastSeq == LastPart
 }
 
 // releaseEntry subtracts the extents of a dropped entry from the live bytes and frees the entry's overflow.
-func (idx *index) releaseEntry(e *entry) {
+func (idx *index) releaseEntry(e *indexEntry) {
 	for _, ext := range idx.extents(e, nil) {
 		idx.liveBytes[ext.seg] -= int64(ext.diskBytes())
 	}
 	if e.overflowID != 0 {
-		idx.overflows[e.overflowID-1] = overflow{}
+		idx.overflows[e.overflowID-1] = entryOverflow{}
 		idx.freeOverflows = append(idx.freeOverflows, e.overflowID-1)
 	}
 }
 
 // extents returns the extents of e in order. The result aliases either the index's memory or buf.
-func (idx *index) extents(e *entry, buf []extent) []extent {
+func (idx *index) extents(e *indexEntry, buf []extent) []extent {
 	if e.overflowID != 0 {
 		return idx.overflows[e.overflowID-1].extents
 	}
 	return append(buf[:0], newExtent(0, 0, e.seg, int64(e.off), int(e.diskBytes)))
 }
 
-func (idx *index) firstExtent(e *entry) extent {
+func (idx *index) firstExtent(e *indexEntry) extent {
 	var buf [1]extent
 	if exts := idx.extents(e, buf[:0]); len(exts) > 0 {
 		return exts[0]
@@ -266,7 +270,7 @@ func (idx *index) firstExtent(e *entry) extent {
 	return extent{} // a trimmed feed may have no extents
 }
 
-func (idx *index) skippedBytes(e *entry) uint64 {
+func (idx *index) skippedBytes(e *indexEntry) uint64 {
 	if e.overflowID == 0 {
 		return 0
 	}
@@ -274,7 +278,7 @@ func (idx *index) skippedBytes(e *entry) uint64 {
 }
 
 // ensureOverflow returns the overflow of e. If e has none, it allocates one and copies e's inline extent into it.
-func (idx *index) ensureOverflow(e *entry) *overflow {
+func (idx *index) ensureOverflow(e *indexEntry) *entryOverflow {
 	if e.overflowID != 0 {
 		return &idx.overflows[e.overflowID-1]
 	}
@@ -282,7 +286,7 @@ func (idx *index) ensureOverflow(e *entry) *overflow {
 		e.overflowID = idx.freeOverflows[n-1] + 1
 		idx.freeOverflows = idx.freeOverflows[:n-1]
 	} else {
-		idx.overflows = append(idx.overflows, overflow{})
+		idx.overflows = append(idx.overflows, entryOverflow{})
 		e.overflowID = uint32(len(idx.overflows))
 	}
 	o := &idx.overflows[e.overflowID-1]
@@ -294,7 +298,7 @@ func (idx *index) ensureOverflow(e *entry) *overflow {
 
 // addRecord indexes the Data or Skip frame r, which is stored at offset off of segment seg.
 func (idx *index) addRecord(r *record, seg uint32, off int64) {
-	idx.dropPackedKeys(r.key, r.Seq)
+	idx.dropKeysReplacedByPack(r.key, r.Seq)
 	e := new(idx.findOrNew(r.key))
 	defer idx.save(e)
 	var last extent
@@ -316,11 +320,11 @@ func (idx *index) addRecord(r *record, seg uint32, off int64) {
 	} else {
 		idx.appendExtent(e, newExtent(e.storedBytes, r.Seq, seg, off, r.size))
 	}
-	idx.updateTotals(e, r.Seq, uint64(len(r.Data)), r.Skipped)
+	idx.updateEntryTotals(e, r.Seq, uint64(len(r.Data)), r.Skipped)
 }
 
 // appendExtent adds ext as the last extent of e.
-func (idx *index) appendExtent(e *entry, ext extent) {
+func (idx *index) appendExtent(e *indexEntry, ext extent) {
 	idx.liveBytes[ext.seg] += int64(ext.diskBytes())
 	if e.overflowID == 0 && e.diskBytes == 0 && ext.pos == 0 {
 		e.seg = ext.seg
@@ -332,7 +336,7 @@ func (idx *index) appendExtent(e *entry, ext extent) {
 	o.extents = append(o.extents, ext)
 }
 
-func (idx *index) updateTotals(e *entry, seq, stored, skipped uint64) {
+func (idx *index) updateEntryTotals(e *indexEntry, seq, stored, skipped uint64) {
 	e.lastSeq = seq
 	e.storedBytes += stored
 	if skipped > 0 {
@@ -340,25 +344,25 @@ func (idx *index) updateTotals(e *entry, seq, stored, skipped uint64) {
 	}
 }
 
-// replaceExtents replaces the extents of k in segments from..to with exts.
-func (idx *index) replaceExtents(k Key, from, to uint32, exts []extent) {
+// replaceExtents replaces the extents of k that are in the segments numbered firstSeg to lastSeg.
+func (idx *index) replaceExtents(k Key, firstSeg, lastSeg uint32, newExtents []extent) {
 	e := new(idx.findOrNew(k))
 	defer idx.save(e)
-	if e.overflowID == 0 && len(exts) == 1 {
-		e.seg = exts[0].seg
-		e.off = exts[0].off
-		e.diskBytes = uint32(exts[0].diskBytes())
+	if e.overflowID == 0 && len(newExtents) == 1 {
+		e.seg = newExtents[0].seg
+		e.off = newExtents[0].off
+		e.diskBytes = uint32(newExtents[0].diskBytes())
 		return
 	}
 	o := idx.ensureOverflow(e)
 	kept := make([]extent, 0, len(o.extents))
 	i := 0
-	for ; i < len(o.extents) && o.extents[i].seg < from; i++ {
+	for ; i < len(o.extents) && o.extents[i].seg < firstSeg; i++ {
 		kept = append(kept, o.extents[i])
 	}
-	kept = append(kept, exts...)
+	kept = append(kept, newExtents...)
 	for ; i < len(o.extents); i++ {
-		if o.extents[i].seg > to {
+		if o.extents[i].seg > lastSeg {
 			kept = append(kept, o.extents[i])
 		}
 	}

@@ -2,29 +2,32 @@ package outlog
 
 import "errors"
 
-// DiscardLost replaces segments that no node has with empty segments, discarding any part of them that is on this disk.
-// Reads work again once no other segment is missing. Lose is called from a replicated command, so all nodes end up with
-// the same segment list. Entries of lost that match no listed segment of the same generation are ignored.
+// DiscardLost gives up on segments that no node has. It replaces each with an empty segment, and discards any part of
+// it that is on this disk. Reads work again once no other segment is missing. A given segment is ignored unless the
+// store lists it with the same generation.
 //
-// Frames that were deleted by drop frames in the lost segments reappear in the index, but no caller reads or counts
-// them.
+// DiscardLost is called from a replicated command, so all nodes end up with the same segment list.
+//
+// Deletion markers in the lost segments are lost too. The frames that they deleted reappear in the index, but no caller
+// reads or counts those frames.
 func (s *Store) DiscardLost(lost []SegmentInfo) error {
 	if err := s.Failed(); err != nil {
 		return err
 	}
 	for _, info := range lost {
-		if err := s.sealIfHead(info); err != nil {
+		if err := s.sealIfHeadSegment(info); err != nil {
 			return err
 		}
-		s.replaceWithEmpty(info)
+		s.replaceWithEmptySegment(info)
 	}
-	return s.reindexInWriter()
+	return s.reindexIgnoringMismatch()
 }
 
-// sealIfHead starts a new head if info is the current head, because an empty segment cannot be the head.
-func (s *Store) sealIfHead(info SegmentInfo) error {
+// sealIfHeadSegment starts a new segment if info describes the head, the segment that frames are appended to. A lost
+// segment becomes empty, and the head must not be empty.
+func (s *Store) sealIfHeadSegment(info SegmentInfo) error {
 	s.mu.RLock()
-	isHead := s.segs.head().sameAs(info)
+	isHead := s.segs.head().isSameGeneration(info)
 	s.mu.RUnlock()
 	if !isHead {
 		return nil
@@ -35,11 +38,11 @@ func (s *Store) sealIfHead(info SegmentInfo) error {
 	return s.startSegment(info.No + 1)
 }
 
-func (s *Store) replaceWithEmpty(info SegmentInfo) {
+func (s *Store) replaceWithEmptySegment(info SegmentInfo) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i, seg := range s.segs {
-		if !seg.sameAs(info) {
+		if !seg.isSameGeneration(info) {
 			continue
 		}
 		s.segs = append(segmentList{}, s.segs...) // copy, because readers and Supply hold the old list
@@ -64,11 +67,11 @@ func (f *Feed) DiscardLost(lost []SegmentInfo) error {
 	}
 	var lastLost uint64
 	for _, info := range lost {
-		if err := s.sealIfHead(info); err != nil {
+		if err := s.sealIfHeadSegment(info); err != nil {
 			return err
 		}
 		s.mu.RLock()
-		if s.segs.findSame(info) != nil {
+		if s.segs.findSameGeneration(info) != nil {
 			lastLost = max(lastLost, info.Last)
 		}
 		s.mu.RUnlock()
@@ -84,12 +87,12 @@ func (f *Feed) DiscardLost(lost []SegmentInfo) error {
 		s.complete, s.index = false, nil
 	}
 	s.mu.Unlock()
-	return s.reindexInWriter()
+	return s.reindexIgnoringMismatch()
 }
 
-// reindexInWriter calls reindex on behalf of the writer. If another segment turns out to be damaged, that segment is
-// marked as missing and no error is returned.
-func (s *Store) reindexInWriter() error {
+// reindexIgnoringMismatch rebuilds the index, if necessary, for the goroutine that applies Raft entries. A segment that
+// turns out to be damaged is marked as missing, and does not cause an error.
+func (s *Store) reindexIgnoringMismatch() error {
 	if err := s.reindex(); err != nil && !errors.Is(err, ErrMismatch) {
 		return err
 	}

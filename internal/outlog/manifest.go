@@ -6,9 +6,8 @@ import (
 
 const manifestVersion = 1
 
-// Manifest lists the segments of a Store or Feed at one point in time, and is stored in the snapshot taken at that
-// time. After the same calls, Segments and Dropped are equal on all nodes, except for the fields that describe missing
-// segments.
+// Manifest lists the segments of a Store or Feed at one point in time, and is stored in a Raft snapshot. Nodes that
+// have made the same calls have equal manifests, apart from Origin and the fields that describe missing segments.
 type Manifest struct {
 	Version uint `cbor:"1,keyasint"`
 	// Origin is the Options.Origin of the store that created the manifest. A store expects the segments of its own
@@ -21,8 +20,8 @@ type Manifest struct {
 	epoch uint64 // value of Store.epoch when the manifest was created
 }
 
-// SegmentInfo describes one segment. If compaction has merged several segments, the result covers the numbers from No
-// to Last.
+// SegmentInfo describes one segment. A segment that compaction has merged from several others covers the range of
+// segment numbers [No, Last].
 type SegmentInfo struct {
 	No    uint64 `cbor:"1,keyasint"`
 	Last  uint64 `cbor:"2,keyasint"`
@@ -42,9 +41,8 @@ type SegmentInfo struct {
 	Records  uint64 `cbor:"11,keyasint,omitempty"`
 }
 
-// isEmpty reports whether compaction left no frames in the segment. An empty segment has no file but stays in the list.
-// The list must not depend on the contents of segments, because a node with missing segments has to arrive at the same
-// list.
+// isEmpty reports whether compaction left no frames in the segment. An empty segment has no file but stays in the
+// segment list. All nodes must have the same list, and a node with missing segments can't know which ones are empty.
 func (i SegmentInfo) isEmpty() bool { return i.Bytes == 0 && !i.Unknown }
 
 func (i SegmentInfo) isMissing() bool { return i.Hole > 0 || i.Unknown }
@@ -52,8 +50,9 @@ func (i SegmentInfo) isMissing() bool { return i.Hole > 0 || i.Unknown }
 func (i SegmentInfo) fileName() string      { return fmt.Sprintf("%010d.%04d.seg", i.No, i.Gen) }
 func (i SegmentInfo) indexFileName() string { return fmt.Sprintf("%010d.%04d.idx", i.No, i.Gen) }
 
-// sameAs reports whether i and other are the same generation of the same segment. Their lengths may differ.
-func (i SegmentInfo) sameAs(other SegmentInfo) bool {
+// isSameGeneration reports whether both values describe the same segment, compacted the same number of times. Their
+// lengths may differ.
+func (i SegmentInfo) isSameGeneration(other SegmentInfo) bool {
 	return i.No == other.No && i.Last == other.Last && i.Gen == other.Gen
 }
 

@@ -11,11 +11,11 @@ import (
 	"strings"
 )
 
-// Open opens the store in dir in the state that m describes. A nil m means an empty store. Open truncates the files to
-// the lengths in m and removes segments that m does not list.
+// Open opens the store in dir and restores the state that manifest m describes. A nil manifest means an empty store.
+// Open truncates the files to the listed lengths, and removes segments that are not listed.
 //
-// If m is this node's own manifest (see Manifest.Origin) and a listed segment is not on disk, Open returns ErrMismatch.
-// If m is from another node, such segments are reported by Missing.
+// If a listed segment is not on disk, the result depends on which node wrote the manifest (see Manifest.Origin). For
+// this node's own manifest, Open returns ErrMismatch. For another node's, Store.Missing reports the segment.
 func Open(fs FS, dir string, opts Options, m *Manifest) (*Store, error) {
 	opts = opts.withDefaults()
 	s := &Store{fs: fs, dir: dir, opts: opts, files: newFileCache(fs, dir, opts.MaxOpenFiles)}
@@ -58,7 +58,7 @@ func (s *Store) Restore(m Manifest) error {
 	s.mu.RLock()
 	// This node may have a compacted segment that the manifest's node could not produce itself.
 	for i, info := range m.Segments {
-		if seg := s.segs.findSame(info); info.Unknown && seg != nil && !seg.isMissing() {
+		if seg := s.segs.findSameGeneration(info); info.Unknown && seg != nil && !seg.isMissing() {
 			m.Segments[i] = seg.SegmentInfo
 		}
 	}
@@ -107,8 +107,9 @@ func (s *Store) loadManifest(m Manifest) error {
 	return nil
 }
 
-// loadSegment compares a segment's file with its manifest entry. A segment that is absent or different is returned as
-// missing. If ownManifest is set and the entry says that this node had the segment, that is an error instead.
+// loadSegment checks a segment's file against its manifest entry, and returns the segment and its summary. If the file
+// is absent or different, the segment is marked as missing. If this node's own manifest says that it had the segment,
+// an error is returned instead.
 func (s *Store) loadSegment(info SegmentInfo, sealed, ownManifest bool) (*segment, *segmentSummary, error) {
 	want := info
 	if !ownManifest && !info.Unknown {
@@ -121,7 +122,7 @@ func (s *Store) loadSegment(info SegmentInfo, sealed, ownManifest bool) (*segmen
 	if want.isEmpty() {
 		return seg, &segmentSummary{segmentStats: newSegmentStats()}, nil
 	}
-	summary, err := s.verifyAndTruncate(seg, sealed)
+	summary, err := s.recoverSegmentFile(seg, sealed)
 	if err == nil {
 		seg.Hole = 0
 		seg.HoleCRC = 0
@@ -136,13 +137,13 @@ func (s *Store) loadSegment(info SegmentInfo, sealed, ownManifest bool) (*segmen
 		return nil, nil, mismatchError(seg.No, err)
 	}
 	if ownManifest && want.Hole < want.Bytes {
-		return seg, nil, s.verifyAfterHole(seg)
+		return seg, nil, s.verifyBytesAfterHole(seg)
 	}
 	seg.Hole, seg.HoleCRC = seg.Bytes, seg.CRC
 	if sealed {
 		return seg, nil, nil
 	}
-	return seg, nil, s.createEmptyFile(seg)
+	return seg, nil, s.createEmptySegmentFile(seg)
 }
 
 // isMissingOrCorrupt reports whether err means that the expected data is absent or wrong, as opposed to a disk error.
@@ -155,10 +156,10 @@ func mismatchError(segNo uint64, err error) error {
 	return fmt.Errorf("segment %d: %w: %w", segNo, ErrMismatch, err)
 }
 
-// verifyAndTruncate checks that the file has the contents that seg describes, truncates it to seg.Bytes, and returns
-// its summary. A sealed segment with a valid index file is not read here. Its frames are verified later, when they are
+// recoverSegmentFile checks that a segment's file has the expected contents, truncates it to seg.Bytes, and returns its
+// summary. A sealed segment with a valid index file is not read here. Its frames are verified later, when they are
 // read.
-func (s *Store) verifyAndTruncate(seg *segment, sealed bool) (*segmentSummary, error) {
+func (s *Store) recoverSegmentFile(seg *segment, sealed bool) (*segmentSummary, error) {
 	h, err := s.files.acquire(seg.fileName(), false)
 	if err != nil {
 		return nil, err
@@ -176,7 +177,7 @@ func (s *Store) verifyAndTruncate(seg *segment, sealed bool) (*segmentSummary, e
 			return summary, nil
 		}
 	}
-	summary, err := summarize(&segmentView{info: seg.SegmentInfo, flushed: seg.Bytes, file: h})
+	summary, err := summarizeSegment(&segmentView{info: seg.SegmentInfo, flushed: seg.Bytes, file: h})
 	if err != nil {
 		return nil, err
 	}
@@ -195,9 +196,9 @@ func (s *Store) verifyAndTruncate(seg *segment, sealed bool) (*segmentSummary, e
 	return summary, s.writeIndexFile(seg.SegmentInfo, summary, false)
 }
 
-// verifyAfterHole checks the CRC of the bytes that follow the hole in a head segment, and truncates the file to
-// seg.Bytes.
-func (s *Store) verifyAfterHole(seg *segment) error {
+// verifyBytesAfterHole verifies a segment whose beginning is missing on this node (see SegmentInfo.Hole). It checks the
+// CRC of the remaining bytes, and truncates the file to seg.Bytes.
+func (s *Store) verifyBytesAfterHole(seg *segment) error {
 	h, err := s.files.acquire(seg.fileName(), false)
 	if err != nil {
 		return mismatchError(seg.No, err)
@@ -222,8 +223,9 @@ func (s *Store) verifyAfterHole(seg *segment) error {
 	return h.Truncate(seg.Bytes)
 }
 
-// createEmptyFile creates the file for a head segment whose contents so far are all missing.
-func (s *Store) createEmptyFile(seg *segment) error {
+// createEmptySegmentFile creates the file for the newest segment when all of its contents so far are missing on this
+// node.
+func (s *Store) createEmptySegmentFile(seg *segment) error {
 	h, err := s.files.acquire(seg.fileName(), true)
 	if err != nil {
 		return fmt.Errorf("create segment %d: %w", seg.No, err)
@@ -232,8 +234,9 @@ func (s *Store) createEmptyFile(seg *segment) error {
 	return nil
 }
 
-// removeUnusedFiles removes all segment and index files that segs does not need. It syncs the directory, because an
-// index file that reappeared after a power loss would be trusted for bytes that were written later.
+// removeUnusedFiles removes all segment and index files that the given segments do not need. It then syncs the
+// directory. Otherwise a removed index file could reappear after a power loss, and be trusted for a segment with
+// different contents.
 func (s *Store) removeUnusedFiles(segs segmentList) error {
 	keep := make(map[string]bool, 2*len(segs))
 	for i, seg := range segs {

@@ -29,21 +29,21 @@ const (
 	PartBytes = 64 << 10
 
 	maxPackSize = 32 << 20
-	// maxSmallOutput is the average output size up to which a run is packed even if its outputs all differ. For larger
-	// outputs, the cost of their index entries is negligible.
-	maxSmallOutput = 4 << 10
-	// packTrialSize is the size above which Pack abandons a pack that is not worthwhile so far.
-	packTrialSize = 2 << 20
+	// maxAlwaysPackedOutputSize is the average output size up to which a run is packed even if its outputs all differ.
+	// For larger outputs, the cost of their index entries is negligible.
+	maxAlwaysPackedOutputSize = 4 << 10
+	// packEarlyCheckSize is the size above which Pack gives up on an unfinished pack that has saved too little so far.
+	packEarlyCheckSize = 2 << 20
 )
 
-// PackKey returns the key under which the pack of run is stored.
+// PackKey returns the key of a run's pack, which holds the merged outputs of all its targets.
 func PackKey(run uint64) Key { return Key{Run: run, Target: packTarget} }
 
-// completesPack reports whether frame seq of k is the last part of a pack.
-func completesPack(k Key, seq uint64) bool { return k.Target == packTarget && seq == LastPart }
+// isLastPackPart reports whether the frame with the given key and sequence number is the last part of a pack.
+func isLastPackPart(k Key, seq uint64) bool { return k.Target == packTarget && seq == LastPart }
 
-// Pack returns the outputs of run encoded as a pack, or nil if packing would save too little. It does not modify the
-// store. It returns the same errors as Frames.
+// Pack merges the outputs of all of a run's targets into an encoded pack, which stores identical texts only once. It
+// returns nil if that would save too little. It does not modify the store, and returns the same errors as Frames.
 func (s *Store) Pack(run uint64) ([]byte, error) {
 	targets, err := s.UnpackedTargets(run)
 	if err != nil || len(targets) < 2 {
@@ -58,7 +58,7 @@ func (s *Store) Pack(run uint64) ([]byte, error) {
 			return nil, nil
 		}
 		w.finishTarget(target)
-		if w.size() > packTrialSize && !w.isWorthwhile() {
+		if w.size() > packEarlyCheckSize && !w.isWorthwhile() {
 			return nil, nil
 		}
 	}
@@ -87,7 +87,7 @@ type packWriter struct {
 func (w *packWriter) size() int { return w.textBytes + len(w.entries) + len(w.text) + len(w.frames) }
 
 func (w *packWriter) isWorthwhile() bool {
-	return w.size() <= max(w.inputBytes/2, w.targetCount*maxSmallOutput)
+	return w.size() <= max(w.inputBytes/2, w.targetCount*maxAlwaysPackedOutputSize)
 }
 
 func (w *packWriter) addFrame(f Frame) bool {
@@ -161,7 +161,7 @@ func parsePackHeader(b []byte, size uint64) (textsStart int, hasSkips bool, err 
 	return int(end), b[8] != 0, nil
 }
 
-// pack is the parsed directory of a pack. It is immutable.
+// pack is the parsed directory of a run's merged outputs. It locates each target's text and frames, and is immutable.
 type pack struct {
 	data        []byte         // the first bytes of the pack, including the whole directory
 	textOffsets []uint32       // start of each text, followed by the end of the last text
@@ -181,7 +181,7 @@ func parsePack(b []byte, size uint64) (*pack, error) {
 	if err != nil || end > len(b) {
 		return nil, errIncompletePack
 	}
-	d := decoder{buf: b[packHeaderLen:end]}
+	d := varintDecoder{buf: b[packHeaderLen:end]}
 	p := &pack{data: b, textOffsets: []uint32{uint32(end)}}
 	textOffset := uint64(end)
 	for n := d.uvarint(); n > 0 && !d.failed && textOffset <= size; n-- {
@@ -194,7 +194,7 @@ func parsePack(b []byte, size uint64) (*pack, error) {
 		count, stored := d.uvarint(), uint64(0)
 		output.framesStart = uint32(end - len(d.buf))
 		for ; count > 0 && !d.failed; count-- {
-			_, n := d.packFrame(0)
+			_, n := d.decodePackFrame(0)
 			stored += uint64(n)
 		}
 		if int(output.textID) >= len(p.textOffsets)-1 || stored != uint64(p.textLen(output)) {
@@ -209,9 +209,9 @@ func parsePack(b []byte, size uint64) (*pack, error) {
 	return p, nil
 }
 
-// packFrame decodes the next frame from a pack's directory. It returns the frame without its data, and the length of
-// that data. prevSeq is the Seq of the previous frame.
-func (d *decoder) packFrame(prevSeq uint64) (Frame, int) {
+// decodePackFrame decodes the next frame from a pack's directory. It returns the frame without its data, and the length
+// of that data. prevSeq is the Seq of the previous frame.
+func (d *varintDecoder) decodePackFrame(prevSeq uint64) (Frame, int) {
 	seqDelta := d.uvarint()
 	f := Frame{Seq: prevSeq + seqDelta/2, Kind: Data, AtMillis: d.uvarint()}
 	if seqDelta%2 == 0 {
@@ -238,14 +238,14 @@ func (p *pack) textLen(output packedOutput) int {
 	return int(p.textOffsets[output.textID+1]-p.textOffsets[output.textID]) - 1
 }
 
-// forEachFrame calls yield for each frame of output until yield returns false. The frames have no Data. Instead, from
-// and to locate the data in the output's text.
-func (p *pack) forEachFrame(output packedOutput, yield func(f Frame, from, to int) bool) {
-	d := decoder{buf: p.data[output.framesStart:output.framesEnd]}
+// forEachFrame calls yield for each frame of a packed output until yield returns false. The frames have no Data.
+// Instead, textStart and textEnd locate the data in the output's text.
+func (p *pack) forEachFrame(output packedOutput, yield func(f Frame, textStart, textEnd int) bool) {
+	d := varintDecoder{buf: p.data[output.framesStart:output.framesEnd]}
 	var prevSeq uint64
 	pos := 0
 	for len(d.buf) > 0 {
-		f, n := d.packFrame(prevSeq)
+		f, n := d.decodePackFrame(prevSeq)
 		if !yield(f, pos, pos+n) {
 			return
 		}

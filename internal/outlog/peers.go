@@ -28,35 +28,36 @@ func (r *SegmentReader) Close() error {
 	return nil
 }
 
-// Segment opens the segment whose first number is no, to send it to a peer that is missing it. It returns
-// ErrSegmentDropped if a feed has dropped the segment, and ErrStale if compaction has merged it into an earlier one. It
-// returns ErrSegmentsMissing if this node is missing the segment too, or has not created it yet.
-func (s *Store) Segment(no uint64) (*SegmentReader, error) {
+// Segment opens the segment whose first number is segNo, to send it to a peer that is missing it. The error wraps:
+//   - ErrSegmentDropped if a feed has dropped the segment.
+//   - ErrStale if compaction has merged the segment into an earlier one.
+//   - ErrSegmentsMissing if this node is missing the segment too, or has not created it yet.
+func (s *Store) Segment(segNo uint64) (*SegmentReader, error) {
 	s.mu.RLock()
-	v, err := s.viewByNumber(no)
+	v, err := s.segmentViewByNumber(segNo)
 	s.mu.RUnlock()
 	if err != nil {
-		return nil, fmt.Errorf("segment %d: %w", no, err)
+		return nil, fmt.Errorf("segment %d: %w", segNo, err)
 	}
 	if v.info.isEmpty() {
 		return &SegmentReader{Info: v.info, view: v}, nil
 	}
 	h, err := s.files.acquire(v.info.fileName(), false)
 	if err != nil {
-		return nil, fmt.Errorf("open segment %d: %w", no, err)
+		return nil, fmt.Errorf("open segment %d: %w", segNo, err)
 	}
 	v.file = h
 	return &SegmentReader{Info: v.info, view: v, files: s.files, handle: h}, nil
 }
 
-func (s *Store) viewByNumber(no uint64) (*segmentView, error) {
-	i := sort.Search(len(s.segs), func(i int) bool { return s.segs[i].Last >= no })
+func (s *Store) segmentViewByNumber(segNo uint64) (*segmentView, error) {
+	i := sort.Search(len(s.segs), func(i int) bool { return s.segs[i].Last >= segNo })
 	switch {
 	case i == len(s.segs):
 		return nil, ErrSegmentsMissing
-	case s.segs[i].No > no:
+	case s.segs[i].No > segNo:
 		return nil, ErrSegmentDropped
-	case s.segs[i].No < no:
+	case s.segs[i].No < segNo:
 		return nil, ErrStale
 	case s.segs[i].isMissing():
 		return nil, ErrSegmentsMissing
@@ -64,29 +65,29 @@ func (s *Store) viewByNumber(no uint64) (*segmentView, error) {
 	return s.viewOf(s.segs[i]), nil
 }
 
-// Verify verifies a segment by reading it from disk, before it is sent to a peer. no is the segment's first number. If
-// the segment is damaged, Verify marks it as missing and returns an error.
-func (s *Store) Verify(no uint64) error {
+// Verify checks the segment whose first number is segNo by reading it from disk, before it is sent to a peer. If the
+// segment is damaged, Verify marks it as missing and returns an error.
+func (s *Store) Verify(segNo uint64) error {
 	s.mu.RLock()
-	v, err := s.viewByNumber(no)
-	seg := s.segs.find(no)
+	v, err := s.segmentViewByNumber(segNo)
+	seg := s.segs.find(segNo)
 	s.mu.RUnlock()
 	if err != nil {
-		return fmt.Errorf("segment %d: %w", no, err)
+		return fmt.Errorf("segment %d: %w", segNo, err)
 	}
 	if v.isHead || v.info.isEmpty() {
 		return nil
 	}
 	if _, err := s.scanSegmentFile(v); err != nil {
-		return s.markMissing(seg, err)
+		return s.markMissingIfDamaged(seg, err)
 	}
 	return nil
 }
 
 // SegmentStore is the interface through which nodes exchange segments. Store implements it.
 type SegmentStore interface {
-	Verify(no uint64) error
-	Segment(no uint64) (*SegmentReader, error)
+	Verify(segNo uint64) error
+	Segment(segNo uint64) (*SegmentReader, error)
 	Missing() []SegmentInfo
 	Supply(info SegmentInfo, r io.Reader) error
 	Complete() bool
@@ -124,7 +125,7 @@ func (s *Store) Supply(info SegmentInfo, r io.Reader) error {
 	s.supplyMu.Lock()
 	defer s.supplyMu.Unlock()
 	s.mu.RLock()
-	seg := s.segs.findSame(info)
+	seg := s.segs.findSameGeneration(info)
 	var want SegmentInfo
 	if seg != nil {
 		want = seg.SegmentInfo
@@ -137,7 +138,7 @@ func (s *Store) Supply(info SegmentInfo, r io.Reader) error {
 		return err
 	}
 	s.mu.Lock()
-	if s.segs.findSame(info) != seg || seg.Hole != want.Hole {
+	if s.segs.findSameGeneration(info) != seg || seg.Hole != want.Hole {
 		s.mu.Unlock()
 		return fmt.Errorf("supply segment %d: %w", info.No, ErrStale)
 	}
@@ -181,7 +182,7 @@ func (s *Store) receiveSegment(want, offered SegmentInfo, r io.Reader) error {
 	}
 	// The manifest has no checksum for an Unknown segment, so verify each of its frames.
 	if want.Unknown {
-		if _, err := summarize(&segmentView{info: offered, flushed: size, file: h}); err != nil {
+		if _, err := summarizeSegment(&segmentView{info: offered, flushed: size, file: h}); err != nil {
 			return mismatchError(want.No, err)
 		}
 	}
@@ -199,7 +200,7 @@ func (s *Store) receiveSegment(want, offered SegmentInfo, r io.Reader) error {
 func (s *Store) isHead(info SegmentInfo) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.segs.head().sameAs(info)
+	return s.segs.head().isSameGeneration(info)
 }
 
 // copyToFile copies r to the start of f. The result holds the CRC and the number of bytes copied.
@@ -243,9 +244,9 @@ func (s *Store) reindex() error {
 		idx := newIndex()
 		allStats := make([]segmentStats, 0, len(sealed))
 		for _, seg := range sealed {
-			summary, err := s.loadSummary(s.lockAndView(seg))
+			summary, err := s.loadSummary(s.viewWithReadLock(seg))
 			if err != nil {
-				return s.markMissing(seg, err)
+				return s.markMissingIfDamaged(seg, err)
 			}
 			idx.addSummary(uint32(seg.No), summary)
 			allStats = append(allStats, summary.segmentStats)
@@ -256,7 +257,7 @@ func (s *Store) reindex() error {
 	}
 }
 
-func (s *Store) lockAndView(seg *segment) *segmentView {
+func (s *Store) viewWithReadLock(seg *segment) *segmentView {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.viewOf(seg)
@@ -280,12 +281,13 @@ func (s *Store) scanSegmentFile(v *segmentView) (*segmentSummary, error) {
 	}
 	defer s.files.release(h)
 	v.file = h
-	return summarize(v)
+	return summarizeSegment(v)
 }
 
-// markMissing handles the error err from reading seg. If the file is absent or corrupt, it marks seg as missing so that
-// it is fetched from a peer. It returns ErrStale if seg, and therefore its file, was removed in the meantime.
-func (s *Store) markMissing(seg *segment, err error) error {
+// markMissingIfDamaged handles an error from reading seg. If the file is absent or corrupt, the segment is marked as
+// missing, to be fetched from a peer. If the segment and its file were removed from the store in the meantime, the
+// result is ErrStale.
+func (s *Store) markMissingIfDamaged(seg *segment, err error) error {
 	if !isMissingOrCorrupt(err) {
 		return fmt.Errorf("read segment %d: %w", seg.No, err)
 	}
@@ -301,18 +303,18 @@ func (s *Store) markMissing(seg *segment, err error) error {
 	return mismatchError(seg.No, err)
 }
 
-// finishReindex adds the segments that follow sealed to idx, and makes idx the current index. It returns false if the
-// sealed segments have changed in the meantime.
+// finishReindex completes idx, which so far covers only indexedSegs, with the later segments, and makes it the current
+// index. It returns false if the indexed segments have changed in the meantime.
 //
-// It holds s.mu while it reads the head, which blocks the writer for as long as it takes to read one segment. That
-// happens once after a node is restored from a snapshot.
-func (s *Store) finishReindex(idx *index, sealed []*segment, allStats []segmentStats) (bool, error) {
+// It holds s.mu while it reads the newest segment, which blocks appends for that long. This happens once after a node
+// is restored from a snapshot.
+func (s *Store) finishReindex(idx *index, indexedSegs []*segment, allStats []segmentStats) (bool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.segs) <= len(sealed) || !slices.Equal(s.segs[:len(sealed)], sealed) || s.segs.anyMissing() {
+	if len(s.segs) <= len(indexedSegs) || !slices.Equal(s.segs[:len(indexedSegs)], indexedSegs) || s.segs.anyMissing() {
 		return false, nil
 	}
-	for _, seg := range s.segs[len(sealed):] {
+	for _, seg := range s.segs[len(indexedSegs):] {
 		summary, err := s.loadSummary(s.viewOf(seg))
 		if err != nil {
 			return false, fmt.Errorf("read segment %d: %w", seg.No, err)

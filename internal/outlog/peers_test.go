@@ -182,7 +182,7 @@ func TestMarkMissingIgnoresCompactedSegment(t *testing.T) {
 	m := appendUntilSegment(t, s, 3, 60, Key{1, 1})
 	old := s.segs.find(1)
 	must(t, s.Compact(1, 2))
-	assertErrorIs(t, s.markMissing(old, fs.ErrNotExist), ErrStale)
+	assertErrorIs(t, s.markMissingIfDamaged(old, fs.ErrNotExist), ErrStale)
 	m.assertMatches(t, s)
 }
 
@@ -231,7 +231,7 @@ func TestVerifyMarksDamagedSegmentMissing(t *testing.T) {
 	a.fs.(*CrashFS).Corrupt(segmentPath(damaged), 30, 4)
 	assertErrorIs(t, a.Verify(damaged.No), ErrCorrupt)
 	must(t, a.Verify(damaged.No+1))
-	if missing := a.Missing(); len(missing) != 1 || !missing[0].sameAs(damaged) {
+	if missing := a.Missing(); len(missing) != 1 || !missing[0].isSameGeneration(damaged) {
 		t.Fatalf("missing %+v", missing)
 	}
 	must(t, fetchSegment(b, a, a.Missing()[0]))

@@ -6,37 +6,38 @@ import (
 	"sort"
 )
 
-// planPart is one extent to read, with a view of its segment from the same point in time.
-type planPart struct {
+// plannedExtent is one extent to read, with a view of its segment from the time when the read was planned.
+type plannedExtent struct {
 	ext  extent
 	view *segmentView
 }
 
 // readPlan is a copy of the index data that one read needs.
 type readPlan struct {
-	parts   []planPart
+	parts   []plannedExtent
 	lastSeq uint64 // Seq of the key's last frame
 	size    uint64 // length of the key's stream in bytes
 	epoch   uint64
 }
 
-// lookupEntry returns the index entry for k. It returns errPackChanged unless the run's packed state equals wantPacked.
-// The caller must hold s.mu.
-func (s *Store) lookupEntry(k Key, wantPacked bool) (entry, error) {
+// lookupEntry returns the index entry for k. wantPacked is whether the caller expects the key's run to have a pack. If
+// that expectation is wrong, the error is errPackChanged. The caller must hold s.mu.
+func (s *Store) lookupEntry(k Key, wantPacked bool) (indexEntry, error) {
 	if !s.complete {
-		return entry{}, ErrSegmentsMissing
+		return indexEntry{}, ErrSegmentsMissing
 	}
 	if s.index.isPacked(k.Run) != wantPacked {
-		return entry{}, errPackChanged
+		return indexEntry{}, errPackChanged
 	}
 	e, ok := s.index.find(k)
 	if !ok {
-		return entry{}, ErrNoOutput
+		return indexEntry{}, ErrNoOutput
 	}
 	return e, nil
 }
 
-// planRead returns a plan for reading some of the extents of k. pick selects them as the half-open range [i, j).
+// planRead returns a plan for reading some of the extents of k. The pick function selects them, as the half-open range
+// [i, j).
 func (s *Store) planRead(k Key, wantPacked bool, pick func([]extent) (i, j int)) (*readPlan, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -47,13 +48,13 @@ func (s *Store) planRead(k Key, wantPacked bool, pick func([]extent) (i, j int))
 	var buf [1]extent
 	exts := s.index.extents(&e, buf[:0])
 	i, j := pick(exts)
-	plan := &readPlan{parts: make([]planPart, 0, j-i), lastSeq: e.lastSeq, size: e.storedBytes, epoch: s.epoch}
+	plan := &readPlan{parts: make([]plannedExtent, 0, j-i), lastSeq: e.lastSeq, size: e.storedBytes, epoch: s.epoch}
 	var v *segmentView
 	for _, ext := range exts[i:j] {
 		if v == nil || v.info.No != uint64(ext.seg) {
 			v = s.viewOf(s.segs.find(uint64(ext.seg)))
 		}
-		plan.parts = append(plan.parts, planPart{ext, v})
+		plan.parts = append(plan.parts, plannedExtent{ext, v})
 	}
 	return plan, nil
 }
@@ -63,11 +64,12 @@ func (s *Store) planRead(k Key, wantPacked bool, pick func([]extent) (i, j int))
 func (s *Store) isPlanStale(plan *readPlan, v *segmentView) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.epoch != plan.epoch || s.segs.findSame(v.info) == nil
+	return s.epoch != plan.epoch || s.segs.findSameGeneration(v.info) == nil
 }
 
-// unpackedFrames is like Frames, but reads only the frames that are stored directly under k.
-func (s *Store) unpackedFrames(k Key, wantPacked bool, fromSeq uint64, yield func(Frame) bool) error {
+// forEachUnpackedFrame is like Frames, but reads only the frames that are stored directly under k. It does not look in
+// the run's pack.
+func (s *Store) forEachUnpackedFrame(k Key, wantPacked bool, fromSeq uint64, yield func(Frame) bool) error {
 	nextSeq, stopped := fromSeq, false
 	visit := func(r *record) bool {
 		if r.Seq < nextSeq {
@@ -84,7 +86,7 @@ func (s *Store) unpackedFrames(k Key, wantPacked bool, fromSeq uint64, yield fun
 		if err != nil {
 			return err
 		}
-		replan, err := s.walkPlan(k, plan, visit)
+		replan, err := s.visitPlannedFrames(k, plan, visit)
 		if !replan || stopped {
 			return err
 		}
@@ -112,7 +114,7 @@ func (s *Store) readUnpacked(k Key, wantPacked bool, p []byte, off int64) (int, 
 			return n, err
 		}
 		c := streamCopier{dst: p[n:], startPos: from}
-		replan, err := s.copyPlan(k, plan, &c)
+		replan, err := s.copyPlannedData(k, plan, &c)
 		n += c.copied
 		switch {
 		case replan:
@@ -126,10 +128,10 @@ func (s *Store) readUnpacked(k Key, wantPacked bool, p []byte, off int64) (int, 
 	}
 }
 
-// findExtentsByPos returns the half-open range of extents that contain the stream's bytes from..to.
-func findExtentsByPos(exts []extent, from, to uint64) (int, int) {
-	i := sort.Search(len(exts), func(i int) bool { return exts[i].pos > from })
-	j := sort.Search(len(exts), func(i int) bool { return exts[i].pos >= to })
+// findExtentsByPos returns the half-open range of extents that contain the bytes [startPos, endPos) of a key's output.
+func findExtentsByPos(exts []extent, startPos, endPos uint64) (int, int) {
+	i := sort.Search(len(exts), func(i int) bool { return exts[i].pos > startPos })
+	j := sort.Search(len(exts), func(i int) bool { return exts[i].pos >= endPos })
 	return max(i-1, 0), max(j, i)
 }
 
@@ -154,21 +156,21 @@ func (c *streamCopier) copyRecord(r *record) bool {
 	return c.copied < len(c.dst)
 }
 
-func (s *Store) copyPlan(k Key, plan *readPlan, c *streamCopier) (bool, error) {
+func (s *Store) copyPlannedData(k Key, plan *readPlan, c *streamCopier) (bool, error) {
 	if len(plan.parts) == 0 || len(c.dst) == 0 {
 		return false, nil
 	}
 	c.pos = plan.parts[0].ext.pos
-	return s.walkPlan(k, plan, c.copyRecord)
+	return s.visitPlannedFrames(k, plan, c.copyRecord)
 }
 
-// walkPlan calls visit for each frame of the plan, in order. replan is true if the plan is out of date and the
-// remaining frames need a new one.
-func (s *Store) walkPlan(k Key, plan *readPlan, visit func(*record) bool) (replan bool, err error) {
+// visitPlannedFrames calls visit for each frame of the plan, in order. replan is true if the plan is out of date and
+// the remaining frames need a new one.
+func (s *Store) visitPlannedFrames(k Key, plan *readPlan, visit func(*record) bool) (replan bool, err error) {
 	buf := s.getBuffer()
 	defer s.bufPool.Put(buf)
 	for _, part := range plan.parts {
-		more, err := s.walkPart(k, part, plan.epoch, buf, visit)
+		more, err := s.visitExtentFrames(k, part, plan.epoch, buf, visit)
 		if err != nil {
 			if s.isPlanStale(plan, part.view) {
 				return true, nil
@@ -190,11 +192,12 @@ func (s *Store) getBuffer() *[]byte {
 	return &b
 }
 
-// maxScanGap is how many bytes of other keys' frames a read scans before it switches to the segment's frameChain.
+// maxScanGap is how many bytes of other keys' frames a read will scan past. Beyond that, it jumps from frame to frame
+// with the segment's frameChain.
 const maxScanGap = 32 << 10
 
-// walkPart calls visit for each frame of part. It returns false if visit returned false.
-func (s *Store) walkPart(k Key, part planPart, epoch uint64, buf *[]byte, visit func(*record) bool) (bool, error) {
+// visitExtentFrames calls visit for each frame of k in one extent. It returns false if visit returned false.
+func (s *Store) visitExtentFrames(k Key, part plannedExtent, epoch uint64, buf *[]byte, visit func(*record) bool) (bool, error) {
 	v := *part.view
 	if int64(part.ext.off) < v.flushed {
 		h, err := s.files.acquire(v.info.fileName(), false)
@@ -206,7 +209,7 @@ func (s *Store) walkPart(k Key, part planPart, epoch uint64, buf *[]byte, visit 
 	}
 	remaining := part.ext.diskBytes()
 	lastOff := int64(part.ext.off)
-	scan := newScanner(&v, lastOff, min(remaining, readBufferSize), *buf)
+	scan := newFrameScanner(&v, lastOff, min(remaining, readBufferSize), *buf)
 	defer func() { *buf = scan.buf[:0] }()
 	for limit := lastOff + maxScanGap; remaining > 0 && scan.off < limit; {
 		r, off, err := scan.next()
@@ -243,18 +246,18 @@ func (s *Store) walkPart(k Key, part planPart, epoch uint64, buf *[]byte, visit 
 	if err != nil {
 		return false, err
 	}
-	return s.walkOffsets(k, scan, offsets, remaining, visit)
+	return s.visitFramesAtOffsets(k, scan, offsets, remaining, visit)
 }
 
-// walkOffsets calls visit for the frames at the given offsets, until their sizes add up to remaining.
-func (s *Store) walkOffsets(
-	k Key, scan *scanner, offsets []uint32, remaining int, visit func(*record) bool,
+// visitFramesAtOffsets calls visit for the frames at the given offsets, until their sizes add up to remainingBytes.
+func (s *Store) visitFramesAtOffsets(
+	k Key, scan *frameScanner, offsets []uint32, remainingBytes int, visit func(*record) bool,
 ) (bool, error) {
 	for _, off := range offsets {
-		if remaining == 0 {
+		if remainingBytes == 0 {
 			break
 		}
-		scan.seek(int64(off), remaining)
+		scan.seek(int64(off), remainingBytes)
 		r, _, err := scan.next()
 		if err != nil {
 			return false, err
@@ -262,12 +265,12 @@ func (s *Store) walkOffsets(
 		if r.key != k || r.isDrop() {
 			return false, &CorruptError{Segment: scan.seg, Offset: int64(off), Err: errFormat}
 		}
-		remaining -= r.size
+		remainingBytes -= r.size
 		if !visit(&r) {
 			return false, nil
 		}
 	}
-	if remaining != 0 {
+	if remainingBytes != 0 {
 		return false, &CorruptError{Segment: scan.seg, Offset: scan.off, Err: errTruncated}
 	}
 	return true, nil

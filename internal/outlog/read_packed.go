@@ -21,8 +21,8 @@ type Stat struct {
 	Total   uint64 // Stored + Skipped
 }
 
-// Stat returns the size of the output of k without reading the output. ok is false if k has no output, if segments are
-// missing on this node, or if the run's pack cannot be read.
+// Stat returns the size of a key's output without reading the output. ok is false if the key has no output, if segments
+// are missing on this node, or if the run's pack cannot be read.
 func (s *Store) Stat(k Key) (st Stat, ok bool) {
 	err := s.withPack(k, func(p *pack) error {
 		st = Stat{}
@@ -67,7 +67,7 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 	return s.withPack(k, func(p *pack) error {
 		output, inPack := p.find(k.Target)
 		if !inPack {
-			return s.unpackedFrames(k, p != nil, fromSeq, visit)
+			return s.forEachUnpackedFrame(k, p != nil, fromSeq, visit)
 		}
 		text := make([]byte, p.textLen(output))
 		if err := s.readPack(k.Run, p.data, text, int(p.textOffsets[output.textID])); err != nil {
@@ -82,15 +82,15 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 		if !more {
 			return nil
 		}
-		return ignoreErr(ErrNoOutput, s.unpackedFrames(k, true, fromSeq, visit))
+		return ignoreErr(ErrNoOutput, s.forEachUnpackedFrame(k, true, fromSeq, visit))
 	})
 }
 
-// PackedFrames calls yield for the frames that are stored directly under k, whose run must be packed. For PackKey,
-// these are the parts of the pack. For any other key, they are the frames appended after the run was packed. It returns
-// the same errors as Frames.
+// PackedFrames calls yield for the frames that are stored directly under k, which must belong to a packed run. For the
+// run's PackKey, these frames are the parts of the pack. For any other key, they are the frames appended after the run
+// was packed. It returns the same errors as Frames.
 func (s *Store) PackedFrames(k Key, yield func(Frame) bool) error {
-	return ignoreErr(errPackChanged, s.unpackedFrames(k, true, 0, yield))
+	return ignoreErr(errPackChanged, s.forEachUnpackedFrame(k, true, 0, yield))
 }
 
 // ReadAt reads from the concatenated Data frames of k, like io.ReaderAt. It returns io.EOF if it reaches the current
@@ -134,8 +134,8 @@ func ignoreErr(expected, err error) error {
 	return err
 }
 
-// withPack calls read with the pack of k's run, or with nil if the run has no pack. It retries if the pack changes
-// during the call.
+// withPack calls the given function with the pack (the merged outputs) of k's run, or with nil if the run has none. It
+// retries if the pack changes during the call.
 func (s *Store) withPack(k Key, read func(*pack) error) error {
 	for {
 		p, err := s.loadPack(k)
@@ -182,14 +182,14 @@ func (s *Store) loadPack(k Key) (*pack, error) {
 	return p, nil
 }
 
-// readPack fills b from offset off of the run's pack. prefix holds the first bytes of the pack if the caller has
-// already read them.
-func (s *Store) readPack(run uint64, prefix, b []byte, off int) error {
-	if len(b) == 0 || off+len(b) <= len(prefix) {
-		copy(b, prefix[min(off, len(prefix)):])
+// readPack fills dst with bytes of the run's pack, starting at offset off. knownPrefix holds the first bytes of the
+// pack if the caller has already read them.
+func (s *Store) readPack(run uint64, knownPrefix, dst []byte, off int) error {
+	if len(dst) == 0 || off+len(dst) <= len(knownPrefix) {
+		copy(dst, knownPrefix[min(off, len(knownPrefix)):])
 		return nil
 	}
-	_, err := s.readUnpacked(PackKey(run), true, b, int64(off))
+	_, err := s.readUnpacked(PackKey(run), true, dst, int64(off))
 	return err
 }
 

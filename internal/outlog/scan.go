@@ -5,12 +5,12 @@ import (
 	"io"
 )
 
-// readBufferSize is the number of bytes that a scanner normally reads at once.
+// readBufferSize is the number of bytes that a frameScanner normally reads at once.
 const readBufferSize = 64 << 10
 
-// scanner reads and verifies the frames of a segment in order. It reuses its buffer, so a frame is valid only until the
-// next call.
-type scanner struct {
+// frameScanner reads and verifies the frames of a segment in order. It reuses its buffer, so a frame is valid only
+// until the next call.
+type frameScanner struct {
 	r        io.ReaderAt
 	seg      uint64
 	off      int64 // file offset of the next frame
@@ -20,13 +20,13 @@ type scanner struct {
 	bufStart int // buf[bufStart:] holds the bytes at off
 }
 
-func newScanner(v *segmentView, from int64, firstReadSize int, buf []byte) *scanner {
-	return &scanner{r: v, seg: v.info.No, off: from, end: v.info.Bytes, readSize: firstReadSize, buf: buf[:0]}
+func newFrameScanner(v *segmentView, from int64, firstReadSize int, buf []byte) *frameScanner {
+	return &frameScanner{r: v, seg: v.info.No, off: from, end: v.info.Bytes, readSize: firstReadSize, buf: buf[:0]}
 }
 
 // next returns the next frame and its offset. It returns io.EOF at the end of the segment, and a *CorruptError for
 // invalid bytes.
-func (s *scanner) next() (record, int64, error) {
+func (s *frameScanner) next() (record, int64, error) {
 	off := s.off
 	if off == s.end {
 		return record{}, off, io.EOF
@@ -51,16 +51,16 @@ func (s *scanner) next() (record, int64, error) {
 }
 
 // seek moves to the frame at off. readSize is the number of bytes to request in the next read.
-func (s *scanner) seek(off int64, readSize int) {
+func (s *frameScanner) seek(off int64, readSize int) {
 	s.off = off
 	s.readSize = min(readSize, readBufferSize)
 	s.buf, s.bufStart = s.buf[:0], 0
 }
 
-// rawBytes returns the on-disk bytes of r, which must be the frame that next returned last.
-func (s *scanner) rawBytes(r *record) []byte { return s.buf[s.bufStart-r.size : s.bufStart] }
+// rawBytes returns the on-disk bytes of r, which must be the most recently scanned frame.
+func (s *frameScanner) rawBytes(r *record) []byte { return s.buf[s.bufStart-r.size : s.bufStart] }
 
-func (s *scanner) wrapCorrupt(off int64, err error) error {
+func (s *frameScanner) wrapCorrupt(off int64, err error) error {
 	if errors.Is(err, errTruncated) || errors.Is(err, errChecksum) || errors.Is(err, errFormat) {
 		return &CorruptError{Segment: s.seg, Offset: off, Err: err}
 	}
@@ -68,7 +68,7 @@ func (s *scanner) wrapCorrupt(off int64, err error) error {
 }
 
 // fill ensures that the buffer holds the n bytes at s.off.
-func (s *scanner) fill(n int) error {
+func (s *frameScanner) fill(n int) error {
 	buffered := len(s.buf) - s.bufStart
 	if buffered >= n {
 		return nil

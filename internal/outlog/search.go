@@ -23,8 +23,8 @@ const (
 
 // LineMatcher decides which lines a search matches.
 type LineMatcher interface {
-	// May reports whether a block of complete lines may contain a match. Match is called for the individual lines only
-	// if May returns true.
+	// May is a quick filter that reports whether a block of complete lines could contain a match. Match is called for
+	// the individual lines only if the block passes.
 	May(lines []byte) bool
 	Match(line []byte) bool
 }
@@ -41,8 +41,8 @@ type Line struct {
 // Query describes a search through all stored output.
 type Query struct {
 	Lines LineMatcher
-	// Segment reports whether to read a segment that has output of runs in the range minRun..maxRun. If it is nil, all
-	// segments are read.
+	// Segment reports whether to read a segment, given the lowest and highest run that it has output of. If it is nil,
+	// all segments are read.
 	Segment func(minRun, maxRun uint64) bool
 	// Run reports whether to search the output of a run. If it is nil, all runs are searched.
 	Run func(run uint64) bool
@@ -85,7 +85,7 @@ func (s *Store) Search(ctx context.Context, q *Query) (SearchStats, error) {
 	s.mu.Unlock()
 	defer sr.finish()
 	for i, v := range sr.views {
-		sr.pinFiles(i + maxPinnedFiles)
+		sr.pinSegmentFiles(i + maxPinnedFiles)
 		err := sr.searchSegment(ctx, v)
 		switch {
 		case ctx.Err() != nil:
@@ -93,14 +93,14 @@ func (s *Store) Search(ctx context.Context, q *Query) (SearchStats, error) {
 		case err != nil:
 			sr.stats.Unread++
 		}
-		if err := sr.checkStore(); err != nil {
+		if err := sr.checkStoreStillSearchable(); err != nil {
 			return sr.stats, err
 		}
 		if !q.Next() {
 			return sr.stats, nil
 		}
 	}
-	if err := sr.checkStore(); err != nil {
+	if err := sr.checkStoreStillSearchable(); err != nil {
 		return sr.stats, err
 	}
 	// The beginnings of the remaining lines could not be read, so search their ends alone.
@@ -111,9 +111,9 @@ func (s *Store) Search(ctx context.Context, q *Query) (SearchStats, error) {
 	return sr.stats, nil
 }
 
-// isLive reports whether a frame of k at offset off of segment seg is live. All frames from the key's first live frame
-// onward are live. With off 0, it therefore reports whether k has live frames in earlier segments.
-func (sr *searcher) isLive(k Key, seg uint64, off int64) bool {
+// isFrameLive reports whether the frame of k at the given segment and offset is live, that is, not deleted. Once one
+// frame of a key is live, all later ones are too. So an offset of 0 asks whether k has live frames in earlier segments.
+func (sr *searcher) isFrameLive(k Key, seg uint64, off int64) bool {
 	s := sr.store
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -145,7 +145,7 @@ type searcher struct {
 	query       *Query
 	epoch       uint64
 	views       []*segmentView
-	pinnedViews int // number of views for which pinFiles has tried to open the file
+	pinnedViews int // number of views whose files pinSegmentFiles has tried to open
 	stats       SearchStats
 	// packedSince holds the first extent of each key that was packed after the search started. The search does not see
 	// those packs, so it still treats the keys' unpacked frames as live. Store.mu guards the map.
@@ -159,20 +159,20 @@ type searcher struct {
 	// middle of a line or was not the key's first frame.
 	seg       uint64
 	lineByKey map[Key]int32 // position in lastLines
-	lastLines []lastLine
+	lastLines []partialLine
 	// A line can start in one segment and end in a later one. continuations holds such line endings from the later
 	// segments, which were searched first. nextContinuations collects them for the segment that is searched next.
 	continuations, nextContinuations map[Key]Line
 }
 
-// lastLine is the part of a key's last line that has been read so far in the current segment.
-type lastLine struct {
+// partialLine is the most recent line of a key's output, as far as it has been read in the current segment.
+type partialLine struct {
 	Line
 	isContinuation bool // the line may start in an earlier segment
 	reported       bool // the line exceeds maxLineLen, and an earlier part already matched
 }
 
-func (sr *searcher) checkStore() error {
+func (sr *searcher) checkStoreStillSearchable() error {
 	sr.store.mu.RLock()
 	defer sr.store.mu.RUnlock()
 	switch {
@@ -184,8 +184,9 @@ func (sr *searcher) checkStore() error {
 	return nil
 }
 
-// pinFiles opens the files of the first count views, skipping those that it has already handled.
-func (sr *searcher) pinFiles(count int) {
+// pinSegmentFiles opens the files of the search's first count segments, so that they can't be deleted before they are
+// read. It skips the segments that an earlier call has handled.
+func (sr *searcher) pinSegmentFiles(count int) {
 	for ; sr.pinnedViews < min(count, len(sr.views)); sr.pinnedViews++ {
 		v := sr.views[sr.pinnedViews]
 		// If the file cannot be opened, searchSegment fails for this view.
@@ -222,7 +223,7 @@ func (sr *searcher) searchSegment(ctx context.Context, v *segmentView) error {
 	sr.packBuf = sr.packBuf[:0]
 	buf := sr.store.getBuffer()
 	defer sr.store.bufPool.Put(buf)
-	scan := newScanner(v, magicLen, readBufferSize, *buf)
+	scan := newFrameScanner(v, magicLen, readBufferSize, *buf)
 	defer func() { *buf = scan.buf[:0] }()
 	var scanErr error
 	for nextYield := int64(0); ; {
@@ -253,7 +254,7 @@ func (sr *searcher) searchSegment(ctx context.Context, v *segmentView) error {
 		}
 	}
 	sr.stats.Bytes += scan.off
-	sr.joinContinuations()
+	sr.searchTrailingLines()
 	return scanErr
 }
 
@@ -263,7 +264,7 @@ func (sr *searcher) searchFrame(r *record, off int64) {
 	if r.Kind == Skip {
 		text = []byte{'\n'} // do not join the text around a gap into one line
 	}
-	last := sr.lastLineBefore(r, off)
+	last := sr.partialLineBefore(r, off)
 	if last != nil && (last.isContinuation || len(last.Text) > 0) {
 		end := bytes.IndexByte(text, '\n')
 		if end < 0 {
@@ -282,15 +283,15 @@ func (sr *searcher) searchFrame(r *record, off int64) {
 		return
 	}
 	if last == nil {
-		last = sr.addLastLine(r.key)
+		last = sr.addPartialLine(r.key)
 	}
 	last.AtMillis = r.AtMillis
 	last.Position = off + int64(end)
 	sr.extendLine(last, text[end:])
 }
 
-// lastLineBefore returns the last line of r's key that precedes frame r, or nil if there is none.
-func (sr *searcher) lastLineBefore(r *record, off int64) *lastLine {
+// partialLineBefore returns the unfinished line that frame r continues, or nil if there is none.
+func (sr *searcher) partialLineBefore(r *record, off int64) *partialLine {
 	if i, known := sr.lineByKey[r.key]; known {
 		last := &sr.lastLines[i]
 		// The key was dropped and is being reused.
@@ -304,19 +305,19 @@ func (sr *searcher) lastLineBefore(r *record, off int64) *lastLine {
 	if r.Seq == 1 {
 		return nil
 	}
-	last := sr.addLastLine(r.key)
+	last := sr.addPartialLine(r.key)
 	last.AtMillis = r.AtMillis
 	last.Position = off
-	last.isContinuation = sr.isLive(r.key, sr.seg, 0)
+	last.isContinuation = sr.isFrameLive(r.key, sr.seg, 0)
 	return last
 }
 
-// addLastLine adds an empty last line for k. It reuses memory left over from a previously searched segment.
-func (sr *searcher) addLastLine(k Key) *lastLine {
+// addPartialLine adds an empty partialLine for k. It reuses memory left over from a previously searched segment.
+func (sr *searcher) addPartialLine(k Key) *partialLine {
 	n := len(sr.lastLines)
 	sr.lineByKey[k] = int32(n)
 	if n == cap(sr.lastLines) {
-		sr.lastLines = append(sr.lastLines, lastLine{})
+		sr.lastLines = append(sr.lastLines, partialLine{})
 	}
 	sr.lastLines = sr.lastLines[:n+1]
 	last := &sr.lastLines[n]
@@ -324,12 +325,12 @@ func (sr *searcher) addLastLine(k Key) *lastLine {
 	if cap(text) > lineOverlap {
 		text = nil
 	}
-	*last = lastLine{Line: Line{Key: k, Segment: sr.seg, Text: text}}
+	*last = partialLine{Line: Line{Key: k, Segment: sr.seg, Text: text}}
 	return last
 }
 
 // extendLine appends text to a line. A line that exceeds maxLineLen is searched in overlapping parts.
-func (sr *searcher) extendLine(last *lastLine, text []byte) {
+func (sr *searcher) extendLine(last *partialLine, text []byte) {
 	for len(last.Text)+len(text) > maxLineLen {
 		n := maxLineLen - len(last.Text)
 		last.Text = append(last.Text, text[:n]...)
@@ -341,12 +342,12 @@ func (sr *searcher) extendLine(last *lastLine, text []byte) {
 	last.Text = append(last.Text, text...)
 }
 
-// finishLine searches a line that has ended, resets it, and reports whether it matched. If the line may start in an
-// earlier segment, it is saved for that segment instead.
-func (sr *searcher) finishLine(last *lastLine) bool {
+// finishLine searches a line that has ended, clears the line's buffer, and reports whether the line matched. A line
+// that may start in an earlier segment is not searched yet, but saved until that segment is read.
+func (sr *searcher) finishLine(last *partialLine) bool {
 	reported := last.reported
 	if last.isContinuation {
-		sr.saveContinuation(last.Line)
+		sr.saveLineContinuation(last.Line)
 	} else if !reported {
 		reported = sr.searchLine(&last.Line)
 	}
@@ -356,23 +357,23 @@ func (sr *searcher) finishLine(last *lastLine) bool {
 	return reported
 }
 
-// saveContinuation saves a copy of the end of a line that starts in an earlier segment.
-func (sr *searcher) saveContinuation(line Line) {
+// saveLineContinuation saves a copy of the end of a line that starts in an earlier segment.
+func (sr *searcher) saveLineContinuation(line Line) {
 	line.Text = bytes.Clone(line.Text)
 	sr.nextContinuations[line.Key] = line
 }
 
-// joinContinuations searches the last line of each key in the current segment, joined with its continuation from later
-// segments.
-func (sr *searcher) joinContinuations() {
+// searchTrailingLines searches the last line of each key in the current segment. If a line continues in a later
+// segment, it first appends the continuation that was saved from there.
+func (sr *searcher) searchTrailingLines() {
 	for k, continuation := range sr.continuations {
 		i, inSegment := sr.lineByKey[k]
 		if inSegment && len(sr.lastLines[i].Text) > 0 {
 			// Dropped output must not become the beginning of a later line.
-			inSegment = sr.isLive(k, sr.seg, sr.lastLines[i].Position)
+			inSegment = sr.isFrameLive(k, sr.seg, sr.lastLines[i].Position)
 		}
 		switch {
-		case !inSegment && sr.isLive(k, sr.seg, 0):
+		case !inSegment && sr.isFrameLive(k, sr.seg, 0):
 			sr.nextContinuations[k] = continuation
 		case !inSegment || len(sr.lastLines[i].Text)+len(continuation.Text) > maxLineLen:
 			sr.searchLine(&continuation)
@@ -411,7 +412,7 @@ func (sr *searcher) searchLine(line *Line) bool {
 }
 
 func (sr *searcher) reportIfLive(line *Line) bool {
-	live := sr.isLive(line.Key, line.Segment, line.Position)
+	live := sr.isFrameLive(line.Key, line.Segment, line.Position)
 	if live {
 		sr.query.Found(*line)
 	}

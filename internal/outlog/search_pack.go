@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// saveUnpackedExtents records the first extent of each key of run, just before the run's pack replaces those keys. The
-// caller must hold Store.mu.
+// saveUnpackedExtents records where the output of each of a run's targets starts, just before the run's pack replaces
+// those outputs. The caller must hold Store.mu.
 func (sr *searcher) saveUnpackedExtents(run uint64) {
 	idx := sr.store.index
 	for _, target := range idx.unpackedTargets(run) {
@@ -45,10 +45,10 @@ func (sr *searcher) addPackPart(r *record, off int64) error {
 	return ignoreErr(errIncompletePack, sr.searchPack(r.key.Run, b, off))
 }
 
-// packSize returns the size of the pack whose last part is at offset off of the current segment, or 0 if the pack is
-// dead.
+// packSize returns the size of the pack whose last part is at offset off of the current segment, or 0 if the pack has
+// been deleted.
 func (sr *searcher) packSize(k Key, off int64) int {
-	if !sr.isLive(k, sr.seg, off) {
+	if !sr.isFrameLive(k, sr.seg, off) {
 		return 0
 	}
 	sr.store.mu.RLock()
@@ -57,9 +57,9 @@ func (sr *searcher) packSize(k Key, off int64) int {
 	return int(e.storedBytes)
 }
 
-// searchPack searches the complete pack b. It prefilters each distinct text once, and then searches frame by frame only
-// the targets whose text may match. It also searches targets that have Skip frames or continue in unpacked frames,
-// because their lines differ from the lines of their text.
+// searchPack searches the complete pack in b. It tests each distinct text once with LineMatcher.May, and searches frame
+// by frame only the targets whose text passes. Targets that have Skip frames or continue outside the pack are always
+// searched, because their lines differ from those of the packed text.
 func (sr *searcher) searchPack(run uint64, b []byte, off int64) error {
 	textsStart, hasSkips, err := parsePackHeader(b, uint64(len(b)))
 	unpacked, targetsErr := sr.store.UnpackedTargets(run)
@@ -94,7 +94,7 @@ func (sr *searcher) searchPackedOutput(k Key, p *pack, output packedOutput, off 
 	if i, known := sr.lineByKey[k]; known {
 		sr.lastLines[i].Text = nil
 	}
-	line := sr.addLastLine(k)
+	line := sr.addPartialLine(k)
 	text := p.data[p.textOffsets[output.textID]:]
 	p.forEachFrame(output, func(frame Frame, from, to int) bool {
 		frame.Data = text[from:to]

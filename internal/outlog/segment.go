@@ -52,22 +52,22 @@ func (v *segmentView) ReadAt(p []byte, off int64) (int, error) {
 	return n, nil
 }
 
-// segmentList is a store's segments in ascending order. The last one is the head.
+// segmentList is a store's segments in ascending order. The last one is the head, to which frames are appended.
 type segmentList []*segment
 
 func (l segmentList) head() *segment { return l[len(l)-1] }
 
-// find returns the segment whose first number is no, or nil.
-func (l segmentList) find(no uint64) *segment {
-	i := sort.Search(len(l), func(i int) bool { return l[i].No >= no })
-	if i == len(l) || l[i].No != no {
+// find returns the segment whose first number is segNo, or nil.
+func (l segmentList) find(segNo uint64) *segment {
+	i := sort.Search(len(l), func(i int) bool { return l[i].No >= segNo })
+	if i == len(l) || l[i].No != segNo {
 		return nil
 	}
 	return l[i]
 }
 
-func (l segmentList) findSame(info SegmentInfo) *segment {
-	if seg := l.find(info.No); seg != nil && seg.sameAs(info) {
+func (l segmentList) findSameGeneration(info SegmentInfo) *segment {
+	if seg := l.find(info.No); seg != nil && seg.isSameGeneration(info) {
 		return seg
 	}
 	return nil
@@ -75,12 +75,13 @@ func (l segmentList) findSame(info SegmentInfo) *segment {
 
 func (l segmentList) anyMissing() bool { return slices.ContainsFunc(l, (*segment).isMissing) }
 
-// sealedRange returns the half-open range of list positions of the sealed segments that are numbered within from..to.
-func (l segmentList) sealedRange(from, to uint64) (int, int) {
+// sealedRange finds the sealed segments that are numbered firstNo to lastNo. It returns their list positions as a
+// half-open range.
+func (l segmentList) sealedRange(firstNo, lastNo uint64) (int, int) {
 	sealed := l[:len(l)-1]
-	i := sort.Search(len(sealed), func(i int) bool { return sealed[i].No >= from })
+	i := sort.Search(len(sealed), func(i int) bool { return sealed[i].No >= firstNo })
 	j := i
-	for j < len(sealed) && sealed[j].Last <= to {
+	for j < len(sealed) && sealed[j].Last <= lastNo {
 		j++
 	}
 	return i, j

@@ -40,8 +40,8 @@ func (s *Store) Sync(m Manifest) error {
 	return s.syncDir()
 }
 
-// syncManifestEntry syncs m.Segments[n]. It holds filesMu so that Restore cannot remove the file in the meantime, which
-// would be mistaken for a disk failure.
+// syncManifestEntry syncs m.Segments[n]. It holds filesMu so that Restore cannot remove the file in the meantime. The
+// missing file would be mistaken for a disk failure.
 func (s *Store) syncManifestEntry(m *Manifest, n int) error {
 	s.filesMu.Lock()
 	defer s.filesMu.Unlock()
@@ -70,7 +70,7 @@ func (s *Store) syncDir() error {
 
 func (s *Store) syncSegment(info SegmentInfo, sealed bool) error {
 	s.mu.RLock()
-	seg := s.findCurrentOrRetired(info)
+	seg := s.findCurrentOrRetiredSegment(info)
 	var v *segmentView
 	if seg != nil {
 		v = s.viewOf(seg)
@@ -84,7 +84,7 @@ func (s *Store) syncSegment(info SegmentInfo, sealed bool) error {
 	if done {
 		return nil
 	}
-	if err := s.syncFile(v, info); err != nil {
+	if err := s.syncSegmentFile(v, info); err != nil {
 		return err
 	}
 	if !sealed || info.isMissing() {
@@ -100,12 +100,13 @@ func (s *Store) syncSegment(info SegmentInfo, sealed bool) error {
 	return nil
 }
 
-// findCurrentOrRetired returns the current or retired segment that matches info, or nil.
-func (s *Store) findCurrentOrRetired(info SegmentInfo) *segment {
-	if seg := s.segs.findSame(info); seg != nil {
+// findCurrentOrRetiredSegment returns the segment that matches info, or nil. It also finds retired segments, which were
+// compacted or dropped but whose files are still kept for a snapshot.
+func (s *Store) findCurrentOrRetiredSegment(info SegmentInfo) *segment {
+	if seg := s.segs.findSameGeneration(info); seg != nil {
 		return seg
 	}
-	if i := slices.IndexFunc(s.retired, func(seg *segment) bool { return seg.sameAs(info) }); i >= 0 {
+	if i := slices.IndexFunc(s.retired, func(seg *segment) bool { return seg.isSameGeneration(info) }); i >= 0 {
 		return s.retired[i]
 	}
 	return nil
@@ -120,9 +121,9 @@ func (s *Store) viewOf(seg *segment) *segmentView {
 	return v
 }
 
-// syncFile makes the first info.Bytes bytes of a segment durable. Bytes that are still in the tail are written here,
-// and the writer later writes the same bytes again.
-func (s *Store) syncFile(v *segmentView, info SegmentInfo) error {
+// syncSegmentFile makes the first info.Bytes bytes of a segment durable. It also writes any of those bytes that are
+// still buffered in memory. The next flush writes the same bytes again.
+func (s *Store) syncSegmentFile(v *segmentView, info SegmentInfo) error {
 	h, err := s.files.acquire(info.fileName(), false)
 	if err != nil {
 		return s.fail(fmt.Errorf("open segment %d: %w", info.No, err))
@@ -153,8 +154,8 @@ func (s *Store) ensureIndexFile(info SegmentInfo) error {
 	return s.writeIndexFile(info, summary, true)
 }
 
-// Release deletes the files of the segments that were retired before m was created. The caller must ensure that the
-// newest durable snapshot contains m. Files left behind after an error are removed by the next Open.
+// Release deletes the files of the segments that were compacted or dropped before m was created. The caller must ensure
+// that the newest durable snapshot contains m. Files left behind after an error are removed by the next Open.
 func (s *Store) Release(m Manifest) error {
 	s.mu.Lock()
 	var obsolete []*segment
@@ -176,8 +177,8 @@ func (s *Store) Release(m Manifest) error {
 	return nil
 }
 
-// supersedes reports whether a segment was already retired when m was created, because m lists a later generation of it
-// or has dropped it. It is false for a segment created after m, which a snapshot in progress may still list.
+// supersedes reports whether the given segment had already been compacted or dropped when m was created. It is false
+// for a segment created after m, because a snapshot in progress may still list that segment.
 func (m Manifest) supersedes(info SegmentInfo) bool {
 	i := sort.Search(len(m.Segments), func(i int) bool { return m.Segments[i].Last >= info.No })
 	if i == len(m.Segments) {

@@ -65,9 +65,9 @@ type Store struct {
 	packs   packCache
 }
 
-// Append adds a frame to the stream of k. A frame whose Seq is not greater than the key's last Seq is ignored as a
-// duplicate. Duplicates cannot be detected while segments are missing, or if the original frame is in a pack, so the
-// caller must check for them too.
+// Append adds a frame to the output of k. A frame is ignored as a duplicate unless its Seq is higher than the key's
+// last Seq. The caller must check for duplicates too, because the store can't detect them while segments are missing or
+// if the original frame is in a pack.
 func (s *Store) Append(k Key, f Frame) error {
 	validData := f.Kind == Data && f.Skipped == 0
 	validSkip := f.Kind == Skip && len(f.Data) == 0
@@ -93,9 +93,11 @@ func (s *Store) hasFrame(k Key, seq uint64) bool {
 	return ok && seq <= e.lastSeq
 }
 
-// Drop deletes the output of the given keys. The output can no longer be read, and its frames are dead. A drop frame of
-// a few bytes is written even for a key without output, because a node with missing segments cannot know which keys
-// have output. Output in a complete pack can be deleted only by DropRun.
+// Drop deletes the output of the given keys, which can then no longer be read. Output in a complete pack can be deleted
+// only by DropRun.
+//
+// Drop writes a deletion marker of a few bytes even for a key without output, because a node with missing segments
+// cannot know which keys have output.
 func (s *Store) Drop(keys ...Key) error {
 	for _, k := range keys {
 		if err := s.writeFrame(k, Frame{Kind: kindDropKey}); err != nil {
@@ -105,30 +107,30 @@ func (s *Store) Drop(keys ...Key) error {
 	return nil
 }
 
-// DropRun deletes the output of all targets of run with a single drop frame.
+// DropRun deletes the output of all targets of a run by writing a single deletion marker.
 func (s *Store) DropRun(run uint64) error {
 	return s.writeFrame(Key{Run: run}, Frame{Kind: kindDropRun})
 }
 
-// writeFrame appends a frame to the head segment.
+// writeFrame appends a frame to the newest segment.
 func (s *Store) writeFrame(k Key, f Frame) error {
 	if err := s.Failed(); err != nil {
 		return err
 	}
 	s.scratch = appendRecord(s.scratch[:0], k, f)
-	if err := s.rollIfFull(int64(len(s.scratch))); err != nil {
+	if err := s.startSegmentIfFull(int64(len(s.scratch))); err != nil {
 		return err
 	}
 	r := record{Frame: f, key: k, size: len(s.scratch)}
-	if s.addToTail(&r) < flushThreshold {
+	if s.bufferFrame(&r) < flushThreshold {
 		return nil
 	}
 	return s.flush()
 }
 
-// addToTail appends s.scratch, which must be the encoding of r, to the tail and updates the index. It returns the new
-// length of the tail.
-func (s *Store) addToTail(r *record) int {
+// bufferFrame adds frame r to the in-memory write buffer and to the index, and returns the buffer's new length.
+// s.scratch must hold the frame's encoding.
+func (s *Store) bufferFrame(r *record) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	seg := s.segs.head()
@@ -140,7 +142,7 @@ func (s *Store) addToTail(r *record) int {
 	if !s.complete {
 		return len(s.tail)
 	}
-	if completesPack(r.key, r.Seq) {
+	if isLastPackPart(r.key, r.Seq) {
 		for _, sr := range s.searches {
 			sr.saveUnpackedExtents(r.key.Run)
 		}
@@ -156,8 +158,8 @@ func (s *Store) addToTail(r *record) int {
 	return len(s.tail)
 }
 
-// rollIfFull starts a new segment if n more bytes do not fit in the head.
-func (s *Store) rollIfFull(n int64) error {
+// startSegmentIfFull starts a new segment if n more bytes do not fit in the current one.
+func (s *Store) startSegmentIfFull(n int64) error {
 	s.mu.RLock()
 	head := s.segs.head().SegmentInfo
 	s.mu.RUnlock()
@@ -170,22 +172,22 @@ func (s *Store) rollIfFull(n int64) error {
 	return s.startSegment(head.No + 1)
 }
 
-// startSegment creates segment number no and makes it the head.
-func (s *Store) startSegment(no uint64) error {
+// startSegment creates the segment with the given number. New frames are appended to it from now on.
+func (s *Store) startSegment(segNo uint64) error {
 	seg := &segment{
 		SegmentInfo: SegmentInfo{
-			No: no, Last: no, Bytes: magicLen, CRC: crc32.Checksum([]byte(segmentMagic), castagnoli),
+			No: segNo, Last: segNo, Bytes: magicLen, CRC: crc32.Checksum([]byte(segmentMagic), castagnoli),
 		},
 		segmentStats: newSegmentStats(),
 		flushed:      magicLen,
 	}
 	h, err := s.files.acquire(seg.fileName(), true)
 	if err != nil {
-		return s.fail(fmt.Errorf("create segment %d: %w", no, err))
+		return s.fail(fmt.Errorf("create segment %d: %w", segNo, err))
 	}
 	defer s.files.release(h)
 	if _, err := h.WriteAt([]byte(segmentMagic), 0); err != nil {
-		return s.fail(fmt.Errorf("write segment %d: %w", no, err))
+		return s.fail(fmt.Errorf("write segment %d: %w", segNo, err))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -194,7 +196,8 @@ func (s *Store) startSegment(no uint64) error {
 	return nil
 }
 
-// flush writes the tail to the head's file. Readers continue to read the tail from memory until the write is complete.
+// flush writes the buffered bytes to the newest segment's file. Readers continue to read those bytes from memory until
+// the write is complete.
 func (s *Store) flush() error {
 	s.mu.RLock()
 	seg := s.segs.head()

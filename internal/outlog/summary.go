@@ -34,7 +34,8 @@ func (s *segmentStats) countRecord(r *record) {
 	s.maxRun = max(s.maxRun, r.key.Run)
 }
 
-// summaryItem describes an extent if its kind is Data, and a drop frame otherwise.
+// summaryItem is one element of a segmentSummary. It describes an extent of frames if its kind is Data, and a deletion
+// marker otherwise.
 type summaryItem struct {
 	kind                      Kind
 	diskBytes                 uint32
@@ -44,17 +45,17 @@ type summaryItem struct {
 	storedBytes, skippedBytes uint64
 }
 
-// summarize reads a whole segment and returns its summary. It returns a *CorruptError if a frame is invalid, and
+// summarizeSegment reads a whole segment and returns its summary. It returns a *CorruptError if a frame is invalid, and
 // ErrMismatch if the segment's checksum is wrong.
-func summarize(v *segmentView) (*segmentSummary, error) {
+func summarizeSegment(v *segmentView) (*segmentSummary, error) {
 	summary := &segmentSummary{segmentStats: newSegmentStats()}
 	crcReader := &checksumReader{r: v}
-	if err := checkMagic(crcReader, v.info.No); err != nil {
+	if err := checkSegmentMagic(crcReader, v.info.No); err != nil {
 		return nil, err
 	}
-	scan := newScanner(v, magicLen, 4*readBufferSize, nil)
+	scan := newFrameScanner(v, magicLen, 4*readBufferSize, nil)
 	scan.r = crcReader
-	builder := itemBuilder{lastByKey: make(map[Key]int32), runDropAt: make(map[uint64]int32)}
+	builder := summaryItemBuilder{lastByKey: make(map[Key]int32), runDropAt: make(map[uint64]int32)}
 	for {
 		r, off, err := scan.next()
 		if errors.Is(err, io.EOF) {
@@ -73,7 +74,7 @@ func summarize(v *segmentView) (*segmentSummary, error) {
 	return summary, nil
 }
 
-func checkMagic(r io.ReaderAt, seg uint64) error {
+func checkSegmentMagic(r io.ReaderAt, seg uint64) error {
 	magic := make([]byte, magicLen)
 	if _, err := r.ReadAt(magic, 0); err != nil && !errors.Is(err, io.EOF) {
 		return err
@@ -102,14 +103,14 @@ func (s *checksumReader) ReadAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// itemBuilder merges frames into extents by the same rule as the index.
-type itemBuilder struct {
+// summaryItemBuilder builds the items of a segmentSummary. It merges frames into extents by the same rule as the index.
+type summaryItemBuilder struct {
 	items     []summaryItem
 	lastByKey map[Key]int32    // position in items of each key's newest extent
 	runDropAt map[uint64]int32 // position in items before which each run's items are dead
 }
 
-func (b *itemBuilder) add(r *record, off int64) {
+func (b *summaryItemBuilder) add(r *record, off int64) {
 	switch r.Kind {
 	case kindDropKey:
 		delete(b.lastByKey, r.key)
@@ -122,9 +123,9 @@ func (b *itemBuilder) add(r *record, off int64) {
 	}
 }
 
-func (b *itemBuilder) addData(r *record, off int64) {
+func (b *summaryItemBuilder) addData(r *record, off int64) {
 	// The last part of a pack is a separate item, and no extent of the run extends past it.
-	if completesPack(r.key, r.Seq) {
+	if isLastPackPart(r.key, r.Seq) {
 		b.runDropAt[r.key.Run] = int32(len(b.items))
 	}
 	n, ok := b.lastByKey[r.key]
@@ -161,17 +162,17 @@ func (idx *index) addSummary(seg uint32, summary *segmentSummary) {
 		case kindDropRun:
 			idx.dropRun(it.key.Run)
 		default:
-			idx.dropPackedKeys(it.key, it.lastSeq)
+			idx.dropKeysReplacedByPack(it.key, it.lastSeq)
 			e := idx.findOrNew(it.key)
 			idx.appendExtent(&e, newExtent(e.storedBytes, it.firstSeq, seg, it.off, int(it.diskBytes)))
-			idx.updateTotals(&e, it.lastSeq, it.storedBytes, it.skippedBytes)
+			idx.updateEntryTotals(&e, it.lastSeq, it.storedBytes, it.skippedBytes)
 			idx.save(&e)
 		}
 	}
 }
 
-// indexFileMagic starts an index file. It is followed by uvarints for the segment's No, Last, Gen, Bytes and CRC, its
-// stats, the number of items, and the items. The file ends with the CRC32C of all preceding bytes.
+// indexFileMagic is the first bytes of an index file. Then come uvarints for the segment's SegmentInfo (No, Last, Gen,
+// Bytes and CRC), its stats, the number of items, and the items. The file ends with the CRC32C of all preceding bytes.
 const indexFileMagic = "spidx\x00\x01\n"
 
 func encodeSummary(info SegmentInfo, summary *segmentSummary) []byte {
@@ -210,7 +211,7 @@ func decodeSummary(b []byte, info SegmentInfo) (*segmentSummary, bool) {
 		crc32.Checksum(b[:end], castagnoli) != binary.LittleEndian.Uint32(b[end:]) {
 		return nil, false
 	}
-	d := decoder{buf: b[len(indexFileMagic):end]}
+	d := varintDecoder{buf: b[len(indexFileMagic):end]}
 	for _, want := range []uint64{info.No, info.Last, uint64(info.Gen), uint64(info.Bytes), uint64(info.CRC)} {
 		if d.uvarint() != want || d.failed {
 			return nil, false
@@ -226,7 +227,7 @@ func decodeSummary(b []byte, info SegmentInfo) (*segmentSummary, bool) {
 	summary.items = make([]summaryItem, count)
 	prevOff := int64(0)
 	for n := range summary.items {
-		if !d.decodeItem(&summary.items[n], prevOff, info.Bytes) {
+		if !d.decodeSummaryItem(&summary.items[n], prevOff, info.Bytes) {
 			return nil, false
 		}
 		prevOff = summary.items[n].off
@@ -234,7 +235,7 @@ func decodeSummary(b []byte, info SegmentInfo) (*segmentSummary, bool) {
 	return summary, len(d.buf) == 0
 }
 
-func (d *decoder) decodeItem(it *summaryItem, prevOff, segmentBytes int64) bool {
+func (d *varintDecoder) decodeSummaryItem(it *summaryItem, prevOff, segmentBytes int64) bool {
 	if len(d.buf) == 0 {
 		return false
 	}

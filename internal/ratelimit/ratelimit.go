@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// maxKeys limits the keys in each of a RateLimiter's two generations, so a limiter holds at most twice as many.
-const maxKeys = 4096
+// maxKeysPerGeneration limits the keys in each of a RateLimiter's two maps, the current and the previous generation.
+const maxKeysPerGeneration = 4096
 
 // RateLimiter keeps a token bucket for each key. A bucket is stored as the time at which it will be full again. When
 // there are many keys, the limiter forgets those that have been idle for a long time.
@@ -29,12 +29,12 @@ func New[K comparable](interval time.Duration, burst int) *RateLimiter[K] {
 func (r *RateLimiter[K]) Take(key K) (wait time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	fullAt := r.fullTime(key)
-	wait = r.tokenDelay(fullAt)
+	fullAt := r.bucketFullAt(key)
+	wait = r.timeUntilNextToken(fullAt)
 	if wait == 0 {
 		fullAt = fullAt.Add(r.interval)
 	}
-	r.setFullTime(key, fullAt) // also for a rejected request, so that a busy key is not forgotten
+	r.setBucketFullAt(key, fullAt) // also for a rejected request, so that a busy key is not forgotten
 	return wait
 }
 
@@ -42,26 +42,26 @@ func (r *RateLimiter[K]) Take(key K) (wait time.Duration) {
 func (r *RateLimiter[K]) Delay(key K) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.tokenDelay(r.fullTime(key))
+	return r.timeUntilNextToken(r.bucketFullAt(key))
 }
 
 // Available returns the number of tokens that key has now. The result is negative if Spend has overdrawn the bucket.
 func (r *RateLimiter[K]) Available(key K) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.burst - int((time.Until(r.fullTime(key))+r.interval-1)/r.interval)
+	return r.burst - int((time.Until(r.bucketFullAt(key))+r.interval-1)/r.interval)
 }
 
 // Spend consumes the given number of key's tokens, even if fewer are available.
 func (r *RateLimiter[K]) Spend(key K, tokens int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.setFullTime(key, r.fullTime(key).Add(time.Duration(tokens)*r.interval))
+	r.setBucketFullAt(key, r.bucketFullAt(key).Add(time.Duration(tokens)*r.interval))
 }
 
-// fullTime returns the time at which key's bucket will be full, or the current time if it is full already. r.mu must be
-// held.
-func (r *RateLimiter[K]) fullTime(key K) time.Time {
+// bucketFullAt returns the time at which key's token bucket will be full, or the current time if it is full already.
+// r.mu must be held.
+func (r *RateLimiter[K]) bucketFullAt(key K) time.Time {
 	fullAt, found := r.current[key]
 	if !found {
 		fullAt = r.previous[key]
@@ -72,16 +72,17 @@ func (r *RateLimiter[K]) fullTime(key K) time.Time {
 	return fullAt
 }
 
-// tokenDelay returns the time until a bucket that will be full at fullAt has a token. r.mu must be held.
-func (r *RateLimiter[K]) tokenDelay(fullAt time.Time) time.Duration {
+// timeUntilNextToken returns how long to wait for a token, given the time at which the bucket will be full. r.mu must
+// be held.
+func (r *RateLimiter[K]) timeUntilNextToken(fullAt time.Time) time.Duration {
 	return max(0, time.Until(fullAt)-time.Duration(r.burst-1)*r.interval)
 }
 
-// setFullTime stores key's bucket. If the current generation has no room, it starts a new one, and forgets the keys
-// that were not seen since the previous rotation. r.mu must be held.
-func (r *RateLimiter[K]) setFullTime(key K, fullAt time.Time) {
-	if _, found := r.current[key]; !found && len(r.current) >= maxKeys {
-		r.current, r.previous = make(map[K]time.Time, maxKeys), r.current
+// setBucketFullAt records when key's token bucket will be full. If the current map has no room, it becomes the previous
+// map, and keys that were only in the older map are forgotten. r.mu must be held.
+func (r *RateLimiter[K]) setBucketFullAt(key K, fullAt time.Time) {
+	if _, found := r.current[key]; !found && len(r.current) >= maxKeysPerGeneration {
+		r.current, r.previous = make(map[K]time.Time, maxKeysPerGeneration), r.current
 	}
 	r.current[key] = fullAt
 }

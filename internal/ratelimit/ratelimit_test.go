@@ -63,13 +63,13 @@ func TestRateLimiterSpendsSeveralTokens(t *testing.T) {
 // A stream of new keys must neither grow the memory use nor make the limiter forget a busy key.
 func TestRateLimiterForgetsIdleKeys(t *testing.T) {
 	limiter := New[int](time.Hour, 2)
-	for i := range 10 * maxKeys {
+	for i := range 10 * maxKeysPerGeneration {
 		limiter.Take(i + 1)
 		if i%1000 == 0 {
 			limiter.Take(0)
 		}
 	}
-	if n := len(limiter.current) + len(limiter.previous); n > 2*maxKeys {
+	if n := len(limiter.current) + len(limiter.previous); n > 2*maxKeysPerGeneration {
 		t.Errorf("%d are remembered", n)
 	}
 	if limiter.Delay(0) == 0 {

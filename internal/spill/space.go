@@ -6,31 +6,32 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// minBlockSize is the smallest unit in which disk space is returned, in bytes.
+// minBlockSize is the smallest unit in which disk space is given back to the file system, in bytes.
 const minBlockSize = 4096
 
-// slot is the part of the file that is reserved for one item.
-type slot struct {
+// fileSlot is the part of the file that is reserved for one item.
+type fileSlot struct {
 	offset int64
 	size   int
 }
 
-// slotSizeFor rounds size up to one of eight steps between two powers of two, so that a freed slot fits later items.
+// slotSizeFor returns how many bytes to reserve for an item of the given size. It rounds up to one of eight steps
+// between two powers of two, so that later items can reuse the space.
 func slotSizeFor(size int) int {
 	step := 1 << max(bits.Len(uint(size))-4, 8)
 	return (max(size, 1) + step - 1) / step * step
 }
 
 // blockRange returns the first and last file system block that a slot overlaps.
-func (f *File) blockRange(region slot) (first, last int64) {
+func (f *File) blockRange(region fileSlot) (first, last int64) {
 	return region.offset / f.blockSize, (region.offset + int64(region.size) - 1) / f.blockSize
 }
 
 // allocate returns a free slot of the given size, or a new one at the end of the file.
-func (f *File) allocate(size int) slot {
+func (f *File) allocate(size int) fileSlot {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	region := slot{offset: f.end, size: size}
+	region := fileSlot{offset: f.end, size: size}
 	if free := f.free[size]; len(free) > 0 {
 		region.offset = free[len(free)-1]
 		f.free[size] = free[:len(free)-1]
@@ -47,9 +48,10 @@ func (f *File) allocate(size int) slot {
 	return region
 }
 
-// release frees a slot, and returns the blocks that no other item uses to the file system. It punches the hole under
-// the lock, because a concurrent Put could otherwise write to one of those blocks first.
-func (f *File) release(region slot) {
+// release frees an item's part of the file, and gives the blocks that no other item uses back to the file system. It
+// holds the lock while it punches the hole, because a concurrent Put could otherwise write to one of those blocks
+// first.
+func (f *File) release(region fileSlot) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	first, last := f.blockRange(region)

@@ -23,10 +23,11 @@ import (
 // File is a spill file. A nil *File keeps everything on the heap. There is no Close method, because items may be read
 // until the process exits.
 type File struct {
-	// Room, if set, returns how many more bytes may be written to the disk. Set it before the first Put.
+	// FreeSpace, if set, returns how many more bytes may be written to the disk. Set it before the first Put.
 	FreeSpace func() uint64
-	// OnReadError, if set, is called when a read fails, because the reader may recover from the panic that follows.
-	// It runs in its own goroutine, so it may take locks that the reader holds. Set it before the first Put.
+	// OnReadError, if set, is called when a read fails. The read also panics, but its caller might recover from the
+	// panic. OnReadError runs in its own goroutine, so it may take locks that the caller holds. Set it before the first
+	// Put.
 	OnReadError func(error)
 
 	file      *os.File
@@ -81,7 +82,7 @@ func (f *File) Put(data []byte) *Item {
 }
 
 // Bytes returns the item's bytes, which the caller must not modify. Like ReadRange, it panics if the disk fails or
-// returns corrupted data. That is equivalent to losing memory, and the process can't continue.
+// returns corrupted data. Such a failure is as bad as faulty memory, so the process can't continue.
 func (it *Item) Bytes() []byte {
 	if it.spill == nil {
 		return it.heap
@@ -89,12 +90,13 @@ func (it *Item) Bytes() []byte {
 	return it.read(0, it.size, func(b []byte) bool { return crc32.Checksum(b, castagnoli) == it.checksum })
 }
 
-// ReadRange returns the item's bytes in the range [from, to). sum must be the result of PartChecksum for those bytes.
-func (it *Item) ReadRange(from, to int, sum uint16) []byte {
+// ReadRange returns the item's bytes in the range [start, end). The checksum must be the result of PartChecksum for
+// those bytes.
+func (it *Item) ReadRange(start, end int, checksum uint16) []byte {
 	if it.spill == nil {
-		return it.heap[from:to]
+		return it.heap[start:end]
 	}
-	return it.read(from, to, func(b []byte) bool { return PartChecksum(b) == sum })
+	return it.read(start, end, func(b []byte) bool { return PartChecksum(b) == checksum })
 }
 
 func (it *Item) read(from, to int, isIntact func([]byte) bool) []byte {
