@@ -36,7 +36,7 @@ func TestRestartedFollowerReplicatesImmediately(t *testing.T) {
 	})
 }
 
-// Removing a node that is down must release the requests that sendGate blocks for it. Otherwise Raft keeps sending it
+// Removing a node that is down must release the requests that downFollowerGate blocks for it. Otherwise Raft keeps sending it
 // heartbeats.
 func TestRemovedNodeIsNotDialed(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {

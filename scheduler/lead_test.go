@@ -426,7 +426,7 @@ func TestRepublishSkipsBusyMachines(t *testing.T) {
 	})
 }
 
-// If committing a launch took longer than maxProofAge, the launch is not executed until it has been committed again.
+// If committing a launch took longer than maxLeadershipProofAge, the launch is not executed until it has been committed again.
 func TestStaleLaunchIsNotExecuted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t)

@@ -167,7 +167,7 @@ func TestSessionDeclinesStaleGrantAfterWindow(t *testing.T) {
 		time.Sleep(700 * time.Millisecond) // its grant has arrived
 		f.withLock(func() { f.node("a").down = true })
 		f.node("a").closeLinks()
-		time.Sleep(20 * time.Minute) // longer than maxRequestPeriod
+		time.Sleep(20 * time.Minute) // longer than maxStartRequestPeriod
 		f.withLock(func() { f.node("a").down = false })
 		f.waitForExit(t, time.Minute)
 		target := f.firstTarget()
@@ -189,7 +189,7 @@ func TestSessionDeclinesGrantCommittedAfterWindow(t *testing.T) {
 				f.start(t)
 				time.Sleep(time.Second)
 				f.withLock(func() { f.node("a").ignoreStarts = false; f.node("a").isolate() })
-				time.Sleep(3 * time.Hour) // longer than maxRequestPeriod
+				time.Sleep(3 * time.Hour) // longer than maxStartRequestPeriod
 				synctest.Wait()
 				if !f.running() || f.heldLocks != 0 {
 					t.Errorf("it runs: %v, with %d locks", f.running(), f.heldLocks)

@@ -433,8 +433,8 @@ func TestDiagnoseFleet(t *testing.T) {
 						unhealthy = append(unhealthy, check.Machine)
 					}
 				}
-				checked = checked + got.Machines
-				batches = batches + 1
+				checked += got.Machines
+				batches++
 				after = got.Next
 			}
 			if want := []string{"m0003", "m0999", "web-12"}; checked != 1203 || batches != 3 ||

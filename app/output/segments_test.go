@@ -34,7 +34,7 @@ func (s *unreadableStore) Reindex() error {
 	return nil
 }
 
-// If the segments are present but could not be read, fetchMissing tries to read them again.
+// If the segments are present but could not be read, fetchMissingSegments tries to read them again.
 func TestFetchMissingRetriesReindex(t *testing.T) {
 	s, store := Segments{log: slog.New(slog.DiscardHandler)}, &unreadableStore{failuresLeft: 1}
 	if s.fetchMissingSegments(t.Context(), store, false) || !s.fetchMissingSegments(t.Context(), store, false) ||
