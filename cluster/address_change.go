@@ -258,7 +258,8 @@ func (n *Node) checkOwnAddress(ctx context.Context) {
 // unconfirmedAddressReason explains why the voters' responses do not confirm this node's new address. It returns "" if
 // they do.
 func (n *Node) unconfirmedAddressReason(poll addressPoll) string {
-	if commitIndex, missing := poll.findUnderreplicatedCommit(n.raft.LastIndex()); missing && !n.addrState.forced.Load() {
+	if commitIndex, missing := poll.findUnderreplicatedCommit(n.raft.LastIndex()); missing &&
+		!n.addrState.forced.Load() {
 		return n.describeAddressChange(fmt.Sprintf("entry %d is missing on too many of the nodes that answer: "+
 			"some of their data directories are older copies", commitIndex))
 	}

@@ -31,7 +31,9 @@ type Result struct {
 // Propose commits cmd, waits until this node has applied it, and returns the state machine's result. Commands with the
 // same priority are appended in call order. See the package comment for the meaning of errors.
 func (n *Node) Propose(ctx context.Context, prio Priority, cmd []byte) (Result, error) {
-	result, err := n.submitProposal(ctx, &proposal{prio: prio, cmds: [][]byte{cmd}, size: len(cmd) + entry.Overhead(len(cmd))})
+	result, err := n.submitProposal(ctx, &proposal{
+		prio: prio, cmds: [][]byte{cmd}, size: len(cmd) + entry.Overhead(len(cmd)),
+	})
 	if err != nil {
 		return Result{}, err
 	}

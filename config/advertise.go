@@ -40,7 +40,9 @@ func (n *Node) DetectAdvertiseAddress(localAddrs []netip.Addr, lookup func(host 
 
 // advertiseAddressIfLocal returns the address to advertise if joinHost, the host part of a --join entry, refers to the
 // local host. Otherwise it returns "".
-func advertiseAddressIfLocal(joinHost string, localAddrs []netip.Addr, lookup func(host string) ([]string, error)) string {
+func advertiseAddressIfLocal(
+	joinHost string, localAddrs []netip.Addr, lookup func(host string) ([]string, error),
+) string {
 	if ip, err := netip.ParseAddr(joinHost); err == nil {
 		if !ip.IsLoopback() && slices.Contains(localAddrs, ip.Unmap()) {
 			return joinHost

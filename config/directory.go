@@ -29,7 +29,12 @@ func ReadDir(dir string) ([]File, []saltpeter.Problem) {
 			hint = "name the directory: its files are read together"
 		}
 		return nil, []saltpeter.Problem{
-			{File: dir, Level: LevelError, Message: fmt.Sprintf("read directory: %v", stripPathFromError(err)), Hint: hint},
+			{
+				File:    dir,
+				Level:   LevelError,
+				Message: fmt.Sprintf("read directory: %v", stripPathFromError(err)),
+				Hint:    hint,
+			},
 		}
 	}
 	var files []File

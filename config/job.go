@@ -203,7 +203,8 @@ func (r jobReader) readTimeout() time.Duration {
 		}
 		timeout := r.readDuration("timeout", defaultTimeout, 0, units.MaxDuration)
 		if timeout == 0 && !r.wrapperDisabled() {
-			r.noteLegacyDifference(timeoutField, "", "lets the command run without limit (the Python program ended it at once)")
+			r.noteLegacyDifference(timeoutField, "",
+				"lets the command run without limit (the Python program ended it at once)")
 		}
 		return timeout
 	}

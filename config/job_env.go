@@ -25,7 +25,8 @@ func (r jobReader) readEnv() {
 		isDefined := func(name string) bool { _, ok := r.job.Env[name]; return ok }
 		found, fix := script.FindUnexpanded(entry.key.text, entry.val.text, isDefined)
 		if found != "" && entry.val.kind == kindString {
-			r.warnUnchangedBehaviorf(entry.pos().redacted(), r.keyPath("env."+entry.key.text), "set it in the command: "+fix,
+			r.warnUnchangedBehaviorf(entry.pos().redacted(), r.keyPath("env."+entry.key.text),
+				"set it in the command: "+fix,
 				"contains %s, which the command gets literally: nothing in env is expanded", found)
 		}
 	}

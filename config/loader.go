@@ -189,7 +189,8 @@ func (p *parsedFile) reportNonJob(f field) {
 		p.warnf(f.key.pos(), f.name, "remove the indentation before the job names",
 			"is not a job, and its contents are ignored: jobs belong at the top level of a file")
 	case hasScheduleOrDependency(f.val):
-		p.notef(f.key.pos(), f.name, "", "is not a job: %s missing (a template for anchors?)", formatSubjectWithVerb(missing))
+		p.notef(f.key.pos(), f.name, "", "is not a job: %s missing (a template for anchors?)",
+			formatSubjectWithVerb(missing))
 	case len(missing) == 0 && hasSynonym && canonicalKey(synonym.name) == "every":
 		hint := "add a schedule, such as schedule: '0 3 * * sat'"
 		if schedule := suggestSchedule(synonym.val.text); schedule != "" {

@@ -28,8 +28,11 @@ func (c *parseCache) reportProgress(done, total, basePercent int) {
 // panics and timeouts.
 func (c *parseCache) loadUnguarded(files []File, problems []saltpeter.Problem, guard *loadGuard) *Result {
 	l := &loader{
-		jobsByName: make(map[string]field), iCals: make(map[string]*iCalFile), guard: guard,
-		today: time.Now().UTC().Format(time.DateOnly), mayHideMaintenance: countProblemsAtLevel(problems, LevelError) > 0,
+		jobsByName:         make(map[string]field),
+		iCals:              make(map[string]*iCalFile),
+		guard:              guard,
+		today:              time.Now().UTC().Format(time.DateOnly),
+		mayHideMaintenance: countProblemsAtLevel(problems, LevelError) > 0,
 	}
 	for _, p := range problems {
 		l.addProblem(p)

@@ -68,7 +68,8 @@ func (r *syntaxRecovery) recoverEntry(from, to int) {
 		if r.budget <= 0 {
 			break
 		}
-		repaired := r.quoteAsteriskValue(line) || r.repairTabInBlockScalar(line) || r.tryNormalizeWhitespace(from, to, line)
+		repaired := r.quoteAsteriskValue(line) || r.repairTabInBlockScalar(line) ||
+			r.tryNormalizeWhitespace(from, to, line)
 		if !repaired {
 			break
 		}
@@ -197,7 +198,9 @@ func (r *syntaxRecovery) quoteAsteriskValue(line int) bool {
 	}
 	quoted := "'" + strings.ReplaceAll(star, "'", "''") + "'"
 	hint := "write " + quoted
-	pos := position{src: r.original, line: line, col: loc[6] + 1, length: len(star), secret: r.original.isInEnvBlock(line)}
+	pos := position{
+		src: r.original, line: line, col: loc[6] + 1, length: len(star), secret: r.original.isInEnvBlock(line),
+	}
 	switch {
 	case pos.secret:
 		hint = "quote the value"

@@ -167,7 +167,8 @@ func (s *state) validateJobList(jobs []saltpeter.JobDigest) *Refusal {
 		def := s.definition(jd.Digest)
 		switch {
 		case def == nil:
-			return newRefusal(saltpeter.CodeConflict, "the definition of job %q (%s) was not stored before its revision",
+			return newRefusal(saltpeter.CodeConflict,
+				"the definition of job %q (%s) was not stored before its revision",
 				jd.Name, jd.Digest)
 		case def.job.Name != jd.Name:
 			return newRefusal(saltpeter.CodeInvalid, "the definition %s of job %q belongs to job %q",

@@ -313,7 +313,8 @@ func hasSameOutput(backupRun, currentRun *run) bool {
 		currentRun.numTargets() != backupRun.numTargets() {
 		return false
 	}
-	if backupRun.packed != nil && currentRun.packed != nil && bytes.Equal(backupRun.packed.columns().tail, currentRun.packed.columns().tail) {
+	if backupRun.packed != nil && currentRun.packed != nil &&
+		bytes.Equal(backupRun.packed.columns().tail, currentRun.packed.columns().tail) {
 		return true
 	}
 	for i := range backupRun.numTargets() {

@@ -30,15 +30,18 @@ func (c *StartRun) apply(a *applier) any {
 			withHint("%s", howToEndMaintenance(w))
 	}
 	if req.Digest != "" && req.Digest != j.Digest.String() {
-		return newRefusal(saltpeter.CodeConflict, "not started: job %q has changed just now", req.Job).withHint("try again")
+		return newRefusal(saltpeter.CodeConflict, "not started: job %q has changed just now", req.Job).
+			withHint("try again")
 	}
-	if blocker := s.describeOverlapBlocker(j, def, req.Machines, nil, a.env.Millis); blocker != "" && !s.canQueue(j, def) {
+	if blocker := s.describeOverlapBlocker(j, def, req.Machines, nil, a.env.Millis); blocker != "" &&
+		!s.canQueue(j, def) {
 		if def.Queue != "" {
 			return newRefusal(saltpeter.CodeConflict,
 				"not started: another start is already queued, and only one can wait").
 				withHint("see: spctl runs %s", j.Name)
 		}
-		return newRefusal(saltpeter.CodeConflict, "not started: previous run %s is still running (allow_overlap is off)",
+		return newRefusal(saltpeter.CodeConflict,
+			"not started: previous run %s is still running (allow_overlap is off)",
 			blocker).
 			withHint("wait for it, or: spctl kill %s", (&saltpeter.Skip{Detail: blocker}).Blocker())
 	}

@@ -95,7 +95,8 @@ func (v *View) RetainDue(millis int64, proposal *Retain) bool {
 	switch {
 	case s.LastRetain.Retained.More, s.exceedsRunTotals(), int64(s.outputBytes) > s.outputLimitFor(proposal):
 		return true
-	case proposal.Disk.differsFrom(s.DiskLimit), !proposal.Doubt && s.deletionDelayEndMillis() != 0 && millis >= s.deletionDelayEndMillis():
+	case proposal.Disk.differsFrom(s.DiskLimit), !proposal.Doubt && s.deletionDelayEndMillis() != 0 &&
+		millis >= s.deletionDelayEndMillis():
 		return true
 	case proposal.Doubt: // the retention clock does not advance
 		return s.overfullJobs.Len() > 0
@@ -116,7 +117,8 @@ func (s *state) advanceRetentionClock(millis int64, clockSuspect bool) int64 {
 		s.RetentionClock = millis
 	} else {
 		// The clock can also move backward, because the previous proposer's clock may have been ahead.
-		s.RetentionClock = min(max(millis, s.RetentionClock-maxRetentionClockStepMillis), s.RetentionClock+maxRetentionClockStepMillis)
+		s.RetentionClock = min(max(millis, s.RetentionClock-maxRetentionClockStepMillis),
+			s.RetentionClock+maxRetentionClockStepMillis)
 	}
 	return min(millis, s.RetentionClock)
 }
@@ -180,7 +182,8 @@ func (rt *retentionRound) enforceHardLimits() (more bool) {
 		return rt.dropRunsUntilWithinLimit(false, rt.s.exceedsRunTotals) ||
 			rt.trimOutputToFairShares(noExemptBytes, rt.s.hasRetentionPriority, func(*run) bool { return false })
 	}
-	return rt.dropRunsUntilWithinLimit(false, rt.s.exceedsRunTotals) || rt.dropRunsUntilWithinLimit(true, rt.exceedsOutputTotal)
+	return rt.dropRunsUntilWithinLimit(false, rt.s.exceedsRunTotals) ||
+		rt.dropRunsUntilWithinLimit(true, rt.exceedsOutputTotal)
 }
 
 // dropRunsUntilWithinLimit deletes runs, oldest first, until isOverLimit returns false. It starts with the runs that
@@ -212,7 +215,9 @@ func (rt *retentionRound) dropRunsUntilWithinLimit(onlyWithOutput bool, isOverLi
 
 // oldestDroppableRuns returns the finished runs that pass canDrop and ended no later than maxEndMillis, in order of end
 // time. If onlyWithOutput is true, it ignores runs without output.
-func (rt *retentionRound) oldestDroppableRuns(onlyWithOutput bool, canDrop func(*run) bool, maxEndMillis int64) []uint64 {
+func (rt *retentionRound) oldestDroppableRuns(
+	onlyWithOutput bool, canDrop func(*run) bool, maxEndMillis int64,
+) []uint64 {
 	var nums []uint64
 	scanned := 0
 	rt.s.runs.scanByEndTime(onlyWithOutput, func(r *run) bool {

@@ -68,7 +68,8 @@ func backUpAllOutput(w *backup.Writer, s *state, store *outlog.Store) (err error
 // backUpPackedOutput writes a run's packed output to the backup unchanged, so that it is still packed after a restore.
 // It then writes any output that arrived after packing.
 func backUpPackedOutput(w *backup.Writer, r *run, store *outlog.Store) error {
-	if err := backUpFrames(w, r, outlog.PackKey(r.outputStoreKey()), outlog.LastPart+1, store.PackedFrames); err != nil {
+	if err := backUpFrames(w, r, outlog.PackKey(r.outputStoreKey()), outlog.LastPart+1,
+		store.PackedFrames); err != nil {
 		return err
 	}
 	unpacked, err := store.UnpackedTargets(r.outputStoreKey())

@@ -47,7 +47,8 @@ func (h *runHistory) scanBackward(
 // scanBackwardFiltered is like scanBackward, but also skips the packed runs that mayPass rejects. mayPass sees each
 // run's encoded row before it is decoded.
 func (h *runHistory) scanBackwardFiltered(
-	from uint64, wantsBlock func(*runBlock) bool, wantsRow func(rowRef) bool, mayPass func(*runBlock, int, *packedRow) bool,
+	from uint64, wantsBlock func(*runBlock) bool, wantsRow func(rowRef) bool,
+	mayPass func(*runBlock, int, *packedRow) bool,
 	yield func(*run) bool,
 ) {
 	unpacked := h.unpacked.Iter()
@@ -114,7 +115,9 @@ func (h *runHistory) scanByEndTime(onlyWithOutput bool, yield func(*run) bool) {
 			return enqueue(r)
 		}
 		b, _ := h.blocks.Get(key.num)
-		return b.eachRunReverse(func(ref rowRef) bool { return !onlyWithOutput || ref.flags&rowHasOutput != 0 }, enqueue)
+		return b.eachRunReverse(func(ref rowRef) bool {
+			return !onlyWithOutput || ref.flags&rowHasOutput != 0
+		}, enqueue)
 	})
 	flush(nil)
 }

@@ -108,7 +108,9 @@ func (s *state) blocksWholeJob(r *run, millis int64) bool {
 // describeOverlapBlocker returns the ID of the active run that keeps j from starting, or "" if j may start. Since the
 // Rules3 upgrade, the text may have the form "ID on machine". An empty machine list means all machines that the job
 // matches. ignoredRun, which may be nil, never blocks.
-func (s *state) describeOverlapBlocker(j *job, def *saltpeter.Job, machines []string, ignoredRun *run, millis int64) string {
+func (s *state) describeOverlapBlocker(
+	j *job, def *saltpeter.Job, machines []string, ignoredRun *run, millis int64,
+) string {
 	active := j.ActiveRuns
 	if ignoredRun != nil {
 		active -= boolToInt(ignoredRun.isActive())
@@ -133,7 +135,8 @@ func (s *state) describeOverlapBlocker(j *job, def *saltpeter.Job, machines []st
 	if blocker != nil {
 		return blocker.ID + blocker.busyMachineSuffix()
 	}
-	supersedesRetries := len(machines) == 0 && ignoredRun == nil && s.rulesActive(CodeRules5) // see endSupersededRetries
+	// see endSupersededRetries
+	supersedesRetries := len(machines) == 0 && ignoredRun == nil && s.rulesActive(CodeRules5)
 	if len(machines) == 0 {
 		machines = s.predictMachines(j, def)
 	}

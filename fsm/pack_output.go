@@ -106,19 +106,20 @@ func (r *run) hasPackableOutput() bool {
 // It scans at most limit runs, going backward from beforeNum (exclusive) to minNum (inclusive). A beforeNum of 0 starts
 // at the newest run. To continue the scan, pass the returned next as beforeNum; it is 0 once the scan is complete.
 func (v *View) RunsToPack(minNum, beforeNum uint64, limit int) (nums []uint64, next uint64) {
-	v.s.runs.scanBackward(beforeNum-1, func(*runBlock) bool { return true }, func(rowRef) bool { return true }, func(r *run) bool {
-		if r.Num < minNum {
-			return false
-		}
-		if r.hasPackableOutput() || !r.isInactive() {
-			nums = append(nums, r.Num)
-		}
-		limit--
-		if limit == 0 {
-			next = r.Num
-		}
-		return limit > 0
-	})
+	v.s.runs.scanBackward(beforeNum-1, func(*runBlock) bool { return true }, func(rowRef) bool { return true },
+		func(r *run) bool {
+			if r.Num < minNum {
+				return false
+			}
+			if r.hasPackableOutput() || !r.isInactive() {
+				nums = append(nums, r.Num)
+			}
+			limit--
+			if limit == 0 {
+				next = r.Num
+			}
+			return limit > 0
+		})
 	slices.Reverse(nums)
 	return nums, next
 }

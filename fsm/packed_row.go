@@ -139,7 +139,8 @@ func (c *runFieldCodec) readOrWriteRun(r *run) {
 		readOrWriteNumber(c, n)
 	}
 	hasPack := r.PackedBytes > 0
-	c.readOrWriteFlags(&r.AllSelected, &r.Followed, &r.OnFailureStarted, &r.OutputDropped, &hasPack, &r.OutputNotRestored)
+	c.readOrWriteFlags(&r.AllSelected, &r.Followed, &r.OnFailureStarted, &r.OutputDropped, &hasPack,
+		&r.OutputNotRestored)
 	// hasPack is set when reading, and PackedBytes when writing.
 	if hasPack || r.PackedBytes > 0 {
 		readOrWriteNumber(c, &r.PackedBytes)

@@ -83,7 +83,8 @@ func TestQueueReplaceKillsPreviousRun(t *testing.T) {
 	})
 	if got := h.run(launch.Run); got.State != saltpeter.RunKilled || h.store.state.mutableJob("j").FailureStreak != 1 ||
 		(got.Attempt != nil && got.Attempt.RetryMillis != 0) {
-		t.Errorf("it is %s, after %d failures: %+v", got.State, h.store.state.mutableJob("j").FailureStreak, got.Attempt)
+		t.Errorf("it is %s, after %d failures: %+v",
+			got.State, h.store.state.mutableJob("j").FailureStreak, got.Attempt)
 	}
 	if h.store.View().Held(second) != nil || h.run(second).State != saltpeter.RunClaimed {
 		t.Error("the next one is still held")

@@ -54,7 +54,8 @@ func (a *applier) killEarlierCommandsOnMachines(r *run) bool {
 	if !a.refreshQueuedRun(a.s.mutableJob(r.Job), r) || r.Digest != digest {
 		return false
 	}
-	if deadline := a.s.startDeadline(r); deadline != 0 && a.env.Millis >= deadline && len(a.s.earlierOverlappingRuns(r)) > 0 {
+	if deadline := a.s.startDeadline(r); deadline != 0 && a.env.Millis >= deadline &&
+		len(a.s.earlierOverlappingRuns(r)) > 0 {
 		r.Text = a.s.missedDeadlineText(r) // don't kill earlier commands for a run that is too late to start
 		a.finishRun(r, saltpeter.RunLaunchFailed)
 		return false

@@ -301,15 +301,16 @@ func (s *state) removeFromMachineQueues(r *run, t *target) {
 // eachRunQueuedForResource calls yield, in queue order, for each run that waits for the resource and is ready to use a
 // slot. An empty machine name selects the fleet-wide queue.
 func (s *state) eachRunQueuedForResource(resource, machine string, yield func(num uint64) bool) {
-	s.usage.queues.Ascend(resourceQueueEntry{resource: resource, machine: machine}, func(entry resourceQueueEntry) bool {
-		if entry.resource != resource || entry.machine != machine {
-			return false
-		}
-		if r, ok := s.runs.Get(entry.num); ok && (machine == "" || s.isWaitingForSlot(r)) {
-			return yield(entry.num)
-		}
-		return true
-	})
+	s.usage.queues.Ascend(resourceQueueEntry{resource: resource, machine: machine},
+		func(entry resourceQueueEntry) bool {
+			if entry.resource != resource || entry.machine != machine {
+				return false
+			}
+			if r, ok := s.runs.Get(entry.num); ok && (machine == "" || s.isWaitingForSlot(r)) {
+				return yield(entry.num)
+			}
+			return true
+		})
 }
 
 // reservesResourceSlot reports whether a free resource slot is held back for the waiting run runNum. An empty machine

@@ -42,7 +42,9 @@ func (s *state) markOutputMissing(r *run) (bytes uint64) {
 //
 // exemptBytes returns how much of a job's output does not count against its share. A job's runs are scanned once per
 // function in keepFuncs, and each scan spares the runs for which its function returns true.
-func (rt *retentionRound) trimOutputToFairShares(exemptBytes func(*job) uint64, keepFuncs ...func(*run) bool) (more bool) {
+func (rt *retentionRound) trimOutputToFairShares(
+	exemptBytes func(*job) uint64, keepFuncs ...func(*run) bool,
+) (more bool) {
 	if !rt.exceedsOutputTotal() {
 		return false
 	}

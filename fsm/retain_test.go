@@ -473,7 +473,8 @@ func TestRetainDue(t *testing.T) {
 		t.Error("the first round is not due")
 	}
 	h.apply(&Retain{Round: h.store.View().NextRetain()})
-	if isDue(maxRetentionClockStepMillis-1, false) || !isDue(maxRetentionClockStepMillis, false) || isDue(maxRetentionClockStepMillis, true) ||
+	if isDue(maxRetentionClockStepMillis-1, false) || !isDue(maxRetentionClockStepMillis, false) ||
+		isDue(maxRetentionClockStepMillis, true) ||
 		!isDue(-1, false) {
 		t.Error("with nothing to drop it is due at another pace")
 	}

@@ -80,7 +80,8 @@ func (v *View) WaitsFor(num uint64) string {
 		if name == saltpeter.AllJobsResource {
 			part = "the limit for all jobs"
 		}
-		if ahead := v.s.countReservationsAhead(r, name, v.s.machineForResourceQueue(r, name), maxReportedAhead); ahead > 0 {
+		if ahead := v.s.countReservationsAhead(r, name, v.s.machineForResourceQueue(r, name),
+			maxReportedAhead); ahead > 0 {
 			part += fmt.Sprintf(" (%d before it)", ahead)
 		}
 		parts = append(parts, part)

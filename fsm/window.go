@@ -79,7 +79,9 @@ func (ws *windowSet) replace(oldWindow, newWindow *saltpeter.Window) {
 		return list
 	}
 	ws.list = replaceIn(ws.list)
-	ws.byScope.Set(scopeWindows{newWindow.Scope, newWindow.Name, replaceIn(ws.forScope(newWindow.Scope, newWindow.Name))})
+	ws.byScope.Set(scopeWindows{
+		newWindow.Scope, newWindow.Name, replaceIn(ws.forScope(newWindow.Scope, newWindow.Name)),
+	})
 	ws.lastOffMillis = max(ws.lastOffMillis, newWindow.OffMillis)
 	if oldWindow.Pattern || newWindow.Pattern {
 		ws.patterns = nil // build a new slice, because views share the old one
@@ -115,7 +117,9 @@ func windowBlocksTick(w *saltpeter.Window, tick, millis int64) bool {
 
 // findBlockingWindow returns a maintenance window or pause that covers the job and that isBlocking accepts, or nil. It
 // prefers a maintenance window to a pause.
-func (ws *windowSet) findBlockingWindow(jobName, group string, isBlocking func(*saltpeter.Window) bool) *saltpeter.Window {
+func (ws *windowSet) findBlockingWindow(
+	jobName, group string, isBlocking func(*saltpeter.Window) bool,
+) *saltpeter.Window {
 	var pause *saltpeter.Window
 	for _, win := range ws.forJob(jobName, group) {
 		if !isBlocking(win) {

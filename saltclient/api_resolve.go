@@ -31,7 +31,9 @@ func (a *API) Resolve(ctx context.Context, e Expression) (MatchResult, error) {
 	case len(found) == 0, e.Type == "glob" && e.Text[0] == "*":
 		return MatchResult{Minions: found}, nil
 	}
-	sample := slices.IndexFunc(found, func(id string) bool { return isCompoundSafeWord(id) && !strings.Contains(id, ",") })
+	sample := slices.IndexFunc(found, func(id string) bool {
+		return isCompoundSafeWord(id) && !strings.Contains(id, ",")
+	})
 	term, ok := asCompoundTerm(e)
 	if sample < 0 || !ok {
 		found, err = a.minionsInMasterCache(ctx, "cache.grains", e)

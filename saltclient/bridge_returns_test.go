@@ -93,7 +93,8 @@ func TestReturnCacheReserveLookup(t *testing.T) {
 	assertStrings(t, "an unknown id, at once", cache.reserveJobCacheLookup("unknown", both, now), both...)
 	assertStrings(t, "not again at once", cache.reserveJobCacheLookup("unknown", both, now))
 	cache.recordLookupSuccess("unknown", time.Second)
-	assertStrings(t, "a slow lookup is made rarer", cache.reserveJobCacheLookup("unknown", both, now.Add(19*time.Second)))
+	assertStrings(t, "a slow lookup is made rarer",
+		cache.reserveJobCacheLookup("unknown", both, now.Add(19*time.Second)))
 	assertStrings(t, "but not given up", cache.reserveJobCacheLookup("unknown", both, now.Add(20*time.Second)), both...)
 	cache.addReturn("1", minionReturn{Minion: "a"})
 	assertStrings(t, "one is missing", cache.reserveJobCacheLookup("1", both, now), "b")

@@ -185,7 +185,9 @@ func (c *connection) ping(ctx context.Context, timeout time.Duration, ping Ping,
 //
 // After a failure, the master counts as failing until a publish or a health check succeeds. Other calls don't clear the
 // failure, because many are served from files and succeed even if the master is down.
-func (c *connection) call(ctx context.Context, timeout time.Duration, publishedBytes int, f func(context.Context) error) error {
+func (c *connection) call(
+	ctx context.Context, timeout time.Duration, publishedBytes int, f func(context.Context) error,
+) error {
 	callCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err := f(callCtx)

@@ -18,7 +18,8 @@ type masterReply[T any] struct {
 // queryAllMasters runs a query on all connections concurrently, and returns the replies in order of arrival. After the
 // first success, the other queries get gracePeriod to finish and are then canceled.
 func queryAllMasters[T any](
-	ctx context.Context, connections []*connection, gracePeriod time.Duration, query func(context.Context, Master) (T, error),
+	ctx context.Context, connections []*connection, gracePeriod time.Duration,
+	query func(context.Context, Master) (T, error),
 ) []masterReply[T] {
 	return fanOutToConnections(ctx, connections, gracePeriod, func(ctx context.Context, c *connection) (T, error) {
 		return queryMaster(ctx, c, masterCallTimeout, query)

@@ -82,7 +82,8 @@ func TestKeysBatchesConcurrentRequests(t *testing.T) {
 		maxElapsed time.Duration
 	}{
 		{100 * time.Millisecond, 1, []string{"keys 1"}, time.Second},
-		{100 * time.Millisecond, maxKeysRequestedByName, []string{fmt.Sprint("keys ", maxKeysRequestedByName)}, time.Second},
+		{100 * time.Millisecond, maxKeysRequestedByName, []string{fmt.Sprint("keys ", maxKeysRequestedByName)},
+			time.Second},
 		{100 * time.Millisecond, 1000, []string{"keys all"}, time.Second},
 		{12 * time.Second, 1000, []string{"keys all"}, 13 * time.Second},
 	} {

@@ -110,7 +110,8 @@ func (a *API) minionsWithoutGrains(ctx context.Context, accepted []string) (ids 
 		return nil
 	}
 	var grainsByMinion map[string]map[string]json.RawMessage
-	fields := addTargetFields(Expression{Type: "list", Text: accepted}, addRunnerFields("cache.grains", map[string]any{}))
+	fields := addTargetFields(Expression{Type: "list", Text: accepted},
+		addRunnerFields("cache.grains", map[string]any{}))
 	req := &apiRequest{fields: fields, result: &grainsByMinion, unknownOutcomeErr: ErrUnreachable}
 	if err := a.call(ctx, req); err != nil {
 		return nil

@@ -364,7 +364,8 @@ func TestLaunchOmitsJobDetails(t *testing.T) {
 func TestStandbyCommand(t *testing.T) {
 	s, job := newTestStarter(), &saltpeter.Job{WrapperPath: "/opt/my wrapper"}
 	p, err := s.StandbyPublication(job, 3*time.Second)
-	want := "/bin/sh -c '" + wrapperStartScript + "' '/opt/my wrapper' wait --machine {{ opts['id'] | string | quote }}" +
+	want := "/bin/sh -c '" + wrapperStartScript +
+		"' '/opt/my wrapper' wait --machine {{ opts['id'] | string | quote }}" +
 		" --cluster 0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11 --urls 'wss://10.0.0.1:8889,wss://[fe80::1]:8889' --pin ab12" +
 		" --identity salt-key --key {{ (opts['pki_dir'] ~ '/minion.pem') | quote }}" +
 		" --place '/opt/my wrapper' --spread 3s" +

@@ -157,15 +157,16 @@ func (c *connection) resolve(ctx context.Context, e Expression) (MatchResult, er
 // The request continues after its callers stop waiting, so that the result of a slow master is available for the next
 // run.
 func (c *connection) refreshCachedMatch(ctx context.Context, e Expression) (MatchResult, error) {
-	return deduplicateMatch(ctx, &c.matchGroup, e, func(ctx context.Context, e Expression, key string) (MatchResult, error) {
-		found, err := c.resolve(ctx, e)
-		// An expression that a master rejects matches no minion on that master.
-		if err == nil || errors.Is(err, ErrExpression) {
-			// Store a non-nil slice even for an empty match, because nil means that the master never responded.
-			c.lastMatches.store(key, append([]string{}, found.Minions...))
-		}
-		return found, err
-	})
+	return deduplicateMatch(ctx, &c.matchGroup, e,
+		func(ctx context.Context, e Expression, key string) (MatchResult, error) {
+			found, err := c.resolve(ctx, e)
+			// An expression that a master rejects matches no minion on that master.
+			if err == nil || errors.Is(err, ErrExpression) {
+				// Store a non-nil slice even for an empty match, because nil means that the master never responded.
+				c.lastMatches.store(key, append([]string{}, found.Minions...))
+			}
+			return found, err
+		})
 }
 
 func joinReplyErrors(failures []masterReply[MatchResult]) error {

@@ -38,13 +38,15 @@ func (s *Starter) StandbyPublication(job *saltpeter.Job, spread time.Duration) (
 		}}, nil
 	}
 	words := []string{
-		"/bin/sh -c", shellQuote(wrapperStartScript), shellQuote(payload.wrapperPath), "wait", "--machine", machineTemplate,
+		"/bin/sh -c", shellQuote(wrapperStartScript), shellQuote(payload.wrapperPath), "wait", "--machine",
+		machineTemplate,
 		"--cluster", payload.cluster, "--urls", shellQuote(strings.Join(payload.urls, ",")),
 		"--pin", payload.pin, "--identity", saltpeter.IdentitySaltKey, "--key", keyPathTemplate,
 		"--place", shellQuote(payload.wrapperPath), "--spread", spread.String(),
 	}
 	return &Publication{
-		Function: "cmd.run_all", Kwargs: cmdRunAllKwargs(strings.Join(words, " ")+stateFlagTemplate, wrapperStartTimeout),
+		Function: "cmd.run_all",
+		Kwargs:   cmdRunAllKwargs(strings.Join(words, " ")+stateFlagTemplate, wrapperStartTimeout),
 	}, nil
 }
 

@@ -34,7 +34,9 @@ func (m *Masters) Publish(
 }
 
 // publishToAllMachines sends a publication to all machines of a launch.
-func (m *Masters) publishToAllMachines(ctx context.Context, p *Publication, launch *saltpeter.Launch, job *saltpeter.Job) error {
+func (m *Masters) publishToAllMachines(
+	ctx context.Context, p *Publication, launch *saltpeter.Launch, job *saltpeter.Job,
+) error {
 	conns := m.connectionsForLaunch(launch.ID)
 	if len(conns) == 0 {
 		return errNoMaster
@@ -180,11 +182,14 @@ func splitIntoRecipientGroups(launch *saltpeter.Launch, job *saltpeter.Job, mach
 
 // publishToGroup sends a publication to one group of machines through one master, and returns the machines that the
 // master did not list as recipients.
-func (m *Masters) publishToGroup(ctx context.Context, c *connection, p Publication, group recipientGroup) ([]string, error) {
+func (m *Masters) publishToGroup(
+	ctx context.Context, c *connection, p Publication, group recipientGroup,
+) ([]string, error) {
 	p.Target = group.target
 	var expected []string
 	var err error
-	canBundle := p.payload != nil && group.target.Type == "list" && len(group.machines) <= maxMachinesPerBundledLaunch &&
+	canBundle := p.payload != nil && group.target.Type == "list" &&
+		len(group.machines) <= maxMachinesPerBundledLaunch &&
 		m.Gathers()
 	// A launch that was already sent in a bundle is retried on its own.
 	_, bundleIDs := m.history.publishedVia(p.ID)

@@ -76,7 +76,8 @@ func TestRemoteReturnsPaging(t *testing.T) {
 	}
 }
 
-// If paging takes longer than slowMasterResultsWait, Returned keeps the complete returns so far, and the next call fetches more.
+// If paging takes longer than slowMasterResultsWait, Returned keeps the complete returns so far, and the next call
+// fetches more.
 func TestReturnedOverSlowLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		master, launch := &returnsMaster{}, newLaunch(1)

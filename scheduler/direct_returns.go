@@ -162,7 +162,8 @@ func (d *directRun) assumedResultIfOverdue(t *saltpeter.Target, now time.Duratio
 		end.State = saltpeter.Killed
 		end.Text = fmt.Sprintf("killed; no result from %s within %s, the command may still run there",
 			t.Machine, assumeResultDelay)
-	case t.State == saltpeter.Started && d.job.Timeout > 0 && now >= d.lastPublishedAt()+d.job.Timeout+assumeResultDelay:
+	case t.State == saltpeter.Started && d.job.Timeout > 0 &&
+		now >= d.lastPublishedAt()+d.job.Timeout+assumeResultDelay:
 		end.State = saltpeter.TimedOut
 		end.Text = fmt.Sprintf(
 			"no result from %s within %s after the timeout of %s, the command may still run there",

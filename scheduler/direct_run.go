@@ -123,7 +123,9 @@ func (r *runDriver) startDirectRun(
 
 // launchWithoutWrappers launches the run's next batch so that Salt executes the command directly. The committed launch
 // is itself the permission to start on its targets.
-func (r *runDriver) launchWithoutWrappers(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (stepResult, error) {
+func (r *runDriver) launchWithoutWrappers(
+	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job,
+) (stepResult, error) {
 	provedAt := time.Now()
 	launch, err := r.leader.state.ExecuteBatch(ctx, r.num, len(run.Batches))
 	switch {

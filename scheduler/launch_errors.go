@@ -11,7 +11,9 @@ import (
 //
 // It calls selectTargets with t.mu held and examines only those targets, because holding the lock blocks every
 // connecting wrapper.
-func (t *silenceTracker) upMachinesWithoutWrapper(selectTargets func() []*watchedTarget) map[saltpeter.LaunchID][]string {
+func (t *silenceTracker) upMachinesWithoutWrapper(
+	selectTargets func() []*watchedTarget,
+) map[saltpeter.LaunchID][]string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	unreported := make(map[saltpeter.LaunchID][]string)

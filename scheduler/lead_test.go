@@ -426,7 +426,8 @@ func TestRepublishSkipsBusyMachines(t *testing.T) {
 	})
 }
 
-// If committing a launch took longer than maxLeadershipProofAge, the launch is not executed until it has been committed again.
+// If committing a launch took longer than maxLeadershipProofAge, the launch is not executed until it has been committed
+// again.
 func TestStaleLaunchIsNotExecuted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t)
@@ -572,7 +573,8 @@ func TestLongResolveErrorIsTruncated(t *testing.T) {
 		h.lead()
 		time.Sleep(3 * time.Minute)
 		r, ok := modelView{h.model}.Run(1)
-		if !ok || r.State != saltpeter.RunLaunchFailed || len(r.Text) > 2*maxLauncherErrorBytes || !utf8.ValidString(r.Text) ||
+		if !ok || r.State != saltpeter.RunLaunchFailed || len(r.Text) > 2*maxLauncherErrorBytes ||
+			!utf8.ValidString(r.Text) ||
 			!strings.Contains(r.Text, "Invalid compound target: web-ü") {
 			t.Errorf("run is %s: %.100q", r.State, r.Text)
 		}

@@ -56,7 +56,9 @@ func (r *pingRound) unresponsive(machines []string) []string {
 func (r *pingRound) fetchResponderLaunchErrors(ctx context.Context) {
 	for first := range r.responders {
 		machines := r.collectResponders(first)
-		r.leader.fetchLaunchErrors(ctx, func() []*watchedTarget { return r.leader.silence.targetsOnMachinesLocked(machines) })
+		r.leader.fetchLaunchErrors(ctx, func() []*watchedTarget {
+			return r.leader.silence.targetsOnMachinesLocked(machines)
+		})
 	}
 }
 

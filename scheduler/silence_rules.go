@@ -56,7 +56,8 @@ func evaluateSilenceBeforeGrant(
 	}
 	windowEnd := max(target.batch.startedAt, target.lastContact, target.splayEnd) + settings.StartWindow
 	if now >= windowEnd {
-		return endTargetDecision(target, saltpeter.Launched, saltpeter.NotStarted, now, notStartedReason(target, settings))
+		return endTargetDecision(target, saltpeter.Launched, saltpeter.NotStarted, now,
+			notStartedReason(target, settings))
 	}
 	// The target may get the grant and then go silent, so check again within lostAfter.
 	latestCheck := min(windowEnd, now+lostAfter)
@@ -71,7 +72,9 @@ func evaluateSilenceBeforeGrant(
 	case now < pingAt:
 		return silenceDecision{nextCheck: min(pingAt, latestCheck)}
 	case ping.running:
-		return silenceDecision{nextCheck: min(max(ping.startedAt+settings.PingTimeout, now)+silenceSweepInterval, latestCheck)}
+		return silenceDecision{
+			nextCheck: min(max(ping.startedAt+settings.PingTimeout, now)+silenceSweepInterval, latestCheck),
+		}
 	case ping.startedAt < target.reachedAt:
 		return silenceDecision{ping: true, nextCheck: min(unreachableAt+silenceSweepInterval, latestCheck)}
 	case ping.answered:

@@ -62,7 +62,9 @@ func precheckKeyPEM(block *pem.Block) (identityProver, error) {
 
 // loadProverWith reads the key file at path and builds a prover from its PEM block. Depending on the kind of identity,
 // it calls loadFile (a simulated machine's key) or loadSalt (a Salt minion's key).
-func loadProverWith(kind, path string, loadFile, loadSalt func(*pem.Block) (identityProver, error)) (identityProver, error) {
+func loadProverWith(
+	kind, path string, loadFile, loadSalt func(*pem.Block) (identityProver, error),
+) (identityProver, error) {
 	var load func(*pem.Block) (identityProver, error)
 	switch kind {
 	case identityToken:

@@ -142,7 +142,8 @@ func TestDialRejectsWrongPin(t *testing.T) {
 	}
 }
 
-// The context of a dial must not apply to the connection, because dialFirstUsable cancels it as soon as one dial succeeds.
+// The context of a dial must not apply to the connection, because dialFirstUsable cancels it as soon as one dial
+// succeeds.
 func TestLinkOutlivesDialContext(t *testing.T) {
 	gateway := newTestGateway(t, newFakeState(defaultSpec()))
 	ctx, cancel := context.WithCancel(t.Context())

@@ -253,7 +253,8 @@ func (s *Session) maybeRequestStart(t *target) {
 	t.requestTimes = append(t.requestTimes, s.deps.Boot())
 	t.requestPending = true
 	t.lastRequestAt = s.now
-	s.current.enqueueRequest(s.newPreGrantMessage(conn, wire.Message{Type: wire.TypeStart, Ask: uint32(len(t.requestTimes))}), s.now)
+	s.current.enqueueRequest(
+		s.newPreGrantMessage(conn, wire.Message{Type: wire.TypeStart, Ask: uint32(len(t.requestTimes))}), s.now)
 	s.wakeNoLaterThan(s.now.Add(startRequestTimeout))
 }
 

@@ -61,7 +61,9 @@ type updateBatcher struct {
 	queue list.List  // holds *targetSession values
 }
 
-func newUpdateBatcher(leader Leader, limits Limits, log *slog.Logger, metrics *metrics, releaseBudget func(int64)) *updateBatcher {
+func newUpdateBatcher(
+	leader Leader, limits Limits, log *slog.Logger, metrics *metrics, releaseBudget func(int64),
+) *updateBatcher {
 	return &updateBatcher{
 		leader: leader, limits: limits, log: log, metrics: metrics, releaseBudget: releaseBudget,
 		collecting: make(chan struct{}, 1), wake: make(chan struct{}, 1), batchFull: make(chan struct{}, 1),
@@ -278,7 +280,9 @@ func (b *updateBatcher) sendBatch(ctx context.Context, batch *reportBatch) error
 }
 
 // reportToLeader makes one Report call and checks that the responses match the reports.
-func (b *updateBatcher) reportToLeader(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
+func (b *updateBatcher) reportToLeader(
+	ctx context.Context, reports []saltpeter.Report,
+) ([]saltpeter.ReportResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.limits.Report)
 	defer cancel()
 	responses, err := b.leader.Report(ctx, reports)

@@ -288,7 +288,9 @@ func (s *session) handleStartRequest(ctx context.Context, msg *wire.Message) err
 	}
 	// Attach before calling the leader, so that a kill that arrives in the meantime finds the target.
 	s.gateway.registerTarget(target)
-	return s.standby.runRequestAsync(ctx, func(ctx context.Context) error { return s.requestGrant(ctx, target, wrapper, msg) })
+	return s.standby.runRequestAsync(ctx, func(ctx context.Context) error {
+		return s.requestGrant(ctx, target, wrapper, msg)
+	})
 }
 
 // requestGrant asks the leader for permission to start a command, and sends the outcome to the wrapper as a "grant",

@@ -17,5 +17,7 @@ func (c *call) countRuns() error {
 func (c *call) rankMachines() error {
 	query := c.parseRunQuery()
 	limit := c.limitParam()
-	return c.respondFromView(func(view summary.View) (any, error) { return summary.RankMachines(view, query, limit), nil })
+	return c.respondFromView(func(view summary.View) (any, error) {
+		return summary.RankMachines(view, query, limit), nil
+	})
 }

@@ -49,8 +49,12 @@ func TestPeerIsAdmin(t *testing.T) {
 		group int
 		want  bool
 	}{
-		{socketPeer{uid: 0}, 0, true}, {socketPeer{uid: 4711}, 0, false}, {socketPeer{uid: 4711, groups: []uint32{0}}, 0, false},
-		{socketPeer{uid: 4711, groups: []uint32{7, 99}}, 99, true}, {socketPeer{uid: 4711, groups: []uint32{7}}, 99, false},
+		{socketPeer{uid: 0}, 0, true},
+		{socketPeer{uid: 4711}, 0, false},
+		{socketPeer{uid: 4711, groups: []uint32{0}}, 0, false},
+		{socketPeer{uid: 4711, groups: []uint32{7, 99}}, 99, true},
+		{socketPeer{uid: 4711, groups: []uint32{7}}, 99,
+			false},
 	} {
 		if got := test.p.isAdmin(test.group); got != test.want {
 			t.Errorf("%+v: %t", test, got)

@@ -306,7 +306,9 @@ func (c *call) readSignInState() (state signInState, err error) {
 }
 
 // exchangeCodeForClaims exchanges the authorization code for the user's verified claims.
-func (c *call) exchangeCodeForClaims(settings *saltpeter.OIDC, state *signInState, code string) (map[string]any, error) {
+func (c *call) exchangeCodeForClaims(
+	settings *saltpeter.OIDC, state *signInState, code string,
+) (map[string]any, error) {
 	provider, client, err := c.srv.oidcProvider.get(c.r.Context(), settings)
 	if err != nil {
 		return nil, err

@@ -56,7 +56,9 @@ var pathParamPattern = regexp.MustCompile(`{(\w+)}`)
 
 func (b *schemaBuilder) buildOperation(method, path string, rt route) jsonObject {
 	op := jsonObject{
-		"summary": rt.summary, "operationId": operationID(method, path), "responses": b.buildResponses(method, path, rt),
+		"summary":     rt.summary,
+		"operationId": operationID(method, path),
+		"responses":   b.buildResponses(method, path, rt),
 	}
 	if rt.need == needNone {
 		op["security"] = []jsonObject{}

@@ -130,7 +130,8 @@ func stateFilterParam[S interface {
 		}
 		s, ok := parse(stateName)
 		if !ok {
-			c.recordParamError(invalidParamError(name, stateName, "a state: "+strings.Join(stateNames, ", ")+", unfinished"))
+			c.recordParamError(
+				invalidParamError(name, stateName, "a state: "+strings.Join(stateNames, ", ")+", unfinished"))
 		}
 		wanted[s] = true
 	}

@@ -78,7 +78,8 @@ func (s *Server) routes() map[string]route {
 
 		// User activity and name search.
 		"GET activity": readRoute((*call).getActivity, withPageParams("person", "kind", "group")...).
-			withDoc("List user actions, newest first; token actions only if the caller may list tokens", api.Activity{}),
+			withDoc("List user actions, newest first; token actions only if the caller may list tokens",
+				api.Activity{}),
 		"GET summaries/names": summaryRoute(func(c *call, sum *summary.Summarizer) (any, error) {
 			return sum.Names(c.r.Context(), c.params["q"])
 		}, "q").withDoc("Find jobs, machines and runs by part of their name", api.Names{}),
@@ -183,7 +184,8 @@ func (s *Server) routes() map[string]route {
 			}).withDoc("Start a new cluster with this node", api.ClusterBegun{}, `{}`),
 			"POST cluster/moved": bodylessWriteRoute(NeedCluster, func(c *call) error {
 				return c.respondOrError(s.cfg.Cluster.Moved(c.r.Context(), c.actor))
-			}).withDoc("Confirm that this node has moved and that no copy of its data directory is running", api.Member{}),
+			}).withDoc("Confirm that this node has moved and that no copy of its data directory is running",
+				api.Member{}),
 			"POST cluster/leave": jsonWriteRoute(NeedCluster, func(c *call, body api.ForceBody) error {
 				return c.respondOrError(s.cfg.Cluster.Leave(c.r.Context(), c.actor, body.Force))
 			}).withDoc("Remove this node from its cluster", api.Removed{}, `{}`),

@@ -54,7 +54,8 @@ func (c *call) evictTokens(user string) error {
 	now := c.srv.cfg.Now().UnixMilli()
 	userExcess := 1 - maxSessionsPerUser
 	for i := range active {
-		if token := &active[i]; user != "" && isSignOnSession(token) && token.ValidAt(now) && sessionUser(token) == user {
+		if token := &active[i]; user != "" && isSignOnSession(token) && token.ValidAt(now) &&
+			sessionUser(token) == user {
 			userExcess++
 		}
 	}

@@ -31,7 +31,8 @@ func (c *call) listAllSkips() error {
 		reasons = strings.Split(text, ",")
 		for _, reason := range reasons {
 			if !slices.Contains(skipReasonNames(), reason) {
-				c.recordParamError(invalidParamError("reason", reason, "a reason: "+strings.Join(skipReasonNames(), ", ")))
+				c.recordParamError(
+					invalidParamError("reason", reason, "a reason: "+strings.Join(skipReasonNames(), ", ")))
 			}
 		}
 	}

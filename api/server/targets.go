@@ -59,7 +59,8 @@ func (c *call) diagnoseMachines(body api.DoctorBody) error {
 	case err != nil:
 		return err
 	case len(machines) > maxDiagnosedMachines:
-		return invalidFieldError("machines", "has too many names", "give at most 100, or set all to check every machine")
+		return invalidFieldError("machines", "has too many names",
+			"give at most 100, or set all to check every machine")
 	case body.All && len(machines) > 0:
 		return invalidFieldError("machines", "can't be combined with all", "give one of them")
 	case body.After != "" && !body.All:

@@ -173,7 +173,8 @@ func (c *call) parseMinIndex() uint64 {
 	}
 	n, err := strconv.ParseUint(strings.TrimSpace(text), 10, 63)
 	if err != nil {
-		c.recordParamError(invalidParamError("header "+minIndexHeader, text, "an index from an X-Saltpeter-Index header"))
+		c.recordParamError(
+			invalidParamError("header "+minIndexHeader, text, "an index from an X-Saltpeter-Index header"))
 	}
 	return n
 }

@@ -117,7 +117,9 @@ func (c *activityCollector) walkRuns(q RunQuery, yield func(*saltpeter.Run) bool
 	q.Group = c.Group
 	q.UntilMillis = int64(c.Before)
 	deadline := time.Now().Add(activityReadTimeout)
-	next := q.walkWithDeadline(c.view, 0, deadline, func(r *saltpeter.Run, _ *saltpeter.Target) bool { return yield(r) })
+	next := q.walkWithDeadline(c.view, 0, deadline, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		return yield(r)
+	})
 	if next != 0 {
 		newestUnread := newestRunBelow(c.view, saltpeter.RunFilter{}, next)
 		c.completeFrom = max(c.completeFrom, min(api.Time(newestUnread.ClaimedMillis+1), c.Before-1))

@@ -33,7 +33,9 @@ type maintenanceCoverage struct {
 
 // newMaintenanceCoverage determines what the given maintenance windows cover. It also returns a warning for each name
 // or pattern that matches nothing.
-func (s *Summarizer) newMaintenanceCoverage(ctx context.Context, windows []saltpeter.Window) (cov *maintenanceCoverage, warnings []string) {
+func (s *Summarizer) newMaintenanceCoverage(
+	ctx context.Context, windows []saltpeter.Window,
+) (cov *maintenanceCoverage, warnings []string) {
 	cov = &maintenanceCoverage{summarizer: s, windows: windows, machines: s.newMachineSet()}
 	switch scope := windows[0].Scope; scope {
 	case saltpeter.ScopeAll:

@@ -391,7 +391,9 @@ func (f *forecast) groupByHour(originMillis int64, starts []*plannedStart) []api
 	hours := make([]api.PlanHour, (f.to-originMillis+hourMillis-1)/hourMillis)
 	for i := range hours {
 		hours[i] = api.PlanHour{
-			From: api.Time(originMillis + int64(i)*hourMillis), Earlier: []api.PlannedStart{}, Listed: []api.PlannedStart{},
+			From:    api.Time(originMillis + int64(i)*hourMillis),
+			Earlier: []api.PlannedStart{},
+			Listed:  []api.PlannedStart{},
 		}
 	}
 	startsByHour := make([][]*plannedStart, len(hours))

@@ -36,7 +36,9 @@ const (
 type searchLimiter struct{ admitted, workers chan struct{} }
 
 func newSearchLimiter() searchLimiter {
-	return searchLimiter{make(chan struct{}, maxConcurrentSearches), make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))}
+	return searchLimiter{
+		make(chan struct{}, maxConcurrentSearches), make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)),
+	}
 }
 
 // acquire blocks until the search is admitted and holds a worker slot. If it returns nil, the caller must call release.
@@ -48,7 +50,8 @@ func (l searchLimiter) acquire(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-time.After(searchAdmitTimeout):
-		return saltpeter.Errorf(saltpeter.CodeTooMany, "this node is busy with %d other searches", maxConcurrentSearches).
+		return saltpeter.Errorf(saltpeter.CodeTooMany, "this node is busy with %d other searches",
+			maxConcurrentSearches).
 			WithHint("try again, or ask another node")
 	}
 }

@@ -182,6 +182,10 @@ func (s *Summarizer) addSkipCause(group *skipGroup) {
 // SkipOf converts a series of skipped starts to its API form.
 func SkipOf(s *saltpeter.Skip) api.Skip {
 	return api.Skip{
-		Reason: s.Reason.String(), First: tickToAPITime(s.First), Last: tickToAPITime(s.Last), Count: s.Count, Detail: s.Detail,
+		Reason: s.Reason.String(),
+		First:  tickToAPITime(s.First),
+		Last:   tickToAPITime(s.Last),
+		Count:  s.Count,
+		Detail: s.Detail,
 	}
 }

@@ -206,7 +206,9 @@ func (s *Summarizer) buildLane(data *laneData, from, to time.Time) api.Lane {
 			}
 			continue
 		}
-		out.Skipped = addSpan(out.Skipped, api.Span{From: tickToAPITime(first), To: tickToAPITime(skip.Last), N: int(n)},
+		out.Skipped = addSpan(out.Skipped, api.Span{
+			From: tickToAPITime(first), To: tickToAPITime(skip.Last), N: int(n),
+		},
 			mergeDistance)
 	}
 	out.Planned = s.plannedSpans(data.jobInfo, from, to)
@@ -245,7 +247,8 @@ func (s *Summarizer) plannedSpans(j *jobInfo, from, to time.Time) (spans []api.S
 	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
 	first := s.firstStartBetween(j, from, to)
 	for at, due := first, first != 0; due && at <= to.Unix(); at, due = nextUnblockedTick(schedule, windows, at) {
-		spans = addSpan(spans, api.Span{From: tickToAPITime(at), To: tickToAPITime(at), N: 1}, mergeDistanceFor(from, to))
+		spans = addSpan(spans, api.Span{From: tickToAPITime(at), To: tickToAPITime(at), N: 1},
+			mergeDistanceFor(from, to))
 	}
 	return spans
 }

@@ -96,7 +96,9 @@ func activeClusterAlerts(view *fsm.View) (alerts []saltpeter.Alert) {
 //
 // An alert is normally raised or cleared only after its problem has been present or absent for debounceDelay.
 // Maintenance alerts skip both delays. History alerts skip the delay for raising.
-func (w *Watcher) desiredClusterAlerts(ctx context.Context, view *fsm.View, active []saltpeter.Alert) []saltpeter.Alert {
+func (w *Watcher) desiredClusterAlerts(
+	ctx context.Context, view *fsm.View, active []saltpeter.Alert,
+) []saltpeter.Alert {
 	var detected []saltpeter.Alert
 	if len(view.Settings().Notify) > 0 {
 		detected = append(w.detectProblems(ctx), forgottenWindowAlerts(view, w.Wall())...)

@@ -55,7 +55,9 @@ func (c *Committer) Propose(
 
 // proposeWithRetry proposes a command that all members are known to support, and retries while the outcome is unknown.
 // If a retry fails, its error always wraps cluster.ErrUnknown, because an earlier attempt may still be committed.
-func (c *Committer) proposeWithRetry(ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command) (any, error) {
+func (c *Committer) proposeWithRetry(
+	ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
+) (any, error) {
 	encoded, err := fsm.Encode(env, cmd)
 	if err != nil {
 		return nil, err

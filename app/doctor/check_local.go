@@ -48,7 +48,9 @@ func (d *Doctor) runLocalSelfChecks(ctx context.Context, selfChecks []localSelfC
 func (d *Doctor) checkLocalWrappers(ctx context.Context, f *findings, paths, urls []string) {
 	var selfChecks []localSelfCheck
 	for _, path := range paths[:min(len(paths), maxLocalSelfChecks)] {
-		selfChecks = append(selfChecks, localSelfCheck{path: path, machine: salt.LocalMachines(d.State.View().Settings())[0]})
+		selfChecks = append(selfChecks, localSelfCheck{
+			path: path, machine: salt.LocalMachines(d.State.View().Settings())[0],
+		})
 	}
 	d.runLocalSelfChecks(ctx, selfChecks, urls)
 	for i := range selfChecks {

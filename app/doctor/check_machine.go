@@ -87,17 +87,20 @@ func (c *machineChecker) checkKeyAccepted() bool {
 	m := c.machine
 	switch {
 	case len(m.AcceptedKeys) > 0:
-		c.addFinding(api.LevelOK, "key", "", "accepted on %s", strings.Join(slices.Sorted(maps.Keys(m.AcceptedKeys)), ", "))
+		c.addFinding(api.LevelOK, "key", "", "accepted on %s",
+			strings.Join(slices.Sorted(maps.Keys(m.AcceptedKeys)), ", "))
 		return true
 	case len(m.KeyErrs) > 0:
 		c.addFinding(api.LevelFail, "key", "see the findings for the masters",
 			"failed to get the key status from any master: %s", errorsAsOneLine(m.KeyErrs))
 	case c.mastersWithKeyStatus(isPending) != "":
 		c.addFinding(api.LevelFail, "key", "accept it: "+c.saltKeyCommand("-a"),
-			"no master has accepted a key of minion %s; a key is pending on %s", m.ID, c.mastersWithKeyStatus(isPending))
+			"no master has accepted a key of minion %s; a key is pending on %s",
+			m.ID, c.mastersWithKeyStatus(isPending))
 	case c.mastersWithKeyStatus(isRejected) != "":
 		c.addFinding(api.LevelFail, "key", "if that was a mistake: "+c.saltKeyCommand("-a")+" --include-rejected",
-			"no master has accepted a key of minion %s; one was rejected on %s", m.ID, c.mastersWithKeyStatus(isRejected))
+			"no master has accepted a key of minion %s; one was rejected on %s",
+			m.ID, c.mastersWithKeyStatus(isRejected))
 	default:
 		c.addFinding(api.LevelFail, "key",
 			"is the id right? salt-key -L lists pending keys; accept it on the master: "+c.saltKeyCommand("-a"),
@@ -183,7 +186,8 @@ func (c *machineChecker) checkWrapperRan() bool {
 		c.addFinding(api.LevelFail, "wrapper", "see the findings for the masters",
 			"it could not be asked about its wrapper: %s", health.OneLine(m.SelfCheckErr))
 	case m.Reply == nil:
-		c.addFinding(api.LevelFail, "wrapper", "a busy minion answers late: try again, or see /var/log/salt/minion there",
+		c.addFinding(api.LevelFail, "wrapper",
+			"a busy minion answers late: try again, or see /var/log/salt/minion there",
 			"minion %s answered ping but returned nothing within %s", m.ID, selfCheckTimeout)
 	case m.Reply.Refused != "":
 		c.addFinding(api.LevelFail, "wrapper", "the minion must have the execution module cmd, and /bin/sh",

@@ -73,7 +73,12 @@ func (c searchConfig) open(w *Writers) (sinks.Destination, error) {
 		return nil, err
 	}
 	return &search.Writer{
-		Cluster: w.Cluster, Server: server, Outputs: w.Outputs, History: searchRunHistory{w.State}, Feed: w.Feed, Log: w.Log,
+		Cluster: w.Cluster,
+		Server:  server,
+		Outputs: w.Outputs,
+		History: searchRunHistory{w.State},
+		Feed:    w.Feed,
+		Log:     w.Log,
 	}, nil
 }
 

@@ -89,7 +89,8 @@ func (w *Writers) runReader(ctx context.Context, term commit.TermProposer, name 
 // waitForDestinationChange blocks until the named feed reader's configured destination differs from dest, or until ctx
 // ends.
 func (w *Writers) waitForDestinationChange(ctx context.Context, name string, dest destinationConfig) {
-	for w.destinationOfReader(name) == dest && sleep.For(ctx, settingsPollInterval) { //nolint:revive // the loop only waits
+	for w.destinationOfReader(name) == dest &&
+		sleep.For(ctx, settingsPollInterval) { //nolint:revive // the loop only waits
 	}
 }
 

@@ -160,7 +160,9 @@ func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) e
 
 // activateFilesIfAllowed activates the configuration files if they are valid, not active yet, and allowed to replace
 // the active configuration. It returns a *heldBackError if they are not allowed to.
-func (f *Files) activateFilesIfAllowed(ctx context.Context, leader Leadership, files *config.Result, pending activationReasons) error {
+func (f *Files) activateFilesIfAllowed(
+	ctx context.Context, leader Leadership, files *config.Result, pending activationReasons,
+) error {
 	active := leader.Active()
 	compared := f.compareWithActive(active)
 	sameFiles := active.Number > 0 && files.Digest == active.FilesDigest

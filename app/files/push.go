@@ -204,7 +204,8 @@ func newInvalidFilesError(files *config.Result) error {
 func newOutdatedFilesError(view *fsm.View, baseRevision uint64, changes *api.ConfigChanges) error {
 	active := view.Revision()
 	if active.Number == 0 || baseRevision > active.Number {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "there is no revision %d: %d is active", baseRevision, active.Number).
+		return saltpeter.Errorf(saltpeter.CodeConflict, "there is no revision %d: %d is active",
+			baseRevision, active.Number).
 			WithHint("see: spctl config history")
 	}
 	origin := "the files of " + active.Actor
@@ -220,7 +221,8 @@ func newOutdatedFilesError(view *fsm.View, baseRevision uint64, changes *api.Con
 	reverted := api.ConfigChanges{Changed: changedSince(changes.Changed), Removed: changedSince(changes.Removed)}
 	hint := fmt.Sprintf("update them, or replace revision %d with them as they are: --from %[1]d", active.Number)
 	if !reverted.Empty() {
-		hint = fmt.Sprintf("they would undo the changes since revision %d: %s\n%s", baseRevision, reverted.String(), hint)
+		hint = fmt.Sprintf("they would undo the changes since revision %d: %s\n%s",
+			baseRevision, reverted.String(), hint)
 	}
 	return saltpeter.Errorf(saltpeter.CodeConflict,
 		"revision %d is active (%s), and these files are based on revision %d: they would %s",

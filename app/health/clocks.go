@@ -135,7 +135,8 @@ func offsetFromMedian(offsets []time.Duration, voters int) (time.Duration, error
 		}
 	}
 	if near <= voters/2 {
-		return 0, fmt.Errorf("%w: %d of %d clocks are within %s of their median", errClocksDisagree, near, n, MaxClockSkew)
+		return 0, fmt.Errorf("%w: %d of %d clocks are within %s of their median",
+			errClocksDisagree, near, n, MaxClockSkew)
 	}
 	return -median, nil
 }
@@ -198,7 +199,8 @@ func (c *Clocks) measureClockSkew(ctx context.Context) skewResult {
 func (c *Clocks) TransferIfSkewed(ctx context.Context) (transferred bool) {
 	result := c.measureClockSkew(ctx)
 	start := time.Now()
-	for result.inconclusive() && time.Since(start) < clockAgreementTimeout && sleep.For(ctx, clockAgreementPollInterval) {
+	for result.inconclusive() && time.Since(start) < clockAgreementTimeout &&
+		sleep.For(ctx, clockAgreementPollInterval) {
 		result = c.measureClockSkew(ctx)
 	}
 	if result.noQuorum && ctx.Err() == nil {

@@ -259,7 +259,8 @@ func (g *DiskGuard) TransferIfNearlyFull(ctx context.Context, voters Voters) err
 			g.noSuccessor.Store(false)
 			continue
 		}
-		if successor := voters.pickSuccessorByFreeSpace(ctx); successor != "" && voters.transferTo(ctx, successor) == nil {
+		if successor := voters.pickSuccessorByFreeSpace(ctx); successor != "" &&
+			voters.transferTo(ctx, successor) == nil {
 			g.log.Warn("leadership transferred: this node's disk is nearly full",
 				"node", voters.Roster.NameOf(successor))
 			<-ctx.Done() // the cluster cancels ctx after a transfer

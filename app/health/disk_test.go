@@ -63,7 +63,13 @@ func TestWatchDetectsNearlyFullDisk(t *testing.T) {
 		for _, tt := range []struct {
 			free           uint64
 			wantNearlyFull bool
-		}{{total, false}, {minFreeBytesForOutput - 1, true}, {minFreeBytesForOutput, false}, {0, true}, {total, false}} {
+		}{
+			{total, false},
+			{minFreeBytesForOutput - 1, true},
+			{minFreeBytesForOutput, false},
+			{0, true},
+			{total, false},
+		} {
 			synctest.Wait()
 			free.Store(tt.free)
 			time.Sleep(2 * diskCheckInterval)

@@ -13,7 +13,8 @@ import (
 // could still fill the Raft log with tiny chunks. A correct wrapper stays far below this limit. It sends at most ten
 // chunks per second, even while catching up, because it merges the small chunks that are waiting.
 const (
-	chunksExemptFromLimit = 1000                  // chunks per target before the limit applies; most commands have fewer
+	// chunks per target before the limit applies; most commands have fewer
+	chunksExemptFromLimit = 1000
 	chunkInterval         = 50 * time.Millisecond // average time between chunks at the limit
 	chunkBurst            = 500
 	// Chunks of at least largeChunkBytes are not rate limited, because output_limit already bounds their number.

@@ -37,8 +37,10 @@ func TestIdentityState(t *testing.T) {
 	}{
 		"as before there were clusters": {nodeIdentity{NodeID: "n", ClusterID: "c"}, Standalone},
 		"to be admitted":                {nodeIdentity{NodeID: "n"}, Waiting},
-		"a member":                      {nodeIdentity{NodeID: "n", ClusterID: "c", Several: true, Log: true}, Clustered},
-		"removed":                       {nodeIdentity{NodeID: "n", ClusterID: "c", Several: true, Removed: "x"}, Removed},
+		"a member": {nodeIdentity{NodeID: "n", ClusterID: "c", Several: true, Log: true},
+			Clustered},
+		"removed": {nodeIdentity{NodeID: "n", ClusterID: "c", Several: true, Removed: "x"},
+			Removed},
 	}
 	for name, tt := range tests {
 		if got := tt.id.state(); got != tt.want {

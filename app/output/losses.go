@@ -91,7 +91,9 @@ func (l *LossTracker) AbandonLost(ctx context.Context, leader Leadership) error 
 			continue
 		}
 		cmd := &fsm.LoseSegments{
-			Round: s.state.View().NextLossRound(), Feed: feed, Segments: lost[:min(len(lost), maxLostSegmentsPerCommand)],
+			Round:    s.state.View().NextLossRound(),
+			Feed:     feed,
+			Segments: lost[:min(len(lost), maxLostSegmentsPerCommand)],
 		}
 		_, err := leader.Propose(ctx, cluster.Normal, cmd)
 		if errors.Is(err, commit.ErrTooOld) {
@@ -115,7 +117,8 @@ const maxLostSegmentsPerCommand = 5000
 func (s Segments) findSegmentsMissingOnAll(ctx context.Context, feed bool, ids []string) []fsm.LostSegment {
 	var missingOnAll []fsm.LostSegment
 	for i, id := range ids {
-		resp, err := peer.Ask[missingSegmentsResponse](ctx, s.peers, id, peer.MissingSegments, missingSegmentsRequest{feed})
+		resp, err := peer.Ask[missingSegmentsResponse](ctx, s.peers, id, peer.MissingSegments,
+			missingSegmentsRequest{feed})
 		if err != nil {
 			return nil
 		}
@@ -147,7 +150,8 @@ func (s Segments) CheckRemoval(ctx context.Context, leaving cluster.Member, forc
 		if len(missingOnAll) == 0 {
 			continue
 		}
-		resp, err := peer.Ask[missingSegmentsResponse](ctx, s.peers, leaving.ID, peer.MissingSegments, missingSegmentsRequest{feed})
+		resp, err := peer.Ask[missingSegmentsResponse](ctx, s.peers, leaving.ID, peer.MissingSegments,
+			missingSegmentsRequest{feed})
 		responded = responded && err == nil
 		soleCopies += len(missingOnAll) - len(intersectSegments(missingOnAll, resp.Segments))
 	}

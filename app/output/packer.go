@@ -82,7 +82,9 @@ func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 
 // packQueuedRuns packs the output of the queued runs, until the queue is empty or the time limit has passed. Runs that
 // the next call of Pack must check again are appended to *recheckLater.
-func (p *Packer) packQueuedRuns(ctx context.Context, leader Leadership, queue, recheckLater *[]uint64, timeLimit time.Duration) error {
+func (p *Packer) packQueuedRuns(
+	ctx context.Context, leader Leadership, queue, recheckLater *[]uint64, timeLimit time.Duration,
+) error {
 	deadline := time.Now().Add(timeLimit)
 	for len(*queue) > 0 && time.Now().Before(deadline) && ctx.Err() == nil {
 		run := (*queue)[0]

@@ -109,7 +109,8 @@ func TestStoreReadsFromPeerUntilFetched(t *testing.T) {
 	}
 	assertReadable()
 	segments := NewSegments(incomplete.Store.Store, peers, commit.Roster{}, slog.New(slog.DiscardHandler))
-	if !segments.fetchMissingSegments(t.Context(), localStore, false) || s.Incomplete() || segments.MissingCount() != 0 {
+	if !segments.fetchMissingSegments(t.Context(), localStore, false) || s.Incomplete() ||
+		segments.MissingCount() != 0 {
 		t.Fatalf("%d segments are lacking still", segments.MissingCount())
 	}
 	assertReadable()

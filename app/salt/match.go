@@ -42,7 +42,9 @@ func (c *Connections) Masters(ctx context.Context) []api.SaltMaster {
 
 // Match returns the machines that a target expression matches now, and pings them if shouldPing is true. It works on
 // any node, because all nodes have access to the same masters.
-func (c *Connections) Match(ctx context.Context, targetType string, targets []string, shouldPing bool) (api.Matched, error) {
+func (c *Connections) Match(
+	ctx context.Context, targetType string, targets []string, shouldPing bool,
+) (api.Matched, error) {
 	settings := c.opts.State.View().Settings()
 	launcher := c.Launcher(settings)
 	if launcher == nil {

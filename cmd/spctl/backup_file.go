@@ -45,7 +45,9 @@ func (c *cli) saveBackup(ctx context.Context, cl *client.Client, path string, fl
 		// Only the backup may go to standard output, so redirect all other output.
 		c.out = c.errOut
 		prefix = "wrote to standard output:"
-		checked, err = runInterruptibly(ctx, func() (verifiedBackup, error) { return streamBackup(ctx, cl, out, flags) })
+		checked, err = runInterruptibly(ctx, func() (verifiedBackup, error) {
+			return streamBackup(ctx, cl, out, flags)
+		})
 		if err == nil && c.quiet && !c.wantsJSONOrYAML() {
 			return nil
 		}

@@ -388,7 +388,8 @@ func (c *cli) transferLeader(ctx context.Context, cl *client.Client, args []stri
 			c.stdout("%s is already the leader (term %d)\n", printable(t.To), t.Term)
 		} else {
 			c.stdout("leadership %s → %s in %d ms (term %d)%s\n",
-				printable(t.From), printable(t.To), t.Millis, t.Term, c.describeTransferImpact(ctx, cl, &before.Value, t.To))
+				printable(t.From), printable(t.To), t.Millis, t.Term, c.describeTransferImpact(ctx, cl,
+					&before.Value, t.To))
 		}
 	})
 }
@@ -399,7 +400,9 @@ const transferImpactTimeout = 3 * time.Second
 // describeTransferImpact describes the effect of a leadership transfer: how many scheduled starts were missed since
 // oldState was fetched, and how many wrapper connections stayed in place. It returns "" if the new leader has not
 // scheduled a future start within transferImpactTimeout.
-func (c *cli) describeTransferImpact(ctx context.Context, cl *client.Client, oldState *api.Cluster, newLeader string) string {
+func (c *cli) describeTransferImpact(
+	ctx context.Context, cl *client.Client, oldState *api.Cluster, newLeader string,
+) string {
 	if oldState.Schedules == nil {
 		return ""
 	}

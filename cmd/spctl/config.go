@@ -19,7 +19,8 @@ type configCheckResult struct {
 }
 
 func (c *cli) configCommand() *cobra.Command {
-	return c.parentCommand("config", "Check and push configuration files, show the active configuration and its history",
+	return c.parentCommand("config",
+		"Check and push configuration files, show the active configuration and its history",
 		c.configCheckCommand(), c.configPushCommand(), c.configSourceCommand(), c.configReloadCommand(),
 		c.configHistoryCommand())
 }

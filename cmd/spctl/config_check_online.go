@@ -87,7 +87,8 @@ func (c *cli) checkHistoryDeletion(ctx context.Context, dir string, result *conf
 		return
 	}
 	if changes := dryRun.Value.Changes; changes != nil && changes.Deletes != (api.Deletion{}) {
-		result.AddSettingsProblem(config.LevelWarning, historyDeletionText(changes.Deletes), "check their numbers and units")
+		result.AddSettingsProblem(config.LevelWarning, historyDeletionText(changes.Deletes),
+			"check their numbers and units")
 	}
 }
 

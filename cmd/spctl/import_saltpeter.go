@@ -51,7 +51,9 @@ func (c *cli) reportCompatibility(result *config.Result) error {
 
 // classifyJobCompatibility returns the compatibility of each job, sorted by name, and the problems that belong to no
 // job.
-func (c *cli) classifyJobCompatibility(result *config.Result) (jobs []jobCompatibility, otherProblems []saltpeter.Problem) {
+func (c *cli) classifyJobCompatibility(
+	result *config.Result,
+) (jobs []jobCompatibility, otherProblems []saltpeter.Problem) {
 	for _, j := range result.Jobs {
 		jobs = append(jobs, jobCompatibility{
 			Name:    j.Name,

@@ -229,7 +229,8 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 		{"Uses", strings.Join(j.Uses, ", ")}, {"Waits", waitPolicyLine(j)}, {"User", j.User}, {"Cwd", j.Cwd},
 		{"Timeout", timeout}, {"Retry", retry},
 		{"Limits", formatLimits(j.Limits)},
-		{"Notify", notifyPolicyLine(j)}, {"Heartbeat", heartbeat}, {"Last", last}, {"Last ok", lastOK}, {"Takes", duration},
+		{"Notify", notifyPolicyLine(j)}, {"Heartbeat", heartbeat}, {"Last", last}, {"Last ok", lastOK},
+		{"Takes", duration},
 		{"Fails on", joinFirstNames(j.FailsOn)}, {"Skipped", fmt.Sprint(j.Skipped)}, {"Source", j.Source},
 		{"Revision", fmt.Sprintf("%d · digest %s", j.Revision, j.Digest)},
 	})

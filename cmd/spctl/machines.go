@@ -46,7 +46,9 @@ func (c *cli) machinesCommand() *cobra.Command {
 	return c.completeFirstArg(cmd, (*cli).machineNames)
 }
 
-func (c *cli) rankFailingMachines(ctx context.Context, cl *client.Client, f runFilterFlags, text string, limit int) error {
+func (c *cli) rankFailingMachines(
+	ctx context.Context, cl *client.Client, f runFilterFlags, text string, limit int,
+) error {
 	if limit < 1 {
 		return usageErrorf("--limit %d is out of range", limit).WithHint("1 or more")
 	}

@@ -113,7 +113,9 @@ func (c *cli) showFilesUnchanged(preview client.Answer[api.Reloaded], invalid bo
 	return exitUnless(err, !invalid, exitInvalidConfig)
 }
 
-func (c *cli) requestSwitchToNodeFiles(ctx context.Context, from uint64, dryRun bool) (client.Answer[api.Reloaded], error) {
+func (c *cli) requestSwitchToNodeFiles(
+	ctx context.Context, from uint64, dryRun bool,
+) (client.Answer[api.Reloaded], error) {
 	return callWithTimeout(ctx, c, func(ctx context.Context, cl *client.Client) (client.Answer[api.Reloaded], error) {
 		return cl.UseFiles(ctx, from, dryRun)
 	})

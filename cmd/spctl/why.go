@@ -145,7 +145,8 @@ func findDayOff(
 		zone = time.UTC
 	}
 	for _, off := range next.Value.Off {
-		if off.Day == period.from.In(zone).Format(time.DateOnly) || off.Day == period.to.In(zone).Format(time.DateOnly) {
+		if off.Day == period.from.In(zone).Format(time.DateOnly) ||
+			off.Day == period.to.In(zone).Format(time.DateOnly) {
 			return off.For, nextDue, nil
 		}
 	}
@@ -171,7 +172,9 @@ func findBlockingRun(ctx context.Context, cl *client.Client, diag *jobDiagnosis)
 
 // findRunOrSkip returns the run or the skip of a job that was scheduled in the given period. For a zero period, it
 // returns the newest run, and also the newest skip if that is more recent.
-func findRunOrSkip(ctx context.Context, cl *client.Client, j *api.Job, period timeRange) (*api.Run, *api.JobSkip, error) {
+func findRunOrSkip(
+	ctx context.Context, cl *client.Client, j *api.Job, period timeRange,
+) (*api.Run, *api.JobSkip, error) {
 	run, err := findScheduledRun(ctx, cl, j, period)
 	if err != nil || (run != nil && !period.from.IsZero()) {
 		return run, nil, err

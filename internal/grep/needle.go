@@ -114,7 +114,8 @@ func (n *needle) index(s []byte) int {
 	last := len(n.text) - 1
 	i := 0
 	for ; i+last+16 <= len(s); i++ {
-		skipped, found := findCandidateOffset(s[i:len(s)-last], s[i+last:], n.text[0], n.mask[0], n.text[last], n.mask[last])
+		skipped, found := findCandidateOffset(s[i:len(s)-last], s[i+last:], n.text[0], n.mask[0], n.text[last],
+			n.mask[last])
 		i += skipped
 		if !found {
 			break

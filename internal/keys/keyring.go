@@ -171,7 +171,9 @@ func (r *Keyring) findKeySet(id string) (keySet, bool) {
 // LaunchCredentials returns what a wrapper needs for a launch: a start token, and the pin with which to verify the
 // gateway's certificate. Both derive from the cluster key keyID, or from the newest key if keyID is empty. ok is false
 // if the keyring does not have that key.
-func (r *Keyring) LaunchCredentials(keyID string, epoch uint64, cluster, launch string) (token string, pin Pin, ok bool) {
+func (r *Keyring) LaunchCredentials(
+	keyID string, epoch uint64, cluster, launch string,
+) (token string, pin Pin, ok bool) {
 	ks, ok := r.findKeySet(keyID)
 	if !ok {
 		return "", Pin{}, false

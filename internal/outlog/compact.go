@@ -87,7 +87,8 @@ func (s *Store) isHalfDead(seg *segment, earlierSegmentsClean bool) bool {
 //     bytes must be read. Reading is limited because it blocks the writer.
 func (s *Store) widenCompactionRange(sealed []*segment, i int, earlierSegmentsClean bool) (from, to uint64) {
 	j := i
-	for keptBytes, readBytes := int64(0), int64(0); j < len(sealed) && s.isHalfDead(sealed[j], earlierSegmentsClean); j++ {
+	for keptBytes, readBytes := int64(0), int64(0); j < len(sealed) &&
+		s.isHalfDead(sealed[j], earlierSegmentsClean); j++ {
 		seg := sealed[j]
 		keptBytes += seg.Bytes - s.reclaimableBytes(seg, earlierSegmentsClean)
 		if !seg.isFullyReclaimable(s.index, earlierSegmentsClean) {

@@ -197,7 +197,9 @@ func (s *Store) getBuffer() *[]byte {
 const maxScanGap = 32 << 10
 
 // visitExtentFrames calls visit for each frame of k in one extent. It returns false if visit returned false.
-func (s *Store) visitExtentFrames(k Key, part plannedExtent, epoch uint64, buf *[]byte, visit func(*record) bool) (bool, error) {
+func (s *Store) visitExtentFrames(
+	k Key, part plannedExtent, epoch uint64, buf *[]byte, visit func(*record) bool,
+) (bool, error) {
 	v := *part.view
 	if int64(part.ext.off) < v.flushed {
 		h, err := s.files.acquire(v.info.fileName(), false)

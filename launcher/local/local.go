@@ -121,7 +121,9 @@ func (l *Launcher) Publish(
 
 // startOnSimulatedMachines calls startFunc for each of the given machines that this host simulates. If the wrapper
 // binary is unusable, it tries once more after reinstallDelay.
-func (l *Launcher) startOnSimulatedMachines(ctx context.Context, machines []string, startFunc func(machine string) error) error {
+func (l *Launcher) startOnSimulatedMachines(
+	ctx context.Context, machines []string, startFunc func(machine string) error,
+) error {
 	simulated := l.simulatedMachines()
 	selected := slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !simulated[m] })
 	permanent, transient := startConcurrently(selected, startFunc)
@@ -141,7 +143,9 @@ const reinstallDelay = 300 * time.Millisecond
 
 // startConcurrently calls startFunc for all machines concurrently. It returns the reasons for permanent failures, keyed
 // by machine, and the errors of all other failures.
-func startConcurrently(machines []string, startFunc func(machine string) error) (permanent map[string]string, transient []error) {
+func startConcurrently(
+	machines []string, startFunc func(machine string) error,
+) (permanent map[string]string, transient []error) {
 	errs := make([]error, len(machines))
 	var g errgroup.Group
 	g.SetLimit(maxConcurrentStarts)

@@ -139,7 +139,9 @@ func eventError(e *component, err error) error {
 }
 
 // addEvent adds all occurrences of e, except those that other events replace.
-func (c *daysOffCollector) addEvent(e *component, zone *time.Location, replaced []dateTime, calendarMarksDaysOff bool) error {
+func (c *daysOffCollector) addEvent(
+	e *component, zone *time.Location, replaced []dateTime, calendarMarksDaysOff bool,
+) error {
 	t, err := readTiming(e, zone)
 	if err != nil {
 		return err
@@ -207,7 +209,9 @@ func (c *daysOffCollector) excludedStartDays(e *component, t eventTiming, replac
 // expandRules calls visit with each day that matches one of the event's recurrence rules. propertyName is RRULE or
 // EXRULE. The ended result is true if a rule ends before the event starts, which is how some applications delete a
 // recurring event.
-func (c *daysOffCollector) expandRules(e *component, propertyName string, t eventTiming, visit func(day int64)) (ended bool, _ error) {
+func (c *daysOffCollector) expandRules(
+	e *component, propertyName string, t eventTiming, visit func(day int64),
+) (ended bool, _ error) {
 	if t.days == 0 {
 		return false, nil
 	}

@@ -24,7 +24,8 @@ var (
 // isMarkedWorkingDay reports whether the publisher marked e as not being a day off.
 func isMarkedWorkingDay(e *component) bool {
 	description := e.unescapedValue("DESCRIPTION")
-	isGoogleObservance := strings.HasSuffix(e.value("UID"), "@google.com") && googleObservancePattern.MatchString(description)
+	isGoogleObservance := strings.HasSuffix(e.value("UID"), "@google.com") &&
+		googleObservancePattern.MatchString(description)
 	category := strings.ToLower(e.value("CATEGORIES"))
 	return isGoogleObservance || observanceLabel.MatchString(description) ||
 		category == "observance" || category == "observances" ||

@@ -121,7 +121,8 @@ func FuzzParse(f *testing.F) {
 		}
 	}
 	problems := []string{
-		notPlainText, setByCommandText, errUnsupportedExpansion.Error(), errUnknownVariable.Error(), errTooLarge.Error(),
+		notPlainText, setByCommandText, errUnsupportedExpansion.Error(), errUnknownVariable.Error(),
+		errTooLarge.Error(),
 		"has no line KEY=", "has a NUL character",
 		"is not valid shell syntax: check the quotes, and that comments begin with #",
 		"may end the file before the variable is set, and commands are not run",

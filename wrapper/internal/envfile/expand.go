@@ -12,8 +12,9 @@ import (
 const maxExpandedBytes = 4 << 20
 
 var (
-	errUnsupportedExpansion = errors.New("has a $, ` or ~ that only a shell can expand: use single quotes to keep it literally")
-	errUnknownVariable      = errors.New("uses a variable that no earlier line sets to a known value: " +
+	errUnsupportedExpansion = errors.New(
+		"has a $, ` or ~ that only a shell can expand: use single quotes to keep it literally")
+	errUnknownVariable = errors.New("uses a variable that no earlier line sets to a known value: " +
 		"use single quotes to keep a $ literally")
 	errTooLarge = errors.New("expands to more than 4 MiB")
 )

@@ -54,7 +54,9 @@ func (e *LocalExecutor) startSuspended(params execParams) (*localProcess, error)
 	if acct := params.User; acct != nil && acct.NeedsSwitch {
 		attr.Sys.Credential = acct.credential()
 	}
-	p := &localProcess{out: reader, suspended: &suspendedExec{deadline: make(chan time.Duration), done: make(chan error, 1)}}
+	p := &localProcess{
+		out: reader, suspended: &suspendedExec{deadline: make(chan time.Duration), done: make(chan error, 1)},
+	}
 	started := make(chan error)
 	go p.runTracer(params, attr, started)
 	if err := <-started; err != nil {
