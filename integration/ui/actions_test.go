@@ -143,6 +143,7 @@ func TestActionsWithKeyboard(t *testing.T) {
 	page.tabTo("[popovertarget=pause]")
 	page.pressKeys("\r")
 	page.tabTo("#pause .primary")
+	defer postJobAction(t, cluster.Nodes[0], "patient", "resume") // other tests share the cluster
 	page.pressKeys("\r")
 	page.waitForText("main", "paused until")
 	page.assertNoErrors()
