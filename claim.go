@@ -78,8 +78,8 @@ type StartRequest struct {
 	Digest     string            `cbor:"7,keyasint,omitempty" since:"38,parameters"`
 }
 
-// TargetEnd is an outcome that the leader assigns to one machine of a run when the machine's wrapper has sent no
-// result. Either the machine has been silent for too long, or the leader knows that the command was not started.
+// TargetEnd is an outcome that the leader assigns to one machine of a run, in place of a reported result. It is used if
+// the machine has been silent for too long, or if the command is known not to have started.
 type TargetEnd struct {
 	Target uint32 `cbor:"1,keyasint"`
 	// From is the state that the target is expected to be in. The state machine rejects the outcome if the target is in

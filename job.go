@@ -304,8 +304,9 @@ const (
 	PackagedWrapperPath = "/usr/bin/sp_wrapper"
 )
 
-// WrapperSearchPaths returns the two paths at which to look for a job's wrapper. The first is always configuredPath. If
-// that is one of the two standard locations, the second path is the other one. Otherwise both paths are the same.
+// WrapperSearchPaths returns the two paths at which to look for a job's wrapper. The first is always configuredPath.
+// There are two standard locations; if configuredPath is one of them, the second path is the other. Otherwise both
+// paths are the same.
 func WrapperSearchPaths(configuredPath string) (first, second string) {
 	switch configuredPath {
 	case WrapperPath:
@@ -324,8 +325,8 @@ func (j *Job) SplayDelay(machine string) time.Duration {
 	return time.Duration(delay) //nolint:gosec // less than Splay
 }
 
-// SplayProgress tracks a run whose machines start at staggered times (see [Job.Splay]). It records which machines'
-// delays are over. The Due and BatchEnd fields are indexes into the run's targets.
+// SplayProgress tracks which machines of a run have finished their staggered start delay (see [Job.Splay]). The Due and
+// BatchEnd fields are indexes into the run's targets.
 type SplayProgress struct {
 	BeganMillis int64  `cbor:"1,keyasint,omitempty"` // when the current batch's delays began
 	NextMillis  int64  `cbor:"2,keyasint,omitempty"` // when the next delay ends; 0 if the batch has none left

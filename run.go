@@ -168,8 +168,8 @@ type Run struct {
 	Backs int `cbor:"23,keyasint,omitempty"`
 }
 
-// StartedAfter returns the ID of the run of another job whose outcome triggered this run. For a retry or rerun, it
-// returns the trigger of the original run.
+// StartedAfter returns the ID of the run whose outcome triggered this run. That run belongs to another job. A retry or
+// rerun has the same trigger as its original run.
 func (r *Run) StartedAfter() string {
 	if r.Cause == CauseAfter {
 		return r.Parent
@@ -339,8 +339,8 @@ func (r *Run) TriedAgain() bool {
 	return r.Attempt != nil && (r.Attempt.RetryMillis != 0 || r.Attempt.Next != "")
 }
 
-// CumulativeCounts returns the number of targets in each state across a chain of retries. To this run's counts, it adds
-// the machines from earlier attempts that are not being retried.
+// CumulativeCounts returns the number of targets in each state, across this run and its earlier attempts. A machine
+// that this run does not retry is counted with its earlier outcome.
 func (r *Run) CumulativeCounts() Counts {
 	counts := r.Counts
 	if r.Attempt != nil {

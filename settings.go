@@ -161,8 +161,8 @@ type SearchAccess struct {
 	Insecure     bool   `json:"insecure,omitempty"`
 }
 
-// AllowsStandby reports whether wrappers may be started in advance to wait for launches. Such standby wrappers must
-// identify themselves by key, because a token is valid for only one launch and does not identify a machine.
+// AllowsStandby reports whether wrappers may be started in advance to wait for launches. This requires wrappers that
+// authenticate by key: a token is valid for only one launch, and does not identify a machine.
 func (s *Settings) AllowsStandby() bool { return !s.NoneWaits && s.WrapperIdentity != IdentityToken }
 
 // SecretVariables returns the names of the nodes' environment variables that hold secrets under these settings.
@@ -193,7 +193,8 @@ func (s *Settings) SecretVariables() []string {
 	return names
 }
 
-// Shadows reports whether another scheduler still runs the jobs in group, in which case this cluster must not run them.
+// Shadows reports whether the group is in shadow mode: another scheduler still runs the group's jobs, so this cluster
+// must not.
 func (s *Settings) Shadows(group string) bool {
 	isTakenOver := func(name string) bool { return name == group || MatchPattern(name, group) }
 	return s.Shadow && !slices.ContainsFunc(s.TakenOver, isTakenOver)
@@ -212,8 +213,8 @@ func (s *Settings) IsSet(key string) bool {
 // WithMonthOfHistory returns a copy of the settings that keeps about a month of history. It raises only the limits that
 // the configuration files don't set.
 //
-// The raised values belong to version 4 of the state machine's rules (fsm.Rules4), so that nodes delete the same runs
-// even if their releases differ. Changing the values requires a new rules version.
+// All nodes must delete the same runs, even if their releases differ. The raised values are therefore part of
+// fsm.Rules4, and changing them requires a new rules version.
 func (s Settings) WithMonthOfHistory() Settings {
 	defaults := DefaultSettings()
 	if s.HistoryAge == defaults.HistoryAge && !s.IsSet("history_age") {
@@ -228,9 +229,10 @@ func (s Settings) WithMonthOfHistory() Settings {
 	return s
 }
 
-// DefaultSettings returns the settings that are committed for an empty configuration. The history limits are low enough
-// for every released version. The cluster raises them with [Settings.WithMonthOfHistory] once all nodes can store
-// history in the compact, packed form.
+// DefaultSettings returns the settings for an empty configuration.
+//
+// Its history limits are low enough for every released version. The cluster raises them with
+// [Settings.WithMonthOfHistory] once all nodes can store history compactly.
 func DefaultSettings() Settings {
 	return Settings{
 		Launcher:           LauncherSalt,

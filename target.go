@@ -112,8 +112,8 @@ func (s TargetState) IsSkipped() bool {
 	return s == InMaintenance || s == Overlapping || s == Unmatched
 }
 
-// Code returns the exit code that is reported for the state. It returns 1 for [Failed], although a failed target has
-// the command's own exit code.
+// Code returns the exit code that is reported for the state. For [Failed] it returns 1; the command's actual exit code
+// is stored with the target.
 func (s TargetState) Code() int {
 	if !s.Valid() {
 		return 0
@@ -142,16 +142,16 @@ func (s TargetState) Successors() []TargetState {
 	return append([]TargetState(nil), targetStateTable[s].next...)
 }
 
-// Nonce is the SHA-256 hash of a random secret that a wrapper generates when it asks for permission to start a command.
-// By presenting the secret later, the wrapper proves that it is the one that got the permission.
+// Nonce identifies the wrapper that got permission to start a command. It is the SHA-256 hash of a random secret that
+// the wrapper generates for its request. The wrapper later proves its identity by presenting the secret.
 type Nonce [32]byte
 
 // executionNoncePrefix is the start of every nonce returned by [ExecutionNonce]. It is infeasible to find a secret
 // whose hash has this prefix.
 const executionNoncePrefix = "granted by its launch "
 
-// ExecutionNonce returns the nonce to record for a launch that runs the command without a wrapper, where the launch
-// itself is the permission to start. The nonce is not the hash of any known secret, so no wrapper can report for the
+// ExecutionNonce returns the placeholder nonce for a launch that runs the command without a wrapper. Such a launch
+// needs no separate permission to start. No known secret hashes to this nonce, so no wrapper can report for the
 // launch's targets.
 func ExecutionNonce(launch LaunchID) Nonce {
 	var n Nonce

@@ -47,7 +47,8 @@ type LaunchedRun struct {
 	After time.Duration `cbor:"9,keyasint,omitempty"`
 }
 
-// GrantRequest is a wrapper's request for permission to run one target's command. It is also called a start claim.
+// GrantRequest is a wrapper's request for permission (a grant) to run one target's command. It is also called a start
+// claim.
 type GrantRequest struct {
 	Sight WrapperInfo `cbor:"1,keyasint"`
 	Ref   TargetRef   `cbor:"2,keyasint"`
@@ -127,11 +128,12 @@ const TooOldCommand = "echo 'sp_wrapper on this machine is too old for this job:
 // MaxExecWithin is the maximum time between a grant request and the start of the command, regardless of lost_after.
 const MaxExecWithin = 20 * time.Second
 
-// GrantTTL returns how long after requesting a grant a wrapper may still start the command. The limit is a third of
-// lostAfter and at most [MaxExecWithin], so that no command starts after its target was recorded as lost.
+// GrantTTL returns how long a wrapper has to start the command, measured from its request for permission (a grant). It
+// is a third of lostAfter, capped at [MaxExecWithin]. This ensures that no command starts after its target was recorded
+// as lost.
 func GrantTTL(lostAfter time.Duration) time.Duration { return min(MaxExecWithin, lostAfter/3) }
 
-// ExecLimit returns how long after requesting this grant the wrapper may still start the command.
+// ExecLimit returns how long the wrapper has to start the command, measured from its request for permission.
 func (s *CommandSpec) ExecLimit() time.Duration {
 	if s.ExecWithin > 0 {
 		return min(s.ExecWithin, MaxExecWithin)

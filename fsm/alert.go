@@ -12,10 +12,11 @@ import (
 // minAlertEvents is how many recent alert events are always kept, so that users can list past notifications.
 const minAlertEvents = 100
 
-// updateAlertBeforeRules3 raises or ends the job's alert when r finishes, or when a late result changes r's outcome.
-// Only the last attempt of a retried run counts. alreadyFailed is true if r was a failure before this change. Since the
-// Rules3 upgrade, updateJobHealth does this work instead.
-func (a *applier) updateAlertBeforeRules3(r *run, alreadyFailed bool) {
+// updateJobAlertLegacy raises or ends the job's alert when r finishes, or when a late result changes r's outcome. Only
+// the last attempt of a retried run counts. alreadyFailed is true if r was a failure before this change.
+//
+// Once the cluster has upgraded to Rules3, updateJobHealth is used instead.
+func (a *applier) updateJobAlertLegacy(r *run, alreadyFailed bool) {
 	j := a.s.mutableJob(r.Job)
 	if !a.s.rulesActive(CodeRules2) || j == nil || !j.Active || j.StatusRun != r.Num || r.TriedAgain() {
 		return
@@ -24,15 +25,15 @@ func (a *applier) updateAlertBeforeRules3(r *run, alreadyFailed bool) {
 	switch {
 	case r.State == saltpeter.RunOK:
 		j.FailureStreak = 0
-		a.notifyRecovered(j, r, event)
+		a.updateAlertAfterSuccess(j, r, event)
 	case runFailed(r):
-		a.notifyFailure(j, r, alreadyFailed, event)
+		a.recordFailureAndAlert(j, r, alreadyFailed, event)
 	}
 }
 
-// notifyFailure adds the failed run r, which will not be retried, to the job's failure streak and raises an alert. If
-// alreadyFailed is true, r is already in the streak and is not added again.
-func (a *applier) notifyFailure(j *job, r *run, alreadyFailed bool, event saltpeter.Event) {
+// recordFailureAndAlert adds the failed run r to the job's failure streak, and raises an alert. It is for runs that
+// will not be retried. If alreadyFailed is true, r is already in the streak and is not added again.
+func (a *applier) recordFailureAndAlert(j *job, r *run, alreadyFailed bool, event saltpeter.Event) {
 	if !alreadyFailed {
 		j.FailureStreak++
 	}
@@ -61,8 +62,8 @@ func runFailed(r *run) bool {
 	}
 }
 
-// failedOnlyUnderMaintenance reports whether r failed only on machines that are under maintenance at millis.
-func (s *state) failedOnlyUnderMaintenance(r *run, millis int64) bool {
+// failedOnlyUnderMaintenance reports whether r failed only on machines that are under maintenance at nowMillis.
+func (s *state) failedOnlyUnderMaintenance(r *run, nowMillis int64) bool {
 	anyFailed, tally := false, r.CumulativeCounts()
 	// Some machines failed in an earlier attempt.
 	if tally.Counted()-int(tally[saltpeter.OK]) != r.Counts.Counted()-int(r.Counts[saltpeter.OK]) {
@@ -70,7 +71,7 @@ func (s *state) failedOnlyUnderMaintenance(r *run, millis int64) bool {
 	}
 	for i := range r.numTargets() {
 		if t := r.targetAt(i); t.State != saltpeter.OK && !t.State.IsSkipped() {
-			if s.windows.activeForMachine(t.machine.Value(), millis) == nil {
+			if s.windows.activeForMachine(t.machine.Value(), nowMillis) == nil {
 				return false
 			}
 			anyFailed = true
@@ -79,9 +80,9 @@ func (s *state) failedOnlyUnderMaintenance(r *run, millis int64) bool {
 	return anyFailed
 }
 
-// notifyMissedStart extends the job's failure streak and raises an alert if the skipped ticks were missed starts: the
-// job was due but could not be started. Other skips are ignored.
-func (a *applier) notifyMissedStart(j *job, skip *saltpeter.Skip) {
+// alertOnMissedStart handles a skip that means the job was due but could not be started. It extends the job's failure
+// streak and raises an alert. Other kinds of skip are ignored.
+func (a *applier) alertOnMissedStart(j *job, skip *saltpeter.Skip) {
 	if !a.s.rulesActive(CodeRules2) || !isMissedStart(skip.Reason) {
 		return
 	}
@@ -89,7 +90,7 @@ func (a *applier) notifyMissedStart(j *job, skip *saltpeter.Skip) {
 	if a.s.rulesActive(CodeRules3) {
 		a.s.recordMissedStart(j.Name)
 		if skip.Reason == saltpeter.SkipMissed && j.Active && !a.changingEpoch {
-			a.startOnFailureJobs(j.Name, "")
+			a.triggerOnFailureJobs(j.Name, "")
 		}
 	}
 	a.raiseAlert(j, saltpeter.AlertMissed, saltpeter.Event{
@@ -97,11 +98,11 @@ func (a *applier) notifyMissedStart(j *job, skip *saltpeter.Skip) {
 	})
 }
 
-// raiseAlert raises an alert for j, unless shouldNotify suppresses it. It also does nothing while runs are being ended
-// because of a restore or recovery.
+// raiseAlert raises an alert for j, unless shouldRaiseAlert suppresses it. It also does nothing while runs are being
+// ended because of a restore or recovery.
 func (a *applier) raiseAlert(j *job, kind saltpeter.AlertKind, e saltpeter.Event) {
-	def := a.s.definition(j.Digest).job
-	if a.changingEpoch || !a.s.shouldNotify(j, def, kind, a.env.Millis) {
+	def := a.s.definitionByDigest(j.Digest).job
+	if a.changingEpoch || !a.s.shouldRaiseAlert(j, def, kind, a.env.Millis) {
 		return
 	}
 	e.Type = saltpeter.EventAlertRaised
@@ -116,17 +117,22 @@ func (a *applier) raiseAlert(j *job, kind saltpeter.AlertKind, e saltpeter.Event
 	}
 }
 
-// shouldNotify reports whether an alert of the given kind should be raised for j at millis. It is false if the job has
-// no notification channels, already has that alert, is marked as a known failure, or is under maintenance. Except for
-// lateness alerts, the job's failure streak must also have reached notify_after.
-func (s *state) shouldNotify(j *job, def *saltpeter.Job, kind saltpeter.AlertKind, millis int64) bool {
+// shouldRaiseAlert reports whether an alert of the given kind should be raised for j at nowMillis. It returns false if
+// the job:
+//
+//   - has no notification channels
+//   - already has such an alert
+//   - is marked as a known failure
+//   - is under maintenance
+//   - has failed fewer than notify_after times in a row (this does not apply to lateness alerts)
+func (s *state) shouldRaiseAlert(j *job, def *saltpeter.Job, kind saltpeter.AlertKind, nowMillis int64) bool {
 	switch {
 	case len(def.Notify) == 0, j.Alert != nil && j.Alert.Kind == kind, j.KnownFailure != nil:
 		return false
 	case kind != saltpeter.AlertLate && j.FailureStreak < def.NotifyAfter:
 		return false
 	default:
-		return s.windows.activeForJob(j.Name, j.Group, millis, false) == nil
+		return s.windows.activeForJob(j.Name, j.Group, nowMillis, false) == nil
 	}
 }
 
@@ -168,7 +174,7 @@ func (a *applier) syncChannelReaders(settings *saltpeter.Settings) {
 		a.s.addFeedReader(name, a.env.Millis)
 	}
 	hasHeartbeat := slices.ContainsFunc(a.s.revision.Jobs, func(jd saltpeter.JobDigest) bool {
-		return a.s.definition(jd.Digest).job.HeartbeatURL != ""
+		return a.s.definitionByDigest(jd.Digest).job.HeartbeatURL != ""
 	})
 	if hasHeartbeat {
 		a.s.addFeedReader(saltpeter.ReaderHeartbeat, a.env.Millis)

@@ -8,7 +8,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// sideEffects is how commands write to storage outside the replicated state: the output store and the change feed. Both
+// sideEffects lets commands write to the output store and the change feed, which are outside the replicated state. Both
 // ignore data that they already have (see outlog.Store and outlog.Feed). An error from either one halts the Store.
 type sideEffects interface {
 	appendOutput(key outlog.Key, f outlog.Frame)
@@ -42,7 +42,7 @@ type applier struct {
 	// changingEpoch is true while unfinished runs are being ended after a restore or recovery. Those runs trigger no
 	// alerts, retries or dependent jobs.
 	changingEpoch bool
-	// usageChanged is true if a resource slot was acquired, released or queued for. See wakeFleetQueues.
+	// usageChanged is true if a resource slot was acquired, released or queued for. See wakeFleetResourceQueues.
 	usageChanged bool
 	// changed collects what the entry changed. It is passed to Options.Changed after the entry is applied.
 	changed Change
@@ -61,7 +61,7 @@ type Change struct {
 }
 
 // checkLeaderTerm rejects a command that was proposed in one raft term but committed in another. This keeps a former
-// leader from starting anything (G7 in docs/promises.md).
+// leader from starting anything (guarantee G7 in docs/promises.md).
 func (a *applier) checkLeaderTerm() *Refusal {
 	if a.env.Term != 0 && a.env.Term != a.term {
 		return &Refusal{

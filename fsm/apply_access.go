@@ -99,8 +99,8 @@ func (s *state) countRevokedTokens() int {
 	return n
 }
 
-// pruneRevokedTokens deletes the token that was revoked longest ago, if there are more than maxRevokedTokens. It never
-// deletes justRevoked, because the command that revoked it may be repeated.
+// pruneRevokedTokens deletes the token that was revoked longest ago, if there are more than maxRevokedTokens. The token
+// with the hash justRevoked is always kept, because the command that revoked it may be repeated.
 func (s *state) pruneRevokedTokens(justRevoked saltpeter.Digest) {
 	if s.countRevokedTokens() <= maxRevokedTokens {
 		return
@@ -142,8 +142,8 @@ func currentLaunchKey(keys []saltpeter.LaunchKey) string {
 	return keys[len(keys)-1].Key
 }
 
-// launchKeysInUse returns the entries of LaunchKeys that are still needed, because wrappers launched with those keys
-// may still report. The result is a new slice.
+// launchKeysInUse returns the cluster keys that are still needed, because wrappers that were launched with them may
+// still report. The result is a new slice.
 func (s *state) launchKeysInUse(millis int64) []saltpeter.LaunchKey {
 	used := make(map[int]bool)
 	s.eachRunExpectingReports(millis, func(r *run) {
@@ -183,16 +183,16 @@ func (s *state) eachRunExpectingReports(millis int64, visit func(*run)) {
 		return true
 	})
 	s.assumedRuns.Ascend(timeKey[uint64]{millis: millis - lostResultTimeoutMillis}, func(e timeKey[uint64]) bool {
-		if r, ok := s.runs.Get(e.id); ok && r.Backs == 0 && r.expectsLostResult() {
+		if r, ok := s.runs.Get(e.id); ok && r.Backs == 0 && r.mayGetResultFromLostMachine() {
 			visit(r)
 		}
 		return true
 	})
 }
 
-// expectsLostResult reports whether a lost machine of r may still send its result. That is the case if the machine was
-// lost while its wrapper ran the command, and no kill has been requested since.
-func (r *run) expectsLostResult() bool {
+// mayGetResultFromLostMachine reports whether a lost machine of r may still send its result. That is the case if the
+// machine was lost while its wrapper ran the command, and no kill has been requested since.
+func (r *run) mayGetResultFromLostMachine() bool {
 	if r.assumedCount == 0 {
 		return false
 	}

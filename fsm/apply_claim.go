@@ -37,7 +37,7 @@ func (c *ClaimRuns) apply(a *applier) any {
 	return result
 }
 
-// applyClaim decides, from the replicated state alone, whether a tick becomes a run or is skipped.
+// applyClaim decides whether a scheduled time (tick) becomes a run or is skipped. It uses only the replicated state.
 func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 	s := a.s
 	current, ok := s.jobs.Get(claim.Job)
@@ -63,12 +63,12 @@ func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 	previousTick := j.HighWaterMark
 	j.HighWaterMark = lastTick
 	a.s.pruneSkips(j, a.env.Tick())
-	def := s.definition(j.Digest).job
+	def := s.definitionByDigest(j.Digest).job
 	a.catchingUp[j.Name] = a.catchingUp[j.Name] || claim.Cause == saltpeter.CauseMisfire
 	if reason, detail := a.claimSkipReason(j, def, claim, lastTick); reason != 0 {
-		if reason == saltpeter.SkipOverlap && a.overlapCountsAsMissed(j, claim, previousTick) {
+		if reason == saltpeter.SkipOverlap && a.overlapCountsAsMissedStart(j, claim, previousTick) {
 			reason = saltpeter.SkipMissed
-			detail = fmt.Sprintf(a.s.activeWording(missedThenOverlapFormat), detail)
+			detail = fmt.Sprintf(a.s.textForActiveRules(missedThenOverlapFormat), detail)
 		}
 		a.recordSkip(j, saltpeter.Skip{Reason: reason, First: claim.Tick, Last: lastTick, Count: count, Detail: detail})
 		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimSkipped, Skip: reason}
@@ -78,23 +78,23 @@ func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 	r.Cause = claim.Cause
 	r.Actor = a.env.Actor
 	r.Origin = a.env.Origin
-	a.beginRun(j, r)
+	a.registerNewRun(j, r)
 	return saltpeter.ClaimResult{Outcome: saltpeter.ClaimRun, Run: r.Num, RunID: r.ID}
 }
 
-// previousClaimResult returns the earlier result for a tick that has already become a run or a skip. It returns false
-// if the tick is still undecided.
+// previousClaimResult returns the decision that was already made for a scheduled time (tick) of j: a run or a skip. It
+// returns false if there is no decision yet.
 func (s *state) previousClaimResult(j *job, tick int64) (saltpeter.ClaimResult, bool) {
 	if tick <= 0 {
 		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}, true
 	}
-	if r := s.runOfTick(j, tick); r != nil {
+	if r := s.runForScheduledTime(j, tick); r != nil {
 		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimRun, Run: r.Num, RunID: r.ID}, true
 	}
 	if tick > j.HighWaterMark {
 		return saltpeter.ClaimResult{}, false
 	}
-	for _, skip := range slices.Backward(j.allSkipSeries()) {
+	for _, skip := range slices.Backward(j.skipHistory()) {
 		if skip.First <= tick && tick <= skip.Last {
 			return saltpeter.ClaimResult{Outcome: saltpeter.ClaimSkipped, Skip: skip.Reason}, true
 		}
@@ -102,8 +102,8 @@ func (s *state) previousClaimResult(j *job, tick int64) (saltpeter.ClaimResult, 
 	return saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}, true
 }
 
-// isLeaderSuppliedSkipReason reports whether reason is one that only the leader's planner can know, and that is
-// therefore accepted from a claim. The state machine determines all other skip reasons itself.
+// isLeaderSuppliedSkipReason reports whether a skip reason is one that only the leader's scheduler can know. The state
+// machine accepts such reasons from the leader, and determines all others itself.
 func (s *state) isLeaderSuppliedSkipReason(reason saltpeter.SkipReason) bool {
 	return isMissedStart(reason) || (reason == saltpeter.SkipChanged && s.rulesActive(CodeRules3))
 }
@@ -114,11 +114,11 @@ func isMissedStart(reason saltpeter.SkipReason) bool {
 	return reason == saltpeter.SkipMissed || reason == saltpeter.SkipNoLauncher
 }
 
-// runOfTick returns j's run for the given scheduled tick, or nil. It also finds runs for ticks after the job's
-// high-water mark (its newest decided tick). Those exist only if PullMarks lowered the mark after a clock was ahead.
-func (s *state) runOfTick(j *job, tick int64) (found *run) {
+// runForScheduledTime returns j's run for the given scheduled time (tick), or nil. It also finds runs that are ahead of
+// the job's schedule, which exist if PullMarks rewound the schedule after a clock error.
+func (s *state) runForScheduledTime(j *job, tick int64) (found *run) {
 	if tick > j.HighWaterMark {
-		i, ok := slices.BinarySearchFunc(j.futureTicks, tick, func(c claimedTick, tick int64) int {
+		i, ok := slices.BinarySearchFunc(j.futureTicks, tick, func(c tickRunPair, tick int64) int {
 			return cmp.Compare(c.tick, tick)
 		})
 		if !ok {
@@ -134,25 +134,27 @@ func (s *state) runOfTick(j *job, tick int64) (found *run) {
 	return found
 }
 
-// reindexFutureTicks recomputes j.futureTicks, which lists the ticks that already have a run although they are after
-// the job's high-water mark. The list is empty unless PullMarks has lowered the mark.
-func (s *state) reindexFutureTicks(j *job) {
+// rebuildFutureRunIndex recomputes j.futureTicks, the list of runs that are ahead of the job's schedule. The list is
+// empty unless PullMarks has rewound the schedule after a clock error.
+func (s *state) rebuildFutureRunIndex(j *job) {
 	j.futureTicks = nil
 	// Start above 0, which is the tick of manual runs.
 	s.runs.eachRunInTickRange(j.Runs, max(j.HighWaterMark, 0)+1, math.MaxInt64, func(r *run) bool {
-		j.futureTicks = append(j.futureTicks, claimedTick{r.Tick, r.Num})
+		j.futureTicks = append(j.futureTicks, tickRunPair{r.Tick, r.Num})
 		return true
 	})
 	sortByTick(j.futureTicks)
 }
 
-func sortByTick(list []claimedTick) {
-	slices.SortFunc(list, func(a, b claimedTick) int { return cmp.Compare(a.tick, b.tick) })
+func sortByTick(list []tickRunPair) {
+	slices.SortFunc(list, func(a, b tickRunPair) int { return cmp.Compare(a.tick, b.tick) })
 }
 
-// claimSkipReason returns why the ticks from c.Tick through lastTick are skipped, with a detail text, or 0 if a run can
-// start. A maintenance window or pause that covers all the ticks takes precedence over the claim's own skip reason,
-// because the job would not have run anyway.
+// claimSkipReason returns why the scheduled times from c.Tick through lastTick get no run, and a text with details. The
+// reason is 0 if a run can start.
+//
+// If a maintenance window or pause covers all those times, it overrides the reason in c.Skip, because the job would not
+// have run anyway.
 func (a *applier) claimSkipReason(
 	j *job, def *saltpeter.Job, c *saltpeter.Claim, lastTick int64,
 ) (saltpeter.SkipReason, string) {
@@ -160,7 +162,7 @@ func (a *applier) claimSkipReason(
 		if a.s.isLeaderSuppliedSkipReason(c.Skip) {
 			return w.ActiveAt(c.Tick*1000) && w.ActiveAt(lastTick*1000)
 		}
-		return windowBlocksTick(w, c.Tick, a.env.Millis)
+		return windowBlocksScheduledRun(w, c.Tick, a.env.Millis)
 	})
 	switch {
 	case w != nil && w.Pause:
@@ -173,7 +175,7 @@ func (a *applier) claimSkipReason(
 	case a.s.isLeaderSuppliedSkipReason(c.Skip):
 		return c.Skip, ""
 	}
-	if blocker := a.s.describeOverlapBlocker(j, def, nil, nil, a.env.Millis); blocker != "" && !a.s.canQueue(j, def) {
+	if blocker := a.s.describeOverlappingRun(j, def, nil, nil, a.env.Millis); blocker != "" && !a.s.canQueue(j, def) {
 		return saltpeter.SkipOverlap, blocker
 	}
 	if j.ActiveRuns > 0 && a.s.rulesActive(CodeRules1) && j.ActiveRuns >= a.s.activeRunLimit(j) {
@@ -182,16 +184,18 @@ func (a *applier) claimSkipReason(
 	return 0, ""
 }
 
-// isInShadowMode reports whether another scheduler still starts the jobs of the group. Such jobs get no runs here, so
-// nothing overlaps, fails or is logged. Their skipped ticks show when they would have run.
+// isInShadowMode reports whether another scheduler still starts the group's jobs. This cluster then creates no runs for
+// them, so nothing overlaps, fails or is logged. It only records skips, which show when the jobs would have run.
 func (s *state) isInShadowMode(group string) bool {
 	return s.rulesActive(CodeRules2) && s.revision.Settings.Shadows(group)
 }
 
-// overlapCountsAsMissed reports whether a late tick that overlaps an active run should be recorded as a missed start
-// rather than as an overlap. It should if the job's runs normally end before the next tick, because then only the late
-// claim caused the overlap. previousTick is the job's last decided tick before this claim.
-func (a *applier) overlapCountsAsMissed(j *job, c *saltpeter.Claim, previousTick int64) bool {
+// overlapCountsAsMissedStart reports whether a delayed start that overlaps an active run should be recorded as missed
+// instead of overlapping. That is the case if the job's runs normally fit in the schedule's interval, so that only the
+// delay caused the overlap.
+//
+// previousTick is the last scheduled time that was handled before c.
+func (a *applier) overlapCountsAsMissedStart(j *job, c *saltpeter.Claim, previousTick int64) bool {
 	if !a.s.rulesActive(CodeRules1) || !a.catchingUp[j.Name] {
 		return false
 	}
@@ -231,28 +235,27 @@ func describeWindow(w *saltpeter.Window) string {
 	return text
 }
 
-// allSkipSeries returns the job's history of skips, oldest first. Each element is a series of consecutive skipped
-// ticks.
-func (j *job) allSkipSeries() []saltpeter.Skip {
+// skipHistory returns the job's skipped runs, oldest first. Each element covers consecutive scheduled times.
+func (j *job) skipHistory() []saltpeter.Skip {
 	if j.lastSkip.Count == 0 {
 		return nil
 	}
 	return append(slices.Clip(j.skips), j.lastSkip)
 }
 
-// maxStoredSkipSeries returns how many series of consecutive skipped ticks each job may keep. Series from the last hour
-// may exceed this limit.
-func (s *state) maxStoredSkipSeries() int {
+// maxSkipHistoryEntries returns how many entries each job may keep in its history of skipped runs. Entries from the
+// last hour may exceed this limit.
+func (s *state) maxSkipHistoryEntries() int {
 	if !s.rulesActive(CodeRules4) {
 		return minSkipSeriesPerJob
 	}
 	return min(max(totalSkipSeriesBudget/max(len(s.revision.Jobs), 1), minSkipSeriesPerJob), maxSkipSeriesPerJob)
 }
 
-// pruneSkips deletes the oldest entries of j's skip history, to make room for one more series of skipped ticks. now is
-// in Unix seconds.
+// pruneSkips deletes the oldest entries of j's history of skipped runs, to make room for one more entry. The now
+// argument is in Unix seconds.
 func (s *state) pruneSkips(j *job, now int64) {
-	limit := s.maxStoredSkipSeries()
+	limit := s.maxSkipHistoryEntries()
 	for n := len(j.skips) + 1; n >= minSkipSeriesPerJob; n-- {
 		lastTick := j.skips[0].Last
 		keepAsRecent := lastTick >= now-minRunAgeMillis/1000
@@ -264,10 +267,11 @@ func (s *state) pruneSkips(j *job, now int64) {
 	}
 }
 
-// recordSkip records ticks that get no run. Consecutive skips with the same reason are merged into one series.
+// recordSkip records scheduled times (ticks) that get no run. Consecutive skips with the same reason are merged into
+// one entry.
 func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 	j.SkippedTicks += skip.Count
-	a.notifyMissedStart(j, &skip)
+	a.alertOnMissedStart(j, &skip)
 	if skip.Reason == saltpeter.SkipOverlap {
 		blocker := skip.Detail
 		if a.s.rulesActive(CodeRules3) {
@@ -304,8 +308,8 @@ func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 	}
 }
 
-// newRun returns a new run of j, which the caller must add to the state with beginRun. The run's ID is derived from the
-// Unix time idSecond.
+// newRun returns a new run of j, which the caller must add to the state with registerNewRun. The run's ID is derived
+// from the Unix time idSecond.
 func (a *applier) newRun(j *job, def *saltpeter.Job, idSecond int64) *run {
 	s := a.s
 	s.LastRun++
@@ -317,9 +321,10 @@ func (a *applier) newRun(j *job, def *saltpeter.Job, idSecond int64) *run {
 	}}
 }
 
-// unusedRunID returns a free run ID, made of the job's name and a Unix time in seconds. If the ID for the given time is
-// taken, a later time is used. The search is exponential, because a job that starts more than once per second uses up
-// IDs far into the future.
+// unusedRunID returns a free run ID, made of the job's name and a Unix time in seconds. If the ID for the given second
+// is taken, it uses a later second.
+//
+// The search is exponential, because a job that starts more than once per second uses up IDs far into the future.
 func (s *state) unusedRunID(job string, second int64) string {
 	idAt := func(offset int) string { return formatRunID(job, second+int64(offset)) }
 	isFree := func(offset int) bool { return s.runs.findByID(idAt(offset)) == nil }
@@ -335,8 +340,8 @@ func formatRunID(job string, second int64) string {
 	return string(strconv.AppendInt(append(append(buf[:0], job...), '_'), second, 10))
 }
 
-// beginRun adds a new run to the replicated state.
-func (a *applier) beginRun(j *job, r *run) {
+// registerNewRun adds a new run to the replicated state.
+func (a *applier) registerNewRun(j *job, r *run) {
 	s := a.s
 	s.runs.add(r)
 	s.unfinished.Set(r.Num, struct{}{})
@@ -346,7 +351,7 @@ func (a *applier) beginRun(j *job, r *run) {
 	j.Runs = append(j.Runs, r.Num)
 	j.ActiveRuns++
 	j.SkipSeriesOpen = false
-	if s.rulesActive(CodeRules5) && s.coversWholeJob(r) && r.retryNumber() == 0 {
+	if s.rulesActive(CodeRules5) && s.isFullRunOfJob(r) && r.retryNumber() == 0 {
 		j.SucceededDeps = nil // all of the job's dependencies must succeed again
 	}
 	if len(j.Runs) > s.limits.Runs {
@@ -354,7 +359,7 @@ func (a *applier) beginRun(j *job, r *run) {
 	}
 	a.markRunChanged(r.Num)
 	a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventRunClaimed, Actor: r.Actor})
-	a.killReplacedRunsAtClaim(r)
+	a.killReplacedRunsAtCreation(r)
 }
 
 // howToEndMaintenance returns a hint that tells the user how to end the maintenance window w.

@@ -39,17 +39,17 @@ func (c *ForgetNode) apply(a *applier) any {
 	}
 	if old, ok := a.s.nodes.Delete(c.ID); ok {
 		a.emitEvent(saltpeter.Event{
-			Type: saltpeter.EventNodeChanged, Actor: old.Name, Text: a.s.activeWording(nodeRemovedText),
+			Type: saltpeter.EventNodeChanged, Actor: old.Name, Text: a.s.textForActiveRules(nodeRemovedText),
 		})
 	}
 	return Done{}
 }
 
 func (c *PutDefinitions) apply(a *applier) any {
-	added := make([]*definition, 0, len(c.Encoded))
+	added := make([]*jobDefinition, 0, len(c.Encoded))
 	for _, encoded := range c.Encoded {
 		digest := saltpeter.DigestOf(encoded)
-		if a.s.definition(digest) != nil {
+		if a.s.definitionByDigest(digest) != nil {
 			continue
 		}
 		j, err := saltpeter.DecodeJob(encoded)
@@ -59,7 +59,7 @@ func (c *PutDefinitions) apply(a *applier) any {
 		if err != nil {
 			return newRefusal(saltpeter.CodeInvalid, "definition %s: %v", digest, err)
 		}
-		added = append(added, newDefinition(digest, j, encoded))
+		added = append(added, newJobDefinition(digest, j, encoded))
 	}
 	for _, def := range added {
 		a.s.definitions.Set(string(def.digest[:]), def)
@@ -67,8 +67,8 @@ func (c *PutDefinitions) apply(a *applier) any {
 	return Done{}
 }
 
-func newDefinition(digest saltpeter.Digest, j *saltpeter.Job, encoded []byte) *definition {
-	def := &definition{digest: digest, job: j, encoded: encoded}
+func newJobDefinition(digest saltpeter.Digest, j *saltpeter.Job, encoded []byte) *jobDefinition {
+	def := &jobDefinition{digest: digest, job: j, encoded: encoded}
 	if !j.OneOff {
 		def.usesWithEveryJob = append(slices.Clone(j.Uses), saltpeter.AllJobsResource)
 	}
@@ -83,7 +83,7 @@ func (c *ApplyConfig) apply(a *applier) any {
 	if s.revision.Number > 0 && s.revision.Proposal == c.ID {
 		return Done{} // this proposal is already the active revision
 	}
-	draft := configDraft{ID: c.ID}
+	draft := partialConfigUpload{ID: c.ID}
 	if c.Part != 0 && s.configDraft != nil {
 		draft = *s.configDraft
 	}
@@ -131,7 +131,7 @@ func (a *applier) activateRevision(
 	}
 	a.applyHistoryLimitChange(old.Settings)
 	s.dependents = s.buildDependentJobIndex()
-	s.recordFilesDigest(c.FilesDigest)
+	s.recordConfigFilesDigest(c.FilesDigest)
 	for _, jd := range jobs {
 		s.addDefinitionRef(jd.Digest, +1)
 	}
@@ -150,7 +150,7 @@ func (a *applier) activateRevision(
 	s.dropUnusedDefinitions()
 	s.trackJobsOverRunLimit()
 	a.applyResourceChange(&old.Settings)
-	s.setFileMaintenance(maintenance, a.env.Millis, a.env.Actor)
+	s.syncConfigFileWindows(maintenance, a.env.Millis, a.env.Actor)
 	a.changed.Plan = true
 	a.emitEvent(saltpeter.Event{
 		Type: saltpeter.EventConfigApplied, Actor: a.env.Actor, Text: c.FilesDigest, Counted: len(jobs),
@@ -164,7 +164,7 @@ func (a *applier) activateRevision(
 // validateJobList rejects a job list that is not sorted by name, or that refers to a missing or mismatched definition.
 func (s *state) validateJobList(jobs []saltpeter.JobDigest) *Refusal {
 	for i, jd := range jobs {
-		def := s.definition(jd.Digest)
+		def := s.definitionByDigest(jd.Digest)
 		switch {
 		case def == nil:
 			return newRefusal(saltpeter.CodeConflict,
@@ -187,7 +187,7 @@ func (a *applier) replaceJobs(oldJobs, newJobs []saltpeter.JobDigest) (summary s
 	active := make(map[string]bool, len(newJobs))
 	for _, jd := range newJobs {
 		active[jd.Name] = true
-		def := s.definition(jd.Digest)
+		def := s.definitionByDigest(jd.Digest)
 		j := s.mutableJob(jd.Name)
 		switch {
 		case j == nil:
@@ -195,13 +195,13 @@ func (a *applier) replaceJobs(oldJobs, newJobs []saltpeter.JobDigest) (summary s
 			s.jobs.Set(jd.Name, j)
 			summary.Added++
 		case !j.Active:
-			j.startScheduleAt(now)
+			j.restartScheduleAt(now)
 			summary.Added++
 		case j.Digest == jd.Digest:
 			continue
 		default:
-			if s.definition(j.Digest).job.Schedule != def.job.Schedule {
-				j.startScheduleAt(now)
+			if s.definitionByDigest(j.Digest).job.Schedule != def.job.Schedule {
+				j.restartScheduleAt(now)
 			}
 			summary.Changed++
 		}
@@ -224,9 +224,9 @@ func (a *applier) replaceJobs(oldJobs, newJobs []saltpeter.JobDigest) (summary s
 	return summary
 }
 
-// startScheduleAt restarts the job's schedule, so that only ticks after now are claimed. It also closes the current
-// series of consecutive skips, which must not span the ticks that were passed over.
-func (j *job) startScheduleAt(now int64) {
+// restartScheduleAt restarts the job's schedule, so that only times after now get a run. It also closes the newest
+// entry of the skip history, because an entry must not span the times that were passed over.
+func (j *job) restartScheduleAt(now int64) {
 	j.HighWaterMark = max(j.HighWaterMark, now)
 	j.SkipSeriesOpen = false
 }
@@ -242,7 +242,7 @@ func (s *state) trackRemovedJob(j *job) {
 // that was never completed.
 func (s *state) dropUnusedDefinitions() {
 	var unused []string
-	s.definitions.Scan(func(k string, d *definition) bool {
+	s.definitions.Scan(func(k string, d *jobDefinition) bool {
 		if d.refs == 0 {
 			unused = append(unused, k)
 		}
@@ -253,8 +253,8 @@ func (s *state) dropUnusedDefinitions() {
 	}
 }
 
-// trackJobsOverRunLimit adds every job with more than history_runs runs to overfullJobs, for retention to trim. It is
-// called when history_runs may have changed.
+// trackJobsOverRunLimit marks every job that has more runs than the history_runs setting allows, so that retention
+// trims it. It is called when that setting may have changed.
 func (s *state) trackJobsOverRunLimit() {
 	s.jobs.Scan(func(name string, j *job) bool {
 		if len(j.Runs) > s.limits.Runs {
@@ -271,9 +271,9 @@ const (
 	maxPastRevisions = 200
 )
 
-// recordFilesDigest records that the configuration files with this digest became active, so that a node with outdated
-// files never rolls the cluster back.
-func (s *state) recordFilesDigest(digest string) {
+// recordConfigFilesDigest remembers that the configuration files with this digest became active. This keeps a node with
+// outdated files from rolling the cluster back.
+func (s *state) recordConfigFilesDigest(digest string) {
 	kept := slices.DeleteFunc(slices.Clone(s.FilesDigests), func(d string) bool { return d == digest })
 	if len(kept) >= maxFilesDigests {
 		kept = kept[1:]

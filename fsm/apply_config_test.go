@@ -234,8 +234,8 @@ func TestRevisionHistory(t *testing.T) {
 func TestRecordFilesDigestEvictsOldest(t *testing.T) {
 	s := newState(eagerPacking)
 	for i := range maxFilesDigests + 2 {
-		s.recordFilesDigest(fmt.Sprint(i))
-		s.recordFilesDigest("2")
+		s.recordConfigFilesDigest(fmt.Sprint(i))
+		s.recordConfigFilesDigest("2")
 	}
 	v := View{s}
 	if v.KnowsFiles("0") || v.KnowsFiles("1") || !v.KnowsFiles("2") || !v.KnowsFiles(fmt.Sprint(maxFilesDigests+1)) ||

@@ -26,14 +26,14 @@ func (c *BeginEpoch) apply(a *applier) any {
 		return Done{}
 	}
 	s.Epoch = c.Epoch
-	a.beginEpoch(c.Reason)
+	a.resetAfterRestoreOrRecovery(c.Reason)
 	return Done{}
 }
 
-// beginEpoch resets the work in progress after a restore or recovery, because it is unknown what happened between this
-// state and now. It ends all unfinished runs, cancels retries, skips past ticks and puts all jobs under maintenance. It
-// returns the number of targets that it ended.
-func (a *applier) beginEpoch(reason string) (ended int) {
+// resetAfterRestoreOrRecovery resets all work in progress after a restore or recovery, because what happened since this
+// state is unknown. It ends unfinished runs, cancels retries, skips past scheduled times and puts all jobs under
+// maintenance. It returns the number of targets that it ended.
+func (a *applier) resetAfterRestoreOrRecovery(reason string) (ended int) {
 	s := a.s
 	s.LastRun += epochRunNumberGap
 	var nums []uint64
@@ -43,11 +43,11 @@ func (a *applier) beginEpoch(reason string) (ended int) {
 	})
 	a.changingEpoch = true
 	for _, num := range nums {
-		ended += a.endRunOfOldEpoch(s.mutableRun(num))
+		ended += a.endRunInterruptedByRestore(s.mutableRun(num))
 	}
 	a.cancelAllRetries(restoredText)
 	a.changingEpoch = false
-	a.raiseHighWaterMarks()
+	a.markPastTicksDecided()
 	s.setWindow(saltpeter.Window{
 		Scope: saltpeter.ScopeAll, FromMillis: a.env.Millis, Actor: a.env.Actor, Reason: reason,
 	})
@@ -56,9 +56,9 @@ func (a *applier) beginEpoch(reason string) (ended int) {
 	return ended
 }
 
-// endRunOfOldEpoch finishes a run that a restore or recovery interrupted. It marks the run's unfinished targets as
-// lost, and returns how many there were.
-func (a *applier) endRunOfOldEpoch(r *run) (ended int) {
+// endRunInterruptedByRestore finishes a run that a restore or recovery interrupted. It marks the run's unfinished
+// targets as lost, and returns how many there were.
+func (a *applier) endRunInterruptedByRestore(r *run) (ended int) {
 	for i := range r.numTargets() {
 		if !r.targetAt(i).State.Final() {
 			a.endTarget(r, i, targetResult{state: saltpeter.Lost, text: restoredText, assumed: true})
@@ -73,8 +73,9 @@ func (a *applier) endRunOfOldEpoch(r *run) (ended int) {
 	return ended
 }
 
-// raiseHighWaterMarks marks all ticks up to now as decided, so that a restored state does not catch up on them.
-func (a *applier) raiseHighWaterMarks() {
+// markPastTicksDecided treats all scheduled times (ticks) up to now as handled, so that jobs don't catch up on them
+// after a restore.
+func (a *applier) markPastTicksDecided() {
 	var names []string
 	a.s.jobs.Scan(func(name string, j *job) bool {
 		if j.HighWaterMark < a.env.Tick() {
@@ -83,7 +84,7 @@ func (a *applier) raiseHighWaterMarks() {
 		return true
 	})
 	for _, name := range names {
-		a.s.mutableJob(name).startScheduleAt(a.env.Tick())
+		a.s.mutableJob(name).restartScheduleAt(a.env.Tick())
 	}
 }
 
@@ -103,8 +104,8 @@ func (c *RestorePart) apply(a *applier) any {
 		return newRefusal(saltpeter.CodeConflict, "the cluster was restored or recovered during this restore").
 			withHint("check what was restored, then start again")
 	case c.Part == 0:
-		a.dropRestoreDraft()
-		draft = &restoreDraft{id: c.ID, outputKeys: new(btree.Map[uint64, uint64])}
+		a.discardPartialRestore()
+		draft = &partialRestoreUpload{id: c.ID, outputKeys: new(btree.Map[uint64, uint64])}
 	case draft == nil || draft.id != c.ID || c.Part != draft.nextPart:
 		return newRefusal(saltpeter.CodeConflict, "another restore began, or a part is missing").withHint("begin again")
 	}
@@ -140,7 +141,7 @@ func canStoreFrames(frames []backup.Frame) bool {
 
 // stageBackupOutput writes output from a backup to the output store. It uses new keys, which no run refers to until the
 // restore completes.
-func (a *applier) stageBackupOutput(draft *restoreDraft, frames []backup.Frame) {
+func (a *applier) stageBackupOutput(draft *partialRestoreUpload, frames []backup.Frame) {
 	for i := range frames {
 		f := &frames[i]
 		key, ok := draft.outputKeys.Get(f.Run)
@@ -157,8 +158,8 @@ func (a *applier) stageBackupOutput(draft *restoreDraft, frames []backup.Frame) 
 	}
 }
 
-// dropRestoreDraft discards the parts and the output that an unfinished restore has uploaded.
-func (a *applier) dropRestoreDraft() {
+// discardPartialRestore discards the parts and the output that an unfinished restore has uploaded.
+func (a *applier) discardPartialRestore() {
 	if a.s.restoreDraft == nil {
 		return
 	}
@@ -177,7 +178,7 @@ func (c *Restore) apply(a *applier) any {
 	if draft == nil || draft.id != c.ID || draft.nextPart != c.Parts {
 		return newRefusal(saltpeter.CodeConflict, "another restore began, or parts are missing").withHint("begin again")
 	}
-	restored, err := readBackupState(draft.stateChunks, s.runs.packingConfig, a.effects.reportProgress)
+	restored, err := readBackupState(draft.stateChunks, s.runs.runPackingConfig, a.effects.reportProgress)
 	// Halt, because rejecting a backup that newer nodes accept would make the nodes' states diverge.
 	if errors.Is(err, ErrNewer) {
 		err = fmt.Errorf("restore a backup: %w", err)
@@ -185,11 +186,11 @@ func (c *Restore) apply(a *applier) any {
 		return err
 	}
 	if err != nil {
-		a.dropRestoreDraft()
+		a.discardPartialRestore()
 		return newRefusal(saltpeter.CodeInvalid, "the backup can't be read: %v", err)
 	}
 	if restored.ClusterID != s.ClusterID && !c.Foreign {
-		a.dropRestoreDraft()
+		a.discardPartialRestore()
 		return newRefusal(saltpeter.CodeConflict, "the backup is of cluster %s, this is %s",
 			restored.ClusterID, s.ClusterID)
 	}
@@ -197,20 +198,22 @@ func (c *Restore) apply(a *applier) any {
 	result.LeftOut = a.swapInRestoredState(restored)
 	a.delayDeletionAfterRestore()
 	s.Epoch = result.Epoch
-	result.Ended = a.beginEpoch("restored from a backup")
-	s.lastRestore = lastRestore{ID: c.ID, Restored: result}
+	result.Ended = a.resetAfterRestoreOrRecovery("restored from a backup")
+	s.lastRestore = lastRestoreResult{ID: c.ID, Restored: result}
 	return result
 }
 
-// swapInRestoredState replaces the current state with one from a backup. It keeps the cluster's own ID, nodes and
-// tokens, as well as the counters whose numbers must not be reused. It returns how many bytes of the restored runs'
-// output are missing from both the backup and the output store.
+// swapInRestoredState replaces the current state with one from a backup. It keeps the cluster's ID, nodes and tokens,
+// and the counters whose numbers must not be reused.
+//
+// It returns how many bytes of output the restored runs have lost, because neither the backup nor the output store has
+// them.
 func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 	s := a.s
-	a.dropPackDraft()
+	a.discardPartialOutputPack()
 	old := *s
 	usedKeys := make(map[uint64]bool) // output keys that the restored state uses
-	restored.freeze().runs.Scan(func(r *run) bool {
+	restored.immutableCopy().runs.Scan(func(r *run) bool {
 		a.effects.reportProgress()
 		key, hasOutput := old.restoreDraft.outputKeys.Get(r.Num)
 		current, _ := old.runs.Get(r.Num)
@@ -218,7 +221,7 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 			key, hasOutput = current.OutputKey, true
 			// The output store has this output in its current form, packed or not.
 			if current.PackedBytes != r.PackedBytes {
-				restored.setOutputPacked(restored.mutableRun(r.Num), current.PackedBytes, current.OutputOverhead)
+				restored.setCompactedOutputSize(restored.mutableRun(r.Num), current.PackedBytes, current.OutputOverhead)
 			}
 		}
 		if key != r.OutputKey {
@@ -234,7 +237,7 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 				incomplete.OutputNotRestored = true
 			}
 		}
-		restored.packRuns()
+		restored.packFinishedRunsStep()
 		return true
 	})
 	old.runs.Scan(func(r *run) bool {
@@ -283,9 +286,11 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 	return missingBytes
 }
 
-// carryOverJobProgress copies each job's high-water mark (its newest decided tick) and alert from the old state into
-// the restored state s. This keeps ticks that were decided after the backup from running again, even if the clock goes
-// back or a removed job is added again. s must not be shared with a view.
+// carryOverJobProgress copies each job's schedule position (high-water mark) and alert from the old state into the
+// restored state s. No view may share s.
+//
+// This keeps scheduled times that were handled after the backup from running again, even if the clock goes back or a
+// removed job is added again.
 func (s *state) carryOverJobProgress(old *state) {
 	old.jobs.Scan(func(name string, oldJob *job) bool {
 		j, ok := s.jobs.Get(name)

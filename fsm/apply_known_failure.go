@@ -2,8 +2,8 @@ package fsm
 
 import "github.com/syscollective/saltpeter"
 
-// MarkKnown is the command that marks a job as a known failure, which suppresses the job's alerts. Remark is optional.
-// With the Off field set, the command removes the mark instead. The job's next success also removes the mark.
+// MarkKnown is the command that marks a job as a known failure, which suppresses the job's alerts. The mark is removed
+// by the job's next success, or by this command with the Off field set. The Remark field is optional.
 type MarkKnown struct {
 	Job    string `cbor:"1,keyasint"`
 	Remark string `cbor:"2,keyasint,omitempty"`

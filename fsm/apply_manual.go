@@ -15,7 +15,7 @@ func (c *StartRun) apply(a *applier) any {
 	if j == nil || !j.Active {
 		return newRefusal(saltpeter.CodeNotFound, "job %q not found", req.Job)
 	}
-	def := s.definition(j.Digest).job
+	def := s.definitionByDigest(j.Digest).job
 	if refusal := a.checkGroupAccess("job "+j.Name, def.Group); refusal != nil {
 		return refusal
 	}
@@ -33,7 +33,7 @@ func (c *StartRun) apply(a *applier) any {
 		return newRefusal(saltpeter.CodeConflict, "not started: job %q has changed just now", req.Job).
 			withHint("try again")
 	}
-	if blocker := s.describeOverlapBlocker(j, def, req.Machines, nil, a.env.Millis); blocker != "" &&
+	if blocker := s.describeOverlappingRun(j, def, req.Machines, nil, a.env.Millis); blocker != "" &&
 		!s.canQueue(j, def) {
 		if def.Queue != "" {
 			return newRefusal(saltpeter.CodeConflict,
@@ -85,8 +85,8 @@ func (c *RunCommand) apply(a *applier) any {
 			"not started: spctl exec needs the name %s, but a job has it", def.Name).
 			withHint("rename that job")
 	}
-	if s.definition(digest) == nil {
-		s.definitions.Set(string(digest[:]), newDefinition(digest, def, c.Definition))
+	if s.definitionByDigest(digest) == nil {
+		s.definitions.Set(string(digest[:]), newJobDefinition(digest, def, c.Definition))
 	}
 	s.removedJobs.Delete(j.Name)
 	j.Digest = digest
@@ -139,7 +139,7 @@ func (a *applier) startManualRun(
 	if def.OneOff {
 		r.Command = strings.ToValidUTF8(def.Command[:min(len(def.Command), maxShownCommandBytes)], "")
 	}
-	a.beginRun(j, r)
+	a.registerNewRun(j, r)
 	a.s.addIdempotencyRecord(idempotencyRecord{
 		Key: req.Key, Run: r.Num, RunID: r.ID, RequestDigest: requestDigest(req, defDigest), Millis: a.env.Millis,
 	})

@@ -27,7 +27,7 @@ func (c *Report) apply(a *applier) any {
 }
 
 func (a *applier) applyReport(report *saltpeter.Report) {
-	if a.reportRejectReason(report) != "" {
+	if a.reasonToRejectReport(report) != "" {
 		return
 	}
 	r := a.s.mutableRun(report.Ref.Run)
@@ -41,10 +41,11 @@ func (a *applier) applyReport(report *saltpeter.Report) {
 	a.finishRunIfDone(r)
 }
 
-// reportRejectReason returns why a wrapper's report is rejected, or "" if it is accepted. Normally only the wrapper
-// that was granted the start may report. Once the final result is recorded, that wrapper's nonce is deleted, so any
-// report is accepted and answered with "done".
-func (a *applier) reportRejectReason(report *saltpeter.Report) string {
+// reasonToRejectReport returns why a wrapper's report is rejected, or "" if it is accepted.
+//
+// While the target has no final result, only the wrapper that was allowed to start the command may report. Afterward
+// that wrapper's nonce is deleted, so any report is accepted and answered with "done".
+func (a *applier) reasonToRejectReport(report *saltpeter.Report) string {
 	r, ok := a.s.runs.Get(report.Ref.Run)
 	if !ok || report.Ref.Target >= r.numTargets() {
 		return rejectUnknownRun
@@ -58,7 +59,7 @@ func (a *applier) reportRejectReason(report *saltpeter.Report) string {
 }
 
 func (a *applier) reportResponse(report *saltpeter.Report) saltpeter.ReportResponse {
-	resp := saltpeter.ReportResponse{Ref: report.Ref, Refused: a.reportRejectReason(report)}
+	resp := saltpeter.ReportResponse{Ref: report.Ref, Refused: a.reasonToRejectReport(report)}
 	if resp.Refused != "" {
 		return resp
 	}
@@ -71,8 +72,8 @@ func (a *applier) reportResponse(report *saltpeter.Report) saltpeter.ReportRespo
 	return resp
 }
 
-// applyUpdate applies one update from the grant holder of target i. An update that is out of order is ignored; the
-// response carries the expected sequence number.
+// applyUpdate applies one update from the wrapper that runs target i. An update that is out of order is ignored; the
+// response tells the wrapper which sequence number is expected.
 func (a *applier) applyUpdate(r *run, i uint32, update *saltpeter.Update) {
 	switch update.Kind {
 	case saltpeter.UpdateStarted:
@@ -89,7 +90,7 @@ func (a *applier) applyUpdate(r *run, i uint32, update *saltpeter.Update) {
 			a.recordConfirmedResult(r, i, resultFromUpdate(update))
 		}
 	case saltpeter.UpdateDeclined:
-		a.recordDeclinedStart(r, i, update)
+		a.recordCommandNotStarted(r, i, update)
 	case saltpeter.UpdateRemark:
 		r.mutableTarget(i).Text = update.Text
 		a.markRunChanged(r.Num)
@@ -103,8 +104,8 @@ func (a *applier) applyUpdate(r *run, i uint32, update *saltpeter.Update) {
 	}
 }
 
-// checkUpdateInSequence reports whether the update has the next sequence number expected for target i. After a gap in
-// the numbers, it returns false for all further updates of that target in the current command.
+// checkUpdateInSequence reports whether the update has the sequence number that target i expects next. Once an update
+// skips a number, all further updates for that target in the current command are rejected.
 func (a *applier) checkUpdateInSequence(r *run, i uint32, update *saltpeter.Update) bool {
 	ref := saltpeter.TargetRef{Run: r.Num, Target: i}
 	next := r.targetAt(i).NextSeq
@@ -117,8 +118,8 @@ func (a *applier) checkUpdateInSequence(r *run, i uint32, update *saltpeter.Upda
 	return update.Seq == next && !a.seqGaps[ref]
 }
 
-// recordStarted records that the command of target i is running. If the machine had been assumed lost, the target is
-// marked as reconnected.
+// recordStarted records that the command of target i is running. If the leader had assumed that the machine was lost,
+// the target is marked as reconnected.
 func (a *applier) recordStarted(r *run, i uint32) {
 	t := r.targetAt(i)
 	switch {
@@ -144,7 +145,7 @@ func canStoreChunk(update *saltpeter.Update) bool {
 // wrapper never does, the bytes are only counted as truncated.
 func (a *applier) recordOutput(r *run, i uint32, update *saltpeter.Update) {
 	t := r.mutableTarget(i)
-	job := a.s.definition(r.Digest).job
+	job := a.s.definitionByDigest(r.Digest).job
 	frame := outlog.Frame{Seq: update.Seq, Kind: outlog.Data, AtMillis: update.AtMillis, Data: update.Data}
 	withinChunkLimit := !a.s.rulesActive(CodeRules2) || update.Seq <= maxStoredChunks(job)
 	switch {
@@ -197,9 +198,10 @@ func resultFromUpdate(update *saltpeter.Update) targetResult {
 	return result
 }
 
-// recordDeclinedStart records that a wrapper was granted the start, but did not and will not run the command. This also
-// replaces an assumed result (253, lost). It does nothing if the command is known to have started.
-func (a *applier) recordDeclinedStart(r *run, i uint32, update *saltpeter.Update) {
+// recordCommandNotStarted records that a wrapper had permission to run the command, but did not and will not run it.
+// This replaces an earlier assumption that the machine was lost (253). It does nothing if the command is known to have
+// started.
+func (a *applier) recordCommandNotStarted(r *run, i uint32, update *saltpeter.Update) {
 	t := r.targetAt(i)
 	if t.StartedMillis != 0 {
 		return
@@ -214,14 +216,14 @@ func (a *applier) recordDeclinedStart(r *run, i uint32, update *saltpeter.Update
 	a.recordConfirmedResult(r, i, result)
 }
 
-// recordConfirmedResult records a result that the target's own wrapper reported. It ends target i or, if the target has
-// only an assumed result, replaces that result.
+// recordConfirmedResult records a result that the wrapper of target i reported. It ends the target if that is still in
+// progress. If the leader had already assumed a result, the reported one replaces it.
 func (a *applier) recordConfirmedResult(r *run, i uint32, result targetResult) {
 	t := r.targetAt(i)
 	switch {
 	case !t.State.Final():
 		a.endTarget(r, i, result)
 	case t.hasFlag(flagAssumed):
-		a.replaceAssumedResult(r, i, result)
+		a.replaceUnconfirmedResult(r, i, result)
 	}
 }

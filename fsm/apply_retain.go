@@ -49,15 +49,15 @@ func (c *Retain) apply(a *applier) any {
 	s.pruneRemovedJobs(now / 1000)
 	if s.restoreDraft != nil && s.restoreDraft.lastPartMillis < now-restoreDraftTTLMillis {
 		// The client has abandoned the restore, and its parts may be as large as the rest of the state.
-		a.dropRestoreDraft()
+		a.discardPartialRestore()
 	}
 	if c.Feed > 0 && s.rulesActive(CodeRules3) {
 		a.effects.trimFeed(c.Feed)
 	}
-	round := retentionRound{a: a, s: s, now: now, outputLimit: s.outputLimitFor(c)}
-	round.result.More = round.enforceHardLimits() || round.enforceRunsPerJob() || round.enforceMaxRunAge()
+	round := retentionPass{a: a, s: s, now: now, outputLimit: s.outputLimitFor(c)}
+	round.result.More = round.enforceClusterWideLimits() || round.enforceRunsPerJob() || round.enforceMaxRunAge()
 	if c.Round != 0 {
-		s.LastRetain = lastRetain{Round: c.Round, Retained: round.result}
+		s.LastRetain = lastRetentionResult{Round: c.Round, Retained: round.result}
 	}
 	return round.result
 }
@@ -80,23 +80,23 @@ func (s *state) outputLimitFor(c *Retain) int64 {
 	return limit
 }
 
-// OutputByDisk reports whether the output_total limit may grow to fit large disks. It may if no configuration file sets
-// the limit.
+// OutputByDisk reports whether the limit on stored output may grow to fit large disks. That is the case if no
+// configuration file sets output_total.
 func (v *View) OutputByDisk() bool { return v.s.activeLimits.ByDisk }
 
 // OutputBytes returns how many bytes count against output_total.
 func (v *View) OutputBytes() int64 { return int64(v.s.outputBytes) }
 
-// RetainDue reports whether the given Retain command is worth proposing at millis. Each one costs a log entry. So while
-// no total is exceeded and no job has too many runs, one is due only every ten minutes (maxRetentionClockStepMillis).
-func (v *View) RetainDue(millis int64, proposal *Retain) bool {
+// RetainDue reports whether the given Retain command is worth a log entry at nowMillis. While the history is within its
+// size limits, a command is due only every ten minutes (maxRetentionClockStepMillis).
+func (v *View) RetainDue(nowMillis int64, proposal *Retain) bool {
 	s := v.s
-	elapsed := millis - s.RetentionClock
+	elapsed := nowMillis - s.RetentionClock
 	switch {
-	case s.LastRetain.Retained.More, s.exceedsRunTotals(), int64(s.outputBytes) > s.outputLimitFor(proposal):
+	case s.LastRetain.Retained.More, s.exceedsRunOrTargetLimit(), int64(s.outputBytes) > s.outputLimitFor(proposal):
 		return true
 	case proposal.Disk.differsFrom(s.DiskLimit), !proposal.Doubt && s.deletionDelayEndMillis() != 0 &&
-		millis >= s.deletionDelayEndMillis():
+		nowMillis >= s.deletionDelayEndMillis():
 		return true
 	case proposal.Doubt: // the retention clock does not advance
 		return s.overfullJobs.Len() > 0
@@ -106,25 +106,26 @@ func (v *View) RetainDue(millis int64, proposal *Retain) bool {
 	}
 }
 
-// advanceRetentionClock moves the retention clock toward millis, and returns the time from which the current Retain
-// command computes ages. The clock stands still if the proposer's clock is suspect. It also stands still if this
-// command only continues work that the previous one left unfinished.
-func (s *state) advanceRetentionClock(millis int64, clockSuspect bool) int64 {
+// advanceRetentionClock moves the clock that measures the age of history toward nowMillis. It returns the time from
+// which to measure ages.
+//
+// The clock does not move if clockSuspect is true, or if the previous Retain command left work unfinished.
+func (s *state) advanceRetentionClock(nowMillis int64, clockSuspect bool) int64 {
 	if clockSuspect || s.LastRetain.Retained.More {
-		return min(millis, s.RetentionClock)
+		return min(nowMillis, s.RetentionClock)
 	}
 	if s.RetentionClock == 0 {
-		s.RetentionClock = millis
+		s.RetentionClock = nowMillis
 	} else {
 		// The clock can also move backward, because the previous proposer's clock may have been ahead.
-		s.RetentionClock = min(max(millis, s.RetentionClock-maxRetentionClockStepMillis),
+		s.RetentionClock = min(max(nowMillis, s.RetentionClock-maxRetentionClockStepMillis),
 			s.RetentionClock+maxRetentionClockStepMillis)
 	}
-	return min(millis, s.RetentionClock)
+	return min(nowMillis, s.RetentionClock)
 }
 
-// retentionRound holds the working state of one Retain command.
-type retentionRound struct {
+// retentionPass holds the working state of one Retain command.
+type retentionPass struct {
 	a      *applier
 	s      *state
 	now    int64 // ms
@@ -136,11 +137,11 @@ type retentionRound struct {
 
 // dropRun deletes a run, and reports whether the current Retain command may delete more before it reaches its work
 // limit.
-func (rt *retentionRound) dropRun(num uint64) bool {
+func (rt *retentionPass) dropRun(num uint64) bool {
 	r, _ := rt.s.runs.Get(num)
 	rt.result.Runs++
 	rt.result.Targets += int(r.numTargets())
-	if !rt.canExpire(r) {
+	if !rt.canExpireRun(r) {
 		rt.result.Early++
 		rt.s.DroppedEarly++
 	}
@@ -148,52 +149,59 @@ func (rt *retentionRound) dropRun(num uint64) bool {
 	return rt.result.Targets < maxDropsPerRound && rt.result.Runs < maxDropsPerRound
 }
 
-// canExpire reports whether r may be deleted under history_age or history_runs.
-func (rt *retentionRound) canExpire(r *run) bool {
+// canExpireRun reports whether r may be deleted to satisfy the history_age or history_runs setting.
+func (rt *retentionPass) canExpireRun(r *run) bool {
 	age := rt.now - r.EndedMillis
 	mayGetLateResult := r.assumedCount != 0 && age < minAssumedRunAgeMillis
-	return age >= minRunAgeMillis && !mayGetLateResult && !rt.s.hasRetentionPriority(r) && !rt.mustKeep(r)
+	return age >= minRunAgeMillis && !mayGetLateResult && !rt.s.isLastToBeDeleted(r) && !rt.mustKeepRun(r)
 }
 
-// mustKeep reports whether r must be kept regardless of any limit. That is the case if r is unfinished, awaits a retry,
-// or has a lost machine that reconnected. It is also the case if PullMarks has lowered the job's high-water mark below
-// r's tick, because deleting r would let that tick run again.
-func (rt *retentionRound) mustKeep(r *run) bool {
+// mustKeepRun reports whether r must be kept regardless of any limit. A run must be kept if:
+//
+//   - it is unfinished or awaits a retry
+//   - it has a lost machine that reconnected
+//   - the job's schedule was rewound to before the run, because deleting the run would let it run again
+func (rt *retentionPass) mustKeepRun(r *run) bool {
 	j, ok := rt.s.jobs.Get(r.Job)
 	tickIsAhead := ok && r.Tick > j.HighWaterMark
 	return !r.State.Final() || r.Backs > 0 || r.awaitsRetry() || tickIsAhead
 }
 
-// exceedsRunTotals reports whether the history exceeds history_targets or the limit on the total number of runs.
-func (s *state) exceedsRunTotals() bool {
+// exceedsRunOrTargetLimit reports whether the history holds too many runs, or more targets than the history_targets
+// setting allows.
+func (s *state) exceedsRunOrTargetLimit() bool {
 	return s.targetCount+s.emptyRuns > s.limits.Targets || s.runs.Len() > s.limits.AllRuns
 }
 
-func (rt *retentionRound) exceedsOutputTotal() bool { return int64(rt.s.outputBytes) > rt.outputLimit }
+func (rt *retentionPass) exceedsOutputLimit() bool { return int64(rt.s.outputBytes) > rt.outputLimit }
 
-// enforceHardLimits enforces the cluster-wide limits on runs, targets and output, and reports whether work remains for
-// another Retain command. Since the Rules4 upgrade, excess output is deleted without its runs. Before that, the oldest
-// runs with output are deleted entirely.
-func (rt *retentionRound) enforceHardLimits() (more bool) {
+// enforceClusterWideLimits deletes history that exceeds the cluster-wide limits on runs, targets and output. It reports
+// whether work remains for another Retain command.
+//
+// Once the cluster has upgraded to Rules4, it deletes excess output but keeps the runs. Until then, it deletes the
+// oldest runs that have output.
+func (rt *retentionPass) enforceClusterWideLimits() (more bool) {
 	if rt.s.rulesActive(CodeRules5) {
-		return rt.dropRunsUntilWithinLimit(false, rt.s.exceedsRunTotals) || rt.enforceOutputTotal()
+		return rt.dropRunsUntilWithinLimit(false, rt.s.exceedsRunOrTargetLimit) || rt.enforceOutputLimit()
 	}
 	if rt.s.rulesActive(CodeRules4) {
-		return rt.dropRunsUntilWithinLimit(false, rt.s.exceedsRunTotals) ||
-			rt.trimOutputToFairShares(noExemptBytes, rt.s.hasRetentionPriority, func(*run) bool { return false })
+		return rt.dropRunsUntilWithinLimit(false, rt.s.exceedsRunOrTargetLimit) ||
+			rt.trimOutputToFairShares(noExemptBytes, rt.s.isLastToBeDeleted, func(*run) bool { return false })
 	}
-	return rt.dropRunsUntilWithinLimit(false, rt.s.exceedsRunTotals) ||
-		rt.dropRunsUntilWithinLimit(true, rt.exceedsOutputTotal)
+	return rt.dropRunsUntilWithinLimit(false, rt.s.exceedsRunOrTargetLimit) ||
+		rt.dropRunsUntilWithinLimit(true, rt.exceedsOutputLimit)
 }
 
-// dropRunsUntilWithinLimit deletes runs, oldest first, until isOverLimit returns false. It starts with the runs that
-// canExpire allows, continues with younger runs, and deletes each job's newest success and failure last. It never
-// deletes a run that mustKeep protects. It reports whether work remains for another Retain command.
-func (rt *retentionRound) dropRunsUntilWithinLimit(onlyWithOutput bool, isOverLimit func() bool) (more bool) {
+// dropRunsUntilWithinLimit deletes runs, oldest first, until isOverLimit returns false. It reports whether work remains
+// for another Retain command.
+//
+// Runs that may expire go first, then younger runs, and finally each job's newest success and failure. Runs that
+// mustKeepRun protects are never deleted.
+func (rt *retentionPass) dropRunsUntilWithinLimit(onlyWithOutput bool, isOverLimit func() bool) (more bool) {
 	passes := [...]func(*run) bool{
-		rt.canExpire,
-		func(r *run) bool { return !rt.s.hasRetentionPriority(r) && !rt.mustKeep(r) },
-		func(r *run) bool { return !rt.mustKeep(r) },
+		rt.canExpireRun,
+		func(r *run) bool { return !rt.s.isLastToBeDeleted(r) && !rt.mustKeepRun(r) },
+		func(r *run) bool { return !rt.mustKeepRun(r) },
 	}
 	until := rt.now - minRunAgeMillis
 	for _, canDrop := range passes {
@@ -215,7 +223,7 @@ func (rt *retentionRound) dropRunsUntilWithinLimit(onlyWithOutput bool, isOverLi
 
 // oldestDroppableRuns returns the finished runs that pass canDrop and ended no later than maxEndMillis, in order of end
 // time. If onlyWithOutput is true, it ignores runs without output.
-func (rt *retentionRound) oldestDroppableRuns(
+func (rt *retentionPass) oldestDroppableRuns(
 	onlyWithOutput bool, canDrop func(*run) bool, maxEndMillis int64,
 ) []uint64 {
 	var nums []uint64
@@ -233,9 +241,9 @@ func (rt *retentionRound) oldestDroppableRuns(
 	return nums
 }
 
-// enforceRunsPerJob deletes runs beyond each job's history_runs, and reports whether work remains for another Retain
-// command. It resumes at the job where the previous command stopped, so that every job gets its turn.
-func (rt *retentionRound) enforceRunsPerJob() (more bool) {
+// enforceRunsPerJob deletes each job's runs beyond the history_runs limit. It resumes at the job where the previous
+// Retain command stopped, so that every job gets its turn. It reports whether work remains for another command.
+func (rt *retentionPass) enforceRunsPerJob() (more bool) {
 	s := rt.s
 	var names []string
 	s.overfullJobs.Ascend(s.RetainCursor, func(name string, _ struct{}) bool {
@@ -248,7 +256,7 @@ func (rt *retentionRound) enforceRunsPerJob() (more bool) {
 		if scanned >= maxScansPerRound {
 			return false
 		}
-		nums, n := rt.excessRuns(name)
+		nums, n := rt.runsBeyondPerJobLimit(name)
 		scanned += n
 		for _, num := range nums {
 			if !rt.dropRun(num) {
@@ -262,10 +270,12 @@ func (rt *retentionRound) enforceRunsPerJob() (more bool) {
 	return false
 }
 
-// excessRuns returns the job's deletable runs beyond history_runs, oldest first, and how many runs it scanned. The scan
-// stops at the first run claimed within the last hour, because all runs from there on are too young. A claim time in
-// the future, which comes from a wrong clock, does not stop the scan.
-func (rt *retentionRound) excessRuns(name string) (nums []uint64, scanned int) {
+// runsBeyondPerJobLimit returns the job's deletable runs beyond the history_runs limit, oldest first. It also returns
+// how many runs it scanned.
+//
+// The scan stops at the first run created within the last hour, because later runs are too young to delete. A run that
+// a wrong clock dated in the future does not stop the scan.
+func (rt *retentionPass) runsBeyondPerJobLimit(name string) (nums []uint64, scanned int) {
 	j, ok := rt.s.jobs.Get(name)
 	if !ok || len(j.Runs) <= rt.s.limits.Runs {
 		rt.s.overfullJobs.Delete(name)
@@ -281,7 +291,7 @@ func (rt *retentionRound) excessRuns(name string) (nums []uint64, scanned int) {
 		if r.ClaimedMillis > rt.now-minRunAgeMillis && r.ClaimedMillis <= rt.a.env.Millis {
 			break
 		}
-		if rt.canExpire(r) {
+		if rt.canExpireRun(r) {
 			nums = append(nums, num)
 		}
 	}
@@ -290,8 +300,8 @@ func (rt *retentionRound) excessRuns(name string) (nums []uint64, scanned int) {
 
 // enforceMaxRunAge deletes runs that are older than history_age, and reports whether work remains for another Retain
 // command.
-func (rt *retentionRound) enforceMaxRunAge() (more bool) {
-	for _, num := range rt.oldestDroppableRuns(false, rt.canExpire, rt.now-rt.s.limits.AgeMillis-1) {
+func (rt *retentionPass) enforceMaxRunAge() (more bool) {
+	for _, num := range rt.oldestDroppableRuns(false, rt.canExpireRun, rt.now-rt.s.limits.AgeMillis-1) {
 		if !rt.dropRun(num) {
 			return true
 		}
@@ -319,8 +329,8 @@ func (a *applier) dropRun(r *run) {
 	}
 }
 
-// removeRun removes a run from j.Runs, which views may share. The run is usually near the start of the list, so the
-// elements before it are shifted rather than those after it.
+// removeRun removes a run from j.Runs, without affecting views that share the slice. It shifts the earlier elements
+// instead of the later ones, because the run is usually near the start.
 func (j *job) removeRun(num, gen uint64) {
 	if i := slices.Index(j.Runs, num); i >= 0 {
 		if i > 0 && j.runsGen != gen {
@@ -353,8 +363,8 @@ func (s *state) pruneIdempotencyKeys(millis int64) {
 	}
 }
 
-// pruneRemovedJobs deletes jobs that were removed from the configuration and have no runs left, once
-// removedJobTTLSeconds have passed since their last tick.
+// pruneRemovedJobs deletes jobs that were removed from the configuration and have no runs left. A job is kept for
+// removedJobTTLSeconds after its last scheduled time.
 func (s *state) pruneRemovedJobs(tick int64) {
 	var names []string
 	s.removedJobs.Scan(func(name string, _ struct{}) bool {

@@ -15,8 +15,8 @@ const (
 	rejectMaintenance    = "the machine is under maintenance"
 )
 
-// findRequestedRun returns the run that a wrapper's request refers to, for reading only. If the request's launch,
-// machine and target don't match, it returns nil and the reason.
+// findRequestedRun returns the run that a wrapper's request refers to. The caller must not modify it. If the wrapper's
+// launch ID or machine doesn't match the target, it returns nil and the reason.
 func (s *state) findRequestedRun(ref saltpeter.TargetRef, wrapper *saltpeter.WrapperInfo) (*run, string) {
 	r, ok := s.runs.Get(ref.Run)
 	if !ok || ref.Target >= r.numTargets() {
@@ -39,16 +39,16 @@ func (c *StartTarget) apply(a *applier) any {
 		return GrantResult{Refusal: reason}
 	}
 	r = a.s.mutableRun(r.Num)
-	a.detectSecondHost(r, req.Ref.Target, &req.Sight)
+	a.flagDuplicateMachineID(r, req.Ref.Target, &req.Sight)
 	if t := r.targetAt(req.Ref.Target); t.State != saltpeter.Launched {
-		return t.grantResponse(req.Nonce)
+		return t.responseToStartRequest(req.Nonce)
 	}
-	return a.grantStart(r, req)
+	return a.grantCommandStart(r, req)
 }
 
-// grantResponse answers a wrapper's request to start the command, for a target whose start was already granted or that
-// has ended. It changes nothing.
-func (t *target) grantResponse(nonce saltpeter.Nonce) GrantResult {
+// responseToStartRequest returns the answer to a wrapper's request to start the command. It is for targets that already
+// got permission to start, or that have ended. It changes nothing.
+func (t *target) responseToStartRequest(nonce saltpeter.Nonce) GrantResult {
 	switch {
 	case t.State == saltpeter.Granted && t.nonce != nil && *t.nonce == nonce && !nonce.IsExecutionNonce():
 		return GrantResult{Granted: true, Kill: t.hasFlag(flagKilling)}
@@ -63,23 +63,25 @@ func (t *target) grantResponse(nonce saltpeter.Nonce) GrantResult {
 	}
 }
 
-// detectSecondHost sets flagTwoHosts on target i if two hosts appear to use the same machine ID. The sign of that is a
-// wrapper whose boot ID differs from that of the wrapper that was granted the start.
-func (a *applier) detectSecondHost(r *run, i uint32, wrapper *saltpeter.WrapperInfo) {
-	if r.targetAt(i).isSecondHost(wrapper) {
+// flagDuplicateMachineID sets flagTwoHosts on target i if two hosts appear to share one machine ID. It detects this by
+// comparing boot IDs: that of the given wrapper, and that of the wrapper that was allowed to start the command.
+func (a *applier) flagDuplicateMachineID(r *run, i uint32, wrapper *saltpeter.WrapperInfo) {
+	if r.targetAt(i).isDuplicateMachineID(wrapper) {
 		r.mutableTarget(i).Flags |= flagTwoHosts
 		a.markRunChanged(r.Num)
 	}
 }
 
-func (t *target) isSecondHost(wrapper *saltpeter.WrapperInfo) bool {
+func (t *target) isDuplicateMachineID(wrapper *saltpeter.WrapperInfo) bool {
 	return t.GrantedMillis != 0 && !t.hasFlag(flagTwoHosts) && !t.hasFlag(flagRebooted) &&
 		wrapper.BootID != t.host.Value().bootID
 }
 
-// DecidedGrant lets a caller answer a wrapper's start request without writing a log entry. decided is true if a
-// StartTarget or RefuseLock command for this target would change nothing; result is then what StartTarget would return.
-// The answer is only reliable after a raft barrier.
+// DecidedGrant answers a wrapper's request to start a command without writing a log entry, if possible. The answer is
+// only reliable after a raft barrier.
+//
+// The decided result is true if a StartTarget or RefuseLock command for this target would change nothing. In that case,
+// the GrantResult is what StartTarget would return.
 func (v *View) DecidedGrant(
 	ref saltpeter.TargetRef, wrapper *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
 ) (result GrantResult, decided bool) {
@@ -88,15 +90,16 @@ func (v *View) DecidedGrant(
 		return GrantResult{Refusal: reason}, true
 	}
 	t := r.targetAt(ref.Target)
-	if t.State == saltpeter.Launched || t.isSecondHost(wrapper) {
+	if t.State == saltpeter.Launched || t.isDuplicateMachineID(wrapper) {
 		return GrantResult{}, false
 	}
-	return t.grantResponse(nonce), true
+	return t.responseToStartRequest(nonce), true
 }
 
-// grantStart grants the start to the requesting wrapper, unless the machine is under maintenance or the request is too
-// late. The target must be in state Launched, which implies that it has not been killed.
-func (a *applier) grantStart(r *run, req *saltpeter.GrantRequest) GrantResult {
+// grantCommandStart gives the requesting wrapper permission to start the command. It refuses if the machine is under
+// maintenance or the request is too late. The target must be in state Launched, which implies that it has not been
+// killed.
+func (a *applier) grantCommandStart(r *run, req *saltpeter.GrantRequest) GrantResult {
 	i := req.Ref.Target
 	if w := a.s.windows.activeForMachine(req.Sight.Machine, a.env.Millis); w != nil {
 		state := a.s.stateForSkippedTarget(r, req.Sight.Machine, saltpeter.InMaintenance)
@@ -104,10 +107,10 @@ func (a *applier) grantStart(r *run, req *saltpeter.GrantRequest) GrantResult {
 		a.finishRunIfDone(r)
 		return GrantResult{Refusal: rejectMaintenance}
 	}
-	if reason := a.s.lateGrantReason(r, a.env.Millis); reason != "" {
+	if reason := a.s.reasonTooLateToStart(r, a.env.Millis); reason != "" {
 		a.endTarget(r, i, targetResult{state: saltpeter.NotStarted, text: reason})
 		a.finishRunIfDone(r)
-		return r.targetAt(i).grantResponse(req.Nonce)
+		return r.targetAt(i).responseToStartRequest(req.Nonce)
 	}
 	t := a.setTargetState(r, i, saltpeter.Granted)
 	nonce := req.Nonce
@@ -125,7 +128,7 @@ func (c *RefuseLock) apply(a *applier) any {
 	}
 	r = a.s.mutableRun(r.Num)
 	i := c.Refusal.Ref.Target
-	a.detectSecondHost(r, i, &c.Refusal.Sight)
+	a.flagDuplicateMachineID(r, i, &c.Refusal.Sight)
 	if r.targetAt(i).State == saltpeter.Launched {
 		a.endTarget(r, i, targetResult{state: saltpeter.NotStarted, text: c.Refusal.Text})
 		a.finishRunIfDone(r)

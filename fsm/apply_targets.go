@@ -26,7 +26,7 @@ func (c *SetTargets) apply(a *applier) any {
 	if blocker := a.s.blockingRun(r); blocker != nil {
 		return newRefusal(saltpeter.CodeConflict, "%s waits for the end of %s", r.ID, blocker.ID)
 	}
-	draft := targetDraft{Attempt: c.Attempt}
+	draft := partialMachineList{Attempt: c.Attempt}
 	if c.Part != 0 && r.draft != nil {
 		draft = *r.draft
 	}
@@ -50,8 +50,8 @@ func (c *SetTargets) apply(a *applier) any {
 		return Done{}
 	}
 	ready := true
-	if a.s.replacesByMachine(r) {
-		ready = a.killEarlierCommandsOnMachines(r)
+	if a.s.replacesOnlyOnSharedMachines(r) {
+		ready = a.killCommandsBeingReplaced(r)
 	}
 	if ready {
 		a.selectTargets(r)
@@ -59,14 +59,15 @@ func (c *SetTargets) apply(a *applier) any {
 	return Done{}
 }
 
-// selectTargets turns the complete machine list in r.draft into the run's targets.
+// selectTargets turns the complete list of matched machines in r.draft into the run's targets.
 //
-// It selects the first number_of_targets available machines, or all of them if the run names its machines. A machine
-// gets a result immediately if it is under maintenance, busy or down, or if it was named but did not match. Busy and
-// down machines are left out entirely if enough others were found.
+//   - It selects the first number_of_targets available machines, or all of them if the run names its machines.
+//   - A machine gets a result immediately if it is under maintenance, busy or down, or if it was named but did not
+//     match.
+//   - Busy and down machines are omitted if enough others were found.
 func (a *applier) selectTargets(r *run) {
 	draft := r.draft
-	def := a.s.definition(r.Digest).job
+	def := a.s.definitionByDigest(r.Digest).job
 	limit := def.NumberOfTargets
 	if len(r.Machines) > 0 {
 		limit = 0
@@ -96,7 +97,7 @@ func (a *applier) selectTargets(r *run) {
 			t.State = saltpeter.Overlapping
 			t.Code = 0
 			t.EndedMillis = a.env.Millis
-			t.Text = fmt.Sprintf(a.s.activeWording(machineBusyFormat), busyRunID)
+			t.Text = fmt.Sprintf(a.s.textForActiveRules(machineBusyFormat), busyRunID)
 		}
 		if t.State.IsSkipped() {
 			t.State = a.s.stateForSkippedTarget(r, name, t.State)
@@ -150,8 +151,8 @@ func (a *applier) selectTargets(r *run) {
 	}
 	a.s.targetCount += len(targets)
 	for i := range r.numTargets() {
-		a.s.recordTargetResult(r, r.targetAt(i))
-		a.emitOutcomeEvent(r, i)
+		a.s.updateFailuresFromTarget(r, r.targetAt(i))
+		a.emitEventIfTargetEnded(r, i)
 	}
 	a.queueForResources(r, 0)
 	a.markRunChanged(r.Num)
@@ -179,19 +180,21 @@ func (a *applier) newTarget(name string, down bool) target {
 	return t
 }
 
-// emitOutcomeEvent emits the event for the result of target i, if it has one.
-func (a *applier) emitOutcomeEvent(r *run, i uint32) {
+// emitEventIfTargetEnded appends the result of target i to the change feed. It does nothing if the target has no result
+// yet.
+func (a *applier) emitEventIfTargetEnded(r *run, i uint32) {
 	t := r.targetAt(i)
 	switch {
 	case t.State == saltpeter.InMaintenance:
 		a.emitTargetEvent(r, i, saltpeter.Event{Type: saltpeter.EventMachineMaintenance, Text: t.Text})
 	case t.State.Final():
-		a.emitResultEvent(r, i, false)
+		a.emitMachineResultEvent(r, i, false)
 	}
 }
 
-// emitResultEvent emits the result of target i. replacesAssumed is true if it corrects an assumed result.
-func (a *applier) emitResultEvent(r *run, i uint32, replacesAssumed bool) {
+// emitMachineResultEvent appends the result of target i to the change feed. replacesAssumed is true if the result
+// corrects one that the leader had assumed earlier.
+func (a *applier) emitMachineResultEvent(r *run, i uint32, replacesAssumed bool) {
 	t := r.targetAt(i)
 	a.emitTargetEvent(r, i, saltpeter.Event{
 		Type:    saltpeter.EventMachineResult,
@@ -208,8 +211,8 @@ func (c *LaunchBatch) apply(a *applier) any { return a.launchBatch(c.Run, c.Batc
 
 func (c *ExecuteBatch) apply(a *applier) any { return a.launchBatch(c.Run, c.Batch, true) }
 
-// launchBatch launches a run's next batch. If grantNow is true, the launch also counts as the grant for its targets
-// (see ExecuteBatch).
+// launchBatch launches a run's next batch of machines. If grantNow is true, the targets also get permission to start
+// right away (see ExecuteBatch).
 func (a *applier) launchBatch(run uint64, batch int, grantNow bool) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
@@ -220,18 +223,18 @@ func (a *applier) launchBatch(run uint64, batch int, grantNow bool) any {
 	case r == nil:
 		return rejectMissingRun(run)
 	case batch >= 0 && batch < len(r.Batches): // a repeated command
-		r.unpackTargets()
-		return BatchLaunched{Launch: describeBatchLaunch(r, batch)}
+		r.decodeTargetsInPlace()
+		return BatchLaunched{Launch: launchRequestForBatch(r, batch)}
 	case r.State != saltpeter.RunRunning:
 		return BatchLaunched{}
 	case batch != len(r.Batches) || !s.canLaunchNextBatch(r):
 		return newRefusal(saltpeter.CodeConflict, "batch %d of %s is not next", batch, r.ID)
 	}
-	a.advanceSplay(r)
+	a.releaseTargetsPastSplayDelay(r)
 	if batch > 0 {
 		a.enforceStopAfterFailures(r)
 	}
-	picked := a.pickBatch(r)
+	picked := a.pickNextBatchTargets(r)
 	if len(picked) == 0 {
 		allSkipped := r.Counts.Skipped() == r.Counts.Total()
 		if r.Text == "" && batch == 0 && allSkipped && s.rulesActive(CodeRules5) {
@@ -254,11 +257,11 @@ func (a *applier) launchBatch(run uint64, batch int, grantNow bool) any {
 	if r.StartedMillis == 0 {
 		r.StartedMillis = a.env.Millis
 	}
-	return BatchLaunched{Launch: describeBatchLaunch(r, batch)}
+	return BatchLaunched{Launch: launchRequestForBatch(r, batch)}
 }
 
-// grantWithoutWrapper grants the start of target i right away, because its command runs without a wrapper that would
-// request the grant.
+// grantWithoutWrapper gives target i permission to start right away. It is for commands that run without a wrapper,
+// where nothing would request that permission.
 func (a *applier) grantWithoutWrapper(r *run, i uint32) {
 	t := a.setTargetState(r, i, saltpeter.Granted)
 	nonce := saltpeter.ExecutionNonce(r.Batches[t.Batch].Launch)
@@ -266,15 +269,17 @@ func (a *applier) grantWithoutWrapper(r *run, i uint32) {
 	t.GrantedMillis = a.env.Millis
 }
 
-// pickBatch returns the waiting targets to launch next. Targets that are now under maintenance are ended instead, and
-// targets without a free resource slot keep waiting. If the whole run may no longer start (see
-// recordWaitingRunCancelReason), all waiting targets are ended.
-func (a *applier) pickBatch(r *run) []uint32 {
+// pickNextBatchTargets returns the indexes of the waiting targets to launch next. Targets without a free resource slot
+// keep waiting.
+//
+// As a side effect, it ends targets that are now under maintenance. If the whole run may no longer start, it ends all
+// waiting targets.
+func (a *applier) pickNextBatchTargets(r *run) []uint32 {
 	picked := make([]uint32, 0, max(0, min(r.BatchSize, int(r.numTargets()-r.launchCursor))))
-	slots := a.s.slotBudgetFor(r)
+	slots := a.s.resourceSlotBudgetFor(r)
 	dropReason := a.recordWaitingRunCancelReason(r)
 	blocked := false // set once a target has to keep waiting; the cursor then stops advancing
-	end := r.numDueTargets()
+	end := r.numTargetsPastSplayDelay()
 	if dropReason != "" {
 		end = r.numTargets()
 	}
@@ -297,8 +302,8 @@ func (a *applier) pickBatch(r *run) []uint32 {
 	return picked
 }
 
-// recordWaitingRunCancelReason returns why r, which is still waiting for its first resource slot, may no longer start.
-// It returns "" if r may start. Since the Rules5 upgrade, it also stores the reason in r.Text.
+// recordWaitingRunCancelReason returns why r may no longer start, or "" if it may. It only checks runs that are still
+// waiting for their first resource slot. Once the cluster has upgraded to Rules5, it also stores the reason in r.Text.
 func (a *applier) recordWaitingRunCancelReason(r *run) string {
 	if len(a.s.resourcesOf(r)) == 0 || len(r.Batches) > 0 {
 		return ""
@@ -310,8 +315,8 @@ func (a *applier) recordWaitingRunCancelReason(r *run) string {
 	return reason
 }
 
-// targetSkipReason returns why the waiting target t must be skipped, or "" if it may start. The reason is
-// runCancelReason if that is not empty, and otherwise a maintenance window that covers the machine.
+// targetSkipReason returns why the waiting target t must be skipped, or "" if it may start. If runCancelReason is set,
+// it returns that. Otherwise it checks whether the machine is under maintenance.
 func (a *applier) targetSkipReason(t *target, runCancelReason string) string {
 	if runCancelReason != "" {
 		return runCancelReason
@@ -329,7 +334,7 @@ func (a *applier) skipTarget(r *run, i uint32, reason string) {
 	a.endTarget(r, i, targetResult{state: state, text: reason})
 }
 
-func describeBatchLaunch(r *run, batch int) *saltpeter.Launch {
+func launchRequestForBatch(r *run, batch int) *saltpeter.Launch {
 	b := r.Batches[batch]
 	launch := &saltpeter.Launch{ID: b.Launch, Run: r.Num, RunID: r.ID, Job: r.Job, Targets: b.Targets,
 		Variables:  r.Variables(),
@@ -371,10 +376,10 @@ func (c *EndTargets) apply(a *applier) any {
 		switch {
 		case skipReason != "":
 			a.skipTarget(r, end.Target, skipReason)
-		case canEndBySilence(end.From, end.State), isUnmatched, canEndWithoutWrapper(t, end.State):
+		case isValidEndForSilentMachine(end.From, end.State), isUnmatched, canInferWrapperlessResult(t, end.State):
 			result := targetResult{state: end.State, text: end.Text, assumed: commandMayHaveRun(end.From)}
 			a.endTarget(r, end.Target, result)
-		case end.State == saltpeter.Failed && a.s.canEndByReboot(t):
+		case end.State == saltpeter.Failed && a.s.canEndTargetAfterReboot(t):
 			a.endRebootedTarget(r, end.Target, end.Text)
 		case end.From == end.State && t.hasFlag(flagReconnected):
 			// The grant holder had reconnected, and is now silent again.
@@ -385,10 +390,10 @@ func (c *EndTargets) apply(a *applier) any {
 	return Done{}
 }
 
-// canEndBySilence reports whether the leader may move a target from oldState to newState because its machine is silent.
-// Before the start is granted, the new state must be NotStarted (254) or Unreachable (255). Afterward it must be Lost
-// (253).
-func canEndBySilence(oldState, newState saltpeter.TargetState) bool {
+// isValidEndForSilentMachine reports whether the leader may move a silent machine's target from oldState to newState. A
+// target that has permission to start may only become Lost (253). A target that is still waiting for permission may
+// become NotStarted (254) or Unreachable (255).
+func isValidEndForSilentMachine(oldState, newState saltpeter.TargetState) bool {
 	switch oldState {
 	case saltpeter.Waiting, saltpeter.Launched:
 		return newState == saltpeter.NotStarted || newState == saltpeter.Unreachable
@@ -400,14 +405,15 @@ func canEndBySilence(oldState, newState saltpeter.TargetState) bool {
 }
 
 // commandMayHaveRun reports whether the command may have run on a machine that fell silent in lastState. If so, the
-// target's result is only assumed. Otherwise the result is certain, because no start was granted and none will be.
+// leader can only assume a result. If not, the result is certain: the machine never got permission to start, and never
+// will.
 func commandMayHaveRun(lastState saltpeter.TargetState) bool {
 	return lastState == saltpeter.Granted || lastState == saltpeter.Started
 }
 
-// canEndWithoutWrapper reports whether the leader may assume that t timed out or was killed. That is only allowed for a
-// command that Salt runs directly, because no wrapper exists to end it and report the result.
-func canEndWithoutWrapper(t *target, to saltpeter.TargetState) bool {
+// canInferWrapperlessResult reports whether the leader may assume that t timed out or was killed. This is allowed only
+// for commands that Salt runs without a wrapper, because nothing else would report their result.
+func canInferWrapperlessResult(t *target, to saltpeter.TargetState) bool {
 	if t.nonce == nil || !t.nonce.IsExecutionNonce() {
 		return false
 	}
@@ -486,23 +492,23 @@ func (c *Kill) apply(a *applier) any {
 	return result
 }
 
-// canKillFinishedRun reports whether a kill of these targets should be accepted although the run has finished. It
-// should if a lost machine may still be running the command. It also should for a repeated Kill command, which must
-// return the same result.
+// canKillFinishedRun reports whether the given targets may be killed although their run has finished. A kill is
+// accepted if a lost machine may still be running the command. A repeated Kill command is also accepted, because it
+// must return the same result.
 func (a *applier) canKillFinishedRun(r *run, indexes []uint32) bool {
 	return slices.ContainsFunc(indexes, func(i uint32) bool {
-		return r.targetAt(i).nonce != nil || a.killedByThisCommand(r.targetAt(i))
+		return r.targetAt(i).nonce != nil || a.wasKilledByThisKillCommand(r.targetAt(i))
 	})
 }
 
-// killedByThisCommand reports whether t was ended before it could start, by the current Kill command or an earlier copy
-// of that command.
-func (a *applier) killedByThisCommand(t *target) bool {
+// wasKilledByThisKillCommand reports whether the current Kill command ended t before t could start. An earlier copy of
+// the same command also counts.
+func (a *applier) wasKilledByThisKillCommand(t *target) bool {
 	return t.State == saltpeter.Killed && t.GrantedMillis == 0 && t.EndedMillis == a.env.Millis
 }
 
-// killTargets kills the given targets. Those whose start has not been granted end immediately. The others are flagged,
-// so that their commands get killed.
+// killTargets kills the given targets. A target that has no permission to start yet ends immediately. The others are
+// flagged, so that their commands get killed.
 func (a *applier) killTargets(r *run, indexes []uint32, actor string) KillResult {
 	var result KillResult
 	for _, i := range indexes {
@@ -511,7 +517,7 @@ func (a *applier) killTargets(r *run, indexes []uint32, actor string) KillResult
 		}
 		t := r.targetAt(i)
 		switch {
-		case a.killedByThisCommand(t):
+		case a.wasKilledByThisKillCommand(t):
 			result.Ended++
 		case t.nonce != nil:
 			// Granted, started, or lost and possibly still running.

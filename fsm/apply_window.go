@@ -119,35 +119,35 @@ func (c *MaintainFiles) apply(a *applier) any {
 		return refusal
 	}
 	list := slices.Clone(a.s.windows.list)
-	activeIndex := map[fileWindowKey]int{}
+	activeIndex := map[configFileWindowKey]int{}
 	for i, w := range list {
 		if w.File && isWindowActive(w, a.env.Millis) {
-			activeIndex[fileWindowKeyOf(w)] = i
+			activeIndex[configFileWindowKeyOf(w)] = i
 		}
 	}
 	requested := a.s.windowsFromConfigFiles(c.On)
-	keep := map[fileWindowKey]bool{}
+	keep := map[configFileWindowKey]bool{}
 	for i := range requested {
-		keep[fileWindowKeyOf(&requested[i])] = true
+		keep[configFileWindowKeyOf(&requested[i])] = true
 	}
 	for _, w := range a.s.windowsFromConfigFiles(c.Off) {
-		if i, isActive := activeIndex[fileWindowKeyOf(&w)]; isActive && !keep[fileWindowKeyOf(&w)] {
+		if i, isActive := activeIndex[configFileWindowKeyOf(&w)]; isActive && !keep[configFileWindowKeyOf(&w)] {
 			list[i] = canceledWindow(list[i], a.env.Millis)
-			delete(activeIndex, fileWindowKeyOf(&w))
+			delete(activeIndex, configFileWindowKeyOf(&w))
 		}
 	}
 	for _, w := range requested {
-		if _, isActive := activeIndex[fileWindowKeyOf(&w)]; isActive {
+		if _, isActive := activeIndex[configFileWindowKeyOf(&w)]; isActive {
 			continue
 		}
 		w.FromMillis = a.env.Millis
 		w.Actor = a.env.Actor
 		// An existing window treated this pattern as a literal name.
-		if i, isActive := activeIndex[fileWindowKey{w.Scope, w.Name, false}]; isActive {
+		if i, isActive := activeIndex[configFileWindowKey{w.Scope, w.Name, false}]; isActive {
 			w.FromMillis = list[i].FromMillis
 			list[i] = canceledWindow(list[i], a.env.Millis)
 		}
-		activeIndex[fileWindowKeyOf(&w)] = len(list)
+		activeIndex[configFileWindowKeyOf(&w)] = len(list)
 		list = append(list, &w)
 	}
 	a.s.windows = newWindowSet(list)
@@ -191,7 +191,7 @@ func (c *PullMarks) apply(a *applier) any {
 		j := a.s.mutableJob(name)
 		j.HighWaterMark = c.To
 		j.SkipSeriesOpen = false // ticks that are claimed again start a new series of skips
-		a.s.reindexFutureTicks(j)
+		a.s.rebuildFutureRunIndex(j)
 	}
 	a.changed.Plan = a.changed.Plan || len(ahead) > 0
 	return Done{}

@@ -10,8 +10,8 @@ import (
 // This file derives what a retry needs to know about earlier attempts. If a job runs on only some of its matching
 // machines (number_of_targets), any of them can do the work, so its retry picks machines again.
 
-// requestedMachines returns the machines that r was explicitly started for, if any. For a retry that picks new
-// machines, it returns the failed machines that the retry replaces.
+// requestedMachines returns the machines that were explicitly named for r, if any. If r is a retry that moves to other
+// machines, it returns the failed machines that r replaces.
 func (r *run) requestedMachines() []string {
 	if r.Attempt != nil && len(r.Attempt.Instead) > 0 {
 		return r.Attempt.Instead
@@ -52,10 +52,12 @@ const (
 	penaltyUnreachable = 1000 // for each attempt in which it was lost or unreachable
 )
 
-// orderMachinesForRetry sorts the candidates in draft for a retry that picks new machines. Machines that have not
-// failed in an earlier attempt come first, and lost or unreachable ones last. Machines that already succeeded or may
-// still be running the command are removed. With retryLost, a lost machine that has not reconnected stays in the list.
-func (a *applier) orderMachinesForRetry(r *run, draft *targetDraft, retryLost bool) {
+// orderMachinesForRetry sorts and filters the candidate machines in draft, for a retry that picks new machines.
+//
+//   - Machines that have not failed in an earlier attempt come first. Lost and unreachable ones come last.
+//   - Machines that already succeeded, or may still be running the command, are removed.
+//   - If retryLost is true, a lost machine is kept unless it has reconnected.
+func (a *applier) orderMachinesForRetry(r *run, draft *partialMachineList, retryLost bool) {
 	penalty := make(map[string]int)
 	a.s.eachAttempt(r, func(attempt *run) bool {
 		for i := range attempt.numTargets() {
@@ -90,9 +92,9 @@ func (a *applier) orderMachinesForRetry(r *run, draft *targetDraft, retryLost bo
 // recordNoRetryReason stores in r.Attempt why a failed run is not retried, if its job has retries configured.
 func (a *applier) recordNoRetryReason(j *job, r *run) {
 	// Fall back to the run's own definition if the job was removed.
-	retry := a.s.definition(r.Digest).job.Retry
+	retry := a.s.definitionByDigest(r.Digest).job.Retry
 	if j.Active {
-		retry = a.s.definition(j.Digest).job.Retry
+		retry = a.s.definitionByDigest(j.Digest).job.Retry
 	}
 	unsuccessful := r.State == saltpeter.RunFailed || r.State == saltpeter.RunLaunchFailed ||
 		r.State == saltpeter.RunKilled
@@ -121,24 +123,25 @@ func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 		return lostText + ", and the command may still run there (`retry: {lost: true}` retries those too)"
 	}
 	if r.retryNumber() >= retry.Times {
-		return fmt.Sprintf(a.s.activeWording(retryLimitFormat), formatTimes(retry.Times))
+		return fmt.Sprintf(a.s.textForActiveRules(retryLimitFormat), formatRepeatCount(retry.Times))
 	}
 	if r.CumulativeCounts()[saltpeter.Killed] > 0 && a.s.rulesActive(CodeRules5) {
 		return "killed machines are not retried"
 	}
-	return a.s.activeWording(noMachineToRetryText)
+	return a.s.textForActiveRules(noMachineToRetryText)
 }
 
-func formatTimes(n int) string {
+func formatRepeatCount(n int) string {
 	if n == 1 {
 		return "once"
 	}
 	return fmt.Sprintf("%d times", n)
 }
 
-// describeLostMachines returns a text such as "web-1 was lost", about the machines that were lost in r or an earlier
-// attempt and may still be running the command. It returns "" if there are none, or if r has other failures that could
-// be retried.
+// describeLostMachines returns a text such as "web-1 was lost". It covers the machines that were lost in r or an
+// earlier attempt, and may still be running the command.
+//
+// It returns "" if there are no such machines, or if r has other failures that could be retried.
 func (s *state) describeLostMachines(r *run) string {
 	var names []string
 	hasOtherFailures := false

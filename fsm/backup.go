@@ -19,7 +19,7 @@ import (
 // error from w.
 func (st *Store) WriteBackup(w io.Writer, meta backup.Metadata) (backup.Totals, error) {
 	st.mu.Lock()
-	s := st.state.freeze()
+	s := st.state.immutableCopy()
 	output := st.output
 	haltErr := st.haltErr
 	st.mu.Unlock()
@@ -134,10 +134,10 @@ type BackupPreview struct {
 	Deletes Deletion // history that the limits would delete after the restore
 }
 
-// PreviewBackup checks a backup like CheckBackup, and returns what restoring it at millis would do. fileSettings holds
-// the settings from the nodes' configuration files.
-func PreviewBackup(chunks [][]byte, fileSettings saltpeter.Settings, millis int64) (BackupPreview, error) {
-	s, err := readBackupState(chunks, defaultPackingConfig(nil), func() {})
+// PreviewBackup checks a backup like CheckBackup, and returns what restoring it at nowMillis would do. fileSettings
+// holds the settings from the nodes' configuration files.
+func PreviewBackup(chunks [][]byte, fileSettings saltpeter.Settings, nowMillis int64) (BackupPreview, error) {
+	s, err := readBackupState(chunks, defaultRunPackingConfig(nil), func() {})
 	if err != nil {
 		return BackupPreview{}, err
 	}
@@ -147,12 +147,12 @@ func PreviewBackup(chunks [][]byte, fileSettings saltpeter.Settings, millis int6
 		active = s.revision.Settings
 	}
 	s.recordCommandCode(CodeRules4) // the default limits of Rules4 apply once the backup is restored
-	preview.Deletes = s.estimateExcessHistory(s.retentionLimitsOf(active), millis)
+	preview.Deletes = s.estimateExcessHistory(s.retentionLimitsOf(active), nowMillis)
 	return preview, nil
 }
 
 // readBackupState decodes the replicated state from the chunks of a backup. It calls onProgress on every read.
-func readBackupState(chunks [][]byte, p packingConfig, onProgress func()) (*state, error) {
+func readBackupState(chunks [][]byte, p runPackingConfig, onProgress func()) (*state, error) {
 	readers := make([]io.Reader, len(chunks))
 	for i, chunk := range chunks {
 		readers[i] = &progressReader{bytes.NewReader(chunk), onProgress}

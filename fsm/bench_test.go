@@ -207,7 +207,7 @@ func addFinishedRuns(h *harness, runs, machineCount int) {
 	names := machineNames(machineCount)
 	s := h.store.state
 	j := s.mutableJob("job-00000")
-	def := s.definition(j.Digest).job
+	def := s.definitionByDigest(j.Digest).job
 	a := &applier{
 		s: s, env: &Envelope{Millis: h.now, Actor: "schedule", Origin: "node sp-1"}, term: 1, effects: noEffects{},
 	}
@@ -221,7 +221,7 @@ func addFinishedRuns(h *harness, runs, machineCount int) {
 		r.Cause = "tick"
 		r.Actor = a.env.Actor
 		r.Origin = a.env.Origin
-		a.beginRun(j, r)
+		a.registerNewRun(j, r)
 		(&SetTargets{Run: r.Num, Attempt: "1", Last: true, Machines: names}).apply(a)
 		launch := (&LaunchBatch{Run: r.Num}).apply(a).(BatchLaunched).Launch
 		for i := range launch.Targets {
@@ -234,7 +234,7 @@ func addFinishedRuns(h *harness, runs, machineCount int) {
 			(&Report{Reports: []saltpeter.Report{rep}}).apply(a)
 		}
 		a.changed = Change{}
-		s.packRuns()
+		s.packFinishedRunsStep()
 	}
 	h.now = a.env.Millis
 }

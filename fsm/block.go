@@ -11,19 +11,19 @@ import (
 	"github.com/syscollective/saltpeter/internal/spill"
 )
 
-// runBlock is an immutable group of finished runs from one range of run numbers. Each run is encoded as a compact row
-// in the spill file on disk. The heap holds only eight bytes per run, and a summary that lets searches skip the block
-// without reading it.
+// runBlock is an immutable group of finished runs from one range of run numbers. The runs are compactly encoded and
+// stored on disk. Memory holds only eight bytes per run, plus a summary that lets searches skip the block without
+// reading it.
 type runBlock struct {
 	first    uint64 // lowest run number in the block's range
-	rows     []rowRef
+	rows     []encodedRunRef
 	removed  [2]uint64 // bitmap by row index: runs that were deleted or unpacked
 	liveRows int
 	spilled  *spill.Item
 	symbols  []hashedSymbol
 	// largeTargets holds the targets of runs that have too many to store in their row. It is indexed by row, and ends
 	// at the last row that needs it.
-	largeTargets []*packedTargets
+	largeTargets []*encodedTargets
 
 	// The remaining fields are the summary. It still includes removed rows.
 	minEndedMillis           int64
@@ -31,8 +31,8 @@ type runBlock struct {
 	machines                 bloomFilter
 }
 
-// rowRef locates one encoded run (a row) within its block, and holds the fields that searches filter by most often.
-type rowRef struct {
+// encodedRunRef locates one encoded run within its block. It also holds the fields that searches filter by most often.
+type encodedRunRef struct {
 	endOffset uint32
 	checksum  uint16
 	numOffset uint8 // the run's number minus runBlock.first
@@ -46,7 +46,7 @@ const (
 	rowOutputDropped
 )
 
-func rowFlagsOf(r *run) uint8 {
+func searchFlagsOf(r *run) uint8 {
 	return uint8(int(r.State) |
 		rowHasOutput*boolToInt(r.outputSize() > 0) |
 		rowNotAllOK*boolToInt(r.Counts.NotAllOK()) |
@@ -54,7 +54,7 @@ func rowFlagsOf(r *run) uint8 {
 		rowOutputDropped*boolToInt(r.OutputDropped))
 }
 
-func (ref rowRef) state() saltpeter.RunState {
+func (ref encodedRunRef) state() saltpeter.RunState {
 	return saltpeter.RunState(ref.flags % rowOutputDropped)
 }
 
@@ -73,17 +73,17 @@ func newBloomFilter(targetCount int) bloomFilter {
 	return make(bloomFilter, 1<<bits.Len(uint(min(max(targetCount, 1), 4096)-1)/4))
 }
 
-func (f bloomFilter) cellAndMask(hash uint64) (*uint64, uint64) {
+func (f bloomFilter) wordAndBitMask(hash uint64) (*uint64, uint64) {
 	return &f[hash>>32&uint64(len(f)-1)], 1<<(hash&63) | 1<<(hash>>6&63)
 }
 
 func (f bloomFilter) add(hash uint64) {
-	cell, mask := f.cellAndMask(hash)
+	cell, mask := f.wordAndBitMask(hash)
 	*cell |= mask
 }
 
 func (f bloomFilter) mayContain(hash uint64) bool {
-	cell, mask := f.cellAndMask(hash)
+	cell, mask := f.wordAndBitMask(hash)
 	return *cell&mask == mask
 }
 
@@ -94,7 +94,8 @@ type blockBuilder struct {
 	targetCount int
 }
 
-// newBlockBuilder starts a block. If old is not nil, the new block replaces it and inherits its summary.
+// newBlockBuilder returns a builder for a block whose run numbers start at first. If the block replaces an existing
+// one, pass that block as old, so that its search summary is inherited.
 func newBlockBuilder(first uint64, old *runBlock) *blockBuilder {
 	bb := &blockBuilder{
 		runBlock: runBlock{
@@ -111,24 +112,25 @@ func newBlockBuilder(first uint64, old *runBlock) *blockBuilder {
 	return bb
 }
 
-// addRow registers the encoded run that the caller has just appended to bb.data.
-func (bb *blockBuilder) addRow(numOffset, flags uint8, targetCount int, large *packedTargets) {
+// addEncodedRun registers the encoded run that the caller has just appended to bb.data.
+func (bb *blockBuilder) addEncodedRun(numOffset, flags uint8, targetCount int, large *encodedTargets) {
 	if large != nil {
-		bb.largeTargets = append(bb.largeTargets, make([]*packedTargets, len(bb.rows)-len(bb.largeTargets))...)
+		bb.largeTargets = append(bb.largeTargets, make([]*encodedTargets, len(bb.rows)-len(bb.largeTargets))...)
 		bb.largeTargets = append(bb.largeTargets, large)
 	}
-	bb.rows = append(bb.rows, rowRef{
+	bb.rows = append(bb.rows, encodedRunRef{
 		endOffset: uint32(len(bb.data)),
-		checksum:  spill.PartChecksum(bb.data[bb.rowStart(len(bb.rows)):]),
+		checksum:  spill.PartChecksum(bb.data[bb.encodedRunOffset(len(bb.rows)):]),
 		numOffset: numOffset,
 		flags:     flags,
 	})
 	bb.targetCount += targetCount
 }
 
-// addSummarizedRow is like addRow, but also adds the run to the summary that searches use to skip the block.
-func (bb *blockBuilder) addSummarizedRow(r *run, large *packedTargets) {
-	bb.addRow(uint8(r.Num-bb.first), rowFlagsOf(r), r.Counts.Total(), large)
+// addRunAndUpdateSummary is like addEncodedRun, but also adds r to the block's summary. Searches use the summary to
+// skip blocks without a match.
+func (bb *blockBuilder) addRunAndUpdateSummary(r *run, large *encodedTargets) {
+	bb.addEncodedRun(uint8(r.Num-bb.first), searchFlagsOf(r), r.Counts.Total(), large)
 	bb.minEndedMillis = min(bb.minEndedMillis, r.EndedMillis)
 	bb.claimed.add(r.ClaimedMillis)
 	if r.Tick != 0 {
@@ -139,8 +141,8 @@ func (bb *blockBuilder) addSummarizedRow(r *run, large *packedTargets) {
 	}
 }
 
-// finish writes the rows to the spill file and returns the completed block. symbols is the list that the rows refer to.
-// If old is not nil, its Bloom filter is reused where possible.
+// finish writes the encoded runs to file, and returns the completed block. The runs refer to shared strings by their
+// index in symbols. If the block replaces another one (old), it reuses that block's Bloom filter where possible.
 func (bb *blockBuilder) finish(file *spill.File, symbols []hashedSymbol, old *runBlock) *runBlock {
 	b := bb.runBlock
 	b.rows = slices.Clone(b.rows)
@@ -153,10 +155,10 @@ func (bb *blockBuilder) finish(file *spill.File, symbols []hashedSymbol, old *ru
 		copy(b.machines, old.machines)
 	}
 	for i, ref := range b.rows {
-		var row packedRow
-		row.parse(bb.data[b.rowStart(i):ref.endOffset])
+		var row encodedRun
+		row.parse(bb.data[b.encodedRunOffset(i):ref.endOffset])
 		hostSymbols := symbols
-		if large := b.largeTargetsAt(i); large != nil {
+		if large := b.separatelyStoredTargetsAt(i); large != nil {
 			if reusedFilter && slices.Contains(old.largeTargets, large) {
 				continue
 			}
@@ -171,29 +173,29 @@ func (bb *blockBuilder) finish(file *spill.File, symbols []hashedSymbol, old *ru
 	return &b
 }
 
-// newBlock builds a block that contains the runs still in oldBlock, plus newRuns. oldBlock may be nil. newRuns must be
-// sorted by number.
-func (h *runHistory) newBlock(first uint64, oldBlock *runBlock, newRuns []*run) *runBlock {
+// buildRunBlock builds a block from the runs that remain in oldBlock, plus newRuns. oldBlock may be nil. newRuns must
+// be sorted by number.
+func (h *runHistory) buildRunBlock(first uint64, oldBlock *runBlock, newRuns []*run) *runBlock {
 	bb := newBlockBuilder(first, oldBlock)
 	addBefore := func(num uint64) {
 		for ; len(newRuns) > 0 && newRuns[0].Num < num; newRuns = newRuns[1:] {
 			r := newRuns[0]
-			bb.data = appendRunRow(bb.data, r, h.symbols)
+			bb.data = appendEncodedRun(bb.data, r, h.symbols)
 			if r.packed != nil && r.packed.spilled != nil {
-				bb.addSummarizedRow(r, r.packed)
+				bb.addRunAndUpdateSummary(r, r.packed)
 				continue
 			}
 			if r.numTargets() > 0 {
-				bb.data = appendPackedTargets(bb.data, r, h.symbols)
+				bb.data = appendEncodedTargets(bb.data, r, h.symbols)
 			}
-			bb.addSummarizedRow(r, nil)
+			bb.addRunAndUpdateSummary(r, nil)
 		}
 	}
 	if oldBlock != nil {
-		oldBlock.eachRow(func(i int, row *packedRow) bool {
+		oldBlock.eachEncodedRun(func(i int, row *encodedRun) bool {
 			addBefore(oldBlock.runNumber(i))
-			bb.data = row.appendRenumbered(bb.data, oldBlock.symbols, h.symbols)
-			bb.addRow(oldBlock.rows[i].numOffset, oldBlock.rows[i].flags, row.targetCount, oldBlock.largeTargetsAt(i))
+			bb.data = row.appendWithRemappedSymbols(bb.data, oldBlock.symbols, h.symbols)
+			bb.addEncodedRun(oldBlock.rows[i].numOffset, oldBlock.rows[i].flags, row.targetCount, oldBlock.separatelyStoredTargetsAt(i))
 			return true
 		})
 	}
@@ -203,90 +205,90 @@ func (h *runHistory) newBlock(first uint64, oldBlock *runBlock, newRuns []*run) 
 
 func (b *runBlock) runNumber(i int) uint64 { return b.first + uint64(b.rows[i].numOffset) }
 
-func (b *runBlock) largeTargetsAt(i int) *packedTargets {
+func (b *runBlock) separatelyStoredTargetsAt(i int) *encodedTargets {
 	if i >= len(b.largeTargets) {
 		return nil
 	}
 	return b.largeTargets[i]
 }
 
-// findRow returns the row index of a run, and whether the block still contains that run.
-func (b *runBlock) findRow(num uint64) (int, bool) {
-	i, ok := slices.BinarySearchFunc(b.rows, num-b.first, func(ref rowRef, numOffset uint64) int {
+// findEncodedRun returns the index of the run with the given number, and whether the block still contains that run.
+func (b *runBlock) findEncodedRun(num uint64) (int, bool) {
+	i, ok := slices.BinarySearchFunc(b.rows, num-b.first, func(ref encodedRunRef, numOffset uint64) int {
 		return cmp.Compare(uint64(ref.numOffset), numOffset)
 	})
-	return i, ok && b.isLive(i)
+	return i, ok && b.containsRunAt(i)
 }
 
-func (b *runBlock) isLive(i int) bool { return b.removed[i/64]>>(i%64)&1 == 0 }
+func (b *runBlock) containsRunAt(i int) bool { return b.removed[i/64]>>(i%64)&1 == 0 }
 
-// withoutRow returns a copy of the block in which the run at row index i is marked as removed.
-func (b *runBlock) withoutRow(i int) *runBlock {
+// withoutRunAt returns a copy of the block in which the i-th run is marked as removed.
+func (b *runBlock) withoutRunAt(i int) *runBlock {
 	c := *b
 	c.removed[i/64] |= 1 << (i % 64)
 	c.liveRows--
 	return &c
 }
 
-func (b *runBlock) rowStart(i int) int {
+func (b *runBlock) encodedRunOffset(i int) int {
 	if i == 0 {
 		return 0
 	}
 	return int(b.rows[i-1].endOffset)
 }
 
-// readRun reads and decodes the run at row index i.
+// readRun reads and decodes the block's i-th run.
 func (b *runBlock) readRun(i int) *run {
-	var row packedRow
-	row.parse(b.spilled.ReadRange(b.rowStart(i), int(b.rows[i].endOffset), b.rows[i].checksum))
+	var row encodedRun
+	row.parse(b.spilled.ReadRange(b.encodedRunOffset(i), int(b.rows[i].endOffset), b.rows[i].checksum))
 	return b.decodeRun(i, &row)
 }
 
-func (b *runBlock) decodeRun(i int, row *packedRow) *run {
+func (b *runBlock) decodeRun(i int, row *encodedRun) *run {
 	r := new(run)
 	// This process wrote or validated the row, and its checksum matched, so an error here is a bug.
 	if err := row.decodeInto(r, b.symbols); err != nil {
 		panic(err)
 	}
 	r.Num = b.runNumber(i)
-	r.packed = b.largeTargetsAt(i)
+	r.packed = b.separatelyStoredTargetsAt(i)
 	if len(row.targets) > 0 {
-		r.packed = &packedTargets{count: row.targetCount, symbols: b.symbols, inline: row.targets}
+		r.packed = &encodedTargets{count: row.targetCount, symbols: b.symbols, inline: row.targets}
 	}
 	return r
 }
 
-// eachRow calls yield with the encoded row of each run that is still in the block, oldest first. It returns false if
-// yield stopped the iteration.
-func (b *runBlock) eachRow(yield func(int, *packedRow) bool) bool {
-	var row packedRow
+// eachEncodedRun calls yield for each run that is still in the block, oldest first, without decoding it. It returns
+// false if yield stopped the iteration.
+func (b *runBlock) eachEncodedRun(yield func(int, *encodedRun) bool) bool {
+	var row encodedRun
 	data := b.spilled.Bytes()
 	for i, ref := range b.rows {
-		if b.isLive(i) && row.parse(data[b.rowStart(i):ref.endOffset]) && !yield(i, &row) {
+		if b.containsRunAt(i) && row.parse(data[b.encodedRunOffset(i):ref.endOffset]) && !yield(i, &row) {
 			return false
 		}
 	}
 	return true
 }
 
-// eachRunReverse calls yield for each run in the block that wantsRow accepts, newest first. A nil wantsRow accepts all
-// runs. It returns false if yield stopped the iteration.
-func (b *runBlock) eachRunReverse(wantsRow func(rowRef) bool, yield func(*run) bool) bool {
-	return b.eachRowReverse(wantsRow, func(i int, row *packedRow) bool { return yield(b.decodeRun(i, row)) })
+// eachRunReverse calls yield for the block's runs, newest first. If wantsRow is not nil, it filters the runs. The
+// result is false if yield stopped the iteration.
+func (b *runBlock) eachRunReverse(wantsRow func(encodedRunRef) bool, yield func(*run) bool) bool {
+	return b.eachEncodedRunReverse(wantsRow, func(i int, row *encodedRun) bool { return yield(b.decodeRun(i, row)) })
 }
 
-// eachRowReverse is like eachRunReverse, but passes each run to yield as an encoded row.
-func (b *runBlock) eachRowReverse(wanted func(rowRef) bool, yield func(int, *packedRow) bool) bool {
+// eachEncodedRunReverse is like eachRunReverse, but passes each run to yield without decoding it.
+func (b *runBlock) eachEncodedRunReverse(wanted func(encodedRunRef) bool, yield func(int, *encodedRun) bool) bool {
 	var data []byte
-	var row packedRow
+	var row encodedRun
 	for i, ref := range slices.Backward(b.rows) {
-		if !b.isLive(i) || (wanted != nil && !wanted(ref)) {
+		if !b.containsRunAt(i) || (wanted != nil && !wanted(ref)) {
 			continue
 		}
 		if data == nil {
 			data = b.spilled.Bytes()
 		}
-		row.parse(data[b.rowStart(i):ref.endOffset])
+		row.parse(data[b.encodedRunOffset(i):ref.endOffset])
 		if !yield(i, &row) {
 			return false
 		}

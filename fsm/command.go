@@ -137,7 +137,8 @@ var commandFactories = [...]func() Command{
 // NewestCode is the highest command code that is defined.
 const NewestCode = Code(len(commandFactories) - 1)
 
-// InitCluster sets the cluster's ID. Only the first one takes effect; a later one with a different ID is rejected.
+// InitCluster is the command that sets the cluster's ID. Only the first such command takes effect; a later one with a
+// different ID is rejected.
 type InitCluster struct {
 	ClusterID string `cbor:"1,keyasint"`
 }
@@ -170,7 +171,7 @@ type ApplyConfig struct {
 	By string `cbor:"10,keyasint,omitempty" since:"34,who had a configuration become active"`
 }
 
-// ClaimRuns turns scheduled ticks into runs, or records why they are skipped.
+// ClaimRuns is the command that turns scheduled times (ticks) into runs, or records why they are skipped.
 type ClaimRuns struct {
 	Claims []saltpeter.Claim `cbor:"1,keyasint"`
 }
@@ -180,8 +181,8 @@ type StartRun struct {
 	Request saltpeter.StartRequest `cbor:"1,keyasint"`
 }
 
-// SetTargets carries one part of the list of machines that a run matched, in order of preference. If several lists are
-// sent for a run, the first complete one is used.
+// SetTargets is the command that stores which machines a run matched, in order of preference. Each command carries one
+// part of the list. If a run receives several lists, the first complete one is used.
 type SetTargets struct {
 	Run      uint64   `cbor:"1,keyasint"`
 	Attempt  string   `cbor:"2,keyasint"` // identifies the list; part 0 restarts it
@@ -197,38 +198,39 @@ type LaunchBatch struct {
 	Batch int    `cbor:"2,keyasint,omitempty"` // zero-based
 }
 
-// StartTarget is a wrapper's request for the grant to start the command on its machine.
+// StartTarget is the command by which a wrapper asks for permission to start the job on its machine.
 type StartTarget struct {
 	Ask saltpeter.GrantRequest `cbor:"1,keyasint"`
 }
 
-// RefuseLock records a wrapper's report that it can't start, because the job's lock on its machine is already held.
+// RefuseLock is the command that records that a wrapper can't start, because the job's lock on its machine is already
+// held.
 type RefuseLock struct {
 	Refusal saltpeter.LockRefusal `cbor:"1,keyasint"`
 }
 
-// Report carries output, results and other updates from grant holders.
+// Report is the command that carries output, results and other updates from the wrappers that run commands.
 type Report struct {
 	Reports []saltpeter.Report `cbor:"1,keyasint"`
 }
 
-// EndTargets records the results that the leader infers for silent machines.
+// EndTargets is the command that records the results that the leader infers for silent machines.
 //
-// An entry with equal From and State fields means that a lost machine had reconnected, and is now silent again. Until
-// its next update, that machine does not count as running in overlap checks.
+// An entry whose From and State fields are equal has a special meaning: a lost machine had reconnected, and is now
+// silent again. That machine does not block overlapping runs until it sends another update.
 type EndTargets struct {
 	Run  uint64                `cbor:"1,keyasint"`
 	Ends []saltpeter.TargetEnd `cbor:"2,keyasint"`
 }
 
-// EndRun ends a run that has no targets yet.
+// EndRun is the command that ends a run whose machines have not been resolved yet.
 type EndRun struct {
 	Run   uint64             `cbor:"1,keyasint"`
 	State saltpeter.RunState `cbor:"2,keyasint"` // RunLaunchFailed or RunNoTargets
 	Text  string             `cbor:"3,keyasint,omitempty"`
 }
 
-// Kill kills a run, or only some of its machines.
+// Kill is the command that kills a run, or only some of its machines.
 type Kill struct {
 	Run      uint64   `cbor:"1,keyasint"`
 	Machines []string `cbor:"2,keyasint,omitempty"` // empty means the whole run
@@ -247,11 +249,11 @@ type LiftWindow struct {
 	Pause bool            `cbor:"3,keyasint,omitempty"`
 }
 
-// Retain deletes history that exceeds the limits. Each command deletes only a bounded amount, so that it applies
-// quickly.
+// Retain is the command that deletes history beyond the retention limits. Each command deletes a bounded amount, so
+// that it applies quickly.
 //
-// The Round field numbers the commands (see View.NextRetain), so that a repeated command deletes nothing more. A
-// command with Round 0 is always applied, and computes ages from its own time instead of the retention clock.
+// The Round field is a sequence number (see View.NextRetain), so that a repeated command deletes nothing more. If Round
+// is 0, the command is always applied, and measures ages from its own timestamp instead of the retention clock.
 type Retain struct {
 	Round uint64 `cbor:"1,keyasint,omitempty"`
 	Doubt bool   `cbor:"2,keyasint,omitempty"` // the proposer's clock may be wrong, so ages must not advance
@@ -276,13 +278,14 @@ type SetNode struct {
 	Node NodeRecord `cbor:"1,keyasint"`
 }
 
-// PullMarks undoes the effect of a clock that was ahead. It lowers each job's high-water mark (its newest decided tick)
-// to the given tick, if the mark is later.
+// PullMarks is the command that rewinds the jobs' schedules after a clock was ahead. Each job's newest decided time
+// (its high-water mark) is lowered to the To field, if it is later.
 type PullMarks struct {
 	To int64 `cbor:"1,keyasint"` // a tick, in Unix seconds
 }
 
-// BeginEpoch starts a new epoch after a restore, or after recovery from a lost majority.
+// BeginEpoch is the command that resets all work in progress after a restore, or after recovery from a lost majority.
+// It advances the epoch, which counts those events.
 type BeginEpoch struct {
 	Epoch  uint64 `cbor:"1,keyasint"`
 	Reason string `cbor:"2,keyasint,omitempty"`
@@ -305,8 +308,11 @@ type SetLaunchKey struct {
 	Key string `cbor:"1,keyasint"` // ID of the key
 }
 
-// RestorePart uploads one part of a backup (see internal/backup), which a later Restore activates. Part 0 discards the
-// parts of any other restore. Retention discards an unfinished restore an hour after its last part.
+// RestorePart is the command that uploads one part of a backup (see internal/backup). A later Restore command activates
+// the backup.
+//
+// Uploading part 0 discards any other upload in progress. An unfinished upload is also discarded an hour after its
+// latest part.
 type RestorePart struct {
 	ID   string      `cbor:"1,keyasint"` // identifies the restore
 	Part int         `cbor:"2,keyasint,omitempty"`
@@ -317,7 +323,8 @@ type RestorePart struct {
 	Epoch uint64 `cbor:"5,keyasint,omitempty"`
 }
 
-// Restore replaces the replicated state with the backup that RestorePart commands uploaded, and starts a new epoch.
+// Restore is the command that replaces the replicated state with a backup, which RestorePart commands must have
+// uploaded. It then resets all work in progress and advances the epoch, like BeginEpoch.
 type Restore struct {
 	ID      string `cbor:"1,keyasint"`
 	Parts   int    `cbor:"2,keyasint"`           // number of parts that were uploaded
@@ -329,16 +336,16 @@ type ForgetNode struct {
 	ID string `cbor:"1,keyasint"`
 }
 
-// LoseSegments declares that segments of output or of the change feed are lost, because no node has them. The Round
-// field numbers the commands (see View.NextLossRound), so that a repeated command has no effect.
+// LoseSegments is the command that gives up on segment files of output or events, because no node has them. The Round
+// field is a sequence number (see View.NextLossRound), so that a repeated command has no effect.
 type LoseSegments struct {
 	Round    uint64        `cbor:"1,keyasint"`
 	Feed     bool          `cbor:"2,keyasint,omitempty"`
 	Segments []LostSegment `cbor:"3,keyasint"`
 }
 
-// ExecuteBatch is like LaunchBatch, for jobs that Salt runs without a wrapper. The launch itself counts as the grant
-// for its targets. Their results are sent in a Report under saltpeter.ExecutionNonce.
+// ExecuteBatch is like LaunchBatch, but for jobs that Salt runs without a wrapper. The launch itself gives the targets
+// permission to start. Their results arrive in a Report that uses saltpeter.ExecutionNonce.
 type ExecuteBatch struct {
 	Run   uint64 `cbor:"1,keyasint"`
 	Batch int    `cbor:"2,keyasint,omitempty"` // zero-based
@@ -349,14 +356,14 @@ type SetWindows struct {
 	Windows []saltpeter.Window `cbor:"1,keyasint,omitempty" since:"29,lists, wildcards and plans of maintenance"`
 }
 
-// MaintainFiles updates the maintenance windows that the configuration files define, without creating a revision. This
-// lets maintenance settings in valid files take effect while another file is broken.
+// MaintainFiles is the command that updates the maintenance windows defined in the configuration files, without
+// creating a revision. This lets maintenance settings in valid files take effect while another file is broken.
 type MaintainFiles struct {
 	On  saltpeter.FileMaintenance `cbor:"1,keyasint,omitzero" since:"29,wildcards and groups in saltpeter_maintenance"`
 	Off saltpeter.FileMaintenance `cbor:"2,keyasint,omitzero" since:"29,wildcards and groups in saltpeter_maintenance"`
 }
 
-// LostSegment identifies a storage segment that no node has, by its numbers and its generation.
+// LostSegment identifies a segment file of output or events that is missing on every node.
 type LostSegment struct {
 	No   uint64 `cbor:"1,keyasint"`
 	Last uint64 `cbor:"2,keyasint"`

@@ -18,7 +18,7 @@ type dependentJobIndex struct{ onSuccess, onFailure map[string][]string }
 func (s *state) buildDependentJobIndex() dependentJobIndex {
 	index := dependentJobIndex{make(map[string][]string), make(map[string][]string)}
 	for _, jd := range s.revision.Jobs {
-		def := s.definition(jd.Digest)
+		def := s.definitionByDigest(jd.Digest)
 		if def == nil {
 			continue
 		}
@@ -32,11 +32,12 @@ func (s *state) buildDependentJobIndex() dependentJobIndex {
 	return index
 }
 
-// startOnSuccessJobs starts the jobs that depend on the success of r's job, at most once per run.
+// triggerOnSuccessJobs starts the jobs that are configured to run when r's job succeeds. It does so at most once per
+// run.
 //
-// Since the Rules3 upgrade, the caller decides whether r counts as a success, and a run on only some machines counts if
-// it fixed the job's remaining failures. Before that upgrade, r must be a successful run of the whole job.
-func (a *applier) startOnSuccessJobs(r *run) {
+// Until the cluster has upgraded to Rules3, r must be a successful run of the whole job. Afterward the caller decides
+// what counts as a success, which includes a partial run that fixed the job's remaining failures.
+func (a *applier) triggerOnSuccessJobs(r *run) {
 	names := a.s.dependents.onSuccess[r.Job]
 	wholeJob := len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.Whole)
 	succeeded := len(names) > 0 && r.State == saltpeter.RunOK && wholeJob && !r.TriedAgain()
@@ -57,7 +58,7 @@ func (a *applier) startOnSuccessJobs(r *run) {
 // recordDependencySuccess records that a job that j depends on has succeeded. It reports whether all of j's
 // dependencies have now succeeded, so that j can start.
 func (s *state) recordDependencySuccess(j *job, dependency string) bool {
-	required := s.definition(j.Digest).job.AfterAll
+	required := s.definitionByDigest(j.Digest).job.AfterAll
 	if len(required) == 0 {
 		return true
 	}
@@ -71,15 +72,15 @@ func (s *state) recordDependencySuccess(j *job, dependency string) bool {
 	if len(j.SucceededDeps) < len(required) {
 		return false
 	}
-	// Since Rules5, beginRun clears the list instead, so that a skipped start keeps it.
+	// Since Rules5, registerNewRun clears the list instead, so that a skipped start keeps it.
 	if !s.rulesActive(CodeRules5) {
 		j.SucceededDeps = nil
 	}
 	return true
 }
 
-// forgetDependencySuccess withdraws the earlier success of a job that has now failed, so that jobs with several
-// dependencies wait for it again. It does nothing before the Rules5 upgrade.
+// forgetDependencySuccess discards a job's earlier success after the job has failed. Jobs that wait for several
+// dependencies then wait for this one again. It does nothing until the cluster has upgraded to Rules5.
 func (s *state) forgetDependencySuccess(job string) {
 	if !s.rulesActive(CodeRules5) {
 		return
@@ -92,17 +93,18 @@ func (s *state) forgetDependencySuccess(job string) {
 	}
 }
 
-// startOnFailureJobsOnce starts the jobs that depend on the failure of r's job, unless r has already triggered them.
-func (a *applier) startOnFailureJobsOnce(r *run) {
+// triggerOnFailureJobsOnce starts the jobs that are configured to run when r's job fails. It does so at most once per
+// run.
+func (a *applier) triggerOnFailureJobsOnce(r *run) {
 	if !r.OnFailureStarted && !a.changingEpoch {
 		r.OnFailureStarted = true
-		a.startOnFailureJobs(r.Job, r.ID)
+		a.triggerOnFailureJobs(r.Job, r.ID)
 	}
 }
 
-// startOnFailureJobs starts the jobs that depend on the failure of job. runID is the failed run, or empty if the job
+// triggerOnFailureJobs starts the jobs that depend on the failure of job. runID is the failed run, or empty if the job
 // missed its start.
-func (a *applier) startOnFailureJobs(job, runID string) {
+func (a *applier) triggerOnFailureJobs(job, runID string) {
 	a.s.forgetDependencySuccess(job)
 	for _, name := range a.s.dependents.onFailure[job] {
 		a.startDependentJob(a.s.mutableJob(name), runID)
@@ -112,7 +114,7 @@ func (a *applier) startOnFailureJobs(job, runID string) {
 // startDependentJob starts j because a job that it depends on has succeeded or failed. parentID is the ID of the
 // triggering run. If j can't start now, a skip is recorded.
 func (a *applier) startDependentJob(j *job, parentID string) {
-	def := a.s.definition(j.Digest).job
+	def := a.s.definitionByDigest(j.Digest).job
 	if reason, detail := a.reasonJobCannotStart(j, def, nil, nil); reason != 0 {
 		now := a.env.Tick()
 		a.s.pruneSkips(j, now)
@@ -133,19 +135,22 @@ func (a *applier) startDependentJob(j *job, parentID string) {
 	next.Cause = saltpeter.CauseAfter
 	next.Actor = "schedule"
 	next.Origin = a.env.Origin
-	a.beginRun(j, next)
+	a.registerNewRun(j, next)
 }
 
-// inheritTriggeringRun gives the retry or rerun r the same SP_AFTER variable (the run that triggered the job) as the
-// original run. It does nothing if original is nil, or before the Rules5 upgrade.
+// inheritTriggeringRun copies the ID of the triggering run (the SP_AFTER variable) from the original run to r, which is
+// its retry or rerun. It does nothing if original is nil, or until the cluster has upgraded to Rules5.
 func (s *state) inheritTriggeringRun(r, original *run) {
 	if s.rulesActive(CodeRules5) && original != nil && original.Job == r.Job {
 		r.After = original.StartedAfter()
 	}
 }
 
-// reasonJobCannotStart returns why j can't start right now, with a detail text, or 0 if it can. An empty machine list
-// means all machines that the job matches. ignoredRun, which may be nil, is left out of the overlap check.
+// reasonJobCannotStart returns the reason why j can't start right now, and a text with details. The reason is 0 if j
+// can start.
+//
+// An empty machine list means all machines that the job matches. The overlap check disregards ignoredRun, which may be
+// nil.
 func (a *applier) reasonJobCannotStart(
 	j *job, def *saltpeter.Job, machines []string, ignoredRun *run,
 ) (saltpeter.SkipReason, string) {
@@ -160,7 +165,7 @@ func (a *applier) reasonJobCannotStart(
 	case a.s.isInShadowMode(j.Group):
 		return saltpeter.SkipShadow, "another scheduler starts the jobs of this group"
 	}
-	blocker := a.s.describeOverlapBlocker(j, def, machines, ignoredRun, a.env.Millis)
+	blocker := a.s.describeOverlappingRun(j, def, machines, ignoredRun, a.env.Millis)
 	active := j.ActiveRuns
 	if blocker != "" && ignoredRun == nil && a.s.canQueue(j, def) {
 		return 0, ""

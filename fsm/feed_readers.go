@@ -14,8 +14,8 @@ const (
 	maxReaderTextBytes = 1 << 10
 )
 
-// MoveReader records how far a reader has read the change feed. A position before the stored one is ignored, so the
-// command is safe to repeat. If Reader.Next is 0, the reader is removed.
+// MoveReader is the command that records how far a reader has read the change feed. A position before the stored one is
+// ignored, so the command is safe to repeat. If Reader.Next is 0, the reader is removed.
 type MoveReader struct {
 	Reader saltpeter.FeedReader `cbor:"1,keyasint"`
 }

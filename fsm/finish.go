@@ -41,12 +41,12 @@ func (a *applier) endTarget(r *run, i uint32, result targetResult) {
 	if result.text != "" { // otherwise keep the wrapper's earlier note
 		t.Text = result.text
 	}
-	a.applyResultDetails(r, t, result)
-	a.s.recordTargetResult(r, t)
-	a.emitOutcomeEvent(r, i)
+	a.setExitCodeAndResultFlags(r, t, result)
+	a.s.updateFailuresFromTarget(r, t)
+	a.emitEventIfTargetEnded(r, i)
 }
 
-func (a *applier) applyResultDetails(r *run, t *target, result targetResult) {
+func (a *applier) setExitCodeAndResultFlags(r *run, t *target, result targetResult) {
 	t.Code = int32(result.state.Code())
 	if result.state == saltpeter.Failed {
 		t.Code = int32(result.code)
@@ -57,7 +57,7 @@ func (a *applier) applyResultDetails(r *run, t *target, result targetResult) {
 	if result.assumed {
 		t.Flags |= flagAssumed
 		r.assumedCount++
-		a.s.trackAssumedResults(r)
+		a.s.trackUnconfirmedResults(r)
 	} else {
 		t.Flags &^= flagKilling
 	}
@@ -67,25 +67,25 @@ func (a *applier) applyResultDetails(r *run, t *target, result targetResult) {
 	}
 }
 
-// replaceAssumedResult replaces the assumed result of target i with a confirmed one that arrived late. It emits a
-// second result event and recomputes the run's outcome. The end time does not change.
-func (a *applier) replaceAssumedResult(r *run, i uint32, result targetResult) {
+// replaceUnconfirmedResult replaces the result that the leader assumed for target i with the actual result, which
+// arrived late. It emits a second result event and recomputes the run's outcome. The end time does not change.
+func (a *applier) replaceUnconfirmedResult(r *run, i uint32, result targetResult) {
 	from := r.targetAt(i).State
 	t := a.setTargetState(r, i, result.state)
 	r.assumedCount--
-	a.s.trackAssumedResults(r)
+	a.s.trackUnconfirmedResults(r)
 	t.Text = result.text
-	a.applyResultDetails(r, t, result)
+	a.setExitCodeAndResultFlags(r, t, result)
 	t.Flags |= flagReplaced
 	a.setReconnected(r, t, false)
 	if t.State == saltpeter.OK {
-		a.s.clearFailure(r.Job, t.machine.Value(), r.Num)
+		a.s.clearMachineFailure(r.Job, t.machine.Value(), r.Num)
 	}
-	a.emitResultEvent(r, i, true)
+	a.emitMachineResultEvent(r, i, true)
 	if r.State.Final() {
 		a.recomputeOutcome(r)
 	}
-	a.correctLaterAttempts(r, i, from)
+	a.propagateLateResultToRetries(r, i, from)
 }
 
 // setReconnected sets whether t is reconnected, meaning that its machine was lost but is back and still running the
@@ -142,7 +142,7 @@ func (a *applier) finishRunIfDone(r *run) {
 		a.finishRun(r, a.evaluateRun(r))
 		return
 	}
-	a.advanceSplay(r)
+	a.releaseTargetsPastSplayDelay(r)
 	a.wakeQueuedRuns(r)
 }
 
@@ -159,11 +159,11 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 	r.EndedMillis = a.env.Millis
 	s.unfinished.Delete(r.Num)
 	s.trackActiveRun(r)
-	s.runs.trackFinished(r)
-	s.trackAssumedResults(r)
+	s.runs.indexFinishedRun(r)
+	s.trackUnconfirmedResults(r)
 	s.updateFleetResourceQueues(r)
 	if r.numTargets() > 0 {
-		a.wakeMachineQueues(r, "")
+		a.wakePerMachineResourceQueues(r, "")
 	} else {
 		s.emptyRuns++
 	}
@@ -177,20 +177,20 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 		if !s.rulesActive(CodeRules3) {
 			j.StatusRun = r.Num
 		}
-		s.recordRunResult(r)
+		s.updateFailuresFromRun(r)
 		j.recordLatestOutcome(r)
 		a.scheduleRetry(j, r)
 		a.recordNoRetryReason(j, r)
-		if r.awaitsRetry() && s.coversWholeJob(r) {
+		if r.awaitsRetry() && s.isFullRunOfJob(r) {
 			s.forgetDependencySuccess(j.Name)
 		}
 		if a.hasRecovered(j, r) {
 			// A run on only some machines counts as a recovery only if there was a failure to recover from.
-			recovered = s.coversWholeJob(r) || s.isFailingOrAwaitingRetry(j) || s.hasUnresolvedFullRunFailure(j)
+			recovered = s.isFullRunOfJob(r) || s.isFailingOrAwaitingRetry(j) || s.hasUnresolvedFullRunFailure(j)
 		}
 	}
 	if state == saltpeter.RunNoTargets {
-		r.Text = cmp.Or(r.Text, s.noTargetsText(r))
+		r.Text = cmp.Or(r.Text, s.describeWhyNoMachineRan(r))
 		a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventNoTargets, Text: r.Text})
 	}
 	a.markRunChanged(r.Num)
@@ -211,16 +211,16 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 	}
 	a.emitRunEvent(r, event)
 	a.clearKnownFailureIfOK(r)
-	a.updateAlertBeforeRules3(r, false)
-	a.startOnSuccessJobs(r)
+	a.updateJobAlertLegacy(r, false)
+	a.triggerOnSuccessJobs(r)
 }
 
-func (s *state) noTargetsText(r *run) string {
+func (s *state) describeWhyNoMachineRan(r *run) string {
 	switch {
 	case r.numTargets() == 0:
 		return "no machine matched"
 	case int(r.Counts[saltpeter.Unmatched]) == int(r.numTargets()):
-		return s.activeWording(noneMatchedOwnDataText)
+		return s.textForActiveRules(noneMatchedOwnDataText)
 	case r.Counts[saltpeter.Unmatched] > 0:
 		return "no machine that matched could take part"
 	case r.Counts[saltpeter.InMaintenance] == 0:
@@ -243,24 +243,24 @@ func (a *applier) recomputeOutcome(r *run) {
 	if j != nil {
 		j.recordLatestOutcome(r)
 	}
-	a.s.recordRunResult(r)
+	a.s.updateFailuresFromRun(r)
 	wasFailing := j != nil && a.s.isFailingOrAwaitingRetry(j)
 	if r.State == saltpeter.RunOK && r.awaitsRetry() {
-		a.cancelRetry(r, a.s.activeWording(lateSuccessText))
+		a.cancelRetry(r, a.s.textForActiveRules(lateSuccessText))
 	}
 	if a.s.rulesActive(CodeRules3) && j != nil {
 		a.updateJobHealth(j, r, false, alreadyFailed, wasFailing && a.hasRecovered(j, r))
 		return
 	}
 	a.clearKnownFailureIfOK(r)
-	a.updateAlertBeforeRules3(r, alreadyFailed)
+	a.updateJobAlertLegacy(r, alreadyFailed)
 	if j != nil && j.Runs[len(j.Runs)-1] == r.Num { // otherwise a newer run decides
-		a.startOnSuccessJobs(r)
+		a.triggerOnSuccessJobs(r)
 	}
 }
 
-// recordLatestOutcome records r as the job's newest success or newest failure, unless a newer run already is. Retention
-// deletes those two runs last.
+// recordLatestOutcome records r as the job's newest success or newest failure, unless the job has a newer one.
+// Retention deletes those two runs last.
 func (j *job) recordLatestOutcome(r *run) {
 	switch {
 	case r.State == saltpeter.RunOK:

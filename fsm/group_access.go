@@ -35,8 +35,8 @@ func formatGroups(groups []string) string {
 	return "the groups " + strings.Join(groups, ", ")
 }
 
-// checkWindowAccess is like checkScopeAccess, but also rejects wildcard patterns from an actor that is limited to
-// groups.
+// checkWindowAccess rejects a maintenance window or pause that could affect jobs outside the requester's permitted
+// groups. It is like checkScopeAccess, but also rejects wildcard patterns if the requester is limited to groups.
 func (a *applier) checkWindowAccess(w *saltpeter.Window) *Refusal {
 	if w.Pattern && len(a.env.Groups) > 0 {
 		return a.rejectForbidden("%q may match machines of other groups", w.Name)
@@ -44,8 +44,8 @@ func (a *applier) checkWindowAccess(w *saltpeter.Window) *Refusal {
 	return a.checkScopeAccess(w.Scope, w.Name)
 }
 
-// checkScopeAccess rejects a maintenance window or pause that could affect jobs outside the groups that the user or
-// token is limited to. That includes jobs that may be added later.
+// checkScopeAccess rejects a maintenance window or pause if it could affect jobs outside the requester's permitted
+// groups. Jobs that may be added later also count.
 func (a *applier) checkScopeAccess(scope saltpeter.Scope, name string) *Refusal {
 	if len(a.env.Groups) == 0 {
 		return nil

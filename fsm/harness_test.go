@@ -33,7 +33,7 @@ type harness struct {
 func newHarness(t testing.TB) *harness {
 	h := &harness{t: t, term: 1, now: t0 * 1000}
 	h.store = New(Options{FS: outlog.NewCrashFS(1), Dir: "/d"})
-	h.store.state.runs.packingConfig = eagerPacking
+	h.store.state.runs.runPackingConfig = eagerPacking
 	t.Cleanup(func() {
 		if err := h.store.Close(); err != nil {
 			t.Errorf("close: %v", err)

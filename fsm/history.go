@@ -8,21 +8,21 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// runHistory holds all runs. While a run is likely to change, it is unpacked: an ordinary struct on the heap. Later it
-// is packed: encoded as a compact row in a runBlock. A late result or a kill unpacks it again.
+// runHistory holds all runs, in one of two forms. A run that is likely to change is unpacked: an ordinary struct in
+// memory. Later it is packed: compactly encoded in a runBlock. A late result or a kill unpacks it again.
 //
 // Each node packs at its own pace, so no command result, event or snapshot may depend on whether a run is packed.
 // TestRandomSimulations checks this with replicas that pack immediately, late and never.
 //
 // Reading a packed run returns a copy, so all changes must go through state.mutableRun.
 type runHistory struct {
-	packingConfig
+	runPackingConfig
 	count      int
 	unpacked   *btree.Map[uint64, *run]
 	blocks     *btree.Map[uint64, *runBlock] // keyed by runBlock.first
 	byID       runIDIndex
-	byEnd      *btree.BTreeG[endOrderKey] // unpacked finished runs and blocks, by end time
-	byLaunch   *btree.Map[int64, uint64]  // launch ID to run number, for unpacked runs only
+	byEnd      *btree.BTreeG[endTimeIndexKey] // unpacked finished runs and blocks, by end time
+	byLaunch   *btree.Map[int64, uint64]      // launch ID to run number, for unpacked runs only
 	highestNum uint64
 
 	// Only the writer uses the remaining fields.
@@ -32,9 +32,9 @@ type runHistory struct {
 	sweepCursor    uint64 // run number at which the sweep continues; 0 if no sweep is in progress
 }
 
-// packingConfig controls when and how a runHistory packs finished runs into compact blocks. Only tests deviate from
-// defaultPackingConfig.
-type packingConfig struct {
+// runPackingConfig controls when and how finished runs are packed into compact blocks. Only tests use values other than
+// defaultRunPackingConfig.
+type runPackingConfig struct {
 	spillFile       *spill.File
 	runsPerBlock    uint64 // range of run numbers that one block covers; at most 128
 	minLargeTargets uint32 // a run with this many targets stores them outside its row
@@ -45,21 +45,21 @@ type packingConfig struct {
 // unpackedRunWeight is the estimated cost of an unpacked run, relative to one target, which has weight 1.
 const unpackedRunWeight = 128
 
-// defaultPackingConfig returns the configuration for production. Packing begins once about 500 small runs have
-// finished, or 16 runs with 4,000 machines each.
-func defaultPackingConfig(file *spill.File) packingConfig {
-	return packingConfig{spillFile: file, runsPerBlock: 128, minLargeTargets: 16, sweepThreshold: 64 << 10}
+// defaultRunPackingConfig returns the configuration for production. Runs are packed into compact blocks once about 500
+// small runs have finished, or 16 runs with 4,000 machines each.
+func defaultRunPackingConfig(file *spill.File) runPackingConfig {
+	return runPackingConfig{spillFile: file, runsPerBlock: 128, minLargeTargets: 16, sweepThreshold: 64 << 10}
 }
 
-// endOrderKey is an index key that sorts finished runs, and blocks of packed runs, by end time. A block sorts before
-// every run that it contains.
-type endOrderKey struct {
+// endTimeIndexKey is an index key that sorts finished runs by end time. The index also holds blocks of runs; a block
+// sorts before every run that it contains.
+type endTimeIndexKey struct {
 	millis   int64
 	num      uint64
 	unpacked bool
 }
 
-func (a endOrderKey) less(b endOrderKey) bool {
+func (a endTimeIndexKey) less(b endTimeIndexKey) bool {
 	if a.millis != b.millis {
 		return a.millis < b.millis
 	}
@@ -69,18 +69,20 @@ func (a endOrderKey) less(b endOrderKey) bool {
 	return !a.unpacked && b.unpacked
 }
 
-func (r *run) endOrderKey() endOrderKey      { return endOrderKey{r.EndedMillis, r.Num, true} }
-func (b *runBlock) endOrderKey() endOrderKey { return endOrderKey{b.minEndedMillis, b.first, false} }
+func (r *run) endTimeIndexKey() endTimeIndexKey { return endTimeIndexKey{r.EndedMillis, r.Num, true} }
+func (b *runBlock) endTimeIndexKey() endTimeIndexKey {
+	return endTimeIndexKey{b.minEndedMillis, b.first, false}
+}
 
-func newRunHistory(p packingConfig) runHistory {
+func newRunHistory(p runPackingConfig) runHistory {
 	return runHistory{
-		packingConfig: p,
-		unpacked:      new(btree.Map[uint64, *run]),
-		blocks:        new(btree.Map[uint64, *runBlock]),
-		byID:          runIDIndex{new(btree.Map[uint16, []uint64])},
-		byEnd:         btree.NewBTreeGOptions(endOrderKey.less, btree.Options{NoLocks: true}),
-		byLaunch:      new(btree.Map[int64, uint64]),
-		symbols:       newStringTable(),
+		runPackingConfig: p,
+		unpacked:         new(btree.Map[uint64, *run]),
+		blocks:           new(btree.Map[uint64, *runBlock]),
+		byID:             runIDIndex{new(btree.Map[uint16, []uint64])},
+		byEnd:            btree.NewBTreeGOptions(endTimeIndexKey.less, btree.Options{NoLocks: true}),
+		byLaunch:         new(btree.Map[int64, uint64]),
+		symbols:          newStringTable(),
 	}
 }
 
@@ -99,13 +101,13 @@ func (h *runHistory) clone() runHistory {
 // Len returns the number of runs.
 func (h *runHistory) Len() int { return h.count }
 
-func (h *runHistory) blockStart(num uint64) uint64 { return num - num%h.runsPerBlock }
+func (h *runHistory) firstRunNumberOfBlock(num uint64) uint64 { return num - num%h.runsPerBlock }
 
-// findRow returns the block and row index of a packed run.
-func (h *runHistory) findRow(num uint64) (b *runBlock, i int, ok bool) {
-	b, ok = h.blocks.Get(h.blockStart(num))
+// findEncodedRun returns the block that stores the run with the given number, and the run's index in that block.
+func (h *runHistory) findEncodedRun(num uint64) (b *runBlock, i int, ok bool) {
+	b, ok = h.blocks.Get(h.firstRunNumberOfBlock(num))
 	if ok {
-		i, ok = b.findRow(num)
+		i, ok = b.findEncodedRun(num)
 	}
 	return b, i, ok
 }
@@ -115,7 +117,7 @@ func (h *runHistory) Get(num uint64) (*run, bool) {
 	if r, ok := h.unpacked.Get(num); ok {
 		return r, true
 	}
-	b, i, ok := h.findRow(num)
+	b, i, ok := h.findEncodedRun(num)
 	if !ok {
 		return nil, false
 	}
@@ -145,35 +147,36 @@ func (h *runHistory) add(r *run) {
 	h.count++
 	h.highestNum = max(h.highestNum, r.Num)
 	h.byID.add(r)
-	h.addUnpacked(r)
+	h.addInMemoryRun(r)
 }
 
-func (h *runHistory) addUnpacked(r *run) {
+func (h *runHistory) addInMemoryRun(r *run) {
 	h.unpacked.Set(r.Num, r)
 	for _, b := range r.Batches {
 		h.byLaunch.Set(int64(b.Launch), r.Num)
 	}
 	if r.State.Final() {
-		h.trackFinished(r)
+		h.indexFinishedRun(r)
 	}
 }
 
-// trackFinished indexes a finished, unpacked run by end time, and counts it toward the threshold at which runs are
-// packed.
-func (h *runHistory) trackFinished(r *run) {
-	h.byEnd.Set(r.endOrderKey())
-	h.addPendingWeight(r)
+// indexFinishedRun adds a finished in-memory run to the index by end time. It also counts the run toward the threshold
+// that triggers compaction.
+func (h *runHistory) indexFinishedRun(r *run) {
+	h.byEnd.Set(r.endTimeIndexKey())
+	h.addToPackingBacklog(r)
 }
 
-// addPendingWeight counts the heap usage of a finished run toward the threshold at which runs are packed.
-func (h *runHistory) addPendingWeight(r *run) {
+// addToPackingBacklog counts the memory that a finished run uses toward the threshold for packing runs into compact
+// blocks.
+func (h *runHistory) addToPackingBacklog(r *run) {
 	h.pendingWeight += unpackedRunWeight + int(r.numTargets())
 	h.pendingInEntry++
 }
 
-// getMutable returns a run that may be modified in generation gen, or nil if it doesn't exist. It copies or unpacks the
-// run if necessary.
-func (h *runHistory) getMutable(num, gen uint64) *run {
+// getMutableRun returns a run that may be modified in the copy-on-write generation gen, or nil if the run doesn't
+// exist. It copies or decodes the run if necessary.
+func (h *runHistory) getMutableRun(num, gen uint64) *run {
 	r, isUnpacked := h.unpacked.Get(num)
 	if isUnpacked && r.gen == gen {
 		return r
@@ -183,18 +186,18 @@ func (h *runHistory) getMutable(num, gen uint64) *run {
 		c.gen, c.pages = gen, slices.Clone(r.pages)
 		h.unpacked.Set(num, &c)
 		if r.packed != nil {
-			h.addPendingWeight(r) // the caller may unpack its targets
+			h.addToPackingBacklog(r) // the caller may unpack its targets
 		}
 		return &c
 	}
-	b, i, ok := h.findRow(num)
+	b, i, ok := h.findEncodedRun(num)
 	if !ok {
 		return nil
 	}
 	r = b.readRun(i)
 	r.gen = gen
-	h.replaceBlock(b, b.withoutRow(i))
-	h.addUnpacked(r)
+	h.replaceBlock(b, b.withoutRunAt(i))
+	h.addInMemoryRun(r)
 	return r
 }
 
@@ -202,38 +205,38 @@ func (h *runHistory) getMutable(num, gen uint64) *run {
 func (h *runHistory) remove(r *run) {
 	h.count--
 	h.byID.remove(r)
-	b, i, packed := h.findRow(r.Num)
+	b, i, packed := h.findEncodedRun(r.Num)
 	switch {
 	case !packed:
-		h.removeUnpacked(r)
+		h.removeInMemoryRun(r)
 	case b.liveRows > 1 && b.liveRows <= len(b.rows)/8:
 		// Rebuild the block, so that a few remaining rows don't keep all of its memory alive.
-		h.replaceBlock(b, h.newBlock(b.first, b.withoutRow(i), nil))
+		h.replaceBlock(b, h.buildRunBlock(b.first, b.withoutRunAt(i), nil))
 	default:
-		h.replaceBlock(b, b.withoutRow(i))
+		h.replaceBlock(b, b.withoutRunAt(i))
 	}
 }
 
-func (h *runHistory) removeUnpacked(r *run) {
+func (h *runHistory) removeInMemoryRun(r *run) {
 	h.unpacked.Delete(r.Num)
-	h.byEnd.Delete(r.endOrderKey())
+	h.byEnd.Delete(r.endTimeIndexKey())
 	for _, b := range r.Batches {
 		h.byLaunch.Delete(int64(b.Launch))
 	}
 }
 
-// replaceBlock stores newBlock in place of oldBlock, which may be nil. If newBlock has no runs left, the block is
-// deleted instead.
+// replaceBlock stores buildRunBlock in place of oldBlock, which may be nil. If buildRunBlock has no runs left, the
+// block is deleted instead.
 func (h *runHistory) replaceBlock(oldBlock, newBlock *runBlock) {
-	if oldBlock != nil && (newBlock.liveRows == 0 || oldBlock.endOrderKey() != newBlock.endOrderKey()) {
-		h.byEnd.Delete(oldBlock.endOrderKey())
+	if oldBlock != nil && (newBlock.liveRows == 0 || oldBlock.endTimeIndexKey() != newBlock.endTimeIndexKey()) {
+		h.byEnd.Delete(oldBlock.endTimeIndexKey())
 	}
 	if newBlock.liveRows == 0 {
 		h.blocks.Delete(newBlock.first)
 		return
 	}
 	h.blocks.Set(newBlock.first, newBlock)
-	if oldBlock == nil || oldBlock.endOrderKey() != newBlock.endOrderKey() {
-		h.byEnd.Set(newBlock.endOrderKey())
+	if oldBlock == nil || oldBlock.endTimeIndexKey() != newBlock.endTimeIndexKey() {
+		h.byEnd.Set(newBlock.endTimeIndexKey())
 	}
 }

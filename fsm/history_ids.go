@@ -6,8 +6,10 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// runIDIndex finds runs by ID, using eight bytes per run. 14 bits of the ID's hash select a bucket. Each entry in the
-// bucket holds 16 more bits of the hash, and the low 48 bits of the run number. Buckets are never modified in place.
+// runIDIndex finds runs by ID, using eight bytes per run.
+//
+// It is a hash table whose bucket is selected by 14 bits of the ID's hash. Each entry holds 16 more bits of the hash,
+// and the low 48 bits of the run number. Buckets are never modified in place.
 type runIDIndex struct{ *btree.Map[uint16, []uint64] }
 
 const (
@@ -16,19 +18,19 @@ const (
 	runNumberMask = 1<<runNumberBits - 1
 )
 
-func runIDEntry(id string, num uint64) (bucket uint16, entry uint64) {
+func runIDBucketAndEntry(id string, num uint64) (bucket uint16, entry uint64) {
 	hash := hashString(id)
 	return uint16(hash % runIDBuckets), hash&^runNumberMask | num&runNumberMask
 }
 
 func (x runIDIndex) add(r *run) {
-	bucket, entry := runIDEntry(r.ID, r.Num)
+	bucket, entry := runIDBucketAndEntry(r.ID, r.Num)
 	old, _ := x.Get(bucket)
 	x.Set(bucket, slices.Concat(old, []uint64{entry}))
 }
 
 func (x runIDIndex) remove(r *run) {
-	bucket, entry := runIDEntry(r.ID, r.Num)
+	bucket, entry := runIDBucketAndEntry(r.ID, r.Num)
 	old, _ := x.Get(bucket)
 	i := slices.Index(old, entry)
 	if i < 0 {
@@ -43,7 +45,7 @@ func (x runIDIndex) remove(r *run) {
 
 // findByID returns the run with the given ID, for reading only, or nil.
 func (h *runHistory) findByID(id string) *run {
-	bucket, hash := runIDEntry(id, 0)
+	bucket, hash := runIDBucketAndEntry(id, 0)
 	entries, _ := h.byID.Get(bucket)
 	for _, entry := range entries {
 		// Try each possible value of the run number's high bits. There is only one until 65,536 restores have happened.

@@ -14,11 +14,12 @@ import (
 // Scan calls yield for every run, oldest first. The runs are for reading only, and the history must not change during
 // the scan.
 func (h *runHistory) Scan(yield func(*run) bool) {
-	h.scanRows(yield, func(b *runBlock, i int, row *packedRow) bool { return yield(b.decodeRun(i, row)) })
+	h.scanWithoutDecoding(yield, func(b *runBlock, i int, row *encodedRun) bool { return yield(b.decodeRun(i, row)) })
 }
 
-// scanRows is like Scan, but passes packed runs to yieldRow without decoding them.
-func (h *runHistory) scanRows(yieldUnpacked func(*run) bool, yieldRow func(*runBlock, int, *packedRow) bool) {
+// scanWithoutDecoding is like Scan, but passes the runs that are stored in compact blocks to yieldRow, without decoding
+// them. In-memory runs go to yieldUnpacked.
+func (h *runHistory) scanWithoutDecoding(yieldUnpacked func(*run) bool, yieldRow func(*runBlock, int, *encodedRun) bool) {
 	unpacked := h.unpacked.Iter()
 	hasNext, proceed := unpacked.First(), true
 	yieldUnpackedBefore := func(num uint64) bool {
@@ -28,7 +29,7 @@ func (h *runHistory) scanRows(yieldUnpacked func(*run) bool, yieldRow func(*runB
 		return proceed
 	}
 	h.blocks.Scan(func(_ uint64, b *runBlock) bool {
-		return b.eachRow(func(i int, row *packedRow) bool {
+		return b.eachEncodedRun(func(i int, row *encodedRun) bool {
 			proceed = yieldUnpackedBefore(b.runNumber(i)) && yieldRow(b, i, row)
 			return proceed
 		})
@@ -36,19 +37,21 @@ func (h *runHistory) scanRows(yieldUnpacked func(*run) bool, yieldRow func(*runB
 	yieldUnpackedBefore(math.MaxUint64)
 }
 
-// scanBackward calls yield for the runs with numbers up to maxNum, newest first. Packed runs are skipped if wantsBlock
-// or wantsRow rejects them. Unpacked runs are never skipped. The runs are for reading only.
+// scanBackward calls yield for the runs with numbers up to maxNum, newest first. yield must not modify them.
+//
+// wantsBlock and wantsRow filter only the runs that are stored in compact blocks. In-memory runs are always passed to
+// yield.
 func (h *runHistory) scanBackward(
-	maxNum uint64, wantsBlock func(*runBlock) bool, wantsRow func(rowRef) bool, yield func(*run) bool,
+	maxNum uint64, wantsBlock func(*runBlock) bool, wantsRow func(encodedRunRef) bool, yield func(*run) bool,
 ) {
-	h.scanBackwardFiltered(maxNum, wantsBlock, wantsRow, func(*runBlock, int, *packedRow) bool { return true }, yield)
+	h.scanBackwardFiltered(maxNum, wantsBlock, wantsRow, func(*runBlock, int, *encodedRun) bool { return true }, yield)
 }
 
-// scanBackwardFiltered is like scanBackward, but also skips the packed runs that mayPass rejects. mayPass sees each
-// run's encoded row before it is decoded.
+// scanBackwardFiltered is like scanBackward, with an extra filter. mayPass is called with each encoded run before
+// decoding, and the run is skipped if mayPass returns false.
 func (h *runHistory) scanBackwardFiltered(
-	from uint64, wantsBlock func(*runBlock) bool, wantsRow func(rowRef) bool,
-	mayPass func(*runBlock, int, *packedRow) bool,
+	from uint64, wantsBlock func(*runBlock) bool, wantsRow func(encodedRunRef) bool,
+	mayPass func(*runBlock, int, *encodedRun) bool,
 	yield func(*run) bool,
 ) {
 	unpacked := h.unpacked.Iter()
@@ -72,8 +75,8 @@ func (h *runHistory) scanBackwardFiltered(
 		if !yieldUnpackedDownTo(b.first+h.runsPerBlock) || !wantsBlock(b) {
 			return proceed
 		}
-		wanted := func(ref rowRef) bool { return b.first+uint64(ref.numOffset) <= from && wantsRow(ref) }
-		return b.eachRowReverse(wanted, func(i int, row *packedRow) bool {
+		wanted := func(ref encodedRunRef) bool { return b.first+uint64(ref.numOffset) <= from && wantsRow(ref) }
+		return b.eachEncodedRunReverse(wanted, func(i int, row *encodedRun) bool {
 			if mayPass(b, i, row) {
 				proceed = yieldUnpackedDownTo(b.runNumber(i)) && yield(b.decodeRun(i, row))
 			}
@@ -86,7 +89,7 @@ func (h *runHistory) scanBackwardFiltered(
 // scanByEndTime calls yield for each finished run in order of end time. If onlyWithOutput is true, it skips runs
 // without output. The runs are for reading only.
 func (h *runHistory) scanByEndTime(onlyWithOutput bool, yield func(*run) bool) {
-	less := func(a, b *run) bool { return a.endOrderKey().less(b.endOrderKey()) }
+	less := func(a, b *run) bool { return a.endTimeIndexKey().less(b.endTimeIndexKey()) }
 	queue := btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 	enqueue := func(r *run) bool {
 		if !onlyWithOutput || r.outputSize() > 0 {
@@ -95,17 +98,17 @@ func (h *runHistory) scanByEndTime(onlyWithOutput bool, yield func(*run) bool) {
 		return true
 	}
 	proceed := true
-	flush := func(until *endOrderKey) {
+	flush := func(until *endTimeIndexKey) {
 		for proceed {
 			r, ok := queue.Min()
-			if !ok || (until != nil && !r.endOrderKey().less(*until)) {
+			if !ok || (until != nil && !r.endTimeIndexKey().less(*until)) {
 				return
 			}
 			queue.PopMin()
 			proceed = yield(r)
 		}
 	}
-	h.byEnd.Scan(func(key endOrderKey) bool {
+	h.byEnd.Scan(func(key endTimeIndexKey) bool {
 		flush(&key)
 		if !proceed {
 			return false
@@ -115,7 +118,7 @@ func (h *runHistory) scanByEndTime(onlyWithOutput bool, yield func(*run) bool) {
 			return enqueue(r)
 		}
 		b, _ := h.blocks.Get(key.num)
-		return b.eachRunReverse(func(ref rowRef) bool {
+		return b.eachRunReverse(func(ref encodedRunRef) bool {
 			return !onlyWithOutput || ref.flags&rowHasOutput != 0
 		}, enqueue)
 	})
@@ -124,14 +127,14 @@ func (h *runHistory) scanByEndTime(onlyWithOutput bool, yield func(*run) bool) {
 
 // scanBackwardAmong is like scanBackward, but only visits the runs whose numbers are in nums, which must be sorted.
 func (h *runHistory) scanBackwardAmong(
-	nums []uint64, wantsBlock func(*runBlock) bool, wantsRow func(rowRef) bool, yield func(*run) bool,
+	nums []uint64, wantsBlock func(*runBlock) bool, wantsRow func(encodedRunRef) bool, yield func(*run) bool,
 ) {
 	var b *runBlock
 	wanted := false
 	for pos := len(nums) - 1; pos >= 0; pos-- {
 		num := nums[pos]
-		if b == nil || b.first != h.blockStart(num) {
-			b, _ = h.blocks.Get(h.blockStart(num))
+		if b == nil || b.first != h.firstRunNumberOfBlock(num) {
+			b, _ = h.blocks.Get(h.firstRunNumberOfBlock(num))
 			wanted = b != nil && wantsBlock(b)
 			// The block is full, so none of its runs is unpacked and all of them can be skipped.
 			if b != nil && !wanted && b.liveRows == int(h.runsPerBlock) {
@@ -143,7 +146,7 @@ func (h *runHistory) scanBackwardAmong(
 		}
 		i, packed := 0, false
 		if b != nil {
-			i, packed = b.findRow(num)
+			i, packed = b.findEncodedRun(num)
 		}
 		if packed && wanted && wantsRow(b.rows[i]) && !yield(b.readRun(i)) {
 			return
@@ -157,18 +160,18 @@ func (h *runHistory) scanBackwardAmong(
 	}
 }
 
-// eachRunInTickRange calls yield, newest first, for each run listed in nums whose tick is between minTick and maxTick,
-// inclusive.
+// eachRunInTickRange calls yield, newest first, for each run in nums whose scheduled time (tick) is between minTick and
+// maxTick, inclusive.
 func (h *runHistory) eachRunInTickRange(nums []uint64, minTick, maxTick int64, yield func(*run) bool) {
 	wantsBlock := func(b *runBlock) bool { return b.ticks.overlaps(minTick, maxTick) || minTick <= 0 }
-	h.scanBackwardAmong(nums, wantsBlock, func(rowRef) bool { return true }, func(r *run) bool {
+	h.scanBackwardAmong(nums, wantsBlock, func(encodedRunRef) bool { return true }, func(r *run) bool {
 		return r.Tick < minTick || r.Tick > maxTick || yield(r)
 	})
 }
 
-// hasOutput reports whether a run has output in the output store. It does not need to read a packed run from disk.
+// hasOutput reports whether a run has output in the output store. It never reads the run from disk.
 func (h *runHistory) hasOutput(num uint64) bool {
-	if b, i, packed := h.findRow(num); packed {
+	if b, i, packed := h.findEncodedRun(num); packed {
 		return b.rows[i].flags&rowHasOutput != 0
 	}
 	r, ok := h.unpacked.Get(num)
@@ -192,10 +195,10 @@ func (v *View) FindRuns(filter saltpeter.RunFilter, yield func(*saltpeter.Run, *
 	flags := uint8(rowNotAllOK*boolToInt(filter.NotAllOK) |
 		rowKilled*boolToInt(filter.Killed) |
 		rowOutputDropped*boolToInt(filter.OutputDropped))
-	wantsRow := func(ref rowRef) bool {
+	wantsRow := func(ref encodedRunRef) bool {
 		return ref.flags&flags == flags && (filter.State == nil || filter.State(ref.state()))
 	}
-	mayPass := func(b *runBlock, i int, row *packedRow) bool {
+	mayPass := func(b *runBlock, i int, row *encodedRun) bool {
 		text := func(field int) string { return b.symbols[row.symbols[field]].text.Value() }
 		if filter.Machine != "" && !row.mayContainMachine(machine, b.symbols) {
 			return false
@@ -227,9 +230,9 @@ func (v *View) FindRuns(filter saltpeter.RunFilter, yield func(*saltpeter.Run, *
 	}
 }
 
-// mayContainMachine reports whether the encoded run may have a target for the given machine. For a large run it always
-// returns true, because the targets are stored elsewhere.
-func (row *packedRow) mayContainMachine(machine unique.Handle[string], symbols []hashedSymbol) bool {
+// mayContainMachine reports whether the encoded run may have a target for the given machine. It always returns true for
+// a run with many targets, because those are stored separately.
+func (row *encodedRun) mayContainMachine(machine unique.Handle[string], symbols []hashedSymbol) bool {
 	if len(row.targets) == 0 {
 		return row.targetCount > 0
 	}
@@ -243,8 +246,8 @@ func (row *packedRow) mayContainMachine(machine unique.Handle[string], symbols [
 	return false
 }
 
-// FindOutcomes calls yield for each machine of a run whose state wantsState accepts. If only a few machines match, the
-// others are not read.
+// FindOutcomes calls yield with the name of each machine in a run for whose state wantsState returns true. If only a
+// few machines match, the others are not read.
 func (v *View) FindOutcomes(num uint64, wantsState func(saltpeter.TargetState) bool, yield func(machine string)) {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
@@ -269,7 +272,7 @@ func (v *View) FindOutcomes(num uint64, wantsState func(saltpeter.TargetState) b
 }
 
 // Outcomes calls yield with the index, machine and state of each target of a run. It is cheaper than TargetsOf, because
-// it reads only two columns of a packed run.
+// it does not decode the targets' other fields.
 func (v *View) Outcomes(num uint64, yield func(target uint32, machine string, state saltpeter.TargetState) bool) {
 	r, ok := v.s.runs.Get(num)
 	if !ok {

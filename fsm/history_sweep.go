@@ -5,14 +5,15 @@ package fsm
 // short-lived machines don't accumulate.
 const maxSymbols = 128 << 10
 
-// isInactive reports whether the run is finished, and none of its lost machines is back and still running the command.
-// Such a run rarely changes again.
-func (r *run) isInactive() bool { return r.State.Final() && r.Backs == 0 }
+// isFullyFinished reports whether the run is finished, and no lost machine has reconnected with the command still
+// running. Such a run rarely changes again.
+func (r *run) isFullyFinished() bool { return r.State.Final() && r.Backs == 0 }
 
-// packRuns does one step of packing finished runs into compact blocks. It continues the current sweep over the unpacked
-// runs, or starts a sweep if enough have accumulated. It is called after each log entry, and does work roughly in
-// proportion to what that entry added.
-func (s *state) packRuns() {
+// packFinishedRunsStep moves some finished runs from memory into compact blocks. It continues the current pass over the
+// in-memory runs, or starts a new pass if enough runs have accumulated.
+//
+// It is called after each log entry, and its work is roughly proportional to what that entry added.
+func (s *state) packFinishedRunsStep() {
 	h := &s.runs
 	budget := 2*int(h.runsPerBlock)*unpackedRunWeight + 4*h.pendingInEntry*unpackedRunWeight
 	h.pendingInEntry = 0
@@ -30,17 +31,17 @@ func (s *state) packRuns() {
 		clear(h.symbols.renumberCache) // otherwise the cache would keep old symbol lists alive
 	}
 	for h.sweepCursor != 0 && (budget > 0 || h.eager) {
-		budget -= s.packNextBlock()
+		budget -= s.packNextRunBlock()
 	}
 }
 
-// packNextBlock advances the packing sweep by one block's range of run numbers. It returns the cost of the work, in the
-// units of unpackedRunWeight.
-func (s *state) packNextBlock() (work int) {
+// packNextRunBlock moves the finished runs in the next range of run numbers from memory into a compact block. It
+// returns the cost of the work, on the same scale as unpackedRunWeight.
+func (s *state) packNextRunBlock() (work int) {
 	h := &s.runs
 	var runs []*run
 	h.unpacked.Ascend(h.sweepCursor, func(num uint64, r *run) bool {
-		if len(runs) > 0 && h.blockStart(num) != h.blockStart(runs[0].Num) {
+		if len(runs) > 0 && h.firstRunNumberOfBlock(num) != h.firstRunNumberOfBlock(runs[0].Num) {
 			return false
 		}
 		runs = append(runs, r)
@@ -50,20 +51,20 @@ func (s *state) packNextBlock() (work int) {
 		h.sweepCursor = 0
 		return 0
 	}
-	first := h.blockStart(runs[0].Num)
+	first := h.firstRunNumberOfBlock(runs[0].Num)
 	h.sweepCursor = first + h.runsPerBlock
 	var toPack []*run
 	for _, r := range runs {
 		work += unpackedRunWeight / 8
-		if !r.isInactive() {
+		if !r.isFullyFinished() {
 			continue
 		}
-		if h.needsTargetSpill(r) {
-			h.unpacked.Set(r.Num, h.withSpilledTargets(r))
+		if h.shouldMoveTargetsToDisk(r) {
+			h.unpacked.Set(r.Num, h.withTargetsMovedToDisk(r))
 			h.sweepCursor = max(first, 1) // enough work for one step; revisit this block in the next
 			return work + 8*int(r.numTargets())
 		}
-		if j, _ := s.jobs.Get(r.Job); !s.staysUnpacked(j, r) {
+		if j, _ := s.jobs.Get(r.Job); !s.shouldKeepRunInMemory(j, r) {
 			toPack = append(toPack, r)
 		}
 	}
@@ -71,44 +72,45 @@ func (s *state) packNextBlock() (work int) {
 		return work
 	}
 	for _, r := range toPack {
-		h.removeUnpacked(r)
+		h.removeInMemoryRun(r)
 	}
-	return work + h.packIntoBlock(first, toPack)*unpackedRunWeight
+	return work + h.packRunsIntoBlock(first, toPack)*unpackedRunWeight
 }
 
-// needsTargetSpill reports whether r has too many targets to pack with the run, and they have not been written to the
-// spill file yet.
-func (h *runHistory) needsTargetSpill(r *run) bool {
+// shouldMoveTargetsToDisk reports whether r's targets still need to be written to disk separately, because there are
+// too many to encode with the run.
+func (h *runHistory) shouldMoveTargetsToDisk(r *run) bool {
 	return r.numTargets() >= h.minLargeTargets && (r.packed == nil || r.packed.spilled == nil)
 }
 
-// withSpilledTargets writes r's targets to the spill file, and returns a copy of r that refers to them.
-func (h *runHistory) withSpilledTargets(r *run) *run {
+// withTargetsMovedToDisk writes r's targets to the spill file on disk, and returns a copy of r that refers to them
+// there.
+func (h *runHistory) withTargetsMovedToDisk(r *run) *run {
 	c := *r
-	data := appendPackedTargets(nil, r, h.symbols)
-	c.setPackedTargets(&packedTargets{
+	data := appendEncodedTargets(nil, r, h.symbols)
+	c.setEncodedTargets(&encodedTargets{
 		count: int(r.numTargets()), symbols: h.symbols.list, spilled: h.spillFile.Put(data),
 	})
-	c.gen = 0 // makes the next getMutable count its weight again
+	c.gen = 0 // makes the next getMutableRun count its weight again
 	return &c
 }
 
-// packIntoBlock adds runs to the block that starts at run number firstNum, and returns how many runs the block then
-// contains.
-func (h *runHistory) packIntoBlock(firstNum uint64, runs []*run) int {
+// packRunsIntoBlock encodes runs into the block that starts at run number firstNum. It returns the new number of runs
+// in that block.
+func (h *runHistory) packRunsIntoBlock(firstNum uint64, runs []*run) int {
 	old, _ := h.blocks.Get(firstNum)
-	b := h.newBlock(firstNum, old, runs)
+	b := h.buildRunBlock(firstNum, old, runs)
 	h.replaceBlock(old, b)
 	return b.liveRows
 }
 
-// staysUnpacked reports whether r should not be packed yet. That is the case if job listings display r, or if new runs
-// are still being numbered in the range of r's block.
-func (s *state) staysUnpacked(j *job, r *run) bool {
+// shouldKeepRunInMemory reports whether it is too early to move r into a compact block. That is the case if job
+// listings display r, or if new runs are still being created in the block's range of run numbers.
+func (s *state) shouldKeepRunInMemory(j *job, r *run) bool {
 	shown := false
 	if j != nil && j.Active {
 		isNewest := len(j.Runs) > 0 && j.Runs[len(j.Runs)-1] == r.Num
 		shown = j.StatusRun == r.Num || isNewest
 	}
-	return !s.runs.eager && (shown || s.runs.blockStart(r.Num) == s.runs.blockStart(s.LastRun))
+	return !s.runs.eager && (shown || s.runs.firstRunNumberOfBlock(r.Num) == s.runs.firstRunNumberOfBlock(s.LastRun))
 }

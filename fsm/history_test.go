@@ -99,7 +99,7 @@ func checkSameQueryResults(t testingT, got, unpacked *View) {
 // an empty list is nil.
 func canonicalRun(r *saltpeter.Run) string {
 	c := run{Run: *r}
-	c.setPackedTargets(nil)
+	c.setEncodedTargets(nil)
 	return fmt.Sprintf("%v %x", c.Counts, must(cborEncoder.Marshal(c.Run)))
 }
 
@@ -143,10 +143,10 @@ func TestPackedRowKeepsEveryField(t *testing.T) {
 		r := &run{storedBytes: 7, assumedCount: 8}
 		fillFields(reflect.ValueOf(r).Elem(), new(int))
 		r.ID, r.Job = id, "j"
-		r.setPackedTargets(nil)
+		r.setEncodedTargets(nil)
 		symbols := newStringTable()
-		var row packedRow
-		row.parse(appendRunRow(nil, r, symbols))
+		var row encodedRun
+		row.parse(appendEncodedRun(nil, r, symbols))
 		got := new(run)
 		err := row.decodeInto(got, symbols.list)
 		got.Num = r.Num
@@ -176,7 +176,7 @@ func TestPackedTargetsKeepEveryField(t *testing.T) {
 		}
 		r.setTargets(list)
 		runs := newRunHistory(eagerPacking)
-		packed := runs.withSpilledTargets(r)
+		packed := runs.withTargetsMovedToDisk(r)
 		for i := range list {
 			if got := packed.targetAt(uint32(i)); !reflect.DeepEqual(*got, list[i]) {
 				t.Fatalf("target %d of %d is %+v, want %+v", i, size, *got, list[i])
@@ -189,7 +189,7 @@ func TestPackedTargetsKeepEveryField(t *testing.T) {
 // for every 100 of them. It packs runs as in production, into a real spill file.
 func newHarnessWithHistory(t testing.TB, smallRuns int) *harness {
 	h := newHarness(t)
-	h.store.state.runs.packingConfig = defaultPackingConfig(must(spill.Open(filepath.Join(t.TempDir(), "shelf"))))
+	h.store.state.runs.runPackingConfig = defaultRunPackingConfig(must(spill.Open(filepath.Join(t.TempDir(), "shelf"))))
 	h.skipChecks = true
 	h.apply(&Rules4{})
 	h.configure(settingsWithLimits(func(*saltpeter.Settings) {}), testJob("large"), testJob("small"))
@@ -262,7 +262,7 @@ func TestPackedSnapshotFormatIsStable(t *testing.T) {
 		os.WriteFile(file, got.Bytes(), 0o644)
 	}
 	want := must(os.ReadFile(file))
-	s, _, err := readSnapshot(bytes.NewReader(want), defaultPackingConfig(nil))
+	s, _, err := readSnapshot(bytes.NewReader(want), defaultRunPackingConfig(nil))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -277,7 +277,7 @@ func TestPackedSnapshotFormatIsStable(t *testing.T) {
 // read and written again.
 func FuzzRows(f *testing.F) {
 	base := newHarnessWithHistory(f, 3).store.state
-	var rows packedRunsRecord
+	var rows encodedRunsRecord
 	var others [][]byte
 	reader := newRecordReader(stateBytes(f, base))
 	for kind, body := reader.readRecord(); reader.err == nil; kind, body = reader.readRecord() {
@@ -292,7 +292,7 @@ func FuzzRows(f *testing.F) {
 		f.Add(i, rows.Rows[i]+1)
 	}
 	f.Fuzz(func(t *testing.T, at int, to byte) {
-		changed := packedRunsRecord{Symbols: rows.Symbols, Rows: slices.Clone(rows.Rows)}
+		changed := encodedRunsRecord{Symbols: rows.Symbols, Rows: slices.Clone(rows.Rows)}
 		changed.Rows[uint(at)%uint(len(changed.Rows))] = to
 		loader := newSnapshotLoader(eagerPacking)
 		for _, record := range others {
@@ -363,7 +363,7 @@ func TestSnapshotKeepsOldestRunTooLargeForRow(t *testing.T) {
 		h.runToEnd("small", 0)
 	}
 	oldest := h.store.state.mutableRun(1)
-	oldest.unpackTargets()
+	oldest.decodeTargetsInPlace()
 	targets := make([]target, maxRowTargets+1)
 	for i := range targets {
 		targets[i] = *oldest.targetAt(0)
@@ -373,7 +373,7 @@ func TestSnapshotKeepsOldestRunTooLargeForRow(t *testing.T) {
 		oldest.addTargetPage(page)
 	}
 
-	loaded, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), defaultPackingConfig(nil))
+	loaded, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), defaultRunPackingConfig(nil))
 	if err != nil {
 		t.Fatal(err)
 	}

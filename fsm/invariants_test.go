@@ -46,7 +46,7 @@ func checkConsistent(t testingT, s *state) {
 	outputByJob := make(map[string]uint64)
 	byEnd, withOutput := finishedRunKeys(t, s, false), finishedRunKeys(t, s, true)
 	for _, r := range s.runs.all() {
-		checkRun(t, r, s.definition(r.Digest).job)
+		checkRun(t, r, s.definitionByDigest(r.Digest).job)
 		targets += int(r.numTargets())
 		output += r.outputSize()
 		if r.numTargets() == 0 {
@@ -60,13 +60,13 @@ func checkConsistent(t testingT, s *state) {
 		if _, indexed := s.activeRuns.Get(jobRunKey{r.Job, r.Num}); indexed != r.isActive() {
 			t.Fatalf("run %d counts for overlap: %t, and is found among those: %t", r.Num, r.isActive(), indexed)
 		}
-		inFinished := byEnd[r.endOrderKey()]
+		inFinished := byEnd[r.endTimeIndexKey()]
 		outputByJob[r.Job] += r.outputSize()
 		if j, _ := s.jobs.Get(r.Job); r.outputSize() > 0 && r.Num < j.trimCursor &&
 			!slices.Contains(j.untrimmed, r.Num) {
 			t.Fatalf("retention would overlook the output of run %d", r.Num)
 		}
-		if found := withOutput[r.endOrderKey()]; found != (r.State.Final() && r.outputSize() > 0) ||
+		if found := withOutput[r.endTimeIndexKey()]; found != (r.State.Final() && r.outputSize() > 0) ||
 			s.runs.hasOutput(r.Num) != (r.outputSize() > 0) {
 			t.Fatalf("run %d in state %s with %d bytes is found among those with output: %t",
 				r.Num, r.State, r.outputSize(), found)
@@ -150,9 +150,9 @@ func checkConsistent(t testingT, s *state) {
 // These are the packing configurations for tests. eagerPacking packs every run as early as possible, in small blocks.
 // lazyPacking packs some runs from time to time. noPacking never packs.
 var (
-	eagerPacking = packingConfig{runsPerBlock: 4, minLargeTargets: 3, sweepThreshold: 1, eager: true}
-	lazyPacking  = packingConfig{runsPerBlock: 2, minLargeTargets: 2, sweepThreshold: 3 * unpackedRunWeight}
-	noPacking    = packingConfig{runsPerBlock: 128, minLargeTargets: math.MaxUint32, sweepThreshold: math.MaxInt / 2}
+	eagerPacking = runPackingConfig{runsPerBlock: 4, minLargeTargets: 3, sweepThreshold: 1, eager: true}
+	lazyPacking  = runPackingConfig{runsPerBlock: 2, minLargeTargets: 2, sweepThreshold: 3 * unpackedRunWeight}
+	noPacking    = runPackingConfig{runsPerBlock: 128, minLargeTargets: math.MaxUint32, sweepThreshold: math.MaxInt / 2}
 )
 
 // all returns all runs, with their targets unpacked.
@@ -160,7 +160,7 @@ func (h *runHistory) all() (runs []*run) {
 	h.Scan(func(r *run) bool {
 		if r.packed != nil {
 			r = new(*r)
-			r.unpackTargets()
+			r.decodeTargetsInPlace()
 		}
 		runs = append(runs, r)
 		return true
@@ -178,13 +178,13 @@ func (h *runHistory) runNumbers() (nums []uint64) {
 
 // finishedRunKeys returns the keys of the finished runs that retention would scan, and checks that the scan is ordered
 // by end time.
-func finishedRunKeys(t testingT, s *state, withOutput bool) map[endOrderKey]bool {
-	ends, last := make(map[endOrderKey]bool), endOrderKey{}
+func finishedRunKeys(t testingT, s *state, withOutput bool) map[endTimeIndexKey]bool {
+	ends, last := make(map[endTimeIndexKey]bool), endTimeIndexKey{}
 	s.runs.scanByEndTime(withOutput, func(r *run) bool {
-		if len(ends) > 0 && !last.less(r.endOrderKey()) {
+		if len(ends) > 0 && !last.less(r.endTimeIndexKey()) {
 			t.Fatalf("run %d comes after %v", r.Num, last)
 		}
-		ends[r.endOrderKey()], last = true, r.endOrderKey()
+		ends[r.endTimeIndexKey()], last = true, r.endTimeIndexKey()
 		return true
 	})
 	return ends
@@ -193,7 +193,7 @@ func finishedRunKeys(t testingT, s *state, withOutput bool) map[endOrderKey]bool
 // checkResourceUsage rebuilds the resource slots and queues from the runs, and checks that they match the stored ones.
 func checkResourceUsage(t testingT, s *state) {
 	t.Helper()
-	rebuilt := s.freeze()
+	rebuilt := s.immutableCopy()
 	rebuilt.gen = s.gen + 1
 	rebuilt.rebuildResourceUsage()
 	if got, want := s.usage.inUse.Keys(), rebuilt.usage.inUse.Keys(); !slices.Equal(got, want) ||
@@ -307,7 +307,7 @@ func checkJobs(t testingT, s *state, active map[string]int, runs map[string][]ui
 		}
 		delete(active, j.Name)
 		checkTicksAhead(t, s, j)
-		for _, skip := range j.allSkipSeries() {
+		for _, skip := range j.skipHistory() {
 			if skip.First > skip.Last || skip.Count == 0 || skip.Count > uint64(skip.Last-skip.First)+1 {
 				t.Fatalf("job %s: series %+v", j.Name, skip)
 			}
@@ -337,7 +337,7 @@ func checkTicksAhead(t testingT, s *state, j *job) {
 	for _, num := range j.Runs {
 		r, _ := s.runs.Get(num)
 		// Manual runs have tick 0.
-		if r.Tick > max(j.HighWaterMark, 0) && cmp.Or(s.runOfTick(j, r.Tick), new(run)).Num != num {
+		if r.Tick > max(j.HighWaterMark, 0) && cmp.Or(s.runForScheduledTime(j, r.Tick), new(run)).Num != num {
 			t.Fatalf("job %s: run %d of tick %d, above the mark %d, is not found", j.Name, num, r.Tick, j.HighWaterMark)
 		}
 	}

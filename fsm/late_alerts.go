@@ -15,7 +15,7 @@ import (
 // maxClusterAlerts is the maximum number of cluster alerts that can be open at the same time.
 const maxClusterAlerts = 100
 
-// MarkLate raises alerts for runs that have not finished within their job's finish_within.
+// MarkLate is the command that raises alerts for runs that have missed their job's finish_within deadline.
 type MarkLate struct {
 	Runs []uint64 `cbor:"1,keyasint" since:"34,finish_within"`
 }
@@ -43,40 +43,44 @@ func (s *state) scheduledMillis(r *run) int64 {
 	return r.ClaimedMillis
 }
 
-// needsLateAlert reports whether r needs a lateness alert at millis. It does if r has missed its finish_within
-// deadline, is still running or awaiting a retry, and nothing suppresses the alert.
-func (s *state) needsLateAlert(r *run, millis int64) bool {
+// needsLateAlert reports whether r needs a lateness alert at nowMillis. Three things must hold:
+//
+//   - r has missed its finish_within deadline
+//   - r is still running or awaits a retry
+//   - nothing suppresses the alert
+func (s *state) needsLateAlert(r *run, nowMillis int64) bool {
 	j, ok := s.jobs.Get(r.Job)
 	pending := !r.State.Final() || r.awaitsRetry()
-	if !ok || !j.Active || !pending || s.latenessMillis(j, r, millis) < 0 {
+	if !ok || !j.Active || !pending || s.latenessMillis(j, r, nowMillis) < 0 {
 		return false
 	}
-	return s.shouldNotifyLate(j, r, millis)
+	return s.shouldRaiseLateAlert(j, r, nowMillis)
 }
 
-// shouldNotifyLate reports whether an alert should be raised at millis for the late run r. A stale alert about an
-// earlier late run does not suppress it.
-func (s *state) shouldNotifyLate(j *job, r *run, millis int64) bool {
-	def := s.definition(j.Digest).job
-	return s.shouldNotify(s.withoutStaleLateAlert(j, r, millis), def, saltpeter.AlertLate, millis)
+// shouldRaiseLateAlert reports whether an alert should be raised at nowMillis because r is late. A stale alert about an
+// earlier run does not suppress the new one.
+func (s *state) shouldRaiseLateAlert(j *job, r *run, nowMillis int64) bool {
+	def := s.definitionByDigest(j.Digest).job
+	return s.shouldRaiseAlert(s.withoutStaleLateAlert(j, r, nowMillis), def, saltpeter.AlertLate, nowMillis)
 }
 
-// latenessMillis returns how far millis is past r's finish_within deadline. The result is negative if the deadline has
-// not passed, or if there is none.
-func (s *state) latenessMillis(j *job, r *run, millis int64) int64 {
-	within := s.definition(j.Digest).job.FinishWithin
+// latenessMillis returns how far unixMillis is past r's finish_within deadline. The result is negative if the deadline
+// has not passed, or if there is none.
+func (s *state) latenessMillis(j *job, r *run, unixMillis int64) int64 {
+	within := s.definitionByDigest(j.Digest).job.FinishWithin
 	if within <= 0 {
 		return -1
 	}
-	return millis - s.scheduledMillis(r) - within.Milliseconds()
+	return unixMillis - s.scheduledMillis(r) - within.Milliseconds()
 }
 
 // lateAlertIntervalMillis is the minimum time between alerts for a job whose runs are all late.
 const lateAlertIntervalMillis = 3600 * 1000
 
-// withoutStaleLateAlert returns a copy of j without its lateness alert if that alert is stale, so that a new one can be
-// raised for r. An alert is stale if it is about an earlier run and at least lateAlertIntervalMillis old. In all other
-// cases, and before the Rules3 upgrade, it returns j itself.
+// withoutStaleLateAlert returns a copy of j without its stale lateness alert, so that a new alert can be raised for r.
+// An alert is stale if it is about an earlier run and at least lateAlertIntervalMillis old.
+//
+// It returns j itself if there is no stale alert, or if the cluster has not upgraded to Rules3.
 func (s *state) withoutStaleLateAlert(j *job, r *run, millis int64) *job {
 	alert := j.Alert
 	if !s.rulesActive(CodeRules3) || alert == nil || alert.Kind != saltpeter.AlertLate {
@@ -102,12 +106,15 @@ func (s *state) inSameRetryChain(r *run, otherID string) bool {
 	return other != nil && other.Attempt != nil && other.Attempt.First == r.Attempt.First
 }
 
-// notifyRecovered ends j's alert because r succeeded.
+// updateAlertAfterSuccess ends j's alert because the run r succeeded.
 //
-// Since the Rules3 upgrade, a late success is treated differently. It ends a lateness alert only if that alert was
-// raised while r was in progress; otherwise the job stays late until a run finishes on time. A late success may also
-// raise the alert, because the leader's periodic check can miss a run that ends just after its deadline.
-func (a *applier) notifyRecovered(j *job, r *run, event saltpeter.Event) {
+// If r succeeded after its deadline, and the cluster has upgraded to Rules3:
+//
+//   - A lateness alert ends only if it was raised while r was in progress. Otherwise it stays until a run finishes on
+//     time.
+//   - A lateness alert may be raised now, because the leader's periodic check can miss a run that ends just after its
+//     deadline.
+func (a *applier) updateAlertAfterSuccess(j *job, r *run, event saltpeter.Event) {
 	lateness := a.s.latenessMillis(j, r, r.EndedMillis)
 	alert := j.Alert
 	if alert != nil && alert.Kind != saltpeter.AlertLate {
@@ -120,7 +127,7 @@ func (a *applier) notifyRecovered(j *job, r *run, event saltpeter.Event) {
 	case alert != nil && a.s.inSameRetryChain(r, alert.Run) && alert.Text == "":
 		event.Text = "finished " + formatLateness(lateness) + " late"
 		a.endAlert(j, event)
-	case r.EndedMillis == a.env.Millis && a.s.shouldNotifyLate(j, r, a.env.Millis):
+	case r.EndedMillis == a.env.Millis && a.s.shouldRaiseLateAlert(j, r, a.env.Millis):
 		a.raiseLateAlert(j, r, "finished "+formatLateness(lateness)+" late")
 	}
 }
@@ -145,10 +152,10 @@ func (a *applier) raiseLateAlert(j *job, r *run, text string) {
 	})
 }
 
-// LateRuns returns the runs that need a lateness alert at millis. It stops searching once it has found limit runs.
-func (v *View) LateRuns(millis int64, limit int) (runs []uint64) {
+// LateRuns returns the runs that need a lateness alert at nowMillis. It stops searching once it has found limit runs.
+func (v *View) LateRuns(nowMillis int64, limit int) (runs []uint64) {
 	collect := func(num uint64) bool {
-		if r, ok := v.s.runs.Get(num); ok && v.s.needsLateAlert(r, millis) {
+		if r, ok := v.s.runs.Get(num); ok && v.s.needsLateAlert(r, nowMillis) {
 			runs = append(runs, num)
 		}
 		return len(runs) < limit

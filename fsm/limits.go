@@ -27,8 +27,8 @@ type HistoryLimits struct {
 // HistoryLimits returns the limits that currently apply.
 func (v *View) HistoryLimits() HistoryLimits { return v.s.limits }
 
-// updateHistoryLimits recomputes the active history limits from the settings. Previous, higher limits still apply while
-// their reduction is delayed.
+// updateHistoryLimits recomputes the active history limits from the settings. If a limit was lowered recently, its
+// previous value applies until the deletion delay is over.
 func (s *state) updateHistoryLimits() {
 	s.activeLimits = s.retentionLimitsOf(s.revision.Settings).atLeast(s.DelayedLimits.Limits)
 	s.limits = HistoryLimits{s.activeLimits.AgeMillis, s.activeLimits.Runs, s.activeLimits.Targets, math.MaxInt}
@@ -40,9 +40,10 @@ func (s *state) updateHistoryLimits() {
 	s.limits.AllRuns = max(2_000_000, s.limits.Targets/25)
 }
 
-// maxUnpackedMachines returns how many machines may be in runs that can't be packed into the compact history form.
-// Since the Rules4 upgrade, the number is capped, so that it does not grow with the history limits.
-func (s *state) maxUnpackedMachines() int {
+// maxInMemoryTargets returns the limit on the total number of targets in runs that can't be compacted yet. It equals
+// the history's limit on targets. Once the cluster has upgraded to Rules4, it is capped at a million, so that it does
+// not grow with that limit.
+func (s *state) maxInMemoryTargets() int {
 	if s.rulesActive(CodeRules4) {
 		return min(s.limits.Targets, 1_000_000)
 	}
@@ -88,8 +89,11 @@ func (a *applier) checkWindowLimit(list ...saltpeter.Window) *Refusal {
 		withHint("end some: spctl maintenance off; one for a group, or a pattern such as web-*, covers many")
 }
 
-// checkManualRunLimits rejects a manual run if any of these has reached its limit: the job's active runs, the stored
-// idempotency keys, or the machines named by runs that have no targets yet.
+// checkManualRunLimits rejects a manual run if one of these has reached its limit:
+//
+//   - the number of the job's active runs
+//   - the number of stored idempotency keys
+//   - the number of machines named by runs whose targets are not resolved yet
 func (a *applier) checkManualRunLimits(j *job, req *saltpeter.StartRequest) *Refusal {
 	s := a.s
 	limit := s.activeRunLimit(j)
@@ -104,21 +108,21 @@ func (a *applier) checkManualRunLimits(j *job, req *saltpeter.StartRequest) *Ref
 		return newRefusal(saltpeter.CodeTooMany, "the limit of %d manual runs per day is reached",
 			s.startKeys.Len()).
 			withHint("give the job a schedule, or start one run for many machines")
-	case s.namedMachines+len(req.Machines) > s.maxUnpackedMachines():
+	case s.namedMachines+len(req.Machines) > s.maxInMemoryTargets():
 		return newRefusal(saltpeter.CodeTooMany,
 			"runs without resolved targets already list %d machines (limit %d)",
-			s.namedMachines, s.maxUnpackedMachines()).withHint("find out why they have none: spctl runs; spctl doctor")
+			s.namedMachines, s.maxInMemoryTargets()).withHint("find out why they have none: spctl runs; spctl doctor")
 	default:
 		return nil
 	}
 }
 
-// activeRunLimit returns how many active runs j may have. It aims for a total of maxUnpackedMachines machines, based on
-// the size of the job's last run.
+// activeRunLimit returns how many active runs j may have. It divides maxInMemoryTargets by the number of machines in
+// the job's last run, and clamps the result.
 func (s *state) activeRunLimit(j *job) int {
 	machines := 1
 	if last, ok := s.runs.Get(j.StatusRun); ok {
 		machines = max(int(last.numTargets()), 1)
 	}
-	return min(max(s.maxUnpackedMachines()/machines, minActiveRunsLimit), maxActiveRunsLimit)
+	return min(max(s.maxInMemoryTargets()/machines, minActiveRunsLimit), maxActiveRunsLimit)
 }

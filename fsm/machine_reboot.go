@@ -9,12 +9,12 @@ import "github.com/syscollective/saltpeter"
 // rebootExitCode is the exit code that is recorded for a command that a reboot interrupted.
 const rebootExitCode = 137
 
-// EndsRestarted reports whether the leader may end targets whose machines have rebooted, using EndTargets. That is
-// allowed since the Rules3 upgrade.
+// EndsRestarted reports whether the leader may use EndTargets to end targets whose machines have rebooted. That is
+// allowed once the cluster has upgraded to Rules3.
 func (v *View) EndsRestarted() bool { return v.s.rulesActive(CodeRules3) }
 
-// Doubtful calls yield for each run that has an assumed result and ended after the given time in Unix milliseconds,
-// oldest first.
+// Doubtful calls yield, oldest first, for each run with a result that was only assumed, because the machine never
+// reported it. It visits only runs that ended after the given time, in Unix milliseconds.
 func (v *View) Doubtful(after int64, yield func(*saltpeter.Run) bool) {
 	v.s.assumedRuns.Ascend(timeKey[uint64]{millis: after + 1}, func(key timeKey[uint64]) bool {
 		r, ok := v.Run(key.id)
@@ -22,8 +22,9 @@ func (v *View) Doubtful(after int64, yield func(*saltpeter.Run) bool) {
 	})
 }
 
-// trackAssumedResults adds r to assumedRuns if it is finished and has an assumed result, and removes it otherwise.
-func (s *state) trackAssumedResults(r *run) {
+// trackUnconfirmedResults updates r's entry in the assumedRuns index. A run belongs there if it is finished, but one of
+// its results is only assumed because the machine never reported it.
+func (s *state) trackUnconfirmedResults(r *run) {
 	if r.State.Final() && r.assumedCount > 0 {
 		s.assumedRuns.Set(r.endTimeKey())
 	} else {
@@ -31,10 +32,11 @@ func (s *state) trackAssumedResults(r *run) {
 	}
 }
 
-// canEndByReboot reports whether t may be ended because its machine rebooted. The start must have been granted to a
-// wrapper with a known boot ID, and no second host may have used the machine's ID. Targets that a restore marked as
-// lost don't qualify, because they date from before the restore.
-func (s *state) canEndByReboot(t *target) bool {
+// canEndTargetAfterReboot reports whether t may be ended because its machine rebooted. The command's wrapper must have
+// a known boot ID, and no other host may have used the same machine ID.
+//
+// Targets that a restore marked as lost don't qualify, because they date from before the restore.
+func (s *state) canEndTargetAfterReboot(t *target) bool {
 	assumedLost := t.State == saltpeter.Lost && t.hasFlag(flagAssumed) && t.Text != restoredText
 	mayBeRunning := t.State == saltpeter.Granted || t.State == saltpeter.Started || assumedLost
 	if !s.rulesActive(CodeRules3) || !mayBeRunning || t.hasFlag(flagReconnected) || t.hasFlag(flagTwoHosts) {
@@ -43,8 +45,8 @@ func (s *state) canEndByReboot(t *target) bool {
 	return t.nonce != nil && !t.nonce.IsExecutionNonce() && t.host.Value().bootID != ""
 }
 
-// endRebootedTarget ends target i because its machine rebooted. If the target has an assumed result, that result is
-// replaced.
+// endRebootedTarget ends target i because its machine rebooted. If the leader had already assumed a result for the
+// target, that result is replaced.
 func (a *applier) endRebootedTarget(r *run, i uint32, text string) {
 	result := targetResult{state: saltpeter.Failed, code: rebootExitCode, text: text, final: true}
 	t := r.mutableTarget(i)
@@ -60,7 +62,7 @@ func (a *applier) endRebootedTarget(r *run, i uint32, text string) {
 		a.endTarget(r, i, result)
 		return
 	}
-	a.replaceAssumedResult(r, i, result)
+	a.replaceUnconfirmedResult(r, i, result)
 	if r.State == saltpeter.RunFailed && !r.TriedAgain() {
 		if r.Attempt != nil {
 			attempt := *r.Attempt

@@ -78,13 +78,13 @@ func (h *harness) addMonthOfRuns(runs, machines int) {
 		tick := (first + int64(n)*span/int64(runs)) / 1000
 		a.env.Millis, a.changed = tick*1000+rng.Int64N(20), Change{}
 		j := s.mutableJob(fmt.Sprintf("job-%05d", n%s.jobs.Len()))
-		r := a.newRun(j, s.definition(j.Digest).job, tick)
+		r := a.newRun(j, s.definitionByDigest(j.Digest).job, tick)
 		j.HighWaterMark = max(j.HighWaterMark, tick)
 		r.Tick = tick
 		r.Cause = "tick"
 		r.Actor = "schedule"
 		r.Origin = "node sp-1"
-		a.beginRun(j, r)
+		a.registerNewRun(j, r)
 		r.State = saltpeter.RunRunning
 		r.StartedMillis = a.env.Millis + 5
 		r.Selected = machines
@@ -120,6 +120,6 @@ func (h *harness) addMonthOfRuns(runs, machines int) {
 			a.effects = noEffects{}
 		}
 		a.finishRunIfDone(r)
-		s.packRuns()
+		s.packFinishedRunsStep()
 	}
 }

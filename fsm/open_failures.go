@@ -16,13 +16,14 @@ import (
 // So, since Rules3, the state keeps one openFailure for each job and machine that has failed. It goes through these
 // steps:
 //
-//   - It is opened as soon as the target fails (recordTargetResult). At this point it does not count yet, because the
-//     run is unfinished and the job may tolerate the failure.
-//   - It is confirmed when the run itself ends as a failure (recordRunResult). From then on it counts against the job.
-//   - It moves to the retry, if there is one (moveFailuresToRetry), or to a newer run that is in progress on the
-//     machine (moveFailuresToNewerRuns). That run is then responsible for it.
-//   - It is cleared when the same run or a newer one succeeds on that machine (clearFailure), or succeeds for the whole
-//     job (clearAllFailures). The success of an older run never clears a newer failure.
+//   - It is opened as soon as the target fails (updateFailuresFromTarget). At this point it does not count yet, because
+//     the run is unfinished and the job may tolerate the failure.
+//   - It is confirmed when the run itself ends as a failure (updateFailuresFromRun). From then on it counts against the
+//     job.
+//   - It moves to the retry, if there is one (reassignFailuresToRetry), or to a newer run that is in progress on the
+//     machine (reassignFailuresToNewerRuns). That run is then responsible for it.
+//   - It is cleared when the same run or a newer one succeeds on that machine (clearMachineFailure), or succeeds for
+//     the whole job (clearFailuresAfterFullRun). The success of an older run never clears a newer failure.
 //
 // A job that could not be started at all has an open failure with an empty machine name.
 //
@@ -30,14 +31,16 @@ import (
 // determine when alerts are raised and ended, which machines are retried, whether heartbeat_url is called, and when
 // dependent jobs start (see updateJobHealth).
 
-// openFailure records that a job failed on a machine and has not succeeded there since. An empty Machine means that the
-// job could not be started at all. Snapshots store it as an array, so the order of its fields must not change.
+// openFailure records that a job failed on a machine and has not succeeded there since. An empty Machine field means
+// that the job could not be started at all.
+//
+// Snapshots store the struct as an array, so the order of its fields must not change.
 type openFailure struct {
 	_       struct{} `cbor:",toarray"`
 	Job     string   `cbor:"-"`
 	Machine string
 	// LastRun is the newest run that failed on this machine, or that took over responsibility for the failure (see
-	// moveFailuresToRetry and moveFailuresToNewerRuns). That run may be unfinished, or the job may tolerate the
+	// reassignFailuresToRetry and reassignFailuresToNewerRuns). That run may be unfinished, or the job may tolerate the
 	// failure.
 	LastRun uint64
 	// ConfirmedRun is the newest finished run whose failure counts against the job, or the retry that took it over. If
@@ -65,8 +68,8 @@ func (s *state) eachOpenFailure(job string, yield func(openFailure) bool) {
 	})
 }
 
-// hasConfirmedFailure reports whether the job has a failure that counts against it and that no success has cleared. If
-// runNum is not 0, only that run's failures are considered.
+// hasConfirmedFailure reports whether the job has an unresolved failure that counts against its health. If runNum is
+// not 0, only that run's failures are considered.
 func (s *state) hasConfirmedFailure(job string, runNum uint64) (found bool) {
 	s.eachOpenFailure(job, func(failure openFailure) bool {
 		found = failure.ConfirmedRun != 0 && (runNum == 0 || failure.ConfirmedRun == runNum)
@@ -75,10 +78,14 @@ func (s *state) hasConfirmedFailure(job string, runNum uint64) (found bool) {
 	return found
 }
 
-// coversWholeJob reports whether r is a full run of its job, rather than one on a few named machines. A full run
-// targets all matching machines or at least number_of_targets of them. The retry of a run on all machines also counts.
-func (s *state) coversWholeJob(r *run) bool {
-	required := s.definition(r.Digest).job.NumberOfTargets
+// isFullRunOfJob reports whether r is a full run of its job, as opposed to a run on a few named machines. A full run is
+// one of these:
+//
+//   - a run on all matching machines
+//   - a retry of such a run
+//   - a run on at least number_of_targets machines
+func (s *state) isFullRunOfJob(r *run) bool {
+	required := s.definitionByDigest(r.Digest).job.NumberOfTargets
 	retriesWholeJob := r.Attempt != nil && r.Attempt.Whole
 	hasEnoughMachines := required > 0 && len(r.Machines) >= required
 	return len(r.Machines) == 0 || retriesWholeJob || hasEnoughMachines
@@ -93,15 +100,15 @@ func (t *target) isFailure() bool {
 	return t.State.Final() && t.State != saltpeter.OK && !t.State.IsSkipped() && t.Text != notMatchedText
 }
 
-// recordTargetResult opens or clears the job's failure on t's machine, as soon as t has a result. It does not wait for
-// r to finish, because another run may succeed on the same machine in the meantime.
-func (s *state) recordTargetResult(r *run, t *target) {
+// updateFailuresFromTarget records or clears the job's failure on t's machine, according to t's result. It is called
+// without waiting for r to finish, because another run may succeed on the same machine in the meantime.
+func (s *state) updateFailuresFromTarget(r *run, t *target) {
 	if !s.rulesActive(CodeRules3) {
 		return
 	}
 	switch {
 	case t.State == saltpeter.OK:
-		s.clearFailure(r.Job, t.machine.Value(), r.Num)
+		s.clearMachineFailure(r.Job, t.machine.Value(), r.Num)
 	case t.isFailure():
 		failure := openFailure{Job: r.Job, Machine: t.machine.Value()}
 		previous, _ := s.openFailures.Get(failure)
@@ -111,9 +118,9 @@ func (s *state) recordTargetResult(r *run, t *target) {
 	}
 }
 
-// clearFailure records that the job succeeded on a machine in run okRun. This clears the machine's failures from that
-// run and earlier ones, but not from later runs.
-func (s *state) clearFailure(job, machine string, okRun uint64) {
+// clearMachineFailure clears the job's failures on a machine, because run number okRun succeeded there. Failures from
+// runs after okRun are kept.
+func (s *state) clearMachineFailure(job, machine string, okRun uint64) {
 	failure, isOpen := s.openFailures.Get(openFailure{Job: job, Machine: machine})
 	if !isOpen {
 		return
@@ -127,20 +134,21 @@ func (s *state) clearFailure(job, machine string, okRun uint64) {
 	}
 }
 
-// recordRunResult confirms or clears the job's per-machine failures, according to the outcome of the finished run r.
-func (s *state) recordRunResult(r *run) {
+// updateFailuresFromRun updates the job's unresolved per-machine failures after r has finished. Depending on r's
+// outcome, they are cleared or made to count against the job.
+func (s *state) updateFailuresFromRun(r *run) {
 	if !s.rulesActive(CodeRules3) {
 		return
 	}
-	wholeJob := s.coversWholeJob(r)
+	wholeJob := s.isFullRunOfJob(r)
 	if r.State == saltpeter.RunOK && wholeJob {
-		s.clearAllFailures(r)
+		s.clearFailuresAfterFullRun(r)
 		return
 	}
 	if r.numTargets() > 0 {
-		s.confirmFailures(r)
+		s.confirmFailuresOfRun(r)
 		if r.State == saltpeter.RunFailed && wholeJob {
-			s.clearFailure(r.Job, "", r.Num) // the job did start, so its failures are now tracked per machine
+			s.clearMachineFailure(r.Job, "", r.Num) // the job did start, so its failures are now tracked per machine
 		}
 		return
 	}
@@ -158,8 +166,8 @@ func (s *state) recordRunResult(r *run) {
 	}
 }
 
-// recordLaunchFailure records a failure against the job because r could not be launched on the given machine. Before
-// the Rules5 upgrade, it overwrites even the failure of a newer run.
+// recordLaunchFailure records that the job failed on the given machine, because r could not be launched there. Until
+// the cluster has upgraded to Rules5, this overwrites the failure of a newer run.
 func (s *state) recordLaunchFailure(r *run, machine string) {
 	failure := openFailure{Job: r.Job, Machine: machine, LastRun: r.Num, ConfirmedRun: r.Num}
 	if existing, ok := s.openFailures.Get(failure); ok && s.rulesActive(CodeRules5) {
@@ -169,9 +177,9 @@ func (s *state) recordLaunchFailure(r *run, machine string) {
 	s.openFailures.Set(failure)
 }
 
-// clearAllFailures clears the job's per-machine failures after the full run r succeeded. It keeps the failures on
-// machines that r skipped because another run of the job was in progress there.
-func (s *state) clearAllFailures(r *run) {
+// clearFailuresAfterFullRun clears the job's per-machine failures after r has succeeded as a full run of the job. If r
+// skipped a machine because another run was in progress there, that machine's failure is kept.
+func (s *state) clearFailuresAfterFullRun(r *run) {
 	failures := s.openFailuresOf(r.Job)
 	if len(failures) == 0 {
 		return
@@ -184,14 +192,14 @@ func (s *state) clearAllFailures(r *run) {
 	}
 	for _, failure := range failures {
 		if !busy[failure.Machine] {
-			s.clearFailure(failure.Job, failure.Machine, r.Num)
+			s.clearMachineFailure(failure.Job, failure.Machine, r.Num)
 		}
 	}
 }
 
-// confirmFailures makes the failures on r's machines count against the job, if r failed. It ignores unreachable
-// machines that the job tolerates.
-func (s *state) confirmFailures(r *run) {
+// confirmFailuresOfRun makes the per-machine failures of r count against the job's health. It does nothing unless r as
+// a whole failed. It ignores unreachable machines that the job tolerates.
+func (s *state) confirmFailuresOfRun(r *run) {
 	for i := uint32(0); i < r.numTargets() && runFailed(r); i++ {
 		t := r.targetAt(i)
 		tolerated := t.State == saltpeter.Unreachable && r.Ignored > 0
@@ -206,8 +214,8 @@ func (s *state) confirmFailures(r *run) {
 	}
 }
 
-// moveFailuresToRetry transfers the unresolved failures of failedRun to its retry, which is then responsible for them.
-func (s *state) moveFailuresToRetry(failedRun, retry *run) {
+// reassignFailuresToRetry makes the retry responsible for the unresolved per-machine failures of failedRun.
+func (s *state) reassignFailuresToRetry(failedRun, retry *run) {
 	for _, failure := range s.openFailuresOf(failedRun.Job) {
 		if failure.LastRun != failedRun.Num && !s.rulesActive(CodeRules5) {
 			continue
@@ -222,10 +230,11 @@ func (s *state) moveFailuresToRetry(failedRun, retry *run) {
 	}
 }
 
-// moveFailuresToNewerRuns transfers each of r's failures to a newer run that is in progress on the same machine, if
-// there is one. It is called before r is retried, so that the retry skips those machines. The newer run then either
-// clears the failure by succeeding, or is retried itself.
-func (s *state) moveFailuresToNewerRuns(r *run, def *saltpeter.Job) {
+// reassignFailuresToNewerRuns makes newer runs responsible for r's failures, on the machines where such runs are in
+// progress. It is called before r is retried, so that the retry skips those machines.
+//
+// The newer run then either succeeds and clears the failure, or is retried itself.
+func (s *state) reassignFailuresToNewerRuns(r *run, def *saltpeter.Job) {
 	if !s.rulesActive(CodeRules5) || def.AllowOverlap {
 		return
 	}
@@ -238,9 +247,11 @@ func (s *state) moveFailuresToNewerRuns(r *run, def *saltpeter.Job) {
 	}
 }
 
-// stateForSkippedTarget returns the state for a machine that r must skip. Normally that is skipState, which is not a
-// failure. Since the Rules5 upgrade, a retry that skips a machine it was meant to fix gets NotStarted there instead.
-// Otherwise the retry would clear the failure without running the command.
+// stateForSkippedTarget returns the state to record for a machine that r must skip. Normally that is skipState, which
+// is not a failure.
+//
+// If r is a retry of a failure on that machine, it returns NotStarted, so that the failure isn't cleared without
+// running the command. This exception applies once the cluster has upgraded to Rules5.
 func (s *state) stateForSkippedTarget(r *run, machine string, skipState saltpeter.TargetState) saltpeter.TargetState {
 	if !s.rulesActive(CodeRules5) || r.retryNumber() == 0 || len(r.Machines) == 0 {
 		return skipState
@@ -252,15 +263,15 @@ func (s *state) stateForSkippedTarget(r *run, machine string, skipState saltpete
 	return skipState
 }
 
-// isLatestFailure reports whether t's failure in r is still unresolved and no newer run has taken it over. Before the
-// Rules3 upgrade, it is always true.
-func (s *state) isLatestFailure(r *run, t *target) bool {
+// ownsUnresolvedFailure reports whether the failure on t's machine is unresolved, and r is the newest run responsible
+// for it. It always returns true until the cluster has upgraded to Rules3.
+func (s *state) ownsUnresolvedFailure(r *run, t *target) bool {
 	failure, isOpen := s.openFailures.Get(openFailure{Job: r.Job, Machine: t.machine.Value()})
 	return !s.rulesActive(CodeRules3) || (isOpen && failure.LastRun == r.Num)
 }
 
-// effectiveTargetState returns the state of t in the finished run r. Since the Rules3 upgrade, a failure that another
-// run has fixed is returned as OK.
+// effectiveTargetState returns the state of target t in the finished run r, but returns OK for a failure that another
+// run has since fixed. That correction applies once the cluster has upgraded to Rules3.
 func (s *state) effectiveTargetState(r *run, t *target) saltpeter.TargetState {
 	_, isOpen := s.openFailures.Get(openFailure{Job: r.Job, Machine: t.machine.Value()})
 	if s.rulesActive(CodeRules3) && t.isFailure() && !isOpen {
@@ -269,8 +280,8 @@ func (s *state) effectiveTargetState(r *run, t *target) saltpeter.TargetState {
 	return t.State
 }
 
-// newestFailedRun returns the number of the job's newest run whose failure still counts against the job, or 0 if there
-// is none. It ignores runs that are deleted, unfinished or retried.
+// newestFailedRun returns the number of the job's newest run with an unresolved failure, or 0 if there is none. It
+// considers only failures that count against the job's health, and ignores deleted, unfinished and retried runs.
 func (s *state) newestFailedRun(job string) (newest uint64) {
 	lastChecked := uint64(0)
 	s.eachOpenFailure(job, func(failure openFailure) bool {
@@ -285,29 +296,30 @@ func (s *state) newestFailedRun(job string) (newest uint64) {
 	return newest
 }
 
-// deleteOpenFailures deletes all open failures of a job that is being deleted.
+// deleteOpenFailures deletes all unresolved per-machine failures of a job that is being deleted.
 func (s *state) deleteOpenFailures(job string) {
 	for _, failure := range s.openFailuresOf(job) {
 		s.openFailures.Delete(failure)
 	}
 }
 
-// isFailingOrAwaitingRetry reports whether j is failing or has a run that awaits a retry. In either case, a run on only
-// some machines can make the job recover.
+// isFailingOrAwaitingRetry reports whether j is failing, or has a run with a scheduled retry. In both cases, even a run
+// on a subset of the machines can make the job healthy again.
 func (s *state) isFailingOrAwaitingRetry(j *job) bool {
 	return j.FailureStreak > 0 || len(s.runsAwaitingRetry(j.Name)) > 0
 }
 
-// hasUnresolvedFullRunFailure reports whether j's newest full run failed, and no later run has started the dependent
-// jobs. Unlike j.FailureStreak, it also detects failures that a manual run took over. Before the Rules5 upgrade, it is
-// always false.
+// hasUnresolvedFullRunFailure reports whether j's newest full run failed, and no later run has succeeded and triggered
+// the dependent jobs. Unlike j.FailureStreak, it still detects a failure that was reassigned to a manual run.
+//
+// It always returns false until the cluster has upgraded to Rules5.
 func (s *state) hasUnresolvedFullRunFailure(j *job) bool {
 	if !s.rulesActive(CodeRules5) {
 		return false
 	}
 	for _, num := range slices.Backward(j.Runs[max(0, len(j.Runs)-maxLookBackRuns):]) {
 		r, _ := s.runs.Get(num)
-		if r.Followed || s.coversWholeJob(r) {
+		if r.Followed || s.isFullRunOfJob(r) {
 			return !r.Followed && runFailed(r)
 		}
 	}
@@ -323,11 +335,12 @@ func (a *applier) hasRecovered(j *job, r *run) bool {
 	return succeeded && !a.changingEpoch && !r.TriedAgain() && !a.s.hasConfirmedFailure(j.Name, 0)
 }
 
-// updateJobHealth updates j's StatusRun, failure streak and alert according to the run r, and starts dependent jobs. It
-// is used since the Rules3 upgrade.
+// updateJobHealth updates j's status, failure streak and alert from the outcome of the run r, and starts dependent
+// jobs. It is used once the cluster has upgraded to Rules3.
 //
-// justFinished is true if r has just finished, and false if its outcome or its retry changed later. alreadyFailed is
-// true if r was a failure before this change. recovered is true if r makes the job healthy.
+//   - justFinished is true if r has just finished, and false if r's outcome or retry changed later.
+//   - alreadyFailed is true if r was a failure before this change.
+//   - recovered is true if r makes the job healthy.
 func (a *applier) updateJobHealth(j *job, r *run, justFinished, alreadyFailed, recovered bool) {
 	s := a.s
 	statusRun, _ := s.runs.Get(j.StatusRun)
@@ -342,7 +355,7 @@ func (a *applier) updateJobHealth(j *job, r *run, justFinished, alreadyFailed, r
 		j.FailureStreak = 0
 		a.clearKnownFailure(j, "")
 		if j.Active {
-			a.notifyRecovered(j, r, event)
+			a.updateAlertAfterSuccess(j, r, event)
 		}
 		a.cancelJobRetries(j.Name, nothingToRetryText)
 	case isLastAttempt && s.hasConfirmedFailure(j.Name, 0):
@@ -350,12 +363,12 @@ func (a *applier) updateJobHealth(j *job, r *run, justFinished, alreadyFailed, r
 			j.StatusRun = newest
 		}
 		if j.Active && s.hasConfirmedFailure(j.Name, r.Num) {
-			a.notifyFailure(j, r, alreadyFailed, event)
-			a.startOnFailureJobsOnce(r)
+			a.recordFailureAndAlert(j, r, alreadyFailed, event)
+			a.triggerOnFailureJobsOnce(r)
 		}
 	case isLastAttempt:
 		// The job has no confirmed failure, but r is not a recovery either.
-		isNewWholeRun := justFinished && s.coversWholeJob(r)
+		isNewWholeRun := justFinished && s.isFullRunOfJob(r)
 		improvesStatus := statusRun == nil || (r.State == saltpeter.RunOK && statusRun.State != saltpeter.RunOK)
 		if isNewWholeRun || improvesStatus {
 			j.StatusRun = r.Num
@@ -363,7 +376,7 @@ func (a *applier) updateJobHealth(j *job, r *run, justFinished, alreadyFailed, r
 		canEndAlert := j.Alert == nil || (j.Alert.Kind == saltpeter.AlertLate && s.inSameRetryChain(r, j.Alert.Run))
 		// A success on only some machines can still raise or end an alert about lateness.
 		if j.Active && canEndAlert && r.State == saltpeter.RunOK {
-			a.notifyRecovered(j, r, event)
+			a.updateAlertAfterSuccess(j, r, event)
 		}
 	}
 	if newer, ok := s.runs.Get(j.LastOK); ok && s.rulesActive(CodeRules5) && newer.Num > r.Num && newer.Followed {
@@ -371,14 +384,14 @@ func (a *applier) updateJobHealth(j *job, r *run, justFinished, alreadyFailed, r
 	}
 	isDecisive := justFinished || j.Runs[len(j.Runs)-1] == r.Num
 	// A success of the whole job starts the dependent jobs even if other failures are open by now.
-	wholeJobSucceeded := isDecisive && r.State == saltpeter.RunOK && s.coversWholeJob(r) && !r.TriedAgain()
+	wholeJobSucceeded := isDecisive && r.State == saltpeter.RunOK && s.isFullRunOfJob(r) && !r.TriedAgain()
 	if recovered || wholeJobSucceeded {
-		a.startOnSuccessJobs(r)
+		a.triggerOnSuccessJobs(r)
 	}
 }
 
-// rebuildOpenFailures computes each job's unresolved failures by replaying its recent runs (see firstRunToReplay). It
-// is called at the Rules3 upgrade, which introduces the tracking of these failures.
+// rebuildOpenFailures computes each job's unresolved failures by replaying the job's recent runs. It is called when the
+// cluster upgrades to Rules3, which introduces failure tracking.
 func (s *state) rebuildOpenFailures() {
 	s.openFailures = newOpenFailures()
 	var names []string
@@ -388,7 +401,7 @@ func (s *state) rebuildOpenFailures() {
 	})
 	for _, name := range names {
 		j := s.mutableJob(name)
-		if last := (&View{s}).lastRunWithoutRetry(j); last != nil {
+		if last := (&View{s}).runShownAsJobStatus(j); last != nil {
 			j.StatusRun = last.Num
 		}
 		from := s.firstRunToReplay(j)
@@ -397,7 +410,7 @@ func (s *state) rebuildOpenFailures() {
 				continue
 			}
 			if r, ok := s.runs.Get(num); ok {
-				s.replayRunResults(r)
+				s.replayFailureTracking(r)
 			}
 		}
 		if j.Alert != nil && j.Alert.Kind == saltpeter.AlertMissed {
@@ -410,9 +423,9 @@ func (s *state) rebuildOpenFailures() {
 	}
 }
 
-// firstRunToReplay returns the number of the oldest run that rebuildOpenFailures must replay for j. It finds the newest
-// run that succeeded or failed for good, and returns that run's first attempt. If an even older run is still active, it
-// returns that one instead.
+// firstRunToReplay returns the number of the oldest run that is needed to rebuild j's unresolved failures. Normally
+// that is the first attempt of the newest run that ended in success or final failure. If an older run is still active,
+// it returns that run instead.
 func (s *state) firstRunToReplay(j *job) (from uint64) {
 	for _, num := range slices.Backward(j.Runs) {
 		r, ok := s.runs.Get(num)
@@ -437,24 +450,24 @@ func (s *state) firstRunToReplay(j *job) (from uint64) {
 	return from
 }
 
-// replayRunResults opens and clears per-machine failures from the results of an existing run. It is used for runs that
-// began before the Rules3 upgrade introduced this tracking.
-func (s *state) replayRunResults(r *run) {
+// replayFailureTracking updates the job's unresolved per-machine failures from the results of an existing run. It is
+// for runs that began before the Rules3 upgrade, which introduced failure tracking.
+func (s *state) replayFailureTracking(r *run) {
 	if r.Attempt != nil && r.Attempt.Number > 0 {
 		if previous := s.runs.findByID(r.Parent); previous != nil {
-			s.moveFailuresToRetry(previous, r)
+			s.reassignFailuresToRetry(previous, r)
 		}
 	}
 	for i := range r.numTargets() {
-		s.recordTargetResult(r, r.targetAt(i))
+		s.updateFailuresFromTarget(r, r.targetAt(i))
 	}
 	if r.State.Final() {
-		s.recordRunResult(r)
+		s.updateFailuresFromRun(r)
 	}
 }
 
-// recordMissedStart records a confirmed failure because the job was due but could not be started. The failure uses up a
-// run number, so that only a run that begins later can clear it.
+// recordMissedStart records a failure of the job because it was due but could not be started. The failure is given its
+// own run number, so that only a later run can clear it.
 func (s *state) recordMissedStart(job string) {
 	s.LastRun++
 	s.openFailures.Set(openFailure{Job: job, LastRun: s.LastRun, ConfirmedRun: s.LastRun})
@@ -463,7 +476,7 @@ func (s *state) recordMissedStart(job string) {
 // maxFailingMachines is the maximum number of machines that failingMachines returns.
 const maxFailingMachines = 200
 
-// failingMachines returns up to maxFailingMachines machines whose failure still counts against the job.
+// failingMachines returns up to maxFailingMachines machines on which the job is still considered to be failing.
 func (s *state) failingMachines(job string) (machines []string) {
 	s.eachOpenFailure(job, func(failure openFailure) bool {
 		if failure.ConfirmedRun != 0 {

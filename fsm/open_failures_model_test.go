@@ -54,7 +54,7 @@ func (m *openFailureModel) recordRun(s *state, r *run) {
 			skipped[t.machine.Value()] = true
 		}
 	}
-	if r.State == saltpeter.RunOK && s.coversWholeJob(r) {
+	if r.State == saltpeter.RunOK && s.isFullRunOfJob(r) {
 		if m.wholeJobSuccesses[r.Job] == nil {
 			m.wholeJobSuccesses[r.Job] = make(map[uint64]map[string]bool)
 		}

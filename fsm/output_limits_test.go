@@ -37,7 +37,7 @@ func TestOutputChunksHaveBoundedStorage(t *testing.T) {
 	for name, newChunk := range chunkKinds {
 		t.Run(name, func(t *testing.T) {
 			h, ref := newGrantedTargetWithRules(t, NewestRules())
-			job := h.store.state.definition(h.run(ref.Run).Digest).job
+			job := h.store.state.definitionByDigest(h.run(ref.Run).Digest).job
 			const sent = 5000
 			before, updates := h.outputBytesOnDisk(), make([]saltpeter.Update, sent)
 			for i := range updates {

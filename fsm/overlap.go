@@ -83,15 +83,17 @@ func (r *run) eachBusyMachine(yield func(unique.Handle[string]) bool) {
 // longer keeps the job's next run from starting on other machines.
 const silentLaunchMillis = 5000
 
-// blocksWholeJob reports whether the active run r keeps a new run of its job from starting at all. If it returns false,
-// a new run starts and skips only the busy machines. That happens in two cases:
+// blocksNewRunsOfJob reports whether the active run r keeps a new run of its job from starting at all. If not, the new
+// run starts and skips only the busy machines.
+//
+// It returns false in two cases:
 //
 //   - r covers only some machines, as a retry does
 //   - some of r's machines have finished, and all the others have been silent since their launch
-func (s *state) blocksWholeJob(r *run, millis int64) bool {
+func (s *state) blocksNewRunsOfJob(r *run, millis int64) bool {
 	counts := &r.Counts
 	switch {
-	case len(r.Machines) > 0 && (s.definition(r.Digest).job.NumberOfTargets == 0 || !s.coversWholeJob(r)):
+	case len(r.Machines) > 0 && (s.definitionByDigest(r.Digest).job.NumberOfTargets == 0 || !s.isFullRunOfJob(r)):
 		return false
 	case counts[saltpeter.Launched] == 0, counts.Unfinished() > int(counts[saltpeter.Launched]), r.Backs > 0,
 		counts[saltpeter.OK]+counts[saltpeter.Failed]+counts[saltpeter.TimedOut] == 0:
@@ -99,16 +101,17 @@ func (s *state) blocksWholeJob(r *run, millis int64) bool {
 	default:
 		launched := r.Batches[len(r.Batches)-1].Millis
 		if r.Splay == nil {
-			launched += s.definition(r.Digest).job.Splay.Milliseconds()
+			launched += s.definitionByDigest(r.Digest).job.Splay.Milliseconds()
 		}
 		return millis < launched+silentLaunchMillis
 	}
 }
 
-// describeOverlapBlocker returns the ID of the active run that keeps j from starting, or "" if j may start. Since the
-// Rules3 upgrade, the text may have the form "ID on machine". An empty machine list means all machines that the job
-// matches. ignoredRun, which may be nil, never blocks.
-func (s *state) describeOverlapBlocker(
+// describeOverlappingRun returns the ID of the active run that keeps j from starting, or "" if j may start. Once the
+// cluster has upgraded to Rules3, the text may have the form "ID on machine".
+//
+// An empty machine list means all machines that the job matches. The check disregards ignoredRun, which may be nil.
+func (s *state) describeOverlappingRun(
 	j *job, def *saltpeter.Job, machines []string, ignoredRun *run, millis int64,
 ) string {
 	active := j.ActiveRuns
@@ -127,18 +130,18 @@ func (s *state) describeOverlapBlocker(
 			return true
 		}
 		machinesUnknown := r.State == saltpeter.RunClaimed && len(r.Machines) == 0
-		if machinesUnknown || (len(machines) == 0 && s.blocksWholeJob(r, millis)) {
+		if machinesUnknown || (len(machines) == 0 && s.blocksNewRunsOfJob(r, millis)) {
 			blocker = r
 		}
 		return blocker == nil
 	})
 	if blocker != nil {
-		return blocker.ID + blocker.busyMachineSuffix()
+		return blocker.ID + blocker.formatBusyMachineSuffix()
 	}
 	// see endSupersededRetries
 	supersedesRetries := len(machines) == 0 && ignoredRun == nil && s.rulesActive(CodeRules5)
 	if len(machines) == 0 {
-		machines = s.predictMachines(j, def)
+		machines = s.predictMatchedMachines(j, def)
 	}
 	busy := s.busyMachines(j.Name)
 	description := ""
@@ -152,8 +155,9 @@ func (s *state) describeOverlapBlocker(
 	return description
 }
 
-// busyMachineSuffix returns " on " and the machine's name if the run is in progress on exactly one machine, or else "".
-func (r *run) busyMachineSuffix() (suffix string) {
+// formatBusyMachineSuffix returns a suffix such as " on web-1" if the run is in progress on exactly one machine.
+// Otherwise it returns "".
+func (r *run) formatBusyMachineSuffix() (suffix string) {
 	if r.Counts.Unfinished()+r.Backs == 1 {
 		r.eachBusyMachine(func(machine unique.Handle[string]) bool {
 			suffix = " on " + machine.Value()
@@ -163,9 +167,10 @@ func (r *run) busyMachineSuffix() (suffix string) {
 	return suffix
 }
 
-// predictMachines returns the machines that j will probably match: those that it lists by name, or else those of its
-// last run on all machines. It returns nil if there is no basis for a prediction.
-func (s *state) predictMachines(j *job, def *saltpeter.Job) (names []string) {
+// predictMatchedMachines returns the machines that j will probably match, or nil if that can't be predicted. If the job
+// lists its machines by name, it returns those. Otherwise it returns the machines of the job's last run on all
+// machines.
+func (s *state) predictMatchedMachines(j *job, def *saltpeter.Job) (names []string) {
 	isLiteralGlob := def.TargetType == "glob" && !slices.ContainsFunc(def.Targets, saltpeter.IsPattern)
 	if def.TargetType == "list" || isLiteralGlob {
 		return def.Targets
@@ -187,7 +192,7 @@ func (s *state) predictMachines(j *job, def *saltpeter.Job) (names []string) {
 
 // enforceStopAfterFailures ends all waiting targets of r if the run has reached the job's stop_after_failures limit.
 func (a *applier) enforceStopAfterFailures(r *run) {
-	def := a.s.definition(r.Digest).job
+	def := a.s.definitionByDigest(r.Digest).job
 	counts := &r.Counts
 	failed := counts.Counted() - int(counts[saltpeter.OK]) - r.DownAtStart
 	unreachable := int(counts[saltpeter.Unreachable]) - r.DownAtStart

@@ -6,15 +6,17 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// PackOutput replaces the per-target output of inactive runs with one pack per run (see outlog.Store.Pack). The command
-// carries the pack's bytes, because a node that lacks segments could not compute them. A run is packed only once;
-// output that a lost machine sends later is stored separately.
+// PackOutput is the command that compacts the output of finished runs. It replaces a run's per-machine output with a
+// single pack (see outlog.Store.Pack).
+//
+// The command carries the pack's bytes, because a node with missing output could not compute them. A run is packed only
+// once; output that a lost machine sends later is stored separately.
 type PackOutput struct {
 	Parts []PackPart `cbor:"1,keyasint" since:"40,packed output"`
 }
 
-// PackPart is one part of a run's output pack. The parts of a pack must arrive in order. The first part of any pack
-// discards an unfinished pack.
+// PackPart is one piece of a run's compacted output (a pack). The pieces must arrive in order. The first piece of a new
+// pack discards any pack that is still incomplete.
 type PackPart struct {
 	Run uint64 `cbor:"1,keyasint"`
 	// Key is the run's output key, and Takes its output size, at the time when the pack was made. The part is ignored
@@ -26,8 +28,8 @@ type PackPart struct {
 	Data  []byte `cbor:"6,keyasint"`
 }
 
-// packDraft tracks an output pack whose parts have not all arrived yet.
-type packDraft struct {
+// partialOutputPack tracks the upload of a run's compacted output (a pack) until its last part arrives.
+type partialOutputPack struct {
 	Key        uint64 `cbor:"1,keyasint"` // output key under which the parts are stored
 	OutputSize uint64 `cbor:"2,keyasint"` // copied from PackPart.Takes
 	NextPart   int    `cbor:"3,keyasint"`
@@ -50,7 +52,7 @@ func (c *PackOutput) apply(a *applier) any {
 func (a *applier) applyPackPart(part *PackPart) {
 	s, draft := a.s, &a.s.PackDraft
 	r, ok := s.runs.Get(part.Run)
-	if !ok || !r.isInactive() || !r.hasPackableOutput() {
+	if !ok || !r.isFullyFinished() || !r.hasOutputToCompact() {
 		return
 	}
 	if r.OutputKey != part.Key || r.outputSize() != part.Takes {
@@ -60,8 +62,8 @@ func (a *applier) applyPackPart(part *PackPart) {
 		return
 	}
 	if part.Part == 0 {
-		a.dropPackDraft()
-		*draft = packDraft{Key: r.outputStoreKey(), OutputSize: part.Takes}
+		a.discardPartialOutputPack()
+		*draft = partialOutputPack{Key: r.outputStoreKey(), OutputSize: part.Takes}
 	}
 	if draft.Key != r.outputStoreKey() || draft.OutputSize != part.Takes || draft.NextPart != part.Part {
 		return
@@ -75,43 +77,45 @@ func (a *applier) applyPackPart(part *PackPart) {
 	draft.NextPart++
 	draft.Bytes += uint64(outlog.Overhead(key, &frame) + len(frame.Data))
 	if part.Last {
-		s.setOutputPacked(s.mutableRun(part.Run), r.storedBytes, draft.Bytes)
-		*draft = packDraft{}
+		s.setCompactedOutputSize(s.mutableRun(part.Run), r.storedBytes, draft.Bytes)
+		*draft = partialOutputPack{}
 	}
 }
 
-// dropPackDraft deletes the stored parts of an unfinished pack.
-func (a *applier) dropPackDraft() {
+// discardPartialOutputPack deletes the stored parts of an unfinished pack.
+func (a *applier) discardPartialOutputPack() {
 	if draft := a.s.PackDraft; draft.NextPart > 0 {
 		a.effects.dropKey(outlog.PackKey(draft.Key))
 	}
-	a.s.PackDraft = packDraft{}
+	a.s.PackDraft = partialOutputPack{}
 }
 
-// setOutputPacked sets r.PackedBytes and r.OutputOverhead, and updates the output totals.
-func (s *state) setOutputPacked(r *run, packedBytes, overhead uint64) {
+// setCompactedOutputSize records the sizes of r's output after it was compacted into a pack, and updates the output
+// totals.
+func (s *state) setCompactedOutputSize(r *run, packedBytes, overhead uint64) {
 	oldSize := r.outputSize()
 	r.PackedBytes = packedBytes
 	r.OutputOverhead = overhead
 	s.updateOutputTotals(r, oldSize)
 }
 
-// hasPackableOutput reports whether r has output that can be packed once the run is inactive.
-func (r *run) hasPackableOutput() bool {
+// hasOutputToCompact reports whether r has per-machine output that can be merged into one pack after the run has fully
+// finished.
+func (r *run) hasOutputToCompact() bool {
 	return r.numTargets() > 1 && r.storedBytes > 0 && r.PackedBytes == 0 && !r.OutputDropped
 }
 
-// RunsToPack returns the runs whose output can be packed now or later, oldest first.
+// RunsToPack returns the runs whose output can be compacted into one pack, now or later, oldest first.
 //
-// It scans at most limit runs, going backward from beforeNum (exclusive) to minNum (inclusive). A beforeNum of 0 starts
-// at the newest run. To continue the scan, pass the returned next as beforeNum; it is 0 once the scan is complete.
+// It scans at most limit runs, backward from beforeNum (exclusive) to minNum (inclusive). A beforeNum of 0 starts at
+// the newest run. The next result is the beforeNum that continues the scan, or 0 if the scan is complete.
 func (v *View) RunsToPack(minNum, beforeNum uint64, limit int) (nums []uint64, next uint64) {
-	v.s.runs.scanBackward(beforeNum-1, func(*runBlock) bool { return true }, func(rowRef) bool { return true },
+	v.s.runs.scanBackward(beforeNum-1, func(*runBlock) bool { return true }, func(encodedRunRef) bool { return true },
 		func(r *run) bool {
 			if r.Num < minNum {
 				return false
 			}
-			if r.hasPackableOutput() || !r.isInactive() {
+			if r.hasOutputToCompact() || !r.isFullyFinished() {
 				nums = append(nums, r.Num)
 			}
 			limit--
@@ -127,14 +131,16 @@ func (v *View) RunsToPack(minNum, beforeNum uint64, limit int) (nums []uint64, n
 // NextRun returns the lowest number that a future run can get.
 func (v *View) NextRun() uint64 { return v.s.LastRun + 1 }
 
-// PackParts packs the output of a run, and returns the parts for a PackOutput command. It returns no parts if packing
-// would save nothing, or if the run is still active. In the latter case, the wait result is true. Errors come from
-// outlog.Store.Frames.
+// PackParts compacts a run's output into a pack, and returns the pack's parts for a PackOutput command. Errors come
+// from outlog.Store.Frames.
+//
+// It returns no parts if packing would save nothing. If the run is still active, it returns no parts and sets wait to
+// true.
 func (st *Store) PackParts(num uint64) (parts []PackPart, wait bool, err error) {
 	// Read the run before its output, so that any output that arrives in between invalidates the parts.
 	r, ok := st.View().s.runs.Get(num)
-	if !ok || !r.isInactive() || !r.hasPackableOutput() {
-		return nil, ok && !r.isInactive(), nil
+	if !ok || !r.isFullyFinished() || !r.hasOutputToCompact() {
+		return nil, ok && !r.isFullyFinished(), nil
 	}
 	pack, err := st.Output().Pack(r.outputStoreKey())
 	for data := range slices.Chunk(pack, outlog.PartBytes) {

@@ -11,17 +11,18 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// packedRow is the compact encoding of a finished run, about 60 bytes long. The fields that most runs have are stored
-// as varints. Any other fields follow as CBOR, so a new field of a run needs no change here. Snapshots contain this
-// encoding, so changing it requires a new rules version (see rules.go).
-type packedRow struct {
+// encodedRun is the compact (packed) encoding of a finished run, about 60 bytes long. Common fields are stored as
+// varints. All other fields follow as CBOR, so adding a field to a run needs no change here.
+//
+// Snapshots contain this encoding, so changing it requires a new rules version (see rules.go).
+type encodedRun struct {
 	symbols     [6]uint64 // symbol numbers of the job, group, actor, origin, cause and digest
 	targetCount int
 	fields      []byte
 	targets     []byte // packed targets; empty if they are in runBlock.largeTargets
 }
 
-func (row *packedRow) appendTo(b []byte) []byte {
+func (row *encodedRun) appendTo(b []byte) []byte {
 	for _, n := range row.symbols {
 		b = binary.AppendUvarint(b, n)
 	}
@@ -30,7 +31,7 @@ func (row *packedRow) appendTo(b []byte) []byte {
 }
 
 // parse splits the encoded row b into its parts, which alias b. It reports whether b is well formed.
-func (row *packedRow) parse(b []byte) (ok bool) {
+func (row *encodedRun) parse(b []byte) (ok bool) {
 	c := runFieldCodec{buf: b}
 	for i := range row.symbols {
 		readOrWriteNumber(&c, &row.symbols[i])
@@ -41,25 +42,25 @@ func (row *packedRow) parse(b []byte) (ok bool) {
 	return !c.malformed
 }
 
-// appendRenumbered appends the encoded run to b, and translates its references to shared strings from oldSymbols to
-// newTable.
-func (row packedRow) appendRenumbered(b []byte, oldSymbols []hashedSymbol, newTable *stringTable) []byte {
+// appendWithRemappedSymbols appends the encoded run to b. The run's references to shared strings are converted from
+// indexes into oldSymbols to indexes into newTable.
+func (row encodedRun) appendWithRemappedSymbols(b []byte, oldSymbols []hashedSymbol, newTable *stringTable) []byte {
 	targets := row.targets
-	newTable.renumber(row.symbols[:], oldSymbols)
+	newTable.remapSymbolNumbers(row.symbols[:], oldSymbols)
 	row.targets = nil
 	b = row.appendTo(b)
 	if len(targets) == 0 {
 		return b
 	}
-	return appendRenumberedTargets(b, targets, row.targetCount, oldSymbols, newTable)
+	return appendRemappedTargets(b, targets, row.targetCount, oldSymbols, newTable)
 }
 
 // emptyRunCBOR is the CBOR encoding of a run with no fields set.
 var emptyRunCBOR = must(cborEncoder.Marshal(&run{}))
 
-// appendRunRow appends the compact encoding of r (see packedRow) to b, without r's targets.
-func appendRunRow(b []byte, r *run, table *stringTable) []byte {
-	row := packedRow{targetCount: int(r.numTargets())}
+// appendEncodedRun appends the compact encoding of r (see encodedRun) to b, without r's targets.
+func appendEncodedRun(b []byte, r *run, table *stringTable) []byte {
+	row := encodedRun{targetCount: int(r.numTargets())}
 	for i, text := range [...]string{r.Job, r.Group, r.Actor, r.Origin, r.Cause, string(r.Digest[:])} {
 		row.symbols[i] = table.internText(text)
 	}
@@ -86,8 +87,8 @@ func appendRunRow(b []byte, r *run, table *stringTable) []byte {
 	return row.appendTo(b)
 }
 
-// decodeInto fills the empty run r from the row, except for its number and its targets.
-func (row *packedRow) decodeInto(r *run, symbols []hashedSymbol) error {
+// decodeInto decodes the encoded run into r, which must be empty. It does not set r's number or targets.
+func (row *encodedRun) decodeInto(r *run, symbols []hashedSymbol) error {
 	if slices.Max(row.symbols[:]) >= uint64(len(symbols)) {
 		return errMalformedPacked
 	}
@@ -113,8 +114,10 @@ func (row *packedRow) decodeInto(r *run, symbols []hashedSymbol) error {
 	return nil
 }
 
-// runFieldCodec encodes or decodes the common fields of a run. Each of its methods works in both directions, so the
-// fields are listed only once. Encoding sets each field to zero, which leaves only the uncommon fields in the run.
+// runFieldCodec encodes or decodes the fields that most runs have. Each method works in both directions, so the fields
+// need to be listed only once.
+//
+// Encoding sets each field to zero, so that only the uncommon fields remain in the run afterward.
 type runFieldCodec struct {
 	buf                []byte
 	writing, malformed bool
@@ -198,8 +201,8 @@ func (c *runFieldCodec) readOrWriteTime(field *int64, base int64) {
 	*field = decodeTimeDelta(&base, v)
 }
 
-// readOrWriteRunID encodes or decodes a run ID. An ID usually consists of the job's name and a Unix time close to
-// claimedSecond, and then only the time is stored. Any other ID is stored as a string.
+// readOrWriteRunID encodes or decodes a run ID. A typical ID is the job's name plus a Unix time close to claimedSecond,
+// so only the time is stored. Any other ID is stored as a string.
 func (c *runFieldCodec) readOrWriteRunID(field *string, job string, claimedSecond int64) {
 	var second int64
 	if id := *field; c.writing {

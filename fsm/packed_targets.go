@@ -39,8 +39,8 @@ const (
 	columnCount
 )
 
-// packedTargets is the immutable packed form of a run's targets.
-type packedTargets struct {
+// encodedTargets is the immutable, compact (packed) encoding of a run's targets.
+type encodedTargets struct {
 	count   int
 	symbols []hashedSymbol
 	inline  []byte      // for a small run: the bytes within its row
@@ -51,7 +51,7 @@ type packedTargets struct {
 	smallCache atomic.Pointer[targetColumns] // columns of a small run, kept as long as this struct
 }
 
-// targetColumns is the parsed form of packed targets, ready for reading.
+// targetColumns is the parsed form of a run's encoded targets, with one column per field.
 type targetColumns struct {
 	hosts column.Column
 	mask  uint64
@@ -60,11 +60,11 @@ type targetColumns struct {
 	texts [][]byte
 }
 
-// appendPackedTargets appends the packed form of r's targets to b. The run must have at least one target.
-func appendPackedTargets(b []byte, r *run, table *stringTable) []byte {
+// appendEncodedTargets appends the compact encoding of r's targets to b. The run must have at least one target.
+func appendEncodedTargets(b []byte, r *run, table *stringTable) []byte {
 	n := int(r.numTargets())
 	if r.packed != nil {
-		return appendRenumberedTargets(b, r.packed.bytes(), n, r.packed.symbols, table)
+		return appendRemappedTargets(b, r.packed.bytes(), n, r.packed.symbols, table)
 	}
 	cells := make([]uint64, n*(columnCount+1)) // column by column, with the hosts last
 	var texts []string
@@ -93,7 +93,7 @@ func appendPackedTargets(b []byte, r *run, table *stringTable) []byte {
 			colSignal:    uint64(t.Signal),
 			colTruncated: t.TruncatedBytes,
 			colText:      textNumber(t.Text),
-			columnCount:  table.intern(symbol{t.machine, t.host}),
+			columnCount:  table.intern(internedSymbol{t.machine, t.host}),
 		}
 		if t.nonce != nil {
 			row[colNonce] = textNumber(string(t.nonce[:]))
@@ -115,27 +115,27 @@ func appendPackedTargets(b []byte, r *run, table *stringTable) []byte {
 	return b
 }
 
-// appendRenumberedTargets appends n packed targets to b, and translates their references to hosts from oldSymbols to
-// newTable.
-func appendRenumberedTargets(b, packed []byte, n int, oldSymbols []hashedSymbol, newTable *stringTable) []byte {
+// appendRemappedTargets appends n encoded targets to b. Their references to hosts are converted from indexes into
+// oldSymbols to indexes into newTable.
+func appendRemappedTargets(b, packed []byte, n int, oldSymbols []hashedSymbol, newTable *stringTable) []byte {
 	var col column.Column
 	var buf [16]uint64
 	tail, _ := col.Read(packed, n)
 	hosts := append(buf[:0], make([]uint64, n)...)
 	col.Fill(hosts, 0)
-	newTable.renumber(hosts, oldSymbols)
+	newTable.remapSymbolNumbers(hosts, oldSymbols)
 	return append(column.AppendFixedWidth(b, hosts), tail...)
 }
 
-func (p *packedTargets) bytes() []byte {
+func (p *encodedTargets) bytes() []byte {
 	if p.spilled != nil {
 		return p.spilled.Bytes()
 	}
 	return p.inline
 }
 
-// batchBaseTime returns the base time of a batch, in Unix milliseconds. When the batch's targets are packed, their
-// times are stored as offsets from it.
+// batchBaseTime returns the reference time of a batch, in Unix milliseconds. The compact encoding stores the times of
+// the batch's targets as offsets from it.
 func (r *run) batchBaseTime(batch int32) int64 {
 	if batch < 0 {
 		return r.ClaimedMillis
@@ -201,7 +201,7 @@ func (c *targetColumns) parse(b []byte, n int) error {
 
 // columns returns the parsed columns, from a cache if possible. Parsing can't fail, because this process wrote the
 // bytes or validated them when it loaded a snapshot.
-func (p *packedTargets) columns() *targetColumns {
+func (p *encodedTargets) columns() *targetColumns {
 	if c := p.smallCache.Load(); c != nil {
 		return c
 	}
@@ -219,8 +219,8 @@ func (p *packedTargets) columns() *targetColumns {
 	return c
 }
 
-// unpackTarget decodes target i from the run's columns.
-func (r *run) unpackTarget(c *targetColumns, i int) target {
+// decodeTargetAt decodes target i from the run's column-encoded targets.
+func (r *run) decodeTargetAt(c *targetColumns, i int) target {
 	var v [columnCount]uint64
 	for col := range columnCount {
 		v[col] = c.cols[col].At(i)
@@ -252,7 +252,7 @@ func (r *run) unpackTarget(c *targetColumns, i int) target {
 
 // eachColumnChunk reads col in chunks of up to pageSize values. It calls yield with each chunk's starting index and
 // values.
-func (p *packedTargets) eachColumnChunk(col *column.Column, yield func(first int, values []uint64) bool) {
+func (p *encodedTargets) eachColumnChunk(col *column.Column, yield func(first int, values []uint64) bool) {
 	buf := make([]uint64, min(p.count, pageSize))
 	for first := 0; first < p.count; first += pageSize {
 		values := buf[:min(pageSize, p.count-first)]
@@ -263,7 +263,7 @@ func (p *packedTargets) eachColumnChunk(col *column.Column, yield func(first int
 	}
 }
 
-func (p *packedTargets) findMachine(machine unique.Handle[string]) (index uint32, found bool) {
+func (p *encodedTargets) findMachine(machine unique.Handle[string]) (index uint32, found bool) {
 	var col column.Column
 	if p.spilled != nil {
 		col = p.columns().hosts
@@ -283,9 +283,9 @@ func (p *packedTargets) findMachine(machine unique.Handle[string]) (index uint32
 	return index, found
 }
 
-// setPackedTargets replaces the run's unpacked targets with their packed form p. It also clears each batch's list of
+// setEncodedTargets replaces the run's targets with their compact encoding p. It also clears each batch's list of
 // targets, which can be derived from p.
-func (r *run) setPackedTargets(p *packedTargets) {
+func (r *run) setEncodedTargets(p *encodedTargets) {
 	r.packed = p
 	r.pages = nil
 	r.Batches = slices.Clone(r.Batches)
@@ -294,9 +294,9 @@ func (r *run) setPackedTargets(p *packedTargets) {
 	}
 }
 
-// unpackTargets converts the run's packed targets back into their modifiable form. The run must not be shared with a
-// view.
-func (r *run) unpackTargets() {
+// decodeTargetsInPlace decodes the run's compactly encoded targets, so that they can be modified. The run must not be
+// shared with a view.
+func (r *run) decodeTargetsInPlace() {
 	if r.packed == nil {
 		return
 	}
@@ -304,7 +304,7 @@ func (r *run) unpackTargets() {
 	targets := make([]target, r.packed.count)
 	r.Batches = slices.Clone(r.Batches)
 	for i := range targets {
-		targets[i] = r.unpackTarget(c, i)
+		targets[i] = r.decodeTargetAt(c, i)
 		if targets[i].Batch >= 0 {
 			batch := &r.Batches[targets[i].Batch]
 			batch.Targets = append(batch.Targets, uint32(i))
@@ -316,9 +316,9 @@ func (r *run) unpackTargets() {
 	}
 }
 
-// validatePackedTargets checks packed targets from a snapshot. It returns an error if an index is out of range, or if
-// the targets contradict the run's totals.
-func (r *run) validatePackedTargets(packed []byte, symbolCount int) error {
+// validateEncodedTargets checks r's encoded targets, as read from a snapshot. It returns an error if an index is out of
+// range, or if the targets contradict the run's totals.
+func (r *run) validateEncodedTargets(packed []byte, symbolCount int) error {
 	var c targetColumns
 	n := r.Counts.Total()
 	if err := c.parse(packed, n); err != nil {

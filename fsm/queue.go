@@ -13,12 +13,12 @@ import (
 // queued run is an ordinary run in state RunClaimed: it has a scheduled time and can be killed. The run that it waits
 // for is not stored, but derived from the active runs. Each job has at most one queued run.
 
-// endReason explains why a run ended, in the cases where its state alone is ambiguous.
-type endReason uint8
+// runEndReason explains why a run ended, in the cases where its state alone is ambiguous.
+type runEndReason uint8
 
 const (
-	endReplaced endReason = iota + 1 // killed by the run that replaces it; counts as a failure
-	endCanceled                      // canceled while it waited; does not count as a failure
+	endReplaced runEndReason = iota + 1 // killed by the run that replaces it; counts as a failure
+	endCanceled                         // canceled while it waited; does not count as a failure
 )
 
 // canQueue reports whether a new run of j may wait for the job's active runs instead of being skipped. The job must be
@@ -37,7 +37,7 @@ func (s *state) canQueue(j *job, def *saltpeter.Job) bool {
 
 // blockingRun returns the oldest run that the queued run r is waiting for, or nil if r is not waiting.
 func (s *state) blockingRun(r *run) (blocker *run) {
-	if r.State != saltpeter.RunClaimed || s.definition(r.Digest).job.Queue == "" {
+	if r.State != saltpeter.RunClaimed || s.definitionByDigest(r.Digest).job.Queue == "" {
 		return nil
 	}
 	if r.retryNumber() > 0 && s.rulesActive(CodeRules5) {
@@ -46,7 +46,7 @@ func (s *state) blockingRun(r *run) (blocker *run) {
 	}
 	s.eachActiveRun(r.Job, func(other *run) bool {
 		if other.Num < r.Num && other.mayShareMachine(r) {
-			if !s.replacesByMachine(r) || other.blocksReplacement(r) {
+			if !s.replacesOnlyOnSharedMachines(r) || other.blocksReplacementRun(r) {
 				blocker = other
 			}
 		}
@@ -55,7 +55,8 @@ func (s *state) blockingRun(r *run) (blocker *run) {
 	return blocker
 }
 
-// mayShareMachine reports whether r may be running on a machine that a later run of the same job needs.
+// mayShareMachine reports whether r may be running on a machine that laterRun needs. Both runs must belong to the same
+// job.
 func (r *run) mayShareMachine(laterRun *run) bool {
 	if len(laterRun.Machines) == 0 || (len(r.Machines) == 0 && r.numTargets() == 0) {
 		return true
@@ -72,8 +73,8 @@ func (a *applier) releaseQueuedRuns(endedRun *run) {
 	var released []uint64
 	a.s.eachActiveRun(endedRun.Job, func(other *run) bool {
 		neverWaits := other.retryNumber() != 0 && a.s.rulesActive(CodeRules5) // see blockingRun
-		queued := other.State == saltpeter.RunClaimed && a.s.definition(other.Digest).job.Queue != "" &&
-			!a.s.replacesByMachine(other) && !neverWaits
+		queued := other.State == saltpeter.RunClaimed && a.s.definitionByDigest(other.Digest).job.Queue != "" &&
+			!a.s.replacesOnlyOnSharedMachines(other) && !neverWaits
 		if other.Num > endedRun.Num && queued && endedRun.mayShareMachine(other) && a.s.blockingRun(other) == nil {
 			released = append(released, other.Num)
 		}
@@ -84,13 +85,13 @@ func (a *applier) releaseQueuedRuns(endedRun *run) {
 		return
 	}
 	for _, num := range released {
-		a.refreshQueuedRun(j, a.s.mutableRun(num))
+		a.refreshQueuedRunDefinition(j, a.s.mutableRun(num))
 	}
 }
 
 // wakeQueuedRuns marks the runs that may be waiting for r as changed, so that the leader checks them again.
 func (a *applier) wakeQueuedRuns(r *run) {
-	if a.s.definition(r.Digest).job.AllowOverlap && !a.s.jobUsesQueue(r.Job) {
+	if a.s.definitionByDigest(r.Digest).job.AllowOverlap && !a.s.jobUsesQueue(r.Job) {
 		return // with allow_overlap there may be thousands of active runs, and none is queued
 	}
 	a.s.eachActiveRun(r.Job, func(other *run) bool {
@@ -104,12 +105,12 @@ func (a *applier) wakeQueuedRuns(r *run) {
 // jobUsesQueue reports whether the job is active and configured to queue its runs.
 func (s *state) jobUsesQueue(job string) bool {
 	j, ok := s.jobs.Get(job)
-	return ok && j.Active && s.definition(j.Digest).job.Queue != ""
+	return ok && j.Active && s.definitionByDigest(j.Digest).job.Queue != ""
 }
 
-// refreshQueuedRun switches the queued run r to its job's current definition. If r can no longer start, it is ended and
-// the result is false.
-func (a *applier) refreshQueuedRun(j *job, r *run) bool {
+// refreshQueuedRunDefinition switches the queued run r to its job's current definition, and reports whether r can still
+// start. If r can't, it is ended.
+func (a *applier) refreshQueuedRunDefinition(j *job, r *run) bool {
 	a.markRunChanged(r.Num)
 	if reason := a.waitingRunCancelReason(j, r); reason != "" {
 		a.cancelWaitingTargets(r, reason)
@@ -131,12 +132,12 @@ func (a *applier) refreshQueuedRun(j *job, r *run) bool {
 }
 
 // describeParameterMismatch returns why r's parameters are invalid for the job's current definition, or "" if they are
-// valid. Before the Rules5 upgrade, it always returns "".
+// valid. Until the cluster has upgraded to Rules5, it always returns "".
 func (s *state) describeParameterMismatch(j *job, r *run) string {
 	if !s.rulesActive(CodeRules5) || r.Digest == j.Digest {
 		return ""
 	}
-	problem := jobparams.Check(s.definition(j.Digest).job, r.Parameters)
+	problem := jobparams.Check(s.definitionByDigest(j.Digest).job, r.Parameters)
 	if problem == nil {
 		return ""
 	}
@@ -174,16 +175,18 @@ func (s *state) startDeadline(r *run) int64 {
 	return s.scheduledMillis(r) + within.Milliseconds()
 }
 
-// definitionForStartDeadline returns the job definition whose start_within applies to r. Normally that is the run's own
-// definition. Since the Rules5 upgrade, a queued run uses the job's current one.
+// definitionForStartDeadline returns the job definition from which r's start_within deadline is taken. Normally that is
+// the run's own definition. A queued run uses the job's current definition instead, once the cluster has upgraded to
+// Rules5.
 func (s *state) definitionForStartDeadline(r *run) *saltpeter.Job {
 	if j, ok := s.jobs.Get(r.Job); ok && j.Active && s.rulesActive(CodeRules5) && s.blockingRun(r) != nil {
-		return s.definition(j.Digest).job
+		return s.definitionByDigest(j.Digest).job
 	}
-	return s.definition(r.Digest).job
+	return s.definitionByDigest(r.Digest).job
 }
 
-// numBatchesBegun returns how many of the run's batches have begun, counting those that are still in their splay delay.
+// numBatchesBegun returns how many of the run's batches have begun. A batch counts even if its machines are still
+// waiting out their splay (start delay).
 func (r *run) numBatchesBegun() int64 {
 	if r.Splay == nil {
 		return int64(len(r.Batches))
@@ -192,7 +195,7 @@ func (r *run) numBatchesBegun() int64 {
 	return max((int64(r.Splay.BatchEnd)+size-1)/size, 1)
 }
 
-func (s *state) missedDeadlineText(r *run) string {
+func (s *state) describeMissedStartDeadline(r *run) string {
 	within := units.FormatDuration(s.definitionForStartDeadline(r).StartWithin)
 	if s.rulesActive(CodeRules5) && r.Tick != 0 && r.ClaimedMillis >= s.startDeadline(r) {
 		return fmt.Sprintf("no leader was ready to start it within %s (start_within)", within)
@@ -200,7 +203,8 @@ func (s *state) missedDeadlineText(r *run) string {
 	return fmt.Sprintf("its turn did not come within %s (start_within)", within)
 }
 
-// Held returns the run that the queued run num is waiting for, or nil if it is not waiting.
+// Held returns the run that a queued run is waiting for, or nil if the run is not waiting. num is the queued run's
+// number.
 func (v *View) Held(num uint64) *saltpeter.Run {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
@@ -223,26 +227,26 @@ func (v *View) StartBy(num uint64) (millis int64, reason string) {
 	if millis == 0 {
 		return 0, ""
 	}
-	return millis, v.s.missedDeadlineText(r)
+	return millis, v.s.describeMissedStartDeadline(r)
 }
 
-// startDeadlineWithSplay returns r's start_within deadline, extended by the job's splay delay once for each batch that
-// has begun. It returns 0 if there is no deadline.
+// startDeadlineWithSplay returns the latest time at which r's machines may start, or 0 if there is no deadline. It
+// extends the start_within deadline by the job's splay (maximum start delay) for each batch that has begun.
 func (s *state) startDeadlineWithSplay(r *run) int64 {
 	millis := s.startDeadline(r)
 	if millis == 0 {
 		return 0
 	}
-	return millis + r.numBatchesBegun()*s.definition(r.Digest).job.Splay.Milliseconds()
+	return millis + r.numBatchesBegun()*s.definitionByDigest(r.Digest).job.Splay.Milliseconds()
 }
 
 // launchGraceMillis is the extra time for a launch that was sent just before the start_within deadline to reach its
 // machine.
 const launchGraceMillis = 5000
 
-// lateGrantReason returns why it is too late to let a machine of r start, for example after an outage. It returns "" if
-// there is still time, and always before the Rules5 upgrade.
-func (s *state) lateGrantReason(r *run, millis int64) string {
+// reasonTooLateToStart returns why it is too late for a machine of r to start, for example after an outage. It returns
+// "" if there is still time, or if the cluster has not upgraded to Rules5.
+func (s *state) reasonTooLateToStart(r *run, millis int64) string {
 	limit := s.startDeadlineWithSplay(r)
 	if !s.rulesActive(CodeRules5) || limit == 0 || millis <= limit+launchGraceMillis {
 		return ""

@@ -13,12 +13,13 @@ import (
 // replacesEarlierRuns reports whether r kills and replaces earlier runs of its job (overlap: replace). A retry never
 // does.
 func (s *state) replacesEarlierRuns(r *run) bool {
-	return s.definition(r.Digest).job.Queue == saltpeter.QueueReplace && r.retryNumber() == 0
+	return s.definitionByDigest(r.Digest).job.Queue == saltpeter.QueueReplace && r.retryNumber() == 0
 }
 
-// replacesByMachine reports whether r kills the job's earlier commands only on the machines that r needs, rather than
-// killing whole runs. Jobs with overlap: replace work this way since the Rules5 upgrade.
-func (s *state) replacesByMachine(r *run) bool {
+// replacesOnlyOnSharedMachines reports whether r kills its job's earlier commands only on the machines that r needs,
+// instead of killing whole runs. This applies to jobs set to "overlap: replace", once the cluster has upgraded to
+// Rules5.
+func (s *state) replacesOnlyOnSharedMachines(r *run) bool {
 	return s.rulesActive(CodeRules5) && s.replacesEarlierRuns(r)
 }
 
@@ -33,9 +34,9 @@ func (s *state) earlierOverlappingRuns(r *run) (nums []uint64) {
 	return nums
 }
 
-// killReplacedRunsAtClaim kills the earlier runs that r replaces, as soon as r is claimed. Since the Rules5 upgrade, it
-// does nothing.
-func (a *applier) killReplacedRunsAtClaim(r *run) {
+// killReplacedRunsAtCreation kills the earlier runs that the newly created run r replaces. It is legacy behavior, and
+// does nothing once the cluster has upgraded to Rules5.
+func (a *applier) killReplacedRunsAtCreation(r *run) {
 	if a.s.rulesActive(CodeRules5) || !a.s.replacesEarlierRuns(r) {
 		return
 	}
@@ -46,17 +47,17 @@ func (a *applier) killReplacedRunsAtClaim(r *run) {
 	}
 }
 
-// killEarlierCommandsOnMachines kills the job's earlier commands on the machines that r has matched. The machine list
-// in r.draft must be complete. It reports whether r can use that list as its targets now.
-func (a *applier) killEarlierCommandsOnMachines(r *run) bool {
+// killCommandsBeingReplaced kills the job's earlier commands on the machines that r has matched. It reports whether r
+// can use those machines as its targets now. The machine list in r.draft must be complete.
+func (a *applier) killCommandsBeingReplaced(r *run) bool {
 	draft, digest := r.draft, r.Digest
 	r.ReplaceAttempt = draft.Attempt
-	if !a.refreshQueuedRun(a.s.mutableJob(r.Job), r) || r.Digest != digest {
+	if !a.refreshQueuedRunDefinition(a.s.mutableJob(r.Job), r) || r.Digest != digest {
 		return false
 	}
 	if deadline := a.s.startDeadline(r); deadline != 0 && a.env.Millis >= deadline &&
 		len(a.s.earlierOverlappingRuns(r)) > 0 {
-		r.Text = a.s.missedDeadlineText(r) // don't kill earlier commands for a run that is too late to start
+		r.Text = a.s.describeMissedStartDeadline(r) // don't kill earlier commands for a run that is too late to start
 		a.finishRun(r, saltpeter.RunLaunchFailed)
 		return false
 	}
@@ -67,9 +68,9 @@ func (a *applier) killEarlierCommandsOnMachines(r *run) bool {
 		}
 	}
 	isReplaced := func(machine string) bool { return available[machine] }
-	if a.s.definition(r.Digest).job.NumberOfTargets > 0 && len(r.Machines) == 0 {
+	if a.s.definitionByDigest(r.Digest).job.NumberOfTargets > 0 && len(r.Machines) == 0 {
 		// The machines are interchangeable, so the new run replaces the earlier commands on all machines.
-		if reason := a.describeEarlierRunUnderMaintenance(r); reason != "" {
+		if reason := a.describeMaintenanceConflict(r); reason != "" {
 			a.cancelWaitingTargets(r, reason)
 			return false
 		}
@@ -94,9 +95,9 @@ func (a *applier) killEarlierCommandsOnMachines(r *run) bool {
 	return true
 }
 
-// describeEarlierRunUnderMaintenance returns a message if an earlier run of r's job is still running on a machine under
+// describeMaintenanceConflict returns a message if an earlier run of r's job is still running on a machine under
 // maintenance. Otherwise it returns "".
-func (a *applier) describeEarlierRunUnderMaintenance(r *run) string {
+func (a *applier) describeMaintenanceConflict(r *run) string {
 	for _, num := range a.s.earlierOverlappingRuns(r) {
 		earlier, _ := a.s.runs.Get(num)
 		for i := range earlier.numTargets() {
@@ -132,10 +133,10 @@ func (a *applier) killReplacedTargets(earlier *run, indexes []uint32, replacemen
 	a.finishRunIfDone(earlier)
 }
 
-// blocksReplacement reports whether the run that replaces r must still wait. It must wait while r has no targets yet,
-// or while one of r's commands is being killed. If the replacement names its machines, only commands on those machines
-// count.
-func (r *run) blocksReplacement(replacement *run) bool {
+// blocksReplacementRun reports whether the replacement run must still wait for r. It must wait while r has no targets
+// yet, or while one of r's commands is being killed. If the replacement names its machines, only commands on those
+// machines count.
+func (r *run) blocksReplacementRun(replacement *run) bool {
 	if r.State == saltpeter.RunClaimed {
 		return true
 	}

@@ -35,9 +35,10 @@ func newResourceUsage() resourceUsage {
 
 func (u resourceUsage) clone() resourceUsage { return resourceUsage{u.inUse.Copy(), u.queues.Copy()} }
 
-// resourceQueueEntry is a run's place in the queue for a resource. The queue of a per-machine resource serves the
-// oldest run first. For a fleet-wide resource, the machine field is empty, and runs that hold fewer slots (rank) come
-// first. The turn field breaks ties.
+// resourceQueueEntry is a run's place in the queue for a resource.
+//
+// Per-machine queues serve the oldest run first. Fleet-wide queues serve the run that holds the fewest slots first, and
+// break ties by the turn field. Their entries have an empty machine field.
 type resourceQueueEntry struct {
 	resource, machine string
 	rank              int
@@ -60,7 +61,7 @@ func (s *state) resourcesOf(r *run) []string {
 	if len(limits) == 0 {
 		return nil
 	}
-	def := s.definition(r.Digest)
+	def := s.definitionByDigest(r.Digest)
 	uses := def.job.Uses
 	if _, limitsEveryJob := limits[saltpeter.AllJobsResource]; limitsEveryJob {
 		uses = def.usesWithEveryJob
@@ -74,7 +75,7 @@ func (s *state) resourcesOf(r *run) []string {
 	if !ok || !j.Active || j.Digest == r.Digest || def.job.OneOff {
 		return uses
 	}
-	for _, resource := range s.definition(j.Digest).job.Uses {
+	for _, resource := range s.definitionByDigest(j.Digest).job.Uses {
 		if !slices.Contains(uses, resource) {
 			uses = append(slices.Clip(uses), resource)
 		}
@@ -82,8 +83,8 @@ func (s *state) resourcesOf(r *run) []string {
 	return uses
 }
 
-// applyResourceChange recomputes the resource usage after the settings have changed, because a limit may now apply to
-// all jobs or per machine.
+// applyResourceChange recomputes the resource usage after the settings have changed. The new settings may have added a
+// limit for all jobs, or a per-machine limit.
 func (a *applier) applyResourceChange(old *saltpeter.Settings) {
 	if len(old.Resources)+len(a.s.revision.Settings.Resources) == 0 {
 		return
@@ -92,9 +93,10 @@ func (a *applier) applyResourceChange(old *saltpeter.Settings) {
 	a.wakeAllWaitingRuns()
 }
 
-// endRunsOfRemovedResources cancels a run's waiting targets if both its job and one of its resources were removed from
-// the configuration. Otherwise those targets would start without any limit. It must be called after
-// applyResourceChange, and does nothing before the Rules5 upgrade.
+// endRunsOfRemovedResources cancels the waiting targets of runs that would otherwise start without a resource limit.
+// That happens if a run's job and one of its resources were both removed from the configuration.
+//
+// It must be called after applyResourceChange. It does nothing until the cluster has upgraded to Rules5.
 func (a *applier) endRunsOfRemovedResources() {
 	if !a.s.rulesActive(CodeRules5) {
 		return
@@ -110,7 +112,7 @@ func (a *applier) endRunsOfRemovedResources() {
 		if r.State.Final() || (ok && j.Active) {
 			continue
 		}
-		for _, resource := range a.s.definition(r.Digest).job.Uses {
+		for _, resource := range a.s.definitionByDigest(r.Digest).job.Uses {
 			if _, exists := a.s.revision.Settings.Resources[resource]; !exists {
 				a.cancelWaitingTargets(a.s.mutableRun(num), "the job and its resource "+resource+" were removed")
 				break
@@ -196,25 +198,25 @@ func (a *applier) updateResourceUsage(r *run, t *target, oldState saltpeter.Targ
 		a.s.addSlotsInUse(r, t, boolToInt(holdsSlots)-boolToInt(heldSlots))
 	}
 	if oldState == saltpeter.Waiting && t.State != oldState {
-		a.s.removeFromMachineQueues(r, t)
+		a.s.removeFromPerMachineQueues(r, t)
 	}
 	oldRank := r.queueRank
 	a.s.updateFleetResourceQueues(r)
 	gaveUpSlots := (heldSlots || oldState == saltpeter.Waiting) && !t.holdsResourceSlots()
 	leftQueues := oldRank > 0 && r.queueRank == 0
 	if gaveUpSlots || leftQueues {
-		a.wakeMachineQueues(r, t.machine.Value())
+		a.wakePerMachineResourceQueues(r, t.machine.Value())
 	}
 }
 
 // canLaunchNextBatch reports whether r's next batch may be launched. Normally the previous batch must have ended.
 //
-// If machines are held back only by resources or splay delays, and not by batch_size, each one starts as soon as it
-// can. It is then enough that no target is still in state Launched. For resources, this requires a job that uses the
-// wrapper, because without it the leader tracks one launch at a time.
+// Batches may overlap if machines wait only for resources or start delays (splay), and not because of batch_size. It is
+// then enough that no target is still in state Launched. In the case of resources, the job must use the wrapper,
+// because the leader otherwise tracks only one launch at a time.
 func (s *state) canLaunchNextBatch(r *run) bool {
 	counts := &r.Counts
-	job := s.definition(r.Digest).job
+	job := s.definitionByDigest(r.Digest).job
 	limitedBySlotsOnly := len(s.resourcesOf(r)) > 0 && job.Batch.Size == 0 && job.UseWrapper
 	if r.Splay != nil || limitedBySlotsOnly {
 		return counts[saltpeter.Launched] == 0
@@ -227,11 +229,11 @@ func (s *state) isWaitingForSlot(r *run) bool {
 	if r.State != saltpeter.RunRunning || r.Counts[saltpeter.Waiting] == 0 || !s.canLaunchNextBatch(r) {
 		return false
 	}
-	return r.Splay == nil || r.firstDueTarget() != nil
+	return r.Splay == nil || r.firstTargetReadyToLaunch() != nil
 }
 
-// slotsHeld returns how many of the run's targets hold resource slots.
-func (r *run) slotsHeld() int {
+// numTargetsHoldingSlots returns how many of the run's targets hold resource slots.
+func (r *run) numTargetsHoldingSlots() int {
 	return int(r.Counts[saltpeter.Launched]+r.Counts[saltpeter.Granted]+r.Counts[saltpeter.Started]) + r.Backs
 }
 
@@ -241,8 +243,8 @@ func (s *state) updateFleetResourceQueues(r *run) {
 	uses, rank := s.resourcesOf(r), 0
 	var turn saltpeter.LaunchID
 	if len(uses) > 0 && s.isWaitingForSlot(r) {
-		rank = r.slotsHeld() + 1
-		turn = s.queueTurnOf(r)
+		rank = r.numTargetsHoldingSlots() + 1
+		turn = s.resourceQueueTieBreaker(r)
 	}
 	if rank == r.queueRank && turn == r.queueTurn {
 		return
@@ -258,10 +260,11 @@ func (s *state) updateFleetResourceQueues(r *run) {
 	r.queueRank, r.queueTurn = rank, turn
 }
 
-// queueTurnOf returns r's tie-breaker in resource queues: the time of its last launch, or of its claim if it has no
-// launch yet. Runs that hold the same number of slots therefore take turns. Before the Rules5 upgrade it returns 0, so
-// the oldest run always wins.
-func (s *state) queueTurnOf(r *run) saltpeter.LaunchID {
+// resourceQueueTieBreaker returns the value that orders r among queued runs that hold equally many slots. It is the
+// time of r's last launch, or else of r's creation, so such runs take turns.
+//
+// Until the cluster has upgraded to Rules5, it returns 0, so the oldest run always wins.
+func (s *state) resourceQueueTieBreaker(r *run) saltpeter.LaunchID {
 	if !s.rulesActive(CodeRules5) {
 		return 0
 	}
@@ -271,17 +274,18 @@ func (s *state) queueTurnOf(r *run) saltpeter.LaunchID {
 	return saltpeter.LaunchID(r.ClaimedMillis * 1000)
 }
 
-// queueForResources calls state.queueForResources, and records that the resource usage has changed.
+// queueForResources adds r to the queues of its resources, starting with the target at index from. It also records that
+// the resource usage has changed.
 func (a *applier) queueForResources(r *run, from uint32) {
 	a.s.queueForResources(r, from)
 	a.usageChanged = a.usageChanged || len(a.s.resourcesOf(r)) > 0
 }
 
-// queueForResources adds r to the queues of its resources. For per-machine resources, it adds an entry for each waiting
-// target whose splay delay is over, starting at index firstTarget.
+// queueForResources adds r to the queues of its resources. A per-machine queue gets an entry for each waiting target
+// whose splay (start delay) has elapsed. Targets before index firstTarget are ignored.
 func (s *state) queueForResources(r *run, firstTarget uint32) {
 	for _, resource := range s.resourcesOf(r) {
-		for i := firstTarget; s.revision.Settings.Resources[resource].Each && i < r.numDueTargets(); i++ {
+		for i := firstTarget; s.revision.Settings.Resources[resource].Each && i < r.numTargetsPastSplayDelay(); i++ {
 			if t := r.targetAt(i); t.State == saltpeter.Waiting {
 				s.usage.queues.Set(resourceQueueEntry{resource: resource, machine: t.machine.Value(), num: r.Num})
 			}
@@ -290,7 +294,7 @@ func (s *state) queueForResources(r *run, firstTarget uint32) {
 	s.updateFleetResourceQueues(r)
 }
 
-func (s *state) removeFromMachineQueues(r *run, t *target) {
+func (s *state) removeFromPerMachineQueues(r *run, t *target) {
 	for _, resource := range s.resourcesOf(r) {
 		if s.revision.Settings.Resources[resource].Each {
 			s.usage.queues.Delete(resourceQueueEntry{resource: resource, machine: t.machine.Value(), num: r.Num})
@@ -313,14 +317,16 @@ func (s *state) eachRunQueuedForResource(resource, machine string, yield func(nu
 		})
 }
 
-// reservesResourceSlot reports whether a free resource slot is held back for the waiting run runNum. An empty machine
-// name means a fleet-wide slot. Without reservations, a run that needs two busy resources might never get both.
+// reservesResourceSlot reports whether a free resource slot is held back for the waiting run with number runNum. An
+// empty machine name means a fleet-wide slot. Without reservations, a run that needs two busy resources might never get
+// both.
 //
-// Since the Rules5 upgrade, a run that uses both per-machine and fleet-wide resources reserves less:
+// Once the cluster has upgraded to Rules5, there are two exceptions for runs that use both per-machine and fleet-wide
+// resources:
 //
-//   - It reserves a per-machine slot only on its next machine, because its other machines may wait for hours.
-//   - It reserves no fleet-wide slot while that machine is blocked. The two kinds of queue are ordered differently, so
-//     two runs could otherwise deadlock.
+//   - A per-machine slot is reserved only on the run's next machine, because its other machines may wait for hours.
+//   - No fleet-wide slot is reserved while that machine is blocked. Two runs could otherwise deadlock, because the two
+//     kinds of queue are ordered differently.
 func (s *state) reservesResourceSlot(runNum uint64, machine string) bool {
 	if !s.rulesActive(CodeRules5) {
 		return true
@@ -334,11 +340,11 @@ func (s *state) reservesResourceSlot(runNum uint64, machine string) bool {
 	if !slices.ContainsFunc(uses, isOtherKind) {
 		return true
 	}
-	next := r.firstDueTarget().machine.Value()
+	next := r.firstTargetReadyToLaunch().machine.Value()
 	if machine != "" {
 		return machine == next
 	}
-	unlimited := slotBudget{s, r, uses, math.MaxInt}
+	unlimited := resourceSlotBudget{s, r, uses, math.MaxInt}
 	return unlimited.hasSlotFor(next, 0)
 }
 
@@ -355,8 +361,9 @@ func (s *state) countReservationsAhead(r *run, resource, machine string, limit i
 	return n
 }
 
-// freeResourceSlots returns the number of unused slots of a resource on the given machine, or fleet-wide if the machine
-// name is empty. Reserved slots count as unused. It returns math.MaxInt if the resource has no limit at that level.
+// freeResourceSlots returns the number of unused slots of a resource, including reserved ones. It counts the slots on
+// the given machine, or the fleet-wide slots if the machine name is empty. It returns math.MaxInt if the resource has
+// no such limit.
 func (s *state) freeResourceSlots(resource, machine string) int {
 	config, ok := s.revision.Settings.Resources[resource]
 	if !ok || config.Each != (machine != "") {
@@ -366,17 +373,17 @@ func (s *state) freeResourceSlots(resource, machine string) int {
 	return max(config.Most-n, 0)
 }
 
-// slotBudget describes the resource slots that a run may take. It excludes the slots reserved for runs that are further
-// ahead in a queue.
-type slotBudget struct {
+// resourceSlotBudget describes how many resource slots a run may take. Slots that are reserved for runs further ahead
+// in a queue are excluded.
+type resourceSlotBudget struct {
 	s          *state
 	run        *run
 	resources  []string
 	fleetSlots int
 }
 
-func (s *state) slotBudgetFor(r *run) slotBudget {
-	budget := slotBudget{s, r, s.resourcesOf(r), math.MaxInt}
+func (s *state) resourceSlotBudgetFor(r *run) resourceSlotBudget {
+	budget := resourceSlotBudget{s, r, s.resourcesOf(r), math.MaxInt}
 	for _, resource := range budget.resources {
 		if free := s.freeResourceSlots(resource, ""); free != math.MaxInt {
 			budget.fleetSlots = min(budget.fleetSlots, free-s.countReservationsAhead(r, resource, "", free))
@@ -385,9 +392,9 @@ func (s *state) slotBudgetFor(r *run) slotBudget {
 	return budget
 }
 
-// hasSlotFor reports whether the given machine can get a slot of every resource that the run uses. numPicked is how
-// many other machines are already in the batch being launched.
-func (b *slotBudget) hasSlotFor(machine string, numPicked int) bool {
+// hasSlotFor reports whether the machine can get a slot of every resource that the run uses. numPicked is the number of
+// machines already chosen for the same batch.
+func (b *resourceSlotBudget) hasSlotFor(machine string, numPicked int) bool {
 	for _, resource := range b.resources {
 		free := b.s.freeResourceSlots(resource, machine)
 		if free != math.MaxInt && free <= b.s.countReservationsAhead(b.run, resource, machine, free) {
@@ -397,9 +404,9 @@ func (b *slotBudget) hasSlotFor(machine string, numPicked int) bool {
 	return numPicked < b.fleetSlots
 }
 
-// wakeMachineQueues wakes the runs that wait for one of r's per-machine resources on the given machine. It is called
-// after r has released a slot or left a queue. An empty machine name means all of r's machines.
-func (a *applier) wakeMachineQueues(r *run, machine string) {
+// wakePerMachineResourceQueues wakes the runs that wait for one of r's per-machine resources on the given machine. An
+// empty machine name means all of r's machines. Call it after r has released a slot or left a queue.
+func (a *applier) wakePerMachineResourceQueues(r *run, machine string) {
 	for _, resource := range a.s.resourcesOf(r) {
 		a.usageChanged = true
 		if !a.s.revision.Settings.Resources[resource].Each {
@@ -415,10 +422,11 @@ func (a *applier) wakeMachineQueues(r *run, machine string) {
 	}
 }
 
-// wakeFleetQueues is called after each command. If the resource usage has changed, it wakes the first runs in every
-// fleet-wide queue. All queues are checked, because a change on one machine can affect which runs reserve slots of any
-// other resource.
-func (a *applier) wakeFleetQueues() {
+// wakeFleetResourceQueues wakes the first runs in every fleet-wide resource queue, if the resource usage has changed.
+// It is called after each command.
+//
+// It checks all queues, because a change on one machine can affect the reservations of any other resource.
+func (a *applier) wakeFleetResourceQueues() {
 	for from, more := "", a.usageChanged; more; {
 		more = false
 		a.s.usage.queues.Ascend(resourceQueueEntry{resource: from}, func(entry resourceQueueEntry) bool {
@@ -450,8 +458,8 @@ func (v *View) FindsPlace(num uint64) bool {
 	if !ok || !v.s.isWaitingForSlot(r) {
 		return false
 	}
-	slots := v.s.slotBudgetFor(r)
-	for i := r.launchCursor; i < r.numDueTargets(); i++ {
+	slots := v.s.resourceSlotBudgetFor(r)
+	for i := r.launchCursor; i < r.numTargetsPastSplayDelay(); i++ {
 		if t := r.targetAt(i); t.State == saltpeter.Waiting && slots.hasSlotFor(t.machine.Value(), 0) {
 			return true
 		}

@@ -229,7 +229,7 @@ func TestRestoreTwice(t *testing.T) {
 func TestRestoreRejectsInvalidAndForeignBackups(t *testing.T) {
 	h, parts, _, _ := newHarnessWithBackup(t, true)
 	comparableState := func() []byte {
-		c := h.store.state.freeze()
+		c := h.store.state.immutableCopy()
 		c.Index = 0
 		c.HighestCode = 0
 		c.LastOutputKey = 0
@@ -317,7 +317,7 @@ func TestRestoreFromEarlierEpochIsRejected(t *testing.T) {
 		t.Fatalf("%+v", got)
 	}
 	comparableState := func() []byte {
-		c := h.store.state.freeze()
+		c := h.store.state.immutableCopy()
 		c.Index = 0
 		return stateBytes(t, c)
 	}

@@ -19,8 +19,9 @@ type retentionLimits struct {
 	Feed      int64 `cbor:"6,keyasint,omitempty"`
 }
 
-// delayedLimits holds the previous, higher limits that stay active during history_delay.
-type delayedLimits struct {
+// delayedRetentionLimits holds the previous history limits after a limit was lowered. They stay in effect for the
+// duration of the history_delay setting.
+type delayedRetentionLimits struct {
 	Limits      retentionLimits `cbor:"1,keyasint"`
 	SinceMillis int64           `cbor:"2,keyasint"` // when a limit was last lowered
 }
@@ -40,8 +41,8 @@ func (l retentionLimits) atLeast(other retentionLimits) retentionLimits {
 // isLowerThan reports whether any limit in l is lower than its value in other.
 func (l retentionLimits) isLowerThan(other retentionLimits) bool { return l.atLeast(other) != l }
 
-// retentionLimitsOf returns the history limits that the settings specify. Since the Rules4 upgrade, all nodes store
-// their history compactly, so unset limits default to keeping a month.
+// retentionLimitsOf returns the history limits that the settings specify. Once the cluster has upgraded to Rules4,
+// which stores history compactly, unset limits default to a month of history.
 func (s *state) retentionLimitsOf(settings saltpeter.Settings) retentionLimits {
 	byDisk := false
 	if s.rulesActive(CodeRules4) {
@@ -54,8 +55,8 @@ func (s *state) retentionLimitsOf(settings saltpeter.Settings) retentionLimits {
 	}
 }
 
-// applyHistoryLimitChange updates the history limits after the settings have changed. Since the Rules5 upgrade, a
-// lowered limit only takes effect after history_delay.
+// applyHistoryLimitChange updates the history limits after the settings have changed. Once the cluster has upgraded to
+// Rules5, a lowered limit only takes effect after history_delay.
 func (a *applier) applyHistoryLimitChange(old saltpeter.Settings) {
 	s := a.s
 	if s.rulesActive(CodeRules5) {
@@ -63,9 +64,9 @@ func (a *applier) applyHistoryLimitChange(old saltpeter.Settings) {
 		newLimits := s.retentionLimitsOf(s.revision.Settings)
 		switch {
 		case newLimits.isLowerThan(oldLimits) && s.runs.Len() > 0:
-			s.DelayedLimits = delayedLimits{s.activeLimits, a.env.Millis}
+			s.DelayedLimits = delayedRetentionLimits{s.activeLimits, a.env.Millis}
 		case !newLimits.isLowerThan(s.DelayedLimits.Limits):
-			s.DelayedLimits = delayedLimits{}
+			s.DelayedLimits = delayedRetentionLimits{}
 		}
 		if newLimits.Targets > oldLimits.Targets {
 			s.DroppedEarly = 0 // the warning asked for a higher history_targets, so reset it
@@ -74,17 +75,18 @@ func (a *applier) applyHistoryLimitChange(old saltpeter.Settings) {
 	s.updateHistoryLimits()
 }
 
-// delayDeletionAfterRestore keeps the runs of a restored backup for history_delay, however old they are. It does
-// nothing before Rules5.
+// delayDeletionAfterRestore protects the runs of a restored backup from age-based deletion, for the duration of the
+// history_delay setting. It does nothing until the cluster has upgraded to Rules5.
 func (a *applier) delayDeletionAfterRestore() {
 	if s := a.s; s.rulesActive(CodeRules5) {
-		s.DelayedLimits = delayedLimits{s.activeLimits, a.env.Millis}
+		s.DelayedLimits = delayedRetentionLimits{s.activeLimits, a.env.Millis}
 		s.DelayedLimits.Limits.AgeMillis = math.MaxInt64 / 2
 		s.updateHistoryLimits()
 	}
 }
 
-// deletionDelayEndMillis returns when the lowered history limits take effect, or 0 if no limit is delayed.
+// deletionDelayEndMillis returns when a recently lowered history limit takes effect, in Unix milliseconds. It returns 0
+// if no such change is pending.
 func (s *state) deletionDelayEndMillis() int64 {
 	if s.DelayedLimits.SinceMillis == 0 {
 		return 0
@@ -95,17 +97,18 @@ func (s *state) deletionDelayEndMillis() int64 {
 // endDeletionDelayIfDue activates the lowered history limits once history_delay has passed.
 func (s *state) endDeletionDelayIfDue(now int64) {
 	if ends := s.deletionDelayEndMillis(); ends != 0 && now >= ends {
-		s.DelayedLimits = delayedLimits{}
+		s.DelayedLimits = delayedRetentionLimits{}
 		s.updateHistoryLimits()
 		s.trackJobsOverRunLimit()
 	}
 }
 
-// DelayEnds returns when the lowered history limits take effect, in Unix milliseconds, or 0 if no limit is delayed.
+// DelayEnds returns when a recently lowered history limit takes effect, in Unix milliseconds. It returns 0 if no such
+// change is pending.
 func (v *View) DelayEnds() int64 { return v.s.deletionDelayEndMillis() }
 
-// ActiveTotals returns the active output_total and feed_total. While a lowered value is delayed, it returns the
-// previous value.
+// ActiveTotals returns the size limits in effect for output (output_total) and for the change feed (feed_total). If a
+// limit was lowered recently, its previous value applies until the deletion delay is over.
 func (v *View) ActiveTotals() (output, feed int64) {
 	return v.s.activeLimits.Output, v.s.activeLimits.Feed
 }
@@ -133,5 +136,5 @@ func (d DiskLimit) differsFrom(other DiskLimit) bool {
 		differ(d.Bytes, other.Bytes) || differ(d.Allows, other.Allows) || differ(d.LowerTo, other.LowerTo)
 }
 
-// DiskLimit returns the disk limit that the last retention round recorded.
+// DiskLimit returns the disk-based limit on stored output, as recorded by the last Retain command.
 func (v *View) DiskLimit() DiskLimit { return v.s.DiskLimit }

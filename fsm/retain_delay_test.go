@@ -64,7 +64,7 @@ func TestEstimateCountsOldestRunsFirst(t *testing.T) {
 	for _, runs := range []int{60, 2 * maxSamples} {
 		h := newHarness(t)
 		h.apply(&Rules5{})
-		h.skipChecks, h.store.state.runs.packingConfig = true, defaultPackingConfig(nil)
+		h.skipChecks, h.store.state.runs.runPackingConfig = true, defaultRunPackingConfig(nil)
 		h.configure(settingsWithLimits(func(*saltpeter.Settings) {}), testJob("narrow"), testJob("wide"))
 		for range runs {
 			h.endAll(h.launchNext(h.resolveTo(h.startManually("narrow", nil), "m1")), 0)

@@ -17,20 +17,20 @@ type Deletion struct {
 	Output int64 // bytes
 }
 
-// WouldDelete estimates how much additional history would be deleted at millis if newSettings replaced the active
+// WouldDelete estimates how much additional history would be deleted at nowMillis if newSettings replaced the active
 // limits. It reads a few runs of each job, plus about maxSamples others.
-func (v *View) WouldDelete(newSettings saltpeter.Settings, millis int64) Deletion {
+func (v *View) WouldDelete(newSettings saltpeter.Settings, nowMillis int64) Deletion {
 	limits := v.s.retentionLimitsOf(newSettings)
 	if !limits.isLowerThan(v.s.activeLimits) {
 		return Deletion{}
 	}
-	proposed := v.s.estimateExcessHistory(limits, millis)
-	current := v.s.estimateExcessHistory(v.s.activeLimits, millis)
+	proposed := v.s.estimateExcessHistory(limits, nowMillis)
+	current := v.s.estimateExcessHistory(v.s.activeLimits, nowMillis)
 	return Deletion{Runs: max(proposed.Runs-current.Runs, 0), Output: max(proposed.Output-current.Output, 0)}
 }
 
-// estimateExcessHistory estimates how much history the given limits would delete at millis.
-func (s *state) estimateExcessHistory(limits retentionLimits, millis int64) (excess Deletion) {
+// estimateExcessHistory estimates how much history the given limits would delete at nowMillis.
+func (s *state) estimateExcessHistory(limits retentionLimits, nowMillis int64) (excess Deletion) {
 	results := s.targetCount + s.emptyRuns
 	remove := func(sample runSample) {
 		excess.Runs += sample.count
@@ -42,7 +42,7 @@ func (s *state) estimateExcessHistory(limits retentionLimits, millis int64) (exc
 		total := len(j.Runs)
 		expired := sort.Search(total, func(i int) bool {
 			r, _ := s.runs.Get(j.Runs[i])
-			return r.ClaimedMillis >= millis-limits.AgeMillis
+			return r.ClaimedMillis >= nowMillis-limits.AgeMillis
 		})
 		dropCount := max(min(max(expired, total-limits.Runs), total-boolToInt(j.Active)), 0)
 		for _, sample := range s.sampleRuns(j.Runs[:dropCount]) {
@@ -69,7 +69,8 @@ func (s *state) estimateExcessHistory(limits retentionLimits, millis int64) (exc
 	return excess
 }
 
-// runSample describes one sampled run, which represents count consecutive runs of its job.
+// runSample is one run that stands in for several consecutive runs of its job in an estimate. The count field says how
+// many.
 type runSample struct {
 	num         uint64
 	count       int
@@ -78,13 +79,14 @@ type runSample struct {
 	deletedLast bool
 }
 
-// sampleRuns returns evenly spaced samples that represent all of nums.
+// sampleRuns returns evenly spaced samples of the runs with the given numbers. Together, the samples represent all of
+// those runs.
 func (s *state) sampleRuns(nums []uint64) (samples []runSample) {
 	for group := range slices.Chunk(nums, 1+s.runs.Len()/maxSamples) {
 		r, _ := s.runs.Get(group[(len(group)-1)/2])
 		samples = append(samples, runSample{
 			num: r.Num, count: len(group), results: max(int(r.numTargets()), 1), output: int64(r.outputSize()),
-			deletedLast: s.hasRetentionPriority(r),
+			deletedLast: s.isLastToBeDeleted(r),
 		})
 	}
 	return samples

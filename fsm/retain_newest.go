@@ -7,20 +7,22 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// enforceOutputTotal deletes output until it fits in output_total, and reports whether work remains for another Retain
-// command. It is used since the Rules5 upgrade, and deletes output in this order:
+// enforceOutputLimit deletes output until it fits in the output_total limit, and reports whether work remains for
+// another Retain command. It is used once the cluster has upgraded to Rules5.
 //
-//   - first, older runs of jobs above their fair share, and runs that are larger than the whole limit
-//   - then older runs of jobs above their share of the space that the newest runs leave
-//   - then each job's newest success
-//   - last, each job's newest failure
-func (rt *retentionRound) enforceOutputTotal() (more bool) {
-	if !rt.exceedsOutputTotal() {
+// It deletes the output of these runs, in order:
+//
+//   - older runs of jobs that exceed their fair share, and runs larger than the whole limit
+//   - older runs of jobs that exceed their share of the space left after the newest runs
+//   - each job's newest success
+//   - each job's newest failure
+func (rt *retentionPass) enforceOutputLimit() (more bool) {
+	if !rt.exceedsOutputLimit() {
 		return false
 	}
 	s := rt.s
 	var exempt uint64
-	if failure := s.newestFailureWithOutput(); failure != nil && s.DiskLimit.Node == "" {
+	if failure := s.newestFailedRunWithOutput(); failure != nil && s.DiskLimit.Node == "" {
 		// Keep the output of the most recent failure even above the limit, because users are about to read it. It
 		// counts for at most half of the limit, so that it doesn't displace everything else. This exemption does not
 		// apply when a disk is low on space.
@@ -28,7 +30,7 @@ func (rt *retentionRound) enforceOutputTotal() (more bool) {
 		rt.outputLimit += max(int64(failure.outputSize())-rt.outputLimit/2, 0)
 	}
 	keep := func(r *run) bool {
-		return r.Num == exempt || (s.hasRetentionPriority(r) && int64(r.outputSize()) <= rt.outputLimit)
+		return r.Num == exempt || (s.isLastToBeDeleted(r) && int64(r.outputSize()) <= rt.outputLimit)
 	}
 	if rt.trimOutputToFairShares(noExemptBytes, keep) {
 		return true
@@ -47,40 +49,41 @@ func (rt *retentionRound) enforceOutputTotal() (more bool) {
 		func(r *run) bool { return r.State == saltpeter.RunOK },
 		func(*run) bool { return true },
 	} {
-		if !rt.exceedsOutputTotal() {
+		if !rt.exceedsOutputLimit() {
 			break
 		}
-		canDrop := func(r *run) bool { return r.isInactive() && r.Num != exempt && inPass(r) }
+		canDrop := func(r *run) bool { return r.isFullyFinished() && r.Num != exempt && inPass(r) }
 		nums := rt.oldestDroppableRuns(true, canDrop, math.MaxInt64)
 		for _, num := range nums {
-			if rt.exceedsOutputTotal() && rt.dropOutput(num) {
+			if rt.exceedsOutputLimit() && rt.dropOutput(num) {
 				return true
 			}
 		}
-		if len(nums) == maxDropsPerRound && rt.exceedsOutputTotal() {
+		if len(nums) == maxDropsPerRound && rt.exceedsOutputLimit() {
 			return true // this pass may have more runs to process
 		}
 	}
 	return false
 }
 
-// protectedOutputBytes returns how many bytes of j's output are exempt from trimming. That covers all active runs. It
-// also covers the job's newest success, newest failure and StatusRun, if isProtected accepts them.
+// protectedOutputBytes returns how many bytes of j's output must not be deleted. The output of active runs always
+// counts. The job's newest success, newest failure and status run count if isProtected returns true for them.
 func (s *state) protectedOutputBytes(j *job, isProtected func(*run) bool) (bytes uint64) {
 	s.eachActiveRun(j.Name, func(r *run) bool {
 		bytes += r.outputSize()
 		return true
 	})
 	for _, num := range slices.Compact(slices.Sorted(slices.Values([]uint64{j.LastOK, j.LastFail, j.StatusRun}))) {
-		if r, ok := s.runs.Get(num); ok && r.isInactive() && isProtected(r) {
+		if r, ok := s.runs.Get(num); ok && r.isFullyFinished() && isProtected(r) {
 			bytes += r.outputSize()
 		}
 	}
 	return bytes
 }
 
-// newestFailureWithOutput returns the newest run that is the last failure of its job and still has output, or nil.
-func (s *state) newestFailureWithOutput() *run {
+// newestFailedRunWithOutput looks at each job's last failed run, and returns the newest one that still has output. It
+// returns nil if there is none.
+func (s *state) newestFailedRunWithOutput() *run {
 	var newest uint64
 	s.jobs.Scan(func(_ string, j *job) bool {
 		if j.LastFail > newest && s.runs.hasOutput(j.LastFail) {

@@ -36,16 +36,16 @@ func (s *state) markOutputMissing(r *run) (bytes uint64) {
 	return bytes
 }
 
-// trimOutputToFairShares deletes output, but not runs, until the total is within the limit. Only jobs above their fair
-// share of the limit lose output, starting with the largest. It reports whether work remains for another Retain
+// trimOutputToFairShares deletes output until the total is within the limit, and keeps the runs themselves. Only jobs
+// above their fair share of the limit lose output, largest first. It reports whether work remains for another Retain
 // command.
 //
-// exemptBytes returns how much of a job's output does not count against its share. A job's runs are scanned once per
-// function in keepFuncs, and each scan spares the runs for which its function returns true.
-func (rt *retentionRound) trimOutputToFairShares(
+// exemptBytes returns how much of a job's output does not count against its share. Each function in keepFuncs makes one
+// pass over a job's runs, and returns true for the runs to spare in that pass.
+func (rt *retentionPass) trimOutputToFairShares(
 	exemptBytes func(*job) uint64, keepFuncs ...func(*run) bool,
 ) (more bool) {
-	if !rt.exceedsOutputTotal() {
+	if !rt.exceedsOutputLimit() {
 		return false
 	}
 	type jobUsage struct {
@@ -80,13 +80,13 @@ func (rt *retentionRound) trimOutputToFairShares(
 
 func noExemptBytes(*job) uint64 { return 0 }
 
-// trimJobOutput deletes the output of a job's oldest runs, until the job is within its share of bytes or all jobs
-// together are within the limit. It reports whether work remains for another Retain command.
-func (rt *retentionRound) trimJobOutput(name string, share uint64, keep func(*run) bool) (more bool) {
+// trimJobOutput deletes the output of a job's oldest runs. It stops when the job's output fits in share bytes, or when
+// the total output is within the limit. It reports whether work remains for another Retain command.
+func (rt *retentionPass) trimJobOutput(name string, share uint64, keep func(*run) bool) (more bool) {
 	j := rt.s.mutableJob(name)
 	from, _ := slices.BinarySearch(j.Runs, j.trimCursor)
 	recheck, kept := j.untrimmed, []uint64(nil)
-	for j.outputBytes > share && rt.exceedsOutputTotal() && !more {
+	for j.outputBytes > share && rt.exceedsOutputLimit() && !more {
 		if len(recheck) == 0 && from >= len(j.Runs) {
 			break
 		}
@@ -100,7 +100,7 @@ func (rt *retentionRound) trimJobOutput(name string, share uint64, keep func(*ru
 		if !rt.s.runs.hasOutput(num) {
 			continue
 		}
-		if r, _ := rt.s.runs.Get(num); !r.isInactive() || keep(r) {
+		if r, _ := rt.s.runs.Get(num); !r.isFullyFinished() || keep(r) {
 			kept = append(kept, num)
 			continue
 		}
@@ -111,7 +111,7 @@ func (rt *retentionRound) trimJobOutput(name string, share uint64, keep func(*ru
 }
 
 // dropOutput deletes a run's output, and reports whether the current Retain command has reached its work limit.
-func (rt *retentionRound) dropOutput(num uint64) (budgetSpent bool) {
+func (rt *retentionPass) dropOutput(num uint64) (budgetSpent bool) {
 	r := rt.s.mutableRun(num)
 	rt.s.markOutputMissing(r)
 	r.OutputDropped = true

@@ -12,7 +12,7 @@ import (
 // starts, so a change of leader neither loses nor repeats it. A job can have several pending retries. Each one covers
 // only the machines that no newer run has handled.
 
-// RetryRuns starts the retries of the given runs, if they are due.
+// RetryRuns is the command that starts the retries of the given runs, if they are due.
 type RetryRuns struct {
 	Runs []uint64 `cbor:"1,keyasint" since:"34,retry"`
 }
@@ -49,7 +49,7 @@ func (r *run) retryNumber() int {
 	return r.Attempt.Number
 }
 
-func retryCountSuffix(n int) string {
+func formatRetryCountSuffix(n int) string {
 	if n == 1 {
 		return ", after a retry"
 	}
@@ -62,8 +62,8 @@ func (a *applier) scheduleRetry(j *job, r *run) {
 	if !failed || r.KilledBy != "" || !j.Active || a.changingEpoch {
 		return
 	}
-	retry := a.s.definition(j.Digest).job.Retry
-	anyRetryable, anyOpen := a.s.checkRetryableTargets(r, retry.Lost)
+	retry := a.s.definitionByDigest(j.Digest).job.Retry
+	anyRetryable, anyOpen := a.s.hasRetryableTargets(r, retry.Lost)
 	if r.retryNumber() >= retry.Times || (r.State == saltpeter.RunFailed && !anyRetryable) {
 		return
 	}
@@ -73,7 +73,7 @@ func (a *applier) scheduleRetry(j *job, r *run) {
 	}
 	r.Attempt = &attempt
 	if newer := a.s.supersedingRun(j, r); newer != nil {
-		attempt.Dropped = supersededText(newer)
+		attempt.Dropped = supersededRetryMessage(newer)
 		return
 	}
 	if r.State == saltpeter.RunFailed && !anyOpen {
@@ -111,8 +111,8 @@ func (s *state) runsAwaitingRetry(job string) (nums []uint64) {
 	return nums
 }
 
-// supersedingRun returns a newer run that makes a retry of r unnecessary, or nil. Since the Rules3 upgrade, only a full
-// run of the job qualifies, and it must not be a retry itself.
+// supersedingRun returns a newer run that makes a retry of r unnecessary, or nil. Once the cluster has upgraded to
+// Rules3, the newer run must be a full run of the job, and not a retry.
 func (s *state) supersedingRun(j *job, r *run) *run {
 	for _, num := range slices.Backward(j.Runs) {
 		newer, ok := s.runs.Get(num)
@@ -122,16 +122,16 @@ func (s *state) supersedingRun(j *job, r *run) *run {
 		if newer.Counts[saltpeter.Overlapping] > 0 && s.rulesActive(CodeRules5) {
 			continue // the newer run skipped busy machines, which r may still have to retry
 		}
-		if !s.rulesActive(CodeRules3) || (s.coversWholeJob(newer) && newer.retryNumber() == 0) {
+		if !s.rulesActive(CodeRules3) || (s.isFullRunOfJob(newer) && newer.retryNumber() == 0) {
 			return newer
 		}
 	}
 	return nil
 }
 
-// checkRetryableTargets looks for targets of the finished run r that could be retried. anyRetryable is true if there is
-// one. anyOpen is true if one of them has not been taken over or fixed by a newer run.
-func (s *state) checkRetryableTargets(r *run, retryLost bool) (anyRetryable, anyOpen bool) {
+// hasRetryableTargets reports whether the finished run r has targets that could be retried (anyRetryable). The second
+// result, anyOpen, is true if r is still responsible for one of them: no newer run has fixed it or taken it over.
+func (s *state) hasRetryableTargets(r *run, retryLost bool) (anyRetryable, anyOpen bool) {
 	for i := uint32(0); i < r.numTargets() && !anyOpen; i++ {
 		t := r.targetAt(i)
 		if !t.isRetryable(retryLost) {
@@ -140,7 +140,7 @@ func (s *state) checkRetryableTargets(r *run, retryLost bool) (anyRetryable, any
 		if t.isFailure() || !s.rulesActive(CodeRules5) {
 			anyRetryable = true
 		}
-		anyOpen = s.isLatestFailure(r, t)
+		anyOpen = s.ownsUnresolvedFailure(r, t)
 	}
 	return anyRetryable, anyOpen
 }
@@ -156,15 +156,15 @@ func (t *target) isRetryable(retryLost bool) bool {
 	}
 }
 
-// partitionForRetry returns the machines on which to retry r, in target order. It also counts the results of all other
-// machines, including those from earlier attempts.
-func (s *state) partitionForRetry(r *run, retryLost bool) (machines []string, others saltpeter.Counts) {
+// partitionMachinesForRetry returns the machines on which to retry r, in target order. It also returns the result
+// counts of all other machines, including machines from earlier attempts.
+func (s *state) partitionMachinesForRetry(r *run, retryLost bool) (machines []string, others saltpeter.Counts) {
 	others = r.Attempt.Before
 	if r.State == saltpeter.RunLaunchFailed {
 		return r.requestedMachines(), others // the run never got any targets
 	}
 	for i := range r.numTargets() {
-		if t := r.targetAt(i); t.isRetryable(retryLost) && s.isLatestFailure(r, t) {
+		if t := r.targetAt(i); t.isRetryable(retryLost) && s.ownsUnresolvedFailure(r, t) {
 			machines = append(machines, t.machine.Value())
 		} else {
 			others[s.effectiveTargetState(r, t)]++
@@ -180,9 +180,9 @@ func (a *applier) startRetry(r *run) {
 		a.cancelRetry(r, "the job is no longer there")
 		return
 	}
-	def := a.s.definition(j.Digest).job
-	a.s.moveFailuresToNewerRuns(r, def)
-	machines, others := a.s.partitionForRetry(r, def.Retry.Lost)
+	def := a.s.definitionByDigest(j.Digest).job
+	a.s.reassignFailuresToNewerRuns(r, def)
+	machines, others := a.s.partitionMachinesForRetry(r, def.Retry.Lost)
 	if reason := a.retryCancelReason(j, def, r, machines); reason != "" {
 		a.cancelRetry(r, reason)
 		return
@@ -210,17 +210,17 @@ func (a *applier) startRetry(r *run) {
 	r.Attempt = &attempt
 	a.s.namedMachines += len(machines)
 	a.markRunChanged(r.Num)
-	a.s.moveFailuresToRetry(r, next)
-	a.beginRun(j, next)
+	a.s.reassignFailuresToRetry(r, next)
+	a.registerNewRun(j, next)
 }
 
-// retryCancelReason returns why r can't be retried on machines now, or "" if it can.
+// retryCancelReason returns why r can't be retried on the given machines now, or "" if it can.
 func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines []string) string {
 	if a.s.rulesActive(CodeRules3) && r.State == saltpeter.RunFailed && len(machines) == 0 &&
 		!a.s.hasConfirmedFailure(j.Name, r.Num) {
 		return nothingToRetryText
 	}
-	anyRetryable, anyOpen := a.s.checkRetryableTargets(r, def.Retry.Lost)
+	anyRetryable, anyOpen := a.s.hasRetryableTargets(r, def.Retry.Lost)
 	if anyRetryable && !anyOpen && a.s.rulesActive(CodeRules5) {
 		return "a newer run is in progress on its machines"
 	}
@@ -230,13 +230,13 @@ func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines
 	skipReason, detail := a.reasonJobCannotStart(j, def, machines, r)
 	switch {
 	case r.retryNumber() >= def.Retry.Times:
-		return a.s.activeWording(noRetriesLeftText)
+		return a.s.textForActiveRules(noRetriesLeftText)
 	case skipReason != 0:
 		return detail
 	case len(machines) == 0 && r.State == saltpeter.RunFailed:
-		return a.s.activeWording(noMachineToRetryText)
-	case a.s.namedMachines+len(machines) > a.s.maxUnpackedMachines():
-		return a.s.activeWording(tooManyUnresolvedText)
+		return a.s.textForActiveRules(noMachineToRetryText)
+	case a.s.namedMachines+len(machines) > a.s.maxInMemoryTargets():
+		return a.s.textForActiveRules(tooManyUnresolvedText)
 	default:
 		return ""
 	}
@@ -255,7 +255,7 @@ func (a *applier) cancelRetry(r *run, reason string) {
 		a.updateJobHealth(j, r, false, false, false)
 		return
 	}
-	a.updateAlertBeforeRules3(r, false)
+	a.updateJobAlertLegacy(r, false)
 }
 
 // nothingToRetryText is the reason for canceling a retry when other runs have handled all of its machines.
@@ -280,13 +280,14 @@ func (a *applier) cancelAllRetries(reason string) {
 	}
 }
 
-// cancelSupersededRetries cancels j's scheduled retries when a newer run makes them unnecessary. Since the Rules3
-// upgrade, that takes a full run of the job that is not itself a retry. Before the upgrade, only a job's newest run
-// could have a scheduled retry.
+// cancelSupersededRetries cancels j's scheduled retries if the newer run makes them unnecessary.
+//
+// Once the cluster has upgraded to Rules3, the newer run must be a full run of the job, and not a retry. Until then,
+// any newer run qualifies, and only the job's newest run can have a scheduled retry.
 func (a *applier) cancelSupersededRetries(j *job, newer *run) {
 	if a.s.rulesActive(CodeRules3) {
-		if a.s.coversWholeJob(newer) && newer.retryNumber() == 0 {
-			a.cancelJobRetries(j.Name, supersededText(newer))
+		if a.s.isFullRunOfJob(newer) && newer.retryNumber() == 0 {
+			a.cancelJobRetries(j.Name, supersededRetryMessage(newer))
 		}
 		return
 	}
@@ -295,13 +296,14 @@ func (a *applier) cancelSupersededRetries(j *job, newer *run) {
 	}
 	last := j.Runs[len(j.Runs)-1]
 	if r, ok := a.s.runs.Get(last); ok && r.awaitsRetry() {
-		a.cancelRetry(a.s.mutableRun(last), supersededText(newer))
+		a.cancelRetry(a.s.mutableRun(last), supersededRetryMessage(newer))
 	}
 }
 
 // endSupersededRetries stops older retries from starting on the given machines, because a newer run of the whole job
-// has just matched those machines. Otherwise the retries would run instead of the newer run, with outdated parameters.
-// It does nothing before the Rules5 upgrade.
+// has matched them. Otherwise the retries would run there instead, with outdated parameters.
+//
+// It does nothing until the cluster has upgraded to Rules5.
 func (a *applier) endSupersededRetries(newer *run, machines []string) {
 	if !a.s.rulesActive(CodeRules5) || len(newer.Machines) > 0 || newer.retryNumber() > 0 {
 		return
@@ -318,15 +320,14 @@ func (a *applier) endSupersededRetries(newer *run, machines []string) {
 		for _, machine := range machines {
 			if r.isUnstartedRetryOn(machine) {
 				i, _ := r.findMachine(machine)
-				a.endTarget(r, i, targetResult{state: saltpeter.NotStarted, text: supersededText(newer)})
+				a.endTarget(r, i, targetResult{state: saltpeter.NotStarted, text: supersededRetryMessage(newer)})
 			}
 		}
 		a.finishRunIfDone(r)
 	}
 }
 
-// isUnstartedRetryOn reports whether r is a retry that targets the given machine, but has not been allowed to start
-// there yet.
+// isUnstartedRetryOn reports whether r is a retry that has yet to get permission to start on the given machine.
 func (r *run) isUnstartedRetryOn(machine string) bool {
 	i, ok := r.findMachine(machine)
 	if !ok || r.retryNumber() <= 0 {
@@ -336,23 +337,23 @@ func (r *run) isUnstartedRetryOn(machine string) bool {
 	return state == saltpeter.Waiting || state == saltpeter.Launched
 }
 
-// isRetryOfEditedJob reports whether r is a retry whose job definition differs from that of the previous attempt.
-// Before Rules5 it is always false.
+// isRetryOfEditedJob reports whether r is a retry, and the job's definition has changed since the previous attempt. It
+// always returns false until the cluster has upgraded to Rules5.
 func (s *state) isRetryOfEditedJob(r *run) bool {
 	repeated := s.runs.findByID(r.Parent)
 	return s.rulesActive(CodeRules5) && r.retryNumber() > 0 && repeated != nil && repeated.Digest != r.Digest
 }
 
-func supersededText(r *run) string {
+func supersededRetryMessage(r *run) string {
 	if r.Tick != 0 {
 		return "the next start came first: " + r.ID
 	}
 	return "another start came first: " + r.ID
 }
 
-// correctLaterAttempts updates the counts and outcomes of r's retries after a late result arrived for target i. It only
-// affects retries that did not run on that machine again. oldState is the assumed result that was replaced.
-func (a *applier) correctLaterAttempts(r *run, i uint32, oldState saltpeter.TargetState) {
+// propagateLateResultToRetries updates the counts and outcomes of r's retries after a late result arrived for target i.
+// oldState is the target's state before that result. Retries that ran on the same machine again are not affected.
+func (a *applier) propagateLateResultToRetries(r *run, i uint32, oldState saltpeter.TargetState) {
 	machine := r.targetAt(i).machine.Value()
 	newState := r.targetAt(i).State
 	for r.Attempt != nil && r.Attempt.Next != "" {

@@ -5,7 +5,8 @@ package fsm
 // which changes nothing else. The leader proposes that command automatically once every member supports it. Earlier
 // entries are always applied under the old rules, including when the log is replayed.
 
-// Rules1 is the command that activates the state machine's first set of behavior changes after version 1.
+// Rules1 is the command that upgrades the cluster to the first set of behavior changes since the state machine's
+// original version.
 type Rules1 struct{}
 
 // Rules2 is the command that activates the state machine's second set of behavior changes.
@@ -16,8 +17,11 @@ type Rules2 struct{}
 type Rules3 struct{}
 
 // Rules4 is the command that activates the state machine's fourth set of behavior changes, which allows a month of
-// history. Snapshots contain packed runs, output can be deleted without deleting its run, and the default history
-// limits rise (see state.updateHistoryLimits).
+// history:
+//
+//   - Snapshots store finished runs in compact form.
+//   - Output can be deleted without deleting its run.
+//   - The default history limits rise (see state.updateHistoryLimits).
 type Rules4 struct{}
 
 // Rules5 is the command that activates the state machine's fifth set of behavior changes. These fix how job keys such
@@ -30,8 +34,8 @@ func AllRules() []Command { return []Command{&Rules1{}, &Rules2{}, &Rules3{}, &R
 // NewestRules returns the command that activates the newest rules.
 func NewestRules() Command { return &Rules5{} }
 
-// RulesOf returns the command that activates a feature, given the command code in the feature's `since` struct tag.
-// That is the oldest rules command whose own code is at least as high.
+// RulesOf returns the upgrade command (such as Rules3) that activates a feature. The code comes from the feature's
+// `since` struct tag. The result is the oldest upgrade command with an equal or higher code.
 func RulesOf(code Code) Command {
 	for _, rules := range AllRules() {
 		if rules.Code() >= code {
@@ -56,7 +60,8 @@ func (*Rules4) Code() Code { return CodeRules4 }
 // Code implements [Command].
 func (*Rules5) Code() Code { return CodeRules5 }
 
-// These commands have nothing to do, because Store.applyCommand has already recorded their code.
+// apply does nothing for Rules1 to Rules4. Store.applyCommand has already activated the rules by recording the
+// command's code.
 func (*Rules1) apply(*applier) any { return Done{} }
 func (*Rules2) apply(*applier) any { return Done{} }
 func (*Rules3) apply(*applier) any { return Done{} }
@@ -67,13 +72,15 @@ func (*Rules5) apply(a *applier) any {
 	return Done{}
 }
 
-// rulesActive reports whether the cluster has activated the set of behavior changes identified by rulesCode, such as
-// CodeRules3. Applying a command with a higher code also activates the set, because every version that knows that
-// command also supports these rules.
+// rulesActive reports whether the cluster has activated a version of the state machine's behavior. rulesCode names the
+// version, such as CodeRules3.
+//
+// Applying any command with a higher code also activates that version, because every release that knows the command
+// also supports the version.
 func (s *state) rulesActive(rulesCode Code) bool { return s.HighestCode >= rulesCode }
 
-// recordCommandCode records that a command with this code was applied. If that activates a new set of rules, it also
-// builds the state that those rules need.
+// recordCommandCode records that a command with this code was applied. If the code activates a new version of the state
+// machine's behavior, it also builds the data that this version needs.
 func (s *state) recordCommandCode(code Code) {
 	hadRules3 := s.rulesActive(CodeRules3)
 	hadRules4 := s.rulesActive(CodeRules4)
@@ -90,5 +97,6 @@ func (s *state) recordCommandCode(code Code) {
 	}
 }
 
-// Follows reports whether the rules with the given command code, such as CodeRules3, are active.
+// Follows reports whether the cluster has activated a version of the state machine's behavior. The version is named by
+// its command code, such as CodeRules3.
 func (v *View) Follows(rules Code) bool { return v.s.rulesActive(rules) }

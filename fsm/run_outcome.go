@@ -32,7 +32,7 @@ func (r *run) computeOutcome(job *saltpeter.Job) runOutcome {
 	}
 	if n := r.retryNumber(); n > 0 {
 		outcome.text = cmp.Or(outcome.text, fmt.Sprintf("%d of %d machines ok", succeeded, counted)) +
-			retryCountSuffix(n)
+			formatRetryCountSuffix(n)
 	}
 	return outcome
 }
@@ -41,9 +41,11 @@ func (r *run) computeOutcome(job *saltpeter.Job) runOutcome {
 // some machines don't.
 func hasThresholds(job *saltpeter.Job) bool { return job.Unreachable != 0 || job.Success != 0 }
 
-// outcomeByThresholds returns the outcome of a run under the job's "success" and "unreachable" thresholds, given its
-// machine counts. If too many machines are unreachable, all of those count as ordinary failures. This ensures that a
-// more tolerant job never gets a worse outcome.
+// outcomeByThresholds returns a run's outcome under the job's "success" and "unreachable" thresholds, given the run's
+// machine counts.
+//
+// If too many machines are unreachable, they all count as ordinary failures. That way, a more tolerant job never gets a
+// worse outcome.
 func outcomeByThresholds(job *saltpeter.Job, succeeded, unreachable, counted int) runOutcome {
 	if unreachable == counted { // a run that reached no machine never succeeds
 		return runOutcome{state: saltpeter.RunFailed, text: "no machine was reached"}
@@ -78,7 +80,7 @@ func outcomeByThresholds(job *saltpeter.Job, succeeded, unreachable, counted int
 // evaluateRun computes the outcome of a run whose targets have all ended. It sets r.Ignored and r.Text, and returns the
 // state for the caller to set.
 func (a *applier) evaluateRun(r *run) saltpeter.RunState {
-	job := a.s.definition(r.Digest).job
+	job := a.s.definitionByDigest(r.Digest).job
 	outcome := r.computeOutcome(job)
 	r.Ignored = outcome.ignored
 	if (hasThresholds(job) || r.retryNumber() > 0) && outcome.state != saltpeter.RunNoTargets {

@@ -22,10 +22,10 @@ type replica struct {
 	store *Store
 }
 
-func newReplica(p packingConfig) *replica {
+func newReplica(p runPackingConfig) *replica {
 	r := &replica{fs: outlog.NewCrashFS(1)}
 	r.store = New(replicaOptions(r.fs))
-	r.store.state.runs.packingConfig = p
+	r.store.state.runs.runPackingConfig = p
 	return r
 }
 
@@ -52,7 +52,7 @@ func (r *replica) snapshot(t testingT) []byte {
 // snapshot comes from another node.
 func restoreReplica(t testingT, fs outlog.FS, snap []byte) *replica {
 	r := &replica{fs: fs, store: New(replicaOptions(fs))}
-	r.store.state.runs.packingConfig = lazyPacking
+	r.store.state.runs.runPackingConfig = lazyPacking
 	if err := r.store.Restore(readCloser{bytes.NewReader(snap)}); err != nil {
 		t.Fatalf("restore: %v", err)
 	}

@@ -62,7 +62,7 @@ func (st *Store) Snapshot() (raft.FSMSnapshot, error) {
 		}
 	}
 	return &snapshot{
-		state: st.state.freeze(), output: st.output, feed: st.feed, size: &st.snapshotSize,
+		state: st.state.immutableCopy(), output: st.output, feed: st.feed, size: &st.snapshotSize,
 		outputManifest: st.output.Manifest(), feedManifest: st.feed.Manifest(),
 	}, nil
 }
@@ -129,10 +129,10 @@ func (s *snapshot) write(w io.Writer) error {
 func (s *snapshot) Release() {}
 
 func (s *snapshot) writeRecords(w *snapshotWriter) {
-	w.writeRecord(kindHead, newHeadRecord(s.state, s.outputManifest, s.feedManifest))
-	s.state.definitions.Scan(func(_ string, d *definition) bool { return w.writeRecord(kindDefinition, d.encoded) })
+	w.writeRecord(kindHead, newSnapshotHeaderRecord(s.state, s.outputManifest, s.feedManifest))
+	s.state.definitions.Scan(func(_ string, d *jobDefinition) bool { return w.writeRecord(kindDefinition, d.encoded) })
 	s.state.jobs.Scan(func(_ string, j *job) bool {
-		return w.writeRecord(kindJob, &jobRecord{*j, j.allSkipSeries(), s.state.openFailuresOf(j.Name)})
+		return w.writeRecord(kindJob, &jobRecord{*j, j.skipHistory(), s.state.openFailuresOf(j.Name)})
 	})
 	w.writeRuns(s.state)
 	s.state.startKeys.Scan(func(_ string, k idempotencyRecord) bool { return w.writeRecord(kindStartKey, k) })
@@ -185,7 +185,7 @@ func (w *snapshotWriter) writeRecord(kind recordKind, v any) bool {
 func (st *Store) Restore(rc io.ReadCloser) error {
 	defer rc.Close()
 	var size byteCounter
-	s, head, err := readSnapshot(io.TeeReader(rc, &size), st.View().s.runs.packingConfig)
+	s, head, err := readSnapshot(io.TeeReader(rc, &size), st.View().s.runs.runPackingConfig)
 	if err != nil {
 		return err
 	}
@@ -201,9 +201,9 @@ func (st *Store) Restore(rc io.ReadCloser) error {
 	return nil
 }
 
-// replaceState makes s the current state. It also resets the output store and the change feed to the segments that the
-// snapshot's head record lists.
-func (st *Store) replaceState(s *state, head *headRecord) (err error) {
+// replaceState makes s the current state. It also resets the output store and the change feed to the segments listed in
+// the snapshot's header.
+func (st *Store) replaceState(s *state, head *snapshotHeaderRecord) (err error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if st.output == nil {
@@ -219,7 +219,7 @@ func (st *Store) replaceState(s *state, head *headRecord) (err error) {
 }
 
 // readSnapshot reads and validates a whole snapshot.
-func readSnapshot(r io.Reader, p packingConfig) (*state, *headRecord, error) {
+func readSnapshot(r io.Reader, p runPackingConfig) (*state, *snapshotHeaderRecord, error) {
 	br := bufio.NewReaderSize(r, 256<<10)
 	sr := &snapshotReader{r: br, sum: sha256.New()}
 	magic := sr.readBytes(len(snapshotMagic) + 1)

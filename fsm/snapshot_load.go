@@ -16,22 +16,22 @@ import (
 // targetPageRecords that hold the run's targets.
 type snapshotLoader struct {
 	s          *state
-	head       *headRecord
+	head       *snapshotHeaderRecord
 	currentRun *run                // the run whose pages are being read
 	symbols    []hashedSymbol      // all symbols read so far
 	block      *blockBuilder       // the block that is being filled
 	idBuckets  map[uint16][]uint64 // collected for runHistory.byID, where each insert would copy a bucket
 
 	// These maps are faster than the state's B-trees, which matters for a million runs.
-	definitions map[saltpeter.Digest]*definition
+	definitions map[saltpeter.Digest]*jobDefinition
 	jobs        map[string]*job
 }
 
-func newSnapshotLoader(p packingConfig) *snapshotLoader {
+func newSnapshotLoader(p runPackingConfig) *snapshotLoader {
 	return &snapshotLoader{
 		s:           newState(p),
-		head:        new(headRecord),
-		definitions: make(map[saltpeter.Digest]*definition),
+		head:        new(snapshotHeaderRecord),
+		definitions: make(map[saltpeter.Digest]*jobDefinition),
 		jobs:        make(map[string]*job),
 		idBuckets:   make(map[uint16][]uint64),
 	}
@@ -45,9 +45,9 @@ func (l *snapshotLoader) loadRecord(kind recordKind, body []byte) error {
 	}
 	switch kind {
 	case kindRows:
-		return l.loadPackedRunsRecord(body)
+		return l.loadEncodedRunsRecord(body)
 	case kindHead:
-		return l.loadHeadRecord(body)
+		return l.loadHeaderRecord(body)
 	case kindDefinition:
 		return l.loadDefinitionRecord(body)
 	case kindJob:
@@ -80,7 +80,7 @@ func (l *snapshotLoader) loadRecord(kind recordKind, body []byte) error {
 	return nil
 }
 
-func (l *snapshotLoader) loadHeadRecord(body []byte) error {
+func (l *snapshotLoader) loadHeaderRecord(body []byte) error {
 	head := l.head
 	if err := snapshotDecoder.Unmarshal(body, head); err != nil {
 		return fmt.Errorf("head: %w", err)
@@ -95,7 +95,7 @@ func (l *snapshotLoader) loadHeadRecord(body []byte) error {
 		return errors.New("head: an empty window")
 	}
 	s := l.s
-	s.header = head.header
+	s.clusterMetadata = head.clusterMetadata
 	s.settingsJSON = head.Revision.Settings
 	s.windows = newWindowSet(head.Windows)
 	for _, t := range head.Tokens {
@@ -104,7 +104,7 @@ func (l *snapshotLoader) loadHeadRecord(body []byte) error {
 	for _, name := range head.Overfull {
 		s.overfullJobs.Set(name, struct{}{})
 	}
-	if draft := head.configDraft; draft.NextPart > 0 {
+	if draft := head.partialConfigUpload; draft.NextPart > 0 {
 		s.configDraft = &draft
 	}
 	l.loadRestoreRecord(&head.Restored)
@@ -130,7 +130,7 @@ func (l *snapshotLoader) loadDefinitionRecord(body []byte) error {
 		return err
 	}
 	digest := saltpeter.DigestOf(encoded)
-	l.definitions[digest] = newDefinition(digest, j, encoded)
+	l.definitions[digest] = newJobDefinition(digest, j, encoded)
 	l.s.definitions.Set(string(digest[:]), l.definitions[digest])
 	return nil
 }
@@ -164,7 +164,7 @@ func (l *snapshotLoader) loadRunRecord(body []byte) error {
 	*r = record.run // copy only the run, not the draft that the same record holds
 	r.gen = l.s.gen
 	if record.NextPart > 0 {
-		r.draft = &record.targetDraft
+		r.draft = &record.partialMachineList
 	}
 	l.currentRun = r
 	return nil
@@ -214,7 +214,7 @@ func (l *snapshotLoader) finish() error {
 	if err := l.finishCurrentRun(); err != nil {
 		return err
 	}
-	l.finishBlock()
+	l.finishRunBlock()
 	for bucket := uint16(0); bucket < runIDBuckets && len(l.idBuckets) > 0; bucket++ {
 		if entries := l.idBuckets[bucket]; entries != nil {
 			l.s.runs.byID.Load(bucket, slices.Clone(entries))
@@ -227,7 +227,7 @@ func (l *snapshotLoader) finish() error {
 	l.s.dependents = l.s.buildDependentJobIndex()
 	var err error
 	l.s.jobs.Scan(func(_ string, j *job) bool {
-		if j.Active && l.s.definition(j.Digest) == nil {
+		if j.Active && l.s.definitionByDigest(j.Digest) == nil {
 			err = fmt.Errorf("job %q has no definition", j.Name)
 		}
 		l.s.trackRemovedJob(j)
@@ -257,14 +257,14 @@ func (l *snapshotLoader) finishCurrentRun() error {
 	if _, err := l.indexRun(r); err != nil {
 		return fmt.Errorf("run %d: %w", r.Num, err)
 	}
-	l.s.runs.addUnpacked(r)
+	l.s.runs.addInMemoryRun(r)
 	if !r.State.Final() {
 		r.indexMachines()
 	}
 	// A snapshot from before Rules4 has no rows, so its runs are packed while it loads, to save memory. That must not
-	// happen for a newer snapshot, because finishBlock would overwrite the blocks that packRuns creates.
+	// happen for a newer snapshot, because finishRunBlock would overwrite the blocks that packFinishedRunsStep creates.
 	if !l.s.rulesActive(CodeRules4) {
-		l.s.packRuns()
+		l.s.packFinishedRunsStep()
 	}
 	return nil
 }
@@ -281,7 +281,7 @@ func (l *snapshotLoader) indexRun(r *run) (*job, error) {
 	case r.Num <= s.runs.highestNum || r.Num > math.MaxInt64 || r.State > saltpeter.RunNoTargets:
 		return nil, fmt.Errorf("invalid state %d, or out of order after run %d", r.State, s.runs.highestNum)
 	}
-	bucket, entry := runIDEntry(r.ID, r.Num)
+	bucket, entry := runIDBucketAndEntry(r.ID, r.Num)
 	s.runs.count++
 	s.runs.highestNum = r.Num
 	l.idBuckets[bucket] = append(l.idBuckets[bucket], entry)
@@ -291,7 +291,7 @@ func (l *snapshotLoader) indexRun(r *run) (*job, error) {
 	if j != nil {
 		j.outputBytes += r.outputSize()
 		if r.Tick > max(j.HighWaterMark, 0) {
-			j.futureTicks = append(j.futureTicks, claimedTick{r.Tick, r.Num})
+			j.futureTicks = append(j.futureTicks, tickRunPair{r.Tick, r.Num})
 		}
 	}
 	if r.Counts.Total() == 0 {
@@ -308,7 +308,7 @@ func (l *snapshotLoader) indexRun(r *run) (*job, error) {
 		s.trackActiveRun(r)
 	}
 	if r.assumedCount > 0 {
-		s.trackAssumedResults(r)
+		s.trackUnconfirmedResults(r)
 	}
 	if r.awaitsRetry() {
 		s.trackRetry(r)
@@ -318,11 +318,11 @@ func (l *snapshotLoader) indexRun(r *run) (*job, error) {
 
 func (l *snapshotLoader) loadRestoreRecord(record *restoreRecord) {
 	s := l.s
-	s.lastRestore = record.lastRestore
+	s.lastRestore = record.lastRestoreResult
 	if record.NextPart == 0 {
 		return
 	}
-	s.restoreDraft = &restoreDraft{
+	s.restoreDraft = &partialRestoreUpload{
 		id:             record.DraftID,
 		nextPart:       record.NextPart,
 		lastPartMillis: record.Millis,

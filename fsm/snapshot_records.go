@@ -19,12 +19,13 @@ var snapshotDecoder = must(cbor.DecOptions{
 
 // This file defines the records of snapshot format version 1. Each one embeds a type of the state, and adds the related
 // data that the state keeps elsewhere. Fields are keyed by number. New fields may be added, but a number must never
-// change its meaning or be reused. The retired numbers are 6 in headRecord, 7 in jobRecord and 24 in runRecord.
+// change its meaning or be reused. The retired numbers are 6 in snapshotHeaderRecord, 7 in jobRecord and 24 in
+// runRecord.
 
-// headRecord is the first record of a snapshot. It holds the cluster-wide part of the state.
-type headRecord struct {
-	header
-	configDraft
+// snapshotHeaderRecord is the first record of a snapshot. It holds the cluster-wide part of the state.
+type snapshotHeaderRecord struct {
+	clusterMetadata
+	partialConfigUpload
 	Revision revisionRecord      `cbor:"8,keyasint"`
 	Windows  []*saltpeter.Window `cbor:"12,keyasint,omitempty"`
 	Overfull []string            `cbor:"13,keyasint,omitempty"`
@@ -42,7 +43,7 @@ type revisionRecord struct {
 // restoreRecord holds the result of the last completed restore, and the progress of an unfinished one.
 type restoreRecord struct {
 	_ struct{} `cbor:",toarray"`
-	lastRestore
+	lastRestoreResult
 	DraftID  string
 	NextPart int
 	Millis   int64
@@ -57,7 +58,7 @@ type jobRecord struct {
 
 type runRecord struct {
 	run
-	targetDraft
+	partialMachineList
 }
 
 type targetPageRecord struct {
@@ -76,19 +77,19 @@ type targetRecord struct {
 	Nonce   []byte
 }
 
-func newHeadRecord(s *state, outputs, events outlog.Manifest) *headRecord {
-	h := &headRecord{
-		header:   s.header,
-		Revision: revisionRecord{*s.revision, s.settingsJSON},
-		Windows:  s.windows.list,
-		Overfull: s.overfullJobs.Keys(),
-		Outputs:  outputs,
-		Events:   events,
-		Tokens:   s.tokens.Values(),
-		Restored: restoreRecord{lastRestore: s.lastRestore},
+func newSnapshotHeaderRecord(s *state, outputs, events outlog.Manifest) *snapshotHeaderRecord {
+	h := &snapshotHeaderRecord{
+		clusterMetadata: s.clusterMetadata,
+		Revision:        revisionRecord{*s.revision, s.settingsJSON},
+		Windows:         s.windows.list,
+		Overfull:        s.overfullJobs.Keys(),
+		Outputs:         outputs,
+		Events:          events,
+		Tokens:          s.tokens.Values(),
+		Restored:        restoreRecord{lastRestoreResult: s.lastRestore},
 	}
 	if s.configDraft != nil {
-		h.configDraft = *s.configDraft
+		h.partialConfigUpload = *s.configDraft
 	}
 	if draft := s.restoreDraft; draft != nil {
 		h.Restored.DraftID = draft.id
@@ -105,7 +106,7 @@ func newHeadRecord(s *state, outputs, events outlog.Manifest) *headRecord {
 func newRunRecord(r *run) *runRecord {
 	record := &runRecord{run: *r}
 	if r.draft != nil {
-		record.targetDraft = *r.draft
+		record.partialMachineList = *r.draft
 	}
 	return record
 }

@@ -109,7 +109,7 @@ func TestInconsistentSnapshotsAreRejected(t *testing.T) {
 		"unknown state":          func(s *state) { s.mutableRun(1).mutableTarget(0).State = 99 },
 		"empty window":           func(s *state) { s.windows.list = []*saltpeter.Window{nil} },
 		"settings":               func(s *state) { s.settingsJSON = []byte("{") },
-		"definition":             func(s *state) { s.definitions.Set("x", &definition{encoded: []byte("{")}) },
+		"definition":             func(s *state) { s.definitions.Set("x", &jobDefinition{encoded: []byte("{")}) },
 	}
 	for name, corrupt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -362,7 +362,7 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 	j.FailureStreak = 1
 	h.store.state.AlertEvents = []saltpeter.Event{{Seq: 1}}
 	h.store.state.ClusterAlerts = []saltpeter.Alert{{Kind: saltpeter.AlertSalt}}
-	h.store.state.lastRestore = lastRestore{ID: "r", Restored: Restored{Epoch: 1, Index: 1, Ended: 1, LeftOut: 1}}
+	h.store.state.lastRestore = lastRestoreResult{ID: "r", Restored: Restored{Epoch: 1, Index: 1, Ended: 1, LeftOut: 1}}
 	mustAccept(t, h.apply(&RestorePart{
 		ID: "draft", Kind: backup.KindOutput, Data: encodeFrames(t, backup.Frame{Run: 1, Seq: 1, Data: []byte("x")}),
 	}))
@@ -374,12 +374,12 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 	r.Command = "c"
 	r.OutputDropped = true
 	r.PackedBytes = 1
-	h.store.state.PackDraft = packDraft{Key: 1, OutputSize: 1, NextPart: 1, Bytes: 1}
+	h.store.state.PackDraft = partialOutputPack{Key: 1, OutputSize: 1, NextPart: 1, Bytes: 1}
 	r.Parameters = map[string]string{"A": "1"}
 	r.OnFailureStarted = true
 	r.EndReason = endReplaced
 	j.SucceededDeps = []string{"a"}
-	h.store.state.DelayedLimits = delayedLimits{retentionLimits{1, 1, 1, 1, true, 1}, 1}
+	h.store.state.DelayedLimits = delayedRetentionLimits{retentionLimits{1, 1, 1, 1, true, 1}, 1}
 	h.store.state.DiskLimit = DiskLimit{Bytes: 1, Node: "n", Allows: 1, LowerTo: 1, SinceMillis: 1}
 	r.After, r.ReplaceAttempt = "a", "u"
 	r.Splay = &saltpeter.SplayProgress{BeganMillis: 1, NextMillis: 1, Due: 1, BatchEnd: 1}
@@ -449,7 +449,7 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 	reader.readBytes(len(snapshotMagic) + 1)
 	isSet := make(map[string]bool)
 	recordTypes := map[recordKind]any{
-		kindHead:     headRecord{},
+		kindHead:     snapshotHeaderRecord{},
 		kindJob:      jobRecord{},
 		kindRun:      runRecord{},
 		kindPage:     targetPageRecord{},
@@ -489,7 +489,7 @@ func collectSetFields(isSet map[string]bool, v reflect.Value) {
 	for i := range v.NumField() {
 		value, field := v.Field(i), v.Type().Field(i)
 		isNested := field.Anonymous ||
-			(value.Kind() == reflect.Struct && value.Type().PkgPath() == reflect.TypeFor[headRecord]().PkgPath())
+			(value.Kind() == reflect.Struct && value.Type().PkgPath() == reflect.TypeFor[snapshotHeaderRecord]().PkgPath())
 		switch {
 		case field.Tag.Get("cbor") == "-", !field.IsExported() && !field.Anonymous:
 			continue

@@ -11,10 +11,10 @@ import (
 // holds its resource slots. So if a run uses resources, each machine is launched only after its delay (see Run.Splay).
 // The targets within each batch are sorted by delay, so the targets that are due always form a prefix of the list.
 
-// waitsForSplayBeforeLaunch reports whether the new run r launches each machine only after that machine's splay delay,
-// rather than leaving the wait to the wrapper. Before the Rules5 upgrade, it is always false.
+// waitsForSplayBeforeLaunch reports whether the new run r delays each machine's launch by that machine's splay (start
+// delay). If not, the wrapper does the waiting. It always returns false until the cluster has upgraded to Rules5.
 func (s *state) waitsForSplayBeforeLaunch(r *run) bool {
-	return s.rulesActive(CodeRules5) && s.definition(r.Digest).job.Splay > 0 && len(s.resourcesOf(r)) > 0
+	return s.rulesActive(CodeRules5) && s.definitionByDigest(r.Digest).job.Splay > 0 && len(s.resourcesOf(r)) > 0
 }
 
 // sortBySplay moves the waiting targets to the front, and sorts each batch of them by splay delay.
@@ -35,18 +35,18 @@ func sortBySplay(targets []target, def *saltpeter.Job, batchSize int) {
 	}
 }
 
-// numDueTargets returns how many of the run's targets are past their splay delay. These are always the first targets in
-// the list.
-func (r *run) numDueTargets() uint32 {
+// numTargetsPastSplayDelay returns the number of targets whose splay (per-machine start delay) has elapsed. These
+// targets always come first in the run's list.
+func (r *run) numTargetsPastSplayDelay() uint32 {
 	if r.Splay == nil {
 		return r.numTargets()
 	}
 	return r.Splay.Due
 }
 
-// firstDueTarget returns the first waiting target whose splay delay is over, or nil.
-func (r *run) firstDueTarget() *target {
-	for i := r.launchCursor; i < r.numDueTargets(); i++ {
+// firstTargetReadyToLaunch returns the first waiting target whose splay (per-machine start delay) has elapsed, or nil.
+func (r *run) firstTargetReadyToLaunch() *target {
+	for i := r.launchCursor; i < r.numTargetsPastSplayDelay(); i++ {
 		if t := r.targetAt(i); t.State == saltpeter.Waiting {
 			return t
 		}
@@ -54,13 +54,13 @@ func (r *run) firstDueTarget() *target {
 	return nil
 }
 
-// advanceSplay adds the machines whose splay delay is over to their resource queues. When a batch has ended, it starts
-// the delays of the next batch.
-func (a *applier) advanceSplay(r *run) {
+// releaseTargetsPastSplayDelay adds r's machines to their resource queues once their splay (per-machine start delay)
+// has elapsed. If a batch has ended, it starts the delays of the next batch.
+func (a *applier) releaseTargetsPastSplayDelay(r *run) {
 	if r.Splay == nil || r.Counts[saltpeter.Waiting] == 0 {
 		return
 	}
-	def := a.s.definition(r.Digest).job
+	def := a.s.definitionByDigest(r.Digest).job
 	before := *r.Splay
 	splay := before // modify a copy, because views share r.Splay
 	splay.NextMillis = 0

@@ -13,21 +13,22 @@ import (
 // while copying a page of 256 takes 10 µs (see BenchmarkApplyReport).
 const pageSize = 256
 
-// state is the replicated state. Views share it through copy-on-write: its maps are B-trees, which can be copied in
-// O(1). Each job, run and page of targets records the generation in which it was created, and must be copied before a
-// later generation modifies it.
+// state is the replicated state.
 //
-// In the types in this file, exported fields are stored in snapshots (see snapshot_records.go). Unexported fields are
-// stored as separate records or derived when a snapshot is loaded.
+// Views share it through copy-on-write. Its maps are B-trees, which can be copied in O(1). Each job, run and page of
+// targets records the generation that created it, and must be copied before a later generation modifies it.
+//
+// Exported fields of the types in this file are stored in snapshots (see snapshot_records.go). Unexported fields are
+// stored as separate records, or derived when a snapshot is loaded.
 type state struct {
 	gen uint64 // current generation, incremented for every view
-	header
+	clusterMetadata
 
 	revision     *saltpeter.Revision // immutable
 	settingsJSON []byte              // the settings as committed; revision has them decoded
 	limits       HistoryLimits
-	configDraft  *configDraft // parts received of an incomplete revision
-	definitions  *btree.Map[string, *definition]
+	configDraft  *partialConfigUpload // parts received of an incomplete revision
+	definitions  *btree.Map[string, *jobDefinition]
 	jobs         *btree.Map[string, *job]
 	dependents   dependentJobIndex // never modified in place
 
@@ -51,8 +52,8 @@ type state struct {
 	// node that lacks segments.
 	outputBytes uint64
 
-	restoreDraft *restoreDraft // parts received of an unfinished restore; replaced on every change
-	lastRestore  lastRestore
+	restoreDraft *partialRestoreUpload // parts received of an unfinished restore; replaced on every change
+	lastRestore  lastRestoreResult
 
 	activeLimits retentionLimits // limits from the settings, or the delayed limits where those are higher
 
@@ -61,9 +62,9 @@ type state struct {
 	tokens  *btree.Map[string, saltpeter.Token] // keyed by hash
 }
 
-// header holds the state's cluster-wide counters and lists, which are stored unchanged in the first record of a
-// snapshot. Its slices are never modified in place.
-type header struct {
+// clusterMetadata holds the state's cluster-wide counters and lists, which are stored unchanged in the first record of
+// a snapshot. Its slices are never modified in place.
+type clusterMetadata struct {
 	ClusterID  string             `cbor:"1,keyasint,omitempty"`
 	Epoch      uint64             `cbor:"2,keyasint,omitempty"`
 	Index      uint64             `cbor:"3,keyasint,omitempty"`
@@ -73,8 +74,8 @@ type header struct {
 	// kept.
 	FeedNext uint64 `cbor:"7,keyasint,omitempty"`
 	// FilesDigests identifies the configuration files of recent revisions, newest last.
-	FilesDigests []string   `cbor:"16,keyasint,omitempty"`
-	LastRetain   lastRetain `cbor:"17,keyasint,omitzero"`
+	FilesDigests []string            `cbor:"16,keyasint,omitempty"`
+	LastRetain   lastRetentionResult `cbor:"17,keyasint,omitzero"`
 	// RetainCursor is the job at which enforceRunsPerJob resumes.
 	RetainCursor string `cbor:"18,keyasint,omitempty"`
 	// DroppedEarly counts the runs that were deleted early because history_targets or output_total was exceeded.
@@ -96,15 +97,15 @@ type header struct {
 	Readers []saltpeter.FeedReader `cbor:"29,keyasint,omitempty"`
 	// AlertEvents lists the recent alert events, newest last. Views share it, so existing elements must not be
 	// modified.
-	AlertEvents   []saltpeter.Event `cbor:"30,keyasint,omitempty"`
-	ClusterAlerts []saltpeter.Alert `cbor:"31,keyasint,omitempty"`
-	PackDraft     packDraft         `cbor:"32,keyasint,omitzero"`
-	DelayedLimits delayedLimits     `cbor:"33,keyasint,omitzero"`
-	DiskLimit     DiskLimit         `cbor:"34,keyasint,omitzero"`
+	AlertEvents   []saltpeter.Event      `cbor:"30,keyasint,omitempty"`
+	ClusterAlerts []saltpeter.Alert      `cbor:"31,keyasint,omitempty"`
+	PackDraft     partialOutputPack      `cbor:"32,keyasint,omitzero"`
+	DelayedLimits delayedRetentionLimits `cbor:"33,keyasint,omitzero"`
+	DiskLimit     DiskLimit              `cbor:"34,keyasint,omitzero"`
 }
 
-// definition is one version of a job's definition, identified by its digest.
-type definition struct {
+// jobDefinition is one version of a job's definition, identified by its digest.
+type jobDefinition struct {
 	digest           saltpeter.Digest
 	job              *saltpeter.Job
 	encoded          []byte
@@ -156,17 +157,17 @@ type job struct {
 	untrimmed  []uint64 // sorted; never modified in place
 	// futureTicks lists, in order, the ticks that already had a run when PullMarks lowered the high-water mark below
 	// them. The mark may have passed some of them since. The slice is never modified in place.
-	futureTicks []claimedTick
+	futureTicks []tickRunPair
 }
 
-// claimedTick pairs a tick with the number of its run.
-type claimedTick struct {
+// tickRunPair pairs a scheduled time (tick) with the number of the run that was created for it.
+type tickRunPair struct {
 	tick int64
 	run  uint64
 }
 
-// timeKey is a key in an index that is sorted by time, then by id. An entry that a wrong clock dated in the future
-// sorts last, regardless of when it was added.
+// timeKey is an index key that sorts by time, then by ID. Insertion order does not matter, so an entry with a wrong,
+// future time sorts last.
 type timeKey[T cmp.Ordered] struct {
 	millis int64
 	id     T
@@ -177,8 +178,8 @@ func newTimeIndex[T cmp.Ordered]() *btree.BTreeG[timeKey[T]] {
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
-// run is a saltpeter.Run with its targets and internal bookkeeping. The two structs share one range of CBOR field
-// numbers.
+// run is a saltpeter.Run with its targets and internal bookkeeping. Its CBOR field numbers must not collide with those
+// of saltpeter.Run.
 type run struct {
 	gen uint64
 	saltpeter.Run
@@ -193,8 +194,8 @@ type run struct {
 	// For a run with packed output, it includes the whole pack.
 	OutputOverhead uint64 `cbor:"37,keyasint,omitempty"`
 	// DownAtStart counts the machines that were known to be unreachable before the first launch.
-	DownAtStart int       `cbor:"39,keyasint,omitempty"`
-	EndReason   endReason `cbor:"41,keyasint,omitempty"`
+	DownAtStart int          `cbor:"39,keyasint,omitempty"`
+	EndReason   runEndReason `cbor:"41,keyasint,omitempty"`
 	// OnFailureStarted is true once this run has started the jobs that depend on its failure.
 	OnFailureStarted bool `cbor:"42,keyasint,omitempty"`
 	// PackedBytes is how many of storedBytes are in the run's output pack, or 0 if it has no pack.
@@ -204,17 +205,17 @@ type run struct {
 	ReplaceAttempt string `cbor:"50,keyasint,omitempty"`
 
 	pages  []*targetPage
-	packed *packedTargets // replaces pages once the run is packed
+	packed *encodedTargets // replaces pages once the run is packed
 	// byMachine maps each machine to its target index. It is nil for small runs and finished runs. It is written only
 	// once, when the targets are set, so all generations share it.
 	byMachine    map[unique.Handle[string]]uint32
 	launchCursor uint32 // no target before this index is waiting
-	draft        *targetDraft
+	draft        *partialMachineList
 	assumedCount int    // number of targets with an assumed result
 	storedBytes  uint64 // bytes of output stored for all targets
 	queueRank    int    // slots held plus 1 while the run is in resource queues, otherwise 0
 
-	queueTurn saltpeter.LaunchID // orders runs with the same queueRank; see state.queueTurnOf
+	queueTurn saltpeter.LaunchID // orders runs with the same queueRank; see state.resourceQueueTieBreaker
 }
 
 // outputSize returns how many bytes the run's output occupies in the output store.
@@ -226,7 +227,7 @@ type targetPage struct {
 	targets []target
 }
 
-// target is one machine in one run. It takes 104 bytes until its run is packed.
+// target is the state of one machine in one run. It takes 104 bytes of memory until its run is compacted.
 type target struct {
 	machine unique.Handle[string]
 	host    unique.Handle[hostInfo]
@@ -251,7 +252,7 @@ type targetStatus struct {
 	Text           string
 }
 
-// hostInfo is what a grant holder reported about its host. Equal values are interned to save memory.
+// hostInfo is what a wrapper reported about the host that runs its command. Equal values are interned to save memory.
 type hostInfo struct{ bootID, host, version string }
 
 type targetFlags uint8
@@ -292,15 +293,15 @@ func (s *state) addIdempotencyRecord(k idempotencyRecord) {
 	s.startKeysByTime.Set(timeKey[string]{k.Millis, k.Key})
 }
 
-// lastRetain holds the Round number and the result of the most recent Retain command.
-type lastRetain struct {
+// lastRetentionResult holds the sequence number and the result of the most recent Retain command.
+type lastRetentionResult struct {
 	_     struct{} `cbor:",toarray"`
 	Round uint64
 	Retained
 }
 
-// restoreDraft holds the parts of a backup that have been uploaded so far. Its chunks are immutable.
-type restoreDraft struct {
+// partialRestoreUpload holds the parts of a backup that have been uploaded so far. Its chunks are immutable.
+type partialRestoreUpload struct {
 	id             string
 	nextPart       int
 	lastPartMillis int64
@@ -308,33 +309,33 @@ type restoreDraft struct {
 	outputKeys     *btree.Map[uint64, uint64] // maps a run number in the backup to its new output key
 }
 
-// lastRestore holds the ID and the result of the most recent completed restore.
-type lastRestore struct {
+// lastRestoreResult holds the ID and the result of the most recent completed restore.
+type lastRestoreResult struct {
 	ID string
 	Restored
 }
 
-// configDraft collects the parts of an ApplyConfig until the last one arrives.
-type configDraft struct {
+// partialConfigUpload collects the parts of an ApplyConfig until the last one arrives.
+type partialConfigUpload struct {
 	ID          string                    `cbor:"9,keyasint,omitempty"`
 	NextPart    int                       `cbor:"10,keyasint,omitempty"`
 	Jobs        []saltpeter.JobDigest     `cbor:"11,keyasint,omitempty"`
 	Maintenance saltpeter.FileMaintenance `cbor:"26,keyasint,omitzero"`
 }
 
-// targetDraft collects the parts of a SetTargets until the last one arrives.
-type targetDraft struct {
+// partialMachineList collects the machines that a run matched, until the last part of the SetTargets command arrives.
+type partialMachineList struct {
 	Attempt  string   `cbor:"28,keyasint,omitempty"`
 	NextPart int      `cbor:"29,keyasint,omitempty"`
 	Machines []string `cbor:"30,keyasint,omitempty"`
 	Down     []bool   `cbor:"31,keyasint,omitempty"`
 }
 
-func newState(p packingConfig) *state {
+func newState(p runPackingConfig) *state {
 	s := &state{
 		gen:             1,
 		revision:        &saltpeter.Revision{Settings: saltpeter.DefaultSettings()},
-		definitions:     new(btree.Map[string, *definition]),
+		definitions:     new(btree.Map[string, *jobDefinition]),
 		jobs:            new(btree.Map[string, *job]),
 		runs:            newRunHistory(p),
 		unfinished:      new(btree.Map[uint64, struct{}]),
@@ -351,15 +352,16 @@ func newState(p packingConfig) *state {
 		startKeysByTime: newTimeIndex[string](),
 		nodes:           new(btree.Map[string, NodeRecord]),
 		tokens:          new(btree.Map[string, saltpeter.Token]),
-		header:          header{FeedNext: 1},
+		clusterMetadata: clusterMetadata{FeedNext: 1},
 		windows:         newWindowSet(nil),
 	}
 	s.updateHistoryLimits()
 	return s
 }
 
-// freeze returns an immutable copy of the state in O(1), and starts a new generation.
-func (s *state) freeze() *state {
+// immutableCopy returns an immutable copy of the state in O(1). It starts a new copy-on-write generation, so that later
+// changes don't affect the copy.
+func (s *state) immutableCopy() *state {
 	c := *s
 	c.definitions = s.definitions.Copy()
 	c.jobs = s.jobs.Copy()
@@ -406,19 +408,19 @@ func (s *state) mutableJob(name string) *job {
 }
 
 // mutableRun returns the run with the given number for modification, or nil if it doesn't exist.
-func (s *state) mutableRun(num uint64) *run { return s.runs.getMutable(num, s.gen) }
+func (s *state) mutableRun(num uint64) *run { return s.runs.getMutableRun(num, s.gen) }
 
 // targetAt returns target i, for reading only.
 func (r *run) targetAt(i uint32) *target {
 	if r.packed != nil {
-		return new(r.unpackTarget(r.packed.columns(), int(i)))
+		return new(r.decodeTargetAt(r.packed.columns(), int(i)))
 	}
 	return &r.pages[i/pageSize].targets[i%pageSize]
 }
 
 // mutableTarget returns target i for modification. r must come from mutableRun.
 func (r *run) mutableTarget(i uint32) *target {
-	r.unpackTargets()
+	r.decodeTargetsInPlace()
 	p := r.pages[i/pageSize]
 	if p.gen != r.gen {
 		p = &targetPage{gen: r.gen, targets: slices.Clone(p.targets)}
@@ -492,17 +494,18 @@ func (r *run) findMachineHandle(machine unique.Handle[string]) (uint32, bool) {
 	return 0, false
 }
 
-// definition returns the job definition with the given digest, or nil.
-func (s *state) definition(d saltpeter.Digest) *definition {
+// definitionByDigest returns the job definition with the given digest, or nil.
+func (s *state) definitionByDigest(d saltpeter.Digest) *jobDefinition {
 	def, _ := s.definitions.Get(string(d[:]))
 	return def
 }
 
-// addDefinitionRef changes the reference count of a job definition by delta. A definition with no references is kept
-// until the next configuration revision is activated. The node that proposes that revision may have seen the definition
-// here, and would not upload it again.
+// addDefinitionRef changes the reference count of a job definition by delta.
+//
+// An unreferenced definition is kept until the next configuration revision is activated. That revision may still need
+// it, because a proposer does not upload definitions that the cluster already has.
 func (s *state) addDefinitionRef(d saltpeter.Digest, delta int) {
-	def := s.definition(d)
+	def := s.definitionByDigest(d)
 	if def == nil {
 		return
 	}

@@ -49,7 +49,7 @@ func silenceTable() string {
 			continue
 		}
 		to := slices.DeleteFunc(saltpeter.TargetStates(), func(s saltpeter.TargetState) bool {
-			return !canEndBySilence(from, s)
+			return !isValidEndForSilentMachine(from, s)
 		})
 		certainty := "confirmed"
 		if commandMayHaveRun(from) {
@@ -90,7 +90,7 @@ func TestTargetStateTransitions(t *testing.T) {
 			t.Errorf("%s is not read back", s)
 		}
 		for _, to := range saltpeter.TargetStates() {
-			if canEndBySilence(s, to) && !s.CanBecome(to) {
+			if isValidEndForSilentMachine(s, to) && !s.CanBecome(to) {
 				t.Errorf("silence may bring %s from %s, which the table forbids", to, s)
 			}
 		}

@@ -59,7 +59,7 @@ func New(opts Options) *Store {
 	if opts.Changed == nil {
 		opts.Changed = func(Change) {}
 	}
-	p := defaultPackingConfig(opts.Shelf)
+	p := defaultRunPackingConfig(opts.Shelf)
 	if opts.PackAtOnce {
 		p.runsPerBlock = 4
 		p.minLargeTargets = 3
@@ -145,7 +145,7 @@ func (st *Store) Apply(log *raft.Log) any {
 	haltErr := st.haltErr
 	if haltErr == nil {
 		st.state.Index = log.Index
-		st.state.packRuns()
+		st.state.packFinishedRunsStep()
 	}
 	st.view = nil
 	st.mu.Unlock()
@@ -175,7 +175,7 @@ func (st *Store) applyCommand(a *applier, index uint64, cmd []byte) any {
 		a.s.recordCommandCode(code)
 	}
 	result := c.apply(a)
-	a.wakeFleetQueues()
+	a.wakeFleetResourceQueues()
 	if st.haltErr != nil { // a write to the output store or the change feed failed
 		return st.haltErr
 	}
@@ -193,7 +193,7 @@ func (st *Store) View() *View {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if st.view == nil {
-		st.view = &View{s: st.state.freeze()}
+		st.view = &View{s: st.state.immutableCopy()}
 	}
 	return st.view
 }
@@ -205,8 +205,8 @@ func (st *Store) AppliedIndex() uint64 {
 	return st.state.Index
 }
 
-// Worked returns a progress counter that increases while a slow command is being applied. Callers use it to tell a slow
-// command from a hung disk: restoring a million runs can take longer than the disk timeout (see
+// Worked returns a counter that increases while a slow command is being applied. Callers use it to tell a slow command
+// from a hung disk. For example, restoring a million runs can take longer than the disk timeout (see
 // BenchmarkRestoreMillionTargets).
 func (st *Store) Worked() uint64 { return st.progress.Load() }
 

@@ -2,26 +2,28 @@ package fsm
 
 import "unique"
 
-// symbol is a value that many packed runs share and refer to by number. It is either a machine name with its host
-// information, or a plain string such as the name of a job, group or user.
-type symbol struct {
+// internedSymbol is a value that many encoded runs share and refer to by number. It is either a machine name with its
+// host information, or a plain string such as the name of a job, group or user.
+type internedSymbol struct {
 	text unique.Handle[string]
 	host unique.Handle[hostInfo]
 }
 
-// hashedSymbol is a symbol with the hash of its text.
+// hashedSymbol is a shared string together with the hash of its text.
 type hashedSymbol struct {
-	symbol
+	internedSymbol
 	hash uint64
 }
 
-func newHashedSymbol(sym symbol) hashedSymbol { return hashedSymbol{sym, hashString(sym.text.Value())} }
+func newHashedSymbol(sym internedSymbol) hashedSymbol {
+	return hashedSymbol{sym, hashString(sym.text.Value())}
+}
 
-// stringTable assigns numbers to shared strings (symbols), so that packed runs can refer to them compactly. Its list is
-// append-only, so packed data can keep a slice of the list and read it without a lock.
+// stringTable assigns numbers to shared strings (symbols), so that encoded runs can refer to them compactly. Its list
+// is append-only, so readers can keep a slice of the list without locking.
 type stringTable struct {
 	list    []hashedSymbol
-	numbers map[symbol]uint32
+	numbers map[internedSymbol]uint32
 	texts   map[string]uint32 // cache for plain strings, which avoids unique.Make
 
 	// renumberCache caches the results of renumber for each foreign symbol list, keyed by the address of the list's
@@ -32,13 +34,13 @@ type stringTable struct {
 
 func newStringTable() *stringTable {
 	return &stringTable{
-		numbers:       make(map[symbol]uint32),
+		numbers:       make(map[internedSymbol]uint32),
 		texts:         make(map[string]uint32),
 		renumberCache: make(map[*hashedSymbol][]uint32),
 	}
 }
 
-func (st *stringTable) intern(sym symbol) uint64 {
+func (st *stringTable) intern(sym internedSymbol) uint64 {
 	n, ok := st.numbers[sym]
 	if !ok {
 		n = uint32(len(st.list))
@@ -52,15 +54,15 @@ func (st *stringTable) internText(text string) uint64 {
 	n, ok := st.texts[text]
 	if !ok {
 		handle := unique.Make(text)
-		n = uint32(st.intern(symbol{handle, noHostInfo}))
+		n = uint32(st.intern(internedSymbol{handle, noHostInfo}))
 		st.texts[handle.Value()] = n
 	}
 	return uint64(n)
 }
 
-// renumber translates numbers, in place, from indexes into oldSymbols to this table's numbers for the same symbols.
-// Symbols that the table lacks are added.
-func (st *stringTable) renumber(numbers []uint64, oldSymbols []hashedSymbol) {
+// remapSymbolNumbers converts each element of numbers, in place, from an index into oldSymbols to an index into this
+// table. Missing symbols are added to the table.
+func (st *stringTable) remapSymbolNumbers(numbers []uint64, oldSymbols []hashedSymbol) {
 	if len(st.list) > 0 && &oldSymbols[0] == &st.list[0] {
 		return
 	}
@@ -71,7 +73,7 @@ func (st *stringTable) renumber(numbers []uint64, oldSymbols []hashedSymbol) {
 	}
 	for i, n := range numbers {
 		if cache[n] == 0 {
-			cache[n] = uint32(st.intern(oldSymbols[n].symbol)) + 1
+			cache[n] = uint32(st.intern(oldSymbols[n].internedSymbol)) + 1
 		}
 		numbers[i] = uint64(cache[n] - 1)
 	}

@@ -46,7 +46,7 @@ func (v *View) Job(name string) (saltpeter.JobStatus, bool) {
 
 func (v *View) jobStatus(j *job) saltpeter.JobStatus {
 	status := saltpeter.JobStatus{
-		Job:      v.s.definition(j.Digest).job,
+		Job:      v.s.definitionByDigest(j.Digest).job,
 		Digest:   j.Digest,
 		Revision: j.Revision,
 		Mark:     j.HighWaterMark,
@@ -54,7 +54,7 @@ func (v *View) jobStatus(j *job) saltpeter.JobStatus {
 		Skipped:  j.SkippedTicks,
 		LastFail: j.LastFail,
 		Known:    j.KnownFailure,
-		Trimmed:  len(j.Runs) >= v.s.limits.Runs || v.s.isSkipListFull(j),
+		Trimmed:  len(j.Runs) >= v.s.limits.Runs || v.s.isSkipHistoryFull(j),
 	}
 	for _, name := range status.Job.AfterAll {
 		if !slices.Contains(j.SucceededDeps, name) {
@@ -65,7 +65,7 @@ func (v *View) jobStatus(j *job) saltpeter.JobStatus {
 		status.LastRun, _ = v.Run(j.Runs[len(j.Runs)-1])
 	}
 	if j.StatusRun != 0 {
-		status.LastEnd = v.lastRunWithoutRetry(j)
+		status.LastEnd = v.runShownAsJobStatus(j)
 	}
 	status.Failures = j.FailureStreak
 	if status.LastEnd != nil && status.LastEnd.State != saltpeter.RunOK {
@@ -82,10 +82,11 @@ func (v *View) jobStatus(j *job) saltpeter.JobStatus {
 // maxLookBackRuns limits how many of a job's recent runs a backward search examines.
 const maxLookBackRuns = 200
 
-// lastRunWithoutRetry returns the run whose outcome is shown for j. Normally that is j.StatusRun. If that run is being
-// retried, it is the newest earlier finished run that has no retry. The job therefore shows its previous outcome until
-// the last retry has ended.
-func (v *View) lastRunWithoutRetry(j *job) *saltpeter.Run {
+// runShownAsJobStatus returns the run whose outcome is displayed for j. Normally that is j.StatusRun.
+//
+// While that run is being retried, it returns the newest earlier run that finished without a retry. The job therefore
+// shows its previous outcome until the last retry has ended.
+func (v *View) runShownAsJobStatus(j *job) *saltpeter.Run {
 	last, _ := v.Run(j.StatusRun)
 	if last == nil || !last.TriedAgain() {
 		return last
@@ -112,7 +113,7 @@ func (v *View) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
 // Definition returns the job definition with the given digest. Old definitions remain available while a run refers to
 // them.
 func (v *View) Definition(d saltpeter.Digest) (*saltpeter.Job, bool) {
-	def := v.s.definition(d)
+	def := v.s.definitionByDigest(d)
 	if def == nil {
 		return nil, false
 	}
@@ -168,11 +169,11 @@ func (v *View) Unfinished(yield func(*saltpeter.Run) bool) {
 	})
 }
 
-// Retries returns up to limit runs whose retry is due at millis. It also returns when the earliest other retry is due,
-// or 0 if there is none.
-func (v *View) Retries(millis int64, limit int) (due []uint64, next int64) {
+// Retries returns up to limit runs whose retry is due at nowMillis. It also returns when the earliest other retry is
+// due, or 0 if there is none.
+func (v *View) Retries(nowMillis int64, limit int) (due []uint64, next int64) {
 	v.s.retriesByTime.Scan(func(key timeKey[uint64]) bool {
-		if key.millis > millis || len(due) == limit {
+		if key.millis > nowMillis || len(due) == limit {
 			next = key.millis
 			return false
 		}
@@ -267,13 +268,13 @@ func (v *View) LaunchedOn(id saltpeter.LaunchID, machine string) []saltpeter.Tar
 	return []saltpeter.Target{t}
 }
 
-// Skips returns a job's history of skips, oldest first. Each element is a series of consecutive skipped ticks.
+// Skips returns a job's history of skipped runs, oldest first. Each element covers consecutive scheduled times.
 func (v *View) Skips(name string) []saltpeter.Skip {
 	j, ok := v.s.jobs.Get(name)
 	if !ok {
 		return nil
 	}
-	return j.allSkipSeries()
+	return j.skipHistory()
 }
 
 // Windows returns the maintenance windows and pauses, including recently ended ones, in the order in which they were
@@ -286,18 +287,18 @@ func (v *View) Windows() []saltpeter.Window {
 	return out
 }
 
-// KeptFrom returns a description of the maintenance window that covers machine at millis, or "" if there is none.
-func (v *View) KeptFrom(machine string, millis int64) string {
-	if w := v.s.windows.activeForMachine(machine, millis); w != nil {
+// KeptFrom returns a description of the maintenance window that covers machine at nowMillis, or "" if there is none.
+func (v *View) KeptFrom(machine string, nowMillis int64) string {
+	if w := v.s.windows.activeForMachine(machine, nowMillis); w != nil {
 		return describeWindow(w)
 	}
 	return ""
 }
 
-// Keeps reports whether a maintenance window or a pause prevents job from running at millis.
-func (v *View) Keeps(job *saltpeter.Job, millis int64) bool {
+// Keeps reports whether a maintenance window or a pause prevents job from running at nowMillis.
+func (v *View) Keeps(job *saltpeter.Job, nowMillis int64) bool {
 	return v.s.windows.findBlockingWindow(job.Name, job.Group, func(w *saltpeter.Window) bool {
-		return isWindowActive(w, millis)
+		return isWindowActive(w, nowMillis)
 	}) != nil
 }
 
@@ -320,12 +321,14 @@ func (v *View) LaunchKey(id saltpeter.LaunchID) string {
 	return ""
 }
 
-// KeysInUse returns the runs that may still be running at millis, grouped by the ID of the key that launched them, in
-// no particular order. A lost machine counts as possibly running for a week. Launches from before any key was set are
-// listed under the empty ID.
-func (v *View) KeysInUse(millis int64) map[string][]*saltpeter.Run {
+// KeysInUse returns the runs that may still be running at nowMillis, grouped by the ID of the cluster key that launched
+// them. The runs are in no particular order.
+//
+// A lost machine counts as possibly running for a week. Runs launched before any key was set are listed under the empty
+// ID.
+func (v *View) KeysInUse(nowMillis int64) map[string][]*saltpeter.Run {
 	out := make(map[string][]*saltpeter.Run)
-	v.s.eachRunExpectingReports(millis, func(r *run) {
+	v.s.eachRunExpectingReports(nowMillis, func(r *run) {
 		for _, b := range r.Batches {
 			key := v.LaunchKey(b.Launch)
 			// Keys and batches are both in launch order, so a duplicate can only be the last element.

@@ -27,8 +27,8 @@ func (v *View) Resources() (list []saltpeter.ResourceUse) {
 		slices.SortStableFunc(use.Waiting, func(a, b saltpeter.SlotUsage) int {
 			x := v.s.runs.findByID(a.Run)
 			y := v.s.runs.findByID(b.Run)
-			return cmp.Or(cmp.Compare(x.slotsHeld(), y.slotsHeld()),
-				cmp.Compare(v.s.queueTurnOf(x), v.s.queueTurnOf(y)))
+			return cmp.Or(cmp.Compare(x.numTargetsHoldingSlots(), y.numTargetsHoldingSlots()),
+				cmp.Compare(v.s.resourceQueueTieBreaker(x), v.s.resourceQueueTieBreaker(y)))
 		})
 		list = append(list, use)
 	}
@@ -40,12 +40,12 @@ func (v *View) addSlotUsage(use *saltpeter.ResourceUse, num uint64) {
 	if !slices.Contains(v.s.resourcesOf(r), use.Name) {
 		return
 	}
-	if n := r.slotsHeld(); n > 0 {
+	if n := r.numTargetsHoldingSlots(); n > 0 {
 		use.Used += n
 		use.Holders = append(use.Holders, saltpeter.SlotUsage{Run: r.ID, Job: r.Job, Machines: n})
 	}
 	waiting := int(r.Counts[saltpeter.Waiting])
-	for i := r.numDueTargets(); i < r.numTargets(); i++ {
+	for i := r.numTargetsPastSplayDelay(); i < r.numTargets(); i++ {
 		waiting -= boolToInt(r.targetAt(i).State == saltpeter.Waiting)
 	}
 	if waiting > 0 {
@@ -63,7 +63,7 @@ func (v *View) WaitsFor(num uint64) string {
 	if blocker := v.s.blockingRun(r); blocker != nil {
 		return "the end of " + blocker.ID
 	}
-	if r.Splay != nil && r.Splay.NextMillis != 0 && r.firstDueTarget() == nil {
+	if r.Splay != nil && r.Splay.NextMillis != 0 && r.firstTargetReadyToLaunch() == nil {
 		return "the delay of splay"
 	}
 	uses := v.s.resourcesOf(r)
@@ -80,7 +80,7 @@ func (v *View) WaitsFor(num uint64) string {
 		if name == saltpeter.AllJobsResource {
 			part = "the limit for all jobs"
 		}
-		if ahead := v.s.countReservationsAhead(r, name, v.s.machineForResourceQueue(r, name),
+		if ahead := v.s.countReservationsAhead(r, name, v.s.resourceQueueMachineKey(r, name),
 			maxReportedAhead); ahead > 0 {
 			part += fmt.Sprintf(" (%d before it)", ahead)
 		}
@@ -91,18 +91,18 @@ func (v *View) WaitsFor(num uint64) string {
 
 // isBlockedByResource reports whether the given resource has no free slot for the next machine of the waiting run r.
 func (s *state) isBlockedByResource(r *run, resource string) bool {
-	machine := s.machineForResourceQueue(r, resource)
+	machine := s.resourceQueueMachineKey(r, resource)
 	free := s.freeResourceSlots(resource, machine)
 	return free <= s.countReservationsAhead(r, resource, machine, free)
 }
 
-// machineForResourceQueue returns the machine name that selects the queue in which r waits for the resource. That is
-// r's next machine for a per-machine resource, and "" for a fleet-wide one.
-func (s *state) machineForResourceQueue(r *run, resource string) string {
+// resourceQueueMachineKey returns the machine name that identifies r's queue for a resource. For a per-machine
+// resource, that is the next machine that r will launch on. For a fleet-wide resource, it is "".
+func (s *state) resourceQueueMachineKey(r *run, resource string) string {
 	if !s.revision.Settings.Resources[resource].Each {
 		return ""
 	}
-	return r.firstDueTarget().machine.Value()
+	return r.firstTargetReadyToLaunch().machine.Value()
 }
 
 // maxReportedAhead caps the number of runs that are reported as being ahead in a resource queue.

@@ -4,10 +4,10 @@ package fsm
 // number.
 const RestoredKey = restoredKeyBit
 
-// RestoredOutputs calls yield for each run whose output came from a backup, with the run's output key and number. It
-// has to read every run that has output. New restored runs only appear when the epoch changes.
+// RestoredOutputs calls yield with the output key and the number of each run whose output came from a backup. It has to
+// read every run that has output. New such runs appear only when [View.Epoch] changes.
 func (v *View) RestoredOutputs(yield func(key, num uint64) bool) {
-	hasOutput := func(ref rowRef) bool { return ref.flags&rowHasOutput != 0 }
+	hasOutput := func(ref encodedRunRef) bool { return ref.flags&rowHasOutput != 0 }
 	v.s.runs.scanBackward(1<<64-1, func(*runBlock) bool { return true }, hasOutput, func(r *run) bool {
 		return r.OutputKey == 0 || yield(r.OutputKey, r.Num)
 	})

@@ -18,22 +18,22 @@ const maxStoredWindows = 10_000
 // them. The index keeps unrelated windows from slowing down claims and job listings.
 type windowSet struct {
 	list    []*saltpeter.Window // in the order in which they were set
-	byScope *btree.BTreeG[scopeWindows]
+	byScope *btree.BTreeG[windowsOfScope]
 	// patterns holds the windows whose names contain wildcards, because a lookup in byScope can't match those. A
 	// machine pattern is removed once it is canceled.
 	patterns      []*saltpeter.Window
 	lastOffMillis int64 // latest OffMillis of any window
 }
 
-// scopeWindows holds all maintenance windows and pauses with one scope and name.
-type scopeWindows struct {
+// windowsOfScope holds all maintenance windows and pauses with one scope and name.
+type windowsOfScope struct {
 	scope   saltpeter.Scope
 	name    string
 	windows []*saltpeter.Window
 }
 
 func newWindowSet(list []*saltpeter.Window) windowSet {
-	less := func(a, b scopeWindows) bool { return a.scope < b.scope || (a.scope == b.scope && a.name < b.name) }
+	less := func(a, b windowsOfScope) bool { return a.scope < b.scope || (a.scope == b.scope && a.name < b.name) }
 	ws := windowSet{list: list, byScope: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
 	for _, win := range list {
 		ws.addToIndex(win)
@@ -42,7 +42,7 @@ func newWindowSet(list []*saltpeter.Window) windowSet {
 }
 
 func (ws *windowSet) addToIndex(win *saltpeter.Window) {
-	ws.byScope.Set(scopeWindows{win.Scope, win.Name, append(ws.forScope(win.Scope, win.Name), win)})
+	ws.byScope.Set(windowsOfScope{win.Scope, win.Name, append(ws.forScope(win.Scope, win.Name), win)})
 	ws.lastOffMillis = max(ws.lastOffMillis, win.OffMillis)
 	if needsPatternMatch(win) {
 		ws.patterns = append(ws.patterns, win)
@@ -55,7 +55,7 @@ func needsPatternMatch(w *saltpeter.Window) bool {
 
 // forScope returns the windows with exactly this scope and name, including those that have ended.
 func (ws *windowSet) forScope(scope saltpeter.Scope, name string) []*saltpeter.Window {
-	entry, _ := ws.byScope.Get(scopeWindows{scope: scope, name: name})
+	entry, _ := ws.byScope.Get(windowsOfScope{scope: scope, name: name})
 	return entry.windows
 }
 
@@ -79,7 +79,7 @@ func (ws *windowSet) replace(oldWindow, newWindow *saltpeter.Window) {
 		return list
 	}
 	ws.list = replaceIn(ws.list)
-	ws.byScope.Set(scopeWindows{
+	ws.byScope.Set(windowsOfScope{
 		newWindow.Scope, newWindow.Name, replaceIn(ws.forScope(newWindow.Scope, newWindow.Name)),
 	})
 	ws.lastOffMillis = max(ws.lastOffMillis, newWindow.OffMillis)
@@ -93,30 +93,33 @@ func (ws *windowSet) replace(oldWindow, newWindow *saltpeter.Window) {
 	}
 }
 
-// isActiveOrPlanned reports whether w has neither been canceled nor expired at millis.
-func isActiveOrPlanned(w *saltpeter.Window, millis int64) bool {
-	return w.OffMillis == 0 && (w.UntilMillis == 0 || millis < w.UntilMillis)
+// isActiveOrPlanned reports whether w has neither been canceled nor expired at nowMillis.
+func isActiveOrPlanned(w *saltpeter.Window, nowMillis int64) bool {
+	return w.OffMillis == 0 && (w.UntilMillis == 0 || nowMillis < w.UntilMillis)
 }
 
-// isWindowActive reports whether the maintenance window w is in effect at millis. An immediate window takes effect as
-// soon as it is committed, and so does a cancellation. Their timestamps are not compared with millis, so it does not
-// matter if the current leader's clock is behind.
-func isWindowActive(w *saltpeter.Window, millis int64) bool {
-	return isActiveOrPlanned(w, millis) && (!w.Planned || millis >= w.FromMillis)
+// isWindowActive reports whether the maintenance window w is in effect at unixMillis.
+//
+// A window that starts immediately takes effect when it is committed, regardless of its timestamp. So does a
+// cancellation. It therefore does not matter if the current leader's clock is behind.
+func isWindowActive(w *saltpeter.Window, unixMillis int64) bool {
+	return isActiveOrPlanned(w, unixMillis) && (!w.Planned || unixMillis >= w.FromMillis)
 }
 
-// windowBlocksTick reports whether the maintenance window w prevents a run for the given tick, which is being decided
-// at millis. It does if w is active now, was active at the tick, or was canceled after the tick. Because of the last
-// rule, canceling a window does not make jobs catch up on earlier ticks; those ticks are recorded as skipped.
-func windowBlocksTick(w *saltpeter.Window, tick, millis int64) bool {
+// windowBlocksScheduledRun reports whether the maintenance window w prevents the run scheduled at tick. It does if w is
+// active at nowMillis, was active at tick, or was canceled after tick.
+//
+// The last condition keeps jobs from catching up on earlier runs when a window is canceled. Those runs are recorded as
+// skipped.
+func windowBlocksScheduledRun(w *saltpeter.Window, tick, nowMillis int64) bool {
 	hadStarted := !w.Planned || w.OffMillis > w.FromMillis
-	canceled := w.OffMillis != 0 && w.OffMillis <= millis && hadStarted
+	canceled := w.OffMillis != 0 && w.OffMillis <= nowMillis && hadStarted
 	canceledAfterTick := canceled && tick*1000 < w.OffMillis
-	return isWindowActive(w, millis) || w.ActiveAt(tick*1000) || canceledAfterTick
+	return isWindowActive(w, nowMillis) || w.ActiveAt(tick*1000) || canceledAfterTick
 }
 
-// findBlockingWindow returns a maintenance window or pause that covers the job and that isBlocking accepts, or nil. It
-// prefers a maintenance window to a pause.
+// findBlockingWindow returns a maintenance window or pause that covers the job and satisfies isBlocking, or nil. If
+// both kinds qualify, it returns the maintenance window.
 func (ws *windowSet) findBlockingWindow(
 	jobName, group string, isBlocking func(*saltpeter.Window) bool,
 ) *saltpeter.Window {
@@ -133,37 +136,36 @@ func (ws *windowSet) findBlockingWindow(
 	return pause
 }
 
-// activeForJob returns a maintenance window that covers the job at millis, or nil. If wantPause is true, it looks for a
-// pause instead.
-func (ws *windowSet) activeForJob(jobName, group string, millis int64, wantPause bool) *saltpeter.Window {
+// activeForJob returns a maintenance window that covers the job at nowMillis, or nil. If wantPause is true, it looks
+// for a pause instead.
+func (ws *windowSet) activeForJob(jobName, group string, nowMillis int64, wantPause bool) *saltpeter.Window {
 	for _, win := range ws.forJob(jobName, group) {
-		if win.Pause == wantPause && isWindowActive(win, millis) {
+		if win.Pause == wantPause && isWindowActive(win, nowMillis) {
 			return win
 		}
 	}
 	return nil
 }
 
-// activeForMachine returns a maintenance window that covers the machine at millis, or nil.
-func (ws *windowSet) activeForMachine(machine string, millis int64) *saltpeter.Window {
+// activeForMachine returns a maintenance window that covers the machine at nowMillis, or nil.
+func (ws *windowSet) activeForMachine(machine string, nowMillis int64) *saltpeter.Window {
 	for _, win := range ws.forScope(saltpeter.ScopeMachine, machine) {
-		if isWindowActive(win, millis) {
+		if isWindowActive(win, nowMillis) {
 			return win
 		}
 	}
 	for _, win := range ws.patterns {
-		if isWindowActive(win, millis) && win.CoversMachine(machine) {
+		if isWindowActive(win, nowMillis) && win.CoversMachine(machine) {
 			return win
 		}
 	}
 	return nil
 }
 
-// setWindow adds a maintenance window or pause that starts now or, if it is planned, later. It returns the stored
-// window, and whether anything changed.
+// setWindow adds a maintenance window or pause. It returns the stored window, and whether anything changed.
 //
-// An immediate window replaces an equivalent active one (see areEquivalentWindows), and keeps the earlier start time. A
-// planned window only replaces one that is planned for the same time.
+// A window that starts now replaces an equivalent active window, and keeps the earlier start time. A window planned for
+// later replaces only an equivalent one with the same start time.
 func (s *state) setWindow(win saltpeter.Window) (saltpeter.Window, bool) {
 	replaces := func(old *saltpeter.Window) bool {
 		if win.Planned {
@@ -186,27 +188,29 @@ func (s *state) setWindow(win saltpeter.Window) (saltpeter.Window, bool) {
 	return win, true
 }
 
-// canceledWindow returns a copy of w that is canceled at millis.
-func canceledWindow(w *saltpeter.Window, millis int64) *saltpeter.Window {
+// canceledWindow returns a copy of w that is canceled at nowMillis.
+func canceledWindow(w *saltpeter.Window, nowMillis int64) *saltpeter.Window {
 	c := *w
-	c.OffMillis = millis
+	c.OffMillis = nowMillis
 	return &c
 }
 
-// cancelWindows cancels the active and planned maintenance windows that are equivalent to template, and reports whether
-// there were any. count also includes windows that were already canceled at exactly millis, so that a repeated command
-// returns the same result.
-func (s *state) cancelWindows(template saltpeter.Window, millis int64) (changed bool, count int) {
+// cancelWindows cancels the active and planned maintenance windows that are equivalent to template. It returns whether
+// it canceled any, and their number.
+//
+// The number includes windows that were already canceled at exactly nowMillis, so that a repeated command returns the
+// same result.
+func (s *state) cancelWindows(template saltpeter.Window, nowMillis int64) (changed bool, count int) {
 	for _, old := range s.windows.forScope(template.Scope, template.Name) {
 		if !areEquivalentWindows(old, &template) {
 			continue
 		}
 		switch {
-		case isActiveOrPlanned(old, millis):
-			s.windows.replace(old, canceledWindow(old, millis))
+		case isActiveOrPlanned(old, nowMillis):
+			s.windows.replace(old, canceledWindow(old, nowMillis))
 			changed = true
 			count++
-		case old.OffMillis == millis:
+		case old.OffMillis == nowMillis:
 			count++
 		}
 	}
@@ -217,12 +221,11 @@ func (s *state) cancelWindows(template saltpeter.Window, millis int64) (changed 
 // commands of one leader that are committed out of order.
 const maxClockSkewMillis = 2000
 
-// clampFutureWindowCancellations corrects maintenance windows whose cancellation time is in the future, by setting that
-// time to now. Such a time comes from a clock that was ahead. Without the correction, ticks would keep being skipped
-// because of a window that users can no longer see.
+// clampFutureWindowCancellations sets the cancellation time of a maintenance window to now, if a wrong clock put that
+// time in the future. Otherwise a window that users can no longer see would keep causing skipped runs.
 //
-// It is called for claims, because a majority of nodes has agreed with a claim's clock. A cancellation up to
-// maxClockSkewMillis ahead is left alone, because the tick being decided may really precede it.
+// It is called when a scheduled run is claimed, because a majority of nodes has then agreed with the clock. A
+// cancellation up to maxClockSkewMillis ahead is left alone, because it may really be later than the scheduled time.
 func (s *state) clampFutureWindowCancellations(now int64) {
 	if s.windows.lastOffMillis <= now+maxClockSkewMillis {
 		return
@@ -278,38 +281,38 @@ func (s *state) windowsFromConfigFiles(maintenance saltpeter.FileMaintenance) []
 	return list
 }
 
-// fileWindowKey identifies a window that the configuration files define.
-type fileWindowKey struct {
+// configFileWindowKey identifies a window that the configuration files define.
+type configFileWindowKey struct {
 	scope   saltpeter.Scope
 	name    string
 	pattern bool
 }
 
-func fileWindowKeyOf(w *saltpeter.Window) fileWindowKey {
-	return fileWindowKey{w.Scope, w.Name, w.Pattern}
+func configFileWindowKeyOf(w *saltpeter.Window) configFileWindowKey {
+	return configFileWindowKey{w.Scope, w.Name, w.Pattern}
 }
 
-// setFileMaintenance starts and cancels maintenance windows, so that exactly those that the configuration files now
-// define are active. Windows set by users are not affected.
-func (s *state) setFileMaintenance(maintenance saltpeter.FileMaintenance, millis int64, actor string) {
+// syncConfigFileWindows starts and cancels maintenance windows to match the configuration files. Windows set by users
+// are not affected.
+func (s *state) syncConfigFileWindows(maintenance saltpeter.FileMaintenance, millis int64, actor string) {
 	requested := s.windowsFromConfigFiles(maintenance)
-	want := map[fileWindowKey]bool{}
+	want := map[configFileWindowKey]bool{}
 	for i := range requested {
-		want[fileWindowKeyOf(&requested[i])] = true
+		want[configFileWindowKeyOf(&requested[i])] = true
 	}
 	list := slices.Clone(s.windows.list)
 	for i, old := range list {
 		if !old.File || !isWindowActive(old, millis) {
 			continue
 		}
-		if key := fileWindowKeyOf(old); want[key] {
+		if key := configFileWindowKeyOf(old); want[key] {
 			delete(want, key)
 			continue
 		}
 		list[i] = canceledWindow(old, millis)
 	}
 	for _, w := range requested {
-		if key := fileWindowKeyOf(&w); want[key] {
+		if key := configFileWindowKeyOf(&w); want[key] {
 			w.FromMillis, w.Actor = millis, actor
 			list = append(list, &w)
 			delete(want, key)

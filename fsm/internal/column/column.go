@@ -72,8 +72,8 @@ func Append(b []byte, values []uint64) []byte {
 	return encodingWithoutOutliers(outliers).appendValues(b, outliers)
 }
 
-// AppendFixedWidth is like Append, but does not look for outliers and takes a third of the time. Use it for values that
-// have none.
+// AppendFixedWidth is like Append, but stores all values with the same bit width. It skips the search for outliers, and
+// so takes a third of the time. Use it for values without outliers.
 func AppendFixedWidth(b []byte, values []uint64) []byte {
 	if len(values) == 1 {
 		return Append(b, values)
@@ -81,8 +81,9 @@ func AppendFixedWidth(b []byte, values []uint64) []byte {
 	return encodingWithoutOutliers(values).appendValues(b, values)
 }
 
-// chooseEncoding returns the base and width that encode values in the fewest bits. Zero often means "none" and is far
-// below the other values, so the smallest nonzero value is also tried as the base.
+// chooseEncoding returns the base and bit width that encode values most compactly. It tries two bases: the smallest
+// value, and the smallest nonzero value. The second helps because zero often means "none" and lies far below the other
+// values.
 func chooseEncoding(values []uint64) (best fixedWidthList) {
 	minValue := values[0]
 	minNonzeroLess1 := values[0] - 1
@@ -99,9 +100,9 @@ func chooseEncoding(values []uint64) (best fixedWidthList) {
 		outlierCount := len(values)
 		for width := uint(0); width <= 64 && outlierCount > 0; width++ {
 			outlierCount -= countByWidth[width]
-			cost := len(values)*int(roundWidth(width)) + outlierCount*outlierCostBits
+			cost := len(values)*int(roundUpToSupportedWidth(width)) + outlierCount*outlierCostBits
 			if bestCost < 0 || cost < bestCost {
-				best = fixedWidthList{base: base, width: roundWidth(width)}
+				best = fixedWidthList{base: base, width: roundUpToSupportedWidth(width)}
 				bestCost = cost
 			}
 		}
@@ -112,10 +113,10 @@ func chooseEncoding(values []uint64) (best fixedWidthList) {
 // encodingWithoutOutliers returns the base and the smallest supported width that fit all values.
 func encodingWithoutOutliers(values []uint64) fixedWidthList {
 	base := slices.Min(values)
-	return fixedWidthList{base: base, width: roundWidth(uint(bits.Len64(slices.Max(values) - base)))}
+	return fixedWidthList{base: base, width: roundUpToSupportedWidth(uint(bits.Len64(slices.Max(values) - base)))}
 }
 
-func roundWidth(width uint) uint {
+func roundUpToSupportedWidth(width uint) uint {
 	if width > maxPackedWidth {
 		return 64
 	}
@@ -186,7 +187,7 @@ func (l *fixedWidthList) read(b []byte, n int) (rest []byte, ok bool) {
 	l.width = uint(b[0] &^ outliersFlag)
 	l.base, rest, ok = readUvarint(b[1:])
 	size := (n*int(l.width) + 7) / 8
-	if !ok || l.width != roundWidth(l.width) || size > len(rest) {
+	if !ok || l.width != roundUpToSupportedWidth(l.width) || size > len(rest) {
 		return nil, false
 	}
 	l.data = rest // not trimmed, so that eight-byte loads can extend past the list
@@ -243,8 +244,10 @@ func (c *Column) Fill(dst []uint64, start int) {
 	}
 }
 
-// CountValues passes the column's n numbers to yield in no particular order, each with a repeat count. The same value
-// may be passed more than once. A column of equal numbers needs only one call.
+// CountValues calls yield with the column's values in no particular order, each with a repeat count. n is the length of
+// the column.
+//
+// The same value may be passed more than once. If all numbers are equal, one call is enough.
 func (c *Column) CountValues(n int, yield func(value uint64, count int)) {
 	if c.width == 0 {
 		for k := 0; c.outliers != nil && k < c.outliers.count; k++ {
@@ -266,8 +269,10 @@ func (c *Column) CountValues(n int, yield func(value uint64, count int)) {
 	}
 }
 
-// Find searches the column's n numbers for the values in valueMask, where bit v stands for the value v. It calls yield
-// with the position of each match, in order. If only outliers can match, the other numbers are not read.
+// Find calls yield with the position of each number that is in a given set, in order. The set is a bit mask: bit v of
+// valueMask selects the value v. n is the length of the column.
+//
+// If only outliers can match, the other numbers are not read.
 func (c *Column) Find(n int, valueMask uint64, yield func(position int)) {
 	if c.width == 0 && valueMask>>c.base&1 == 0 {
 		for k := 0; c.outliers != nil && k < c.outliers.count; k++ {
@@ -289,8 +294,8 @@ func (c *Column) Find(n int, valueMask uint64, yield func(position int)) {
 	}
 }
 
-// AllBelow reports whether all n numbers of the column are less than limit. Usually the base and the width are enough
-// to decide that.
+// AllBelow reports whether all numbers in the column are less than limit. n is the length of the column. Usually the
+// column's base and bit width decide this, and no numbers are read.
 func (c *Column) AllBelow(n int, limit uint64) bool {
 	below := true
 	if c.outliers != nil || c.base >= limit || c.width > maxPackedWidth || limit-c.base < 1<<c.width {
