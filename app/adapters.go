@@ -12,8 +12,8 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// machineBackend serves the API's requests about machines, such as matching targets and running diagnostics.
-type machineBackend struct {
+// machineAPIBackend serves the API's requests about machines, such as matching targets and running diagnostics.
+type machineAPIBackend struct {
 	*salt.Connections
 	*doctor.Doctor
 }
@@ -35,9 +35,9 @@ func (a *App) launcherFor(settings *saltpeter.Settings) scheduler.Launcher {
 	return l
 }
 
-// fetchStandbys asks every node for its standby wrappers, which wait on machines for commands to run. It calls onUpdate
-// with each response, possibly concurrently.
-func (a *App) fetchStandbys(ctx context.Context, onUpdate func(waiting.Update)) {
+// fetchStandbyWrappers asks every node for its standby wrappers (idle processes that wait on machines for a command).
+// It calls onUpdate with each response, possibly concurrently.
+func (a *App) fetchStandbyWrappers(ctx context.Context, onUpdate func(waiting.Update)) {
 	peer.AskAll(ctx, a.node.Members(), func(ctx context.Context, m cluster.Member) (struct{}, bool) {
 		update, err := peer.Ask[waiting.Update](ctx, a.peers, m.ID, peer.ListStandbys, nil)
 		if err == nil { // older versions don't support this request

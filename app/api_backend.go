@@ -40,18 +40,19 @@ func (b apiBackend) Read(ctx context.Context, allowStale bool) (summary.View, er
 	settings := *view.Settings()
 	settings.Auth = validFiles.Settings.Auth
 	settings.APIRead = validFiles.Settings.APIRead
-	return awaitingAdmissionView{view, &settings}, nil
+	return preJoinStateView{view, &settings}, nil
 }
 
-// awaitingAdmissionView is the view that the API reads on a node that is waiting to be admitted to a cluster. Such a
-// node has no replicated state yet, so the view takes the authentication settings from the node's configuration files.
-// Those settings control who may initialize a cluster on this node, and become the active settings afterwards.
-type awaitingAdmissionView struct {
+// preJoinStateView is the state that the API reads on a node that has not joined a cluster yet. Its authentication
+// settings come from the node's configuration files, because there is no replicated state.
+//
+// These settings control who may initialize a cluster on this node. They then become the new cluster's settings.
+type preJoinStateView struct {
 	*fsm.View
 	settings *saltpeter.Settings
 }
 
-func (v awaitingAdmissionView) Settings() *saltpeter.Settings { return v.settings }
+func (v preJoinStateView) Settings() *saltpeter.Settings { return v.settings }
 
 // Start starts a manual run of a job and returns the run.
 func (b apiBackend) Start(
@@ -83,7 +84,7 @@ func (b apiBackend) Exec(
 	return b.startRun(ctx, actor, &fsm.RunCommand{Definition: encoded, Request: req})
 }
 
-// startRun has the leader commit a command that starts a run, and returns the new run.
+// startRun commits cmd through the leader, and returns the run that cmd started.
 func (b apiBackend) startRun(ctx context.Context, actor saltpeter.Actor, cmd fsm.Command) (*saltpeter.Run, error) {
 	result, err := commit.ProposeViaLeader[fsm.RunStarted](ctx, b.peers, actor, cmd)
 	if err != nil {
@@ -101,9 +102,10 @@ func (b apiBackend) startRun(ctx context.Context, actor saltpeter.Actor, cmd fsm
 	return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "run %s is no longer in the history", result.RunID)
 }
 
-// checkLauncherAvailable rejects a manual run if no launcher is available, because the run would wait in vain. (A
-// scheduled run would be skipped with the reason no-launcher.) It accepts a repeated request whose run already exists,
-// so that the caller gets that run.
+// checkLauncherAvailable rejects a manual run if there is no way to start commands, such as a Salt master. The run
+// would otherwise wait in vain, whereas a scheduled run is skipped.
+//
+// A repeated request is accepted if its run already exists, so that the caller gets that run.
 func (b apiBackend) checkLauncherAvailable(ctx context.Context, req *saltpeter.StartRequest) error {
 	if b.launcherFor(b.state.View().Settings()) != nil {
 		return nil
@@ -123,9 +125,8 @@ func (b apiBackend) checkLauncherAvailable(ctx context.Context, req *saltpeter.S
 
 // Kill kills a run, or only its targets on the given machines, and returns the number of affected targets.
 //
-// If the request had to be retried, an earlier attempt may already have been committed. A new leader gives the retry a
-// different timestamp, so the retry looks like a second kill of a finished run and is rejected. In that case Kill
-// reports the result that the earlier attempt would have returned.
+// A retry after a leader change can be rejected because the first attempt has already killed the run. Kill treats that
+// as success, and returns the result of the first attempt.
 func (b apiBackend) Kill(ctx context.Context, actor saltpeter.Actor, run uint64, machines []string) (int, error) {
 	result, retried, err := commit.ProposeViaLeaderWithRetryFlag[fsm.KillResult](ctx, b.peers, actor,
 		&fsm.Kill{Run: run, Machines: machines})
@@ -137,8 +138,8 @@ func (b apiBackend) Kill(ctx context.Context, actor saltpeter.Actor, run uint64,
 	return result.Ended + result.Pending, err
 }
 
-// countKilledTargets returns the number of killed targets in a run. A non-empty list of machines restricts the count to
-// those machines. wasKilled is true if the count is positive, or if the list is empty and the run itself was killed.
+// countKilledTargets counts the killed targets of a run, on the given machines or, if none are given, on all. wasKilled
+// reports whether anything was killed: a counted target or, if no machines are given, the run itself.
 func countKilledTargets(view *fsm.View, run uint64, machines []string) (count int, wasKilled bool) {
 	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
 		if t.State == saltpeter.Killed && (len(machines) == 0 || slices.Contains(machines, t.Machine)) {
@@ -188,8 +189,10 @@ func (b apiBackend) PutToken(ctx context.Context, actor saltpeter.Actor, t saltp
 	return result.Token, err
 }
 
-// RevokeToken revokes an API token. No node needs to be notified, because every node checks with the leader before it
-// accepts a token for a write. Nodes that are in contact with a leader also check before a read.
+// RevokeToken revokes an API token.
+//
+// It notifies no other node, because nodes catch up with the leader before they accept a token. Only a read on a node
+// without leader contact skips that step.
 func (b apiBackend) RevokeToken(
 	ctx context.Context, actor saltpeter.Actor, hash saltpeter.Digest,
 ) (saltpeter.Token, error) {

@@ -103,7 +103,7 @@ type App struct {
 	clocks          *health.Clocks          // compares the nodes' clocks
 	claimStats      health.ClaimStats       // measures the delay from tick to claim
 
-	// Components that serve API requests. Requests about machines go to salt and doctor, through machineBackend.
+	// Components that serve API requests. Requests about machines go to salt and doctor, through machineAPIBackend.
 	apiBackend apiBackend
 	members    *member.Overview
 	backups    *backup.Backups
@@ -174,7 +174,7 @@ func (a *App) open() error {
 		NodeID:    a.opts.NodeID,
 		ClusterID: a.opts.ClusterID,
 		Static:    len(a.opts.Peers) > 0,
-		TryPort:   a.checkNodePortAvailable,
+		TryPort:   a.checkPeerPortAvailable,
 		Lookup:    a.dnsCache.Addresses,
 		Log:       a.log,
 	})
@@ -351,7 +351,7 @@ func (a *App) open() error {
 	a.voters = health.Voters{Reports: a.healthReports, Roster: a.roster}
 	a.clocks = &health.Clocks{Voters: a.voters, Log: a.log}
 	a.registry.MustRegister(health.Metrics{Disk: a.diskGuard, Clocks: a.clocks})
-	a.clusterStandbys = &waiting.LeaderRegistry{Ask: a.fetchStandbys, Log: a.log.With("component", "waiting"),
+	a.clusterStandbys = &waiting.LeaderRegistry{Ask: a.fetchStandbyWrappers, Log: a.log.With("component", "waiting"),
 		HandAt: func(ctx context.Context, node string, dispatch waiting.Dispatch) ([]uint32, error) {
 			return peer.Ask[[]uint32](ctx, a.peers, node, peer.DispatchLaunch, dispatch)
 		},
@@ -507,8 +507,8 @@ func (a *App) Run(ctx context.Context) error {
 	return nil
 }
 
-// trackConfigAfterCatchUp waits until this node has applied all log entries that were committed before its start, and
-// sets a.caughtUp. It then keeps comparing the configuration files with the active configuration until ctx is done.
+// trackConfigAfterCatchUp keeps comparing the configuration files with the active configuration until ctx is done.
+// Before it begins, it waits for this node to catch up with the Raft log, and then sets a.caughtUp.
 func (a *App) trackConfigAfterCatchUp(ctx context.Context) error {
 	for {
 		if a.waitForBarrier(ctx) == nil {

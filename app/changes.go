@@ -51,9 +51,10 @@ func (a *App) sendKillsToWrappers(refs []saltpeter.TargetRef) {
 	}
 }
 
-// resendPendingKills repeats the kill request for each of the given targets that is still waiting to be killed. The
-// first request, sent at commit time, misses wrappers that are just resuming their session on this node. It is also
-// never sent if this node learned of the kill through a snapshot.
+// resendPendingKills repeats the kill request for each given target that is still waiting to be killed.
+//
+// The original request can be lost in two ways. The wrapper may have been reconnecting when the kill was committed, or
+// this node may have learned of the kill only from a snapshot.
 func (a *App) resendPendingKills(liveTargets []saltpeter.TargetRef) {
 	view := a.state.View()
 	var kills []saltpeter.TargetRef

@@ -12,24 +12,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// heldPorts keeps the API's socket and ports open while the node restarts within the process. Clients that connect in
-// the meantime wait for a response instead of being refused. A nil *heldPorts holds nothing.
-type heldPorts struct {
+// socketKeeper keeps the API's listening sockets open while the node restarts within the process. Clients that connect
+// in the meantime wait instead of being refused. A nil *socketKeeper keeps nothing open.
+type socketKeeper struct {
 	mu       sync.Mutex // guards the fields below
-	ports    map[string]*heldPort
+	ports    map[string]*keptOpenSocket
 	released bool
 }
 
-// heldPort is a duplicate descriptor of a listening socket. It keeps the socket open after the listener is closed.
-type heldPort struct {
+// keptOpenSocket is a duplicate descriptor of a listening socket. It keeps the socket open after the listener is
+// closed.
+type keptOpenSocket struct {
 	file       *os.File
 	socketPath string // set only for a unix socket
 	inUse      bool   // the most recently created node listens on this socket
 }
 
-// listen returns a listener for addr, reusing a held socket if there is one. Otherwise it calls open and holds the new
-// socket. If markInUse is true, the next call of closeUnused keeps the socket, because the node being created needs it.
-func (h *heldPorts) listen(addr string, markInUse bool, open func() (net.Listener, error)) (net.Listener, error) {
+// listen returns a listener for addr. It reuses a socket that was kept open, or else creates one with the open function
+// and keeps that. Set markInUse to protect the socket from the next call of closeUnused.
+func (h *socketKeeper) listen(addr string, markInUse bool, open func() (net.Listener, error)) (net.Listener, error) {
 	if h == nil {
 		return open()
 	}
@@ -43,7 +44,7 @@ func (h *heldPorts) listen(addr string, markInUse bool, open func() (net.Listene
 	if err != nil || h.released {
 		return ln, err
 	}
-	port := &heldPort{inUse: markInUse}
+	port := &keptOpenSocket{inUse: markInUse}
 	switch l := ln.(type) {
 	case *net.TCPListener:
 		port.file, err = duplicateSocket(l)
@@ -58,7 +59,7 @@ func (h *heldPorts) listen(addr string, markInUse bool, open func() (net.Listene
 		return nil, errors.Join(fmt.Errorf("hold %s: %w", addr, err), ln.Close())
 	}
 	if h.ports == nil {
-		h.ports = map[string]*heldPort{}
+		h.ports = map[string]*keptOpenSocket{}
 	}
 	h.ports[addr] = port
 	return ln, nil
@@ -85,8 +86,9 @@ func duplicateSocket(ln syscall.Conn) (*os.File, error) {
 	return os.NewFile(uintptr(duplicate), "listener"), nil
 }
 
-// closeUnused closes the sockets that the newly created node did not request, and resets inUse for the next node.
-func (h *heldPorts) closeUnused() {
+// closeUnused closes the sockets that the node no longer needs after a restart, meaning those not marked as in use. It
+// then clears all marks for the next restart.
+func (h *socketKeeper) closeUnused() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for addr, p := range h.ports {
@@ -99,7 +101,7 @@ func (h *heldPorts) closeUnused() {
 }
 
 // closeTCPExcept closes all held TCP ports except those with the given addresses.
-func (h *heldPorts) closeTCPExcept(keptAddrs []string) {
+func (h *socketKeeper) closeTCPExcept(keptAddrs []string) {
 	if h == nil {
 		return
 	}
@@ -113,9 +115,9 @@ func (h *heldPorts) closeTCPExcept(keptAddrs []string) {
 	}
 }
 
-// releaseAll closes all held sockets and stops holding new ones. It is called when the process is about to exit, so
-// that new connections fail immediately.
-func (h *heldPorts) releaseAll() {
+// releaseAll closes all sockets and stops keeping new ones open. Call it when the process is about to exit, so that new
+// connections fail immediately.
+func (h *socketKeeper) releaseAll() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.released = true
@@ -125,7 +127,7 @@ func (h *heldPorts) releaseAll() {
 	h.ports = nil
 }
 
-func (p *heldPort) close() {
+func (p *keptOpenSocket) close() {
 	if p.socketPath != "" {
 		os.Remove(p.socketPath)
 	}

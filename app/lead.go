@@ -19,8 +19,8 @@ import (
 // housekeepingInterval is how often the leader checks whether retention or compaction is due.
 const housekeepingInterval = 5 * time.Second
 
-// leadTerm does the leader's work for one Raft term. Package cluster calls it once this node has applied the term's
-// first barrier, and thus all earlier log entries.
+// leadTerm does the leader's work for one Raft term. Package cluster calls it once the new leader has applied all log
+// entries of earlier terms.
 func (a *App) leadTerm(ctx context.Context, term uint64) error {
 	if !a.membership.IsServing() {
 		<-ctx.Done()
@@ -46,15 +46,15 @@ func (a *App) leadTerm(ctx context.Context, term uint64) error {
 	previousEpoch := a.state.View().Epoch()
 	for {
 		epoch := a.state.View().Epoch()
-		if err := a.leadEpoch(ctx, leadership, epoch != previousEpoch); !errors.Is(err, errNewEpoch) {
+		if err := a.runLeaderComponents(ctx, leadership, epoch != previousEpoch); !errors.Is(err, errNewEpoch) {
 			return err
 		}
 		previousEpoch = epoch
 	}
 }
 
-// finishRecovery completes this node's recovery from a lost majority, if one is in progress, by beginning a new epoch
-// (a new generation of the replicated state). It must run before the leader's other work.
+// finishRecovery completes a pending recovery from quorum loss, if there is one, by starting a new epoch (generation)
+// of the replicated state. It must run before the leader's other work.
 func (a *App) finishRecovery(ctx context.Context, leadership *commit.Leadership) error {
 	return a.membership.FinishRecovery(a.state.View().Epoch(), func(epoch uint64) error {
 		env := leadership.Env()
@@ -72,14 +72,15 @@ func (a *App) finishRecovery(ctx context.Context, leadership *commit.Leadership)
 	})
 }
 
-// errNewEpoch ends leadEpoch when a restore or recovery begins a new epoch of the replicated state. The leader then
-// restarts its work, as at the start of a term.
+// errNewEpoch ends runLeaderComponents when a restore or recovery begins a new epoch of the replicated state. The
+// leader then restarts its work, as at the start of a term.
 var errNewEpoch = errors.New("a new epoch began")
 
-// leadEpoch does the leader's work until this node loses leadership, or until a restore or recovery begins a new epoch.
-// If wasRestored is true, the replicated state has just been replaced, and the configuration files override the
-// restored configuration.
-func (a *App) leadEpoch(ctx context.Context, leadership *commit.Leadership, wasRestored bool) error {
+// runLeaderComponents runs the scheduler and the other leader-only components until leadership is lost. It also
+// returns, with errNewEpoch, when a restore or recovery replaces the replicated state.
+//
+// Set wasRestored after such a replacement, so that the configuration files override the restored configuration.
+func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leadership, wasRestored bool) error {
 	newEpoch := a.changes.NextEpoch()
 	if err := errors.Join(leadership.BeginNewestRules(ctx), a.launchKeys.RecordNewestKey(ctx, leadership)); err != nil {
 		return ignoreLeadershipLoss(ctx, err)
@@ -126,8 +127,8 @@ func (a *App) leadEpoch(ctx context.Context, leadership *commit.Leadership, wasR
 	return g.Wait()
 }
 
-// runHousekeeping periodically packs output, deletes expired history and compacts storage, until ctx is done. It also
-// polls how far the other nodes' Raft logs reach.
+// runHousekeeping runs the leader's periodic cleanup until ctx is done. It deduplicates output, deletes expired history
+// and compacts storage. It also polls the other nodes' Raft log positions.
 func (a *App) runHousekeeping(ctx context.Context, leadership *commit.Leadership) error {
 	ticker := time.NewTicker(housekeepingInterval)
 	defer ticker.Stop()
@@ -160,8 +161,8 @@ func (a *App) runHousekeeping(ctx context.Context, leadership *commit.Leadership
 	}
 }
 
-// ignoreLeadershipLoss filters out errors that only mean that this node is no longer the leader. For such an error, it
-// waits until ctx is done and returns nil. It returns other errors unchanged.
+// ignoreLeadershipLoss returns err unless err only means that this node is no longer the leader. In that case it waits
+// until ctx is done, and returns nil.
 func ignoreLeadershipLoss(ctx context.Context, err error) error {
 	if err == nil {
 		return nil

@@ -48,7 +48,7 @@ func withFleetCluster(
 	})
 }
 
-func machineBackendOf(a *App) machineBackend { return machineBackend{a.salt, a.doctor} }
+func machineBackendOf(a *App) machineAPIBackend { return machineAPIBackend{a.salt, a.doctor} }
 
 // Any node can diagnose machines, by forwarding the request to the leader.
 func TestDiagnoseOnAnyNode(t *testing.T) {

@@ -46,8 +46,8 @@ var (
 		"Errors in this node's configuration files. Files with errors are not activated.", nil, nil)
 )
 
-// newHistoryFileGauge returns the metric for the size of history.tmp. That file is unlinked, so the du command doesn't
-// show it.
+// newHistoryFileGauge returns a gauge for the disk space that the run history's temporary file (history.tmp) uses. The
+// file is unlinked, so du(1) does not show it.
 func newHistoryFileGauge(file *spill.File) prometheus.GaugeFunc {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "saltpeter_history_file_bytes",
@@ -115,8 +115,8 @@ func (c stateCollector) Collect(out chan<- prometheus.Metric) {
 	emit(configErrorsDesc, prometheus.GaugeValue, float64(countConfigErrors(c.problems())))
 }
 
-// feedReaderLag returns how far a reader of the change feed is behind: the age of the oldest event numbered
-// nextEventNum or higher. It returns 0 if there is no such event.
+// feedReaderLag returns the age of the oldest event that a reader of the change feed has yet to read, or 0 if there is
+// none. The reader's position is nextEventNum.
 func (c stateCollector) feedReaderLag(nextEventNum uint64) (age time.Duration) {
 	err := output.NewFeed(c.state, nil).Events(nextEventNum, func(e saltpeter.Event) bool {
 		age = max(c.wallClock().Sub(time.UnixMilli(e.Millis)), 0)

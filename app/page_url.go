@@ -9,8 +9,8 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// pageURL returns the URL of a page in the web UI: the run's page if runID is given, else the job's page if jobName is
-// given, else the start page. It returns "" if the UI listens only on loopback and no external URL is configured.
+// pageURL returns the web UI's URL for a run, or for a job if runID is empty, or for the start page if jobName is empty
+// too. It returns "" if the UI listens only on loopback and has no external URL.
 func (a *App) pageURL(jobName, runID string) string {
 	base := a.uiBaseURL()
 	switch {

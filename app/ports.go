@@ -146,7 +146,7 @@ func (a *App) openAPI() error {
 		TLS:         certFiles,
 		Node:        a.apiBackend,
 		Cluster:     a.members,
-		Machines:    machineBackend{a.salt, a.doctor},
+		Machines:    machineAPIBackend{a.salt, a.doctor},
 		Backups:     a.backups,
 		Log:         a.log.With("component", "api"),
 		Socket:      a.listenAddrs.Socket,
@@ -225,9 +225,9 @@ func (a *App) openGateway() error {
 	return nil
 }
 
-// checkNodePortAvailable checks that the port for traffic between nodes can be opened, before anything depends on that
-// port. The port may be taken, because a standalone node is allowed to use it for its other listeners.
-func (a *App) checkNodePortAvailable() error {
+// checkPeerPortAvailable returns an error if the port for traffic between nodes can't be opened. Call it before
+// anything depends on that port, because a standalone node may be using the port for another listener.
+func (a *App) checkPeerPortAvailable() error {
 	if err := a.listenAddrs.Check(false); err != nil {
 		return err
 	}

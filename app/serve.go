@@ -36,7 +36,7 @@ func Serve(ctx context.Context, opts Options) error {
 		wg.Go(func() { notifier.run(backgroundCtx) })
 		wg.Go(func() { orphans.Reap(backgroundCtx) })
 	}
-	opts.heldPorts = new(heldPorts)
+	opts.heldPorts = new(socketKeeper)
 	defer opts.heldPorts.releaseAll()
 	defer context.AfterFunc(ctx, opts.heldPorts.releaseAll)()
 	for {

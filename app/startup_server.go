@@ -24,8 +24,8 @@ const startupResponseDelay = time.Second
 
 // startupServer responds to API requests with "this node is starting" until the real API server is ready.
 type startupServer struct {
-	percentRead atomic.Int32 // how much of the configuration has been read
-	ports       *heldPorts   // nil disables the server
+	percentRead atomic.Int32  // how much of the configuration has been read
+	ports       *socketKeeper // nil disables the server
 	log         *slog.Logger
 	listenAddrs config.Listen
 	cancel      context.CancelFunc
@@ -49,14 +49,14 @@ func (a *App) newStartupServer() *startupServer {
 	return s
 }
 
-// start serves the given addresses in the background, after startupResponseDelay.
+// start begins serving in the background on the given listen addresses, once startupResponseDelay has passed.
 func (s *startupServer) start(listen config.Listen, settings *saltpeter.Settings) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.listenAddrs, s.cancel = listen, cancel
 	if s.ports == nil {
 		return
 	}
-	srv := server.Starting(s.startingError, server.Config{
+	srv := server.Starting(s.nodeStartingError, server.Config{
 		Log: s.log, TLS: apiTLSFiles(settings), ProblemPage: ui.ProblemPage(s.log),
 	})
 	serve := func(addr string, origin server.Origin, open func() (net.Listener, error)) {
@@ -95,7 +95,7 @@ func (s *startupServer) stop() {
 	s.wg.Wait()
 }
 
-func (s *startupServer) startingError() error {
+func (s *startupServer) nodeStartingError() error {
 	progress := "it is opening its stored data"
 	if percent := s.percentRead.Load(); percent < 100 {
 		progress = "it has read " + strconv.Itoa(int(percent)) + "% of its configuration"

@@ -75,8 +75,7 @@ func (a *App) faults() (faults []string) {
 	return faults
 }
 
-// clockFaults returns the reasons why this node's clock may be wrong. A node detects such faults only while it is the
-// leader.
+// clockFaults returns the reasons why this node's clock may be wrong. Only the leader detects such faults.
 func (a *App) clockFaults() (faults []string) {
 	if problem := a.clocks.Problem(); problem != "" {
 		faults = append(faults, problem)

@@ -22,16 +22,17 @@ const (
 	openTimeout = 5 * time.Minute
 )
 
-// systemdNotifier reports the node's status to systemd, if systemd started this process. It pings the watchdog
-// (WatchdogSec in the unit) only while the node makes progress. The watchdog thus stops a stuck node if the node's own
-// checks, such as the one for a hanging disk, fail to do so.
+// systemdNotifier reports the node's status to systemd, if systemd started this process. It pings systemd's watchdog
+// only while the node makes progress, so that systemd stops a stuck node even if the node's own checks miss the
+// problem.
 type systemdNotifier struct {
 	mu    sync.Mutex // guards the fields below
 	node  *App       // nil while the node is being opened
 	since time.Time  // when node was last set
 }
 
-// setNode records the node once it has opened its ports. Pass nil while a node is being created.
+// setNode sets the node to report on. Call it with nil while a node is being created, and with the node once its ports
+// are open.
 func (n *systemdNotifier) setNode(a *App) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -63,9 +64,9 @@ func (n *systemdNotifier) run(ctx context.Context) {
 	}
 }
 
-// checkNodeHealth reports whether the node is healthy, and describes what the node is doing. A healthy leader commits
-// entries, and a healthy follower receives messages from its leader. A node that has no known leader or is not a member
-// always counts as healthy, because this process is not at fault.
+// checkNodeHealth reports whether the node is healthy, and describes what it is doing. A leader is healthy if it
+// commits entries, and a follower if it hears from its leader. A non-member or a node without a leader counts as
+// healthy, because this process is not at fault.
 func (n *systemdNotifier) checkNodeHealth() (healthy bool, description string) {
 	n.mu.Lock()
 	a, since := n.node, n.since
@@ -85,12 +86,11 @@ func (n *systemdNotifier) checkNodeHealth() (healthy bool, description string) {
 	default:
 		description = "following " + a.roster.NameOf(status.LeaderID)
 	}
-	return time.Since(since) < progressTimeout || isMakingProgress(&status), description
+	return time.Since(since) < progressTimeout || isLeaderActiveOrUnknown(&status), description
 }
 
-// isMakingProgress reports whether a node has seen recent activity from its leader. It also returns true if there is no
-// known leader.
-func isMakingProgress(status *cluster.Status) bool {
+// isLeaderActiveOrUnknown reports whether a node has seen recent activity from its leader, or knows of no leader.
+func isLeaderActiveOrUnknown(status *cluster.Status) bool {
 	return status.LeaderID == "" || (status.ContactKnown && status.ContactAge < progressTimeout)
 }
 

@@ -93,7 +93,7 @@ func TestIsMakingProgress(t *testing.T) {
 		}, false},
 		"it says that there is no leader": {cluster.Status{ContactKnown: true, ContactAge: time.Hour}, true},
 	} {
-		if got := isMakingProgress(&tt.status); got != tt.want {
+		if got := isLeaderActiveOrUnknown(&tt.status); got != tt.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

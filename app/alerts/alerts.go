@@ -92,16 +92,16 @@ func activeClusterAlerts(view *fsm.View) (alerts []saltpeter.Alert) {
 	return alerts
 }
 
-// desiredClusterAlerts returns the cluster alerts that should be active now, sorted as in the replicated state.
+// desiredClusterAlerts returns the cluster alerts that should be active now, in the replicated state's sort order.
 //
-// An alert is normally raised or cleared only after its problem has been present or absent for debounceDelay.
-// Maintenance alerts skip both delays. History alerts skip the delay for raising.
+// To avoid flapping, an alert is raised or cleared only after debounceDelay. There are two exceptions. Alerts about
+// maintenance windows are raised and cleared at once, and alerts about deleting history are raised at once.
 func (w *Watcher) desiredClusterAlerts(
 	ctx context.Context, view *fsm.View, active []saltpeter.Alert,
 ) []saltpeter.Alert {
 	var detected []saltpeter.Alert
 	if len(view.Settings().Notify) > 0 {
-		detected = append(w.detectProblems(ctx), forgottenWindowAlerts(view, w.Wall())...)
+		detected = append(w.detectProblems(ctx), forgottenMaintenanceAlerts(view, w.Wall())...)
 	}
 	now := time.Now()
 	pending := map[alertKey]time.Time{}
@@ -204,10 +204,9 @@ func unreachableMembersSuffix(status *api.Cluster) string {
 	return ": " + strings.Join(names, ", ") + " do not answer"
 }
 
-// forgottenWindowAlerts returns an alert for each maintenance window that has no end time and has been active for a
-// day. It ignores two kinds of window that are meant to last: job pauses, and single-machine windows from the
-// configuration files.
-func forgottenWindowAlerts(view *fsm.View, now time.Time) (alerts []saltpeter.Alert) {
+// forgottenMaintenanceAlerts returns an alert for each maintenance window that has been active for a day and has no end
+// time. It skips windows that are meant to last: paused jobs, and single machines listed in the configuration files.
+func forgottenMaintenanceAlerts(view *fsm.View, now time.Time) (alerts []saltpeter.Alert) {
 	for _, window := range view.Windows() {
 		isMeantToLast := window.Pause || (window.File && window.Scope == saltpeter.ScopeMachine)
 		isRecent := now.Sub(time.UnixMilli(window.FromMillis)) < forgottenWindowAge

@@ -118,8 +118,9 @@ func (s *Store) Activate(jobs ...*saltpeter.Job) {
 	s.MustApply(conf)
 }
 
-// StartGrantedRun starts a manual run of job on machine "m", gives the grant to a wrapper with nonce 1, and returns the
-// target. It must be the store's first run.
+// StartGrantedRun starts a manual run of the named job, and advances it until its command is allowed to start. It
+// returns the run's only target, which has the machine name "m" and the wrapper nonce 1. The store must have no earlier
+// run.
 func (s *Store) StartGrantedRun(job string) saltpeter.TargetRef {
 	s.t.Helper()
 	s.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: "k"}})

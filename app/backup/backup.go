@@ -219,11 +219,11 @@ func receiveBackup(
 	return about, totals, err
 }
 
-// commitRestore replaces the replicated state with a validated backup. It commits the backup part by part, and then
-// commits restoreCmd. Nothing changes before that last step. An interrupted restore leaves parts behind, which the next
-// restore discards.
+// commitRestore replaces the replicated state with a validated backup. It stages the backup in the Raft log part by
+// part, and then commits restoreCmd to switch to it. If it is interrupted, nothing changes, and the next restore
+// discards the staged parts.
 //
-// The parts are rejected if another restore or a recovery has moved the cluster past expectedEpoch.
+// It fails if the state's generation is no longer expectedEpoch, because another restore or a recovery came first.
 func (b *Backups) commitRestore(
 	ctx context.Context, actor saltpeter.Actor, file *os.File, expectedEpoch uint64, restoreCmd fsm.Restore,
 ) (fsm.Restored, error) {

@@ -47,7 +47,7 @@ func DecodeVersionInfo(b []byte) (p VersionInfo) {
 	return p
 }
 
-// Record returns a node record with the given ID and name, and with p's version and capabilities.
+// Record returns a node record for this version and its capabilities, with the given node ID and name.
 func (p VersionInfo) Record(id, name string) fsm.NodeRecord {
 	return fsm.NodeRecord{
 		ID:       id,
@@ -71,11 +71,11 @@ func (c *Committer) CheckVersion(p VersionInfo) (reason string) {
 	return ""
 }
 
-// proposeFirstUse commits a kind of command that this cluster has never used, provided that all members support it.
-// That includes non-voters, which apply the same log.
+// proposeNewCommandType commits a command of a type that this cluster has never used. It fails unless all members
+// support that type, including non-voters.
 //
-// No node can join during the call. Afterwards, CheckVersion rejects nodes that don't support the command.
-func (c *Committer) proposeFirstUse(
+// No node can join during the call. Afterwards, CheckVersion keeps out nodes that don't support the type.
+func (c *Committer) proposeNewCommandType(
 	ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (result any, err error) {
 	// A build can be restricted to fewer commands than its source defines.
@@ -89,8 +89,8 @@ func (c *Committer) proposeFirstUse(
 	return result, err
 }
 
-// ProposeWithMembers commits cmd like Propose, but from inside a HoldMembers callback. Pass it the member list that the
-// callback received.
+// ProposeWithMembers is the variant of Propose for callers that have already blocked membership changes with
+// HoldMembers. Pass the member list that HoldMembers supplied.
 func (c *Committer) ProposeWithMembers(
 	ctx context.Context, members []cluster.Member, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (any, error) {
@@ -103,9 +103,9 @@ func (c *Committer) ProposeWithMembers(
 	return c.proposeWithRetry(ctx, prio, env, cmd)
 }
 
-// CheckMembersSupport checks that all members, except the one with ownID, support the command with the given code. If
-// one does not, the error wraps ErrTooOld and mentions featureName. A member without a node record is assumed to
-// support only the commands up to fsm.BaseCode.
+// CheckMembersSupport returns an error wrapping ErrTooOld if another member does not support the given command code.
+// The error names the feature as featureName. A member that has not published its version is assumed to support only
+// codes up to fsm.BaseCode.
 func CheckMembersSupport(
 	members []cluster.Member, records []fsm.NodeRecord, ownID string, code fsm.Code, featureName string,
 ) error {

@@ -35,8 +35,8 @@ func (c *Changes) Record(change fsm.Change) {
 	sleep.Wake(c.wake)
 }
 
-// takePending returns and clears the pending changes. It closes the channel that Next returned and, if a new epoch has
-// begun, the channel that NextEpoch returned.
+// takePending returns and clears the pending changes, and wakes the goroutines that wait on [Changes.Next]. After a
+// restore or recovery, it also wakes those that wait on [Changes.NextEpoch].
 func (c *Changes) takePending() fsm.Change {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -51,7 +51,8 @@ func (c *Changes) takePending() fsm.Change {
 	return change
 }
 
-// NextEpoch returns a channel that is closed when a restore or recovery begins the next epoch of the replicated state.
+// NextEpoch returns a channel that is closed when a restore or recovery next starts a new epoch (generation) of the
+// replicated state.
 func (c *Changes) NextEpoch() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -17,7 +17,8 @@ type Proposer interface {
 	Propose(ctx context.Context, prio cluster.Priority, cmd []byte) (cluster.Result, error)
 }
 
-// Members lists the cluster's members. HoldMembers prevents new members from joining while f runs.
+// Members gives access to the cluster's member list. Its HoldMembers method keeps new members from joining while a
+// callback runs.
 type Members interface {
 	Members() []cluster.Member
 	HoldMembers(ctx context.Context, f func(members []cluster.Member) error) error
@@ -44,17 +45,18 @@ func (c *Committer) view() *fsm.View { return c.Roster.State.View() }
 func (c *Committer) Propose(
 	ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (any, error) {
-	if err := c.activateRequiredRules(ctx, env, cmd); err != nil {
+	if err := c.upgradeFSMRulesIfNeeded(ctx, env, cmd); err != nil {
 		return nil, err
 	}
 	if cmd.Code() > fsm.BaseCode && cmd.Code() > c.view().HighestUsedCode() {
-		return c.proposeFirstUse(ctx, prio, env, cmd)
+		return c.proposeNewCommandType(ctx, prio, env, cmd)
 	}
 	return c.proposeWithRetry(ctx, prio, env, cmd)
 }
 
-// proposeWithRetry proposes a command that all members are known to support, and retries while the outcome is unknown.
-// If a retry fails, its error always wraps cluster.ErrUnknown, because an earlier attempt may still be committed.
+// proposeWithRetry proposes a command, and retries while the outcome is unknown. The caller must have checked that all
+// members support the command. An error from a retry always wraps cluster.ErrUnknown, because an earlier attempt may
+// still be committed.
 func (c *Committer) proposeWithRetry(
 	ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (any, error) {
@@ -80,14 +82,14 @@ func (c *Committer) proposeWithRetry(
 	}
 }
 
-// LeaderEnv returns the envelope for a command that the leader issues on its own. The envelope carries the leader's
-// Raft term, so the command is rejected once a later leader has committed anything.
+// LeaderEnv returns the envelope (metadata) for a command that the leader itself issues. It includes the Raft term, so
+// the command is rejected once a later leader has committed anything.
 func (c *Committer) LeaderEnv(term uint64) fsm.Envelope {
 	return fsm.Envelope{Millis: c.Wall().UnixMilli(), Term: term, Actor: "schedule", Origin: "node " + c.Roster.Name}
 }
 
-// WrapperEnv returns the envelope for a report from a wrapper. The envelope is not tied to a Raft term, because the
-// report stays true no matter which leader commits it.
+// WrapperEnv returns the envelope (metadata) for a command that records a wrapper's report. It includes no Raft term,
+// because the report stays true whichever leader commits it.
 func (c *Committer) WrapperEnv() fsm.Envelope {
 	return fsm.Envelope{Millis: c.Wall().UnixMilli(), Origin: "node " + c.Roster.Name}
 }

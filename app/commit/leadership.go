@@ -33,11 +33,11 @@ func (c *Committer) Leadership(term uint64) *Leadership { return &Leadership{c, 
 // Term returns the Raft term of this leadership.
 func (l *Leadership) Term() uint64 { return l.term }
 
-// Env returns the envelope for this leadership's commands.
+// Env returns the envelope (metadata) for the commands of this leader term.
 func (l *Leadership) Env() fsm.Envelope { return l.committer.LeaderEnv(l.term) }
 
-// Propose commits cmd, fenced by this leadership's term. It returns scheduler.ErrNotLeading if this node is no longer
-// the leader.
+// Propose commits cmd, unless a later leader has taken over. It returns scheduler.ErrNotLeading if this node is no
+// longer the leader.
 func (l *Leadership) Propose(ctx context.Context, prio cluster.Priority, cmd fsm.Command) (any, error) {
 	result, err := l.committer.Propose(ctx, prio, l.Env(), cmd)
 	if errors.Is(err, cluster.ErrNotLeader) {
@@ -49,12 +49,12 @@ func (l *Leadership) Propose(ctx context.Context, prio cluster.Priority, cmd fsm
 // View returns the current view of the replicated state.
 func (l *Leadership) View() scheduler.View { return l.committer.view() }
 
-// Claim commits claims on scheduled times (ticks), and returns the results in the same order. It splits the claims into
-// commands that each fit into a log entry.
+// Claim commits the scheduler's claims, each of which decides whether a job runs at one scheduled time. It returns the
+// results in the same order.
 //
-// The commands are normally proposed concurrently, so that none has to wait behind the runs that another one started.
-// If a job has several claims, the commands are proposed in order, because claiming a later tick also decides the
-// earlier ticks.
+// The claims are split into commands that fit into a log entry. These are proposed concurrently, so that none waits
+// behind the runs that another started. If any job has several claims, they are proposed in order instead, because a
+// claim also decides the job's earlier times.
 func (l *Leadership) Claim(ctx context.Context, claims []saltpeter.Claim) ([]saltpeter.ClaimResult, error) {
 	// The 80 bytes cover the digest, the ticks and CBOR's overhead.
 	parts := Split(claims, func(c saltpeter.Claim) int { return len(c.Job) + 80 })
@@ -129,15 +129,16 @@ func (l *Leadership) SetTargets(ctx context.Context, run uint64, machines []salt
 
 // LaunchBatch records that the wrappers of a batch are about to be started, and returns the launch.
 func (l *Leadership) LaunchBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error) {
-	return l.proposeLaunch(ctx, &fsm.LaunchBatch{Run: run, Batch: batch})
+	return l.proposeBatchLaunch(ctx, &fsm.LaunchBatch{Run: run, Batch: batch})
 }
 
-// ExecuteBatch records that Salt is about to run a batch's command without a wrapper, and returns the launch.
+// ExecuteBatch records that Salt is about to run the job's command directly, without a wrapper, on one batch of
+// machines. It returns the resulting launch.
 func (l *Leadership) ExecuteBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error) {
-	return l.proposeLaunch(ctx, &fsm.ExecuteBatch{Run: run, Batch: batch})
+	return l.proposeBatchLaunch(ctx, &fsm.ExecuteBatch{Run: run, Batch: batch})
 }
 
-func (l *Leadership) proposeLaunch(ctx context.Context, cmd fsm.Command) (*saltpeter.Launch, error) {
+func (l *Leadership) proposeBatchLaunch(ctx context.Context, cmd fsm.Command) (*saltpeter.Launch, error) {
 	result, err := l.Propose(ctx, cluster.Normal, cmd)
 	if err != nil {
 		return nil, err
@@ -165,8 +166,8 @@ func estimateReportSize(report saltpeter.Report) int {
 	return n
 }
 
-// EndTargets ends targets in the states that the leader has determined. While any member is too old to support the
-// state Unmatched, it records NotStarted instead.
+// EndTargets commits the final states that the leader has chosen for some targets of a run. It replaces the state
+// Unmatched with NotStarted while any member is too old to support Unmatched.
 func (l *Leadership) EndTargets(ctx context.Context, run uint64, ends []saltpeter.TargetEnd) error {
 	if !l.committer.view().Follows(fsm.CodeRules2) {
 		ends = slices.Clone(ends)
@@ -190,8 +191,8 @@ func (l *Leadership) EndRun(ctx context.Context, run uint64, state saltpeter.Run
 	return err
 }
 
-// PullMarks undoes the effect of a clock that was ahead. It lowers each job's high-water mark (its latest decided tick)
-// to at most maxTick.
+// PullMarks moves each job's last handled schedule time back to maxTick, if it is later than that. This undoes the
+// effect of a clock that was ahead.
 func (l *Leadership) PullMarks(ctx context.Context, maxTick int64) error {
 	_, err := l.Propose(ctx, cluster.Normal, &fsm.PullMarks{To: maxTick})
 	return err

@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// maintenanceEntry is a machine, group or job, or the whole cluster, that the configuration files put under
-// maintenance.
+// maintenanceEntry names one thing that the configuration files put under maintenance: a machine, a group, a job or the
+// whole cluster.
 type maintenanceEntry struct {
 	scope saltpeter.Scope
 	name  string
@@ -46,13 +46,13 @@ func (e maintenanceEntry) addTo(fm *saltpeter.FileMaintenance) {
 	}
 }
 
-// Maintain activates the maintenance windows from the configuration files, separately from the rest of the
-// configuration. If isComplete is false, m may be missing entries, so Maintain ends no windows.
+// Maintain starts and ends maintenance windows to match those in the configuration files. If isComplete is false, the
+// files' list may lack entries, so no window is ended.
 //
-// The separate step is needed in two cases: for wildcards and groups, which apply only once all members support them,
-// and for all maintenance while a file has errors.
-func (l *Leadership) Maintain(ctx context.Context, m saltpeter.FileMaintenance, isComplete bool) error {
-	on, off := diffMaintenance(l.committer.view().Windows(), m)
+// Activating the configuration is not enough in two cases. Wildcards and groups must wait until all members support
+// them, and maintenance must apply even while a file has errors.
+func (l *Leadership) Maintain(ctx context.Context, wanted saltpeter.FileMaintenance, isComplete bool) error {
+	on, off := diffMaintenance(l.committer.view().Windows(), wanted)
 	if !isComplete {
 		off = nil
 	}
@@ -70,8 +70,8 @@ func (l *Leadership) Maintain(ctx context.Context, m saltpeter.FileMaintenance, 
 	return nil
 }
 
-// diffMaintenance returns the maintenance entries to turn on and to turn off, so that the active windows from the
-// configuration files match m.
+// diffMaintenance returns the maintenance entries to turn on and off in order to get from the current windows to m. It
+// considers only windows that came from the configuration files.
 func diffMaintenance(windows []saltpeter.Window, m saltpeter.FileMaintenance) (on, off []maintenanceEntry) {
 	active := map[maintenanceEntry]bool{}
 	for i := range windows {

@@ -13,18 +13,18 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// FinishPushRequest carries the final part of a configuration that a user uploaded through any node. Committing this
-// part activates the configuration. Like a Revision, the request can be passed to the scheduler's Apply.
+// FinishPushRequest asks the leader to commit the last part of an uploaded configuration, which activates that
+// configuration. It can be passed to scheduler.Scheduler.Apply in place of a [Revision].
 type FinishPushRequest struct {
 	By   saltpeter.Actor  `cbor:"1,keyasint"`
 	Part *fsm.ApplyConfig `cbor:"2,keyasint"`
 }
 
-// Push activates a user's configuration through the leader, either completely or not at all. Repeating a push with the
-// same ID activates the configuration only once.
+// Push activates an uploaded configuration atomically, through the leader. Repeating it with the same revision ID has
+// no further effect.
 //
-// To avoid one large message, Push first stages the job definitions and all parts but the last in the replicated state,
-// where they survive a leader change. The last part then activates them.
+// To avoid one large message, the configuration is sent in parts. The job definitions and the earlier parts are staged
+// in the replicated state, where they survive a leader change. The last part activates them.
 func Push(ctx context.Context, c *peer.Client, actor saltpeter.Actor, view *fsm.View, rev *Revision) error {
 	digests, missing, err := prepareDefinitions(view, rev.Files.Jobs)
 	if err != nil {
@@ -36,7 +36,7 @@ func Push(ctx context.Context, c *peer.Client, actor saltpeter.Actor, view *fsm.
 	}
 	staged := parts[:len(parts)-1]
 	last := parts[len(parts)-1]
-	if err := requestRequiredRules(ctx, c, actor, last, &rev.Files.Settings, rev.Files.Jobs); err != nil {
+	if err := requestFSMRulesUpgrade(ctx, c, actor, last, &rev.Files.Settings, rev.Files.Jobs); err != nil {
 		return err
 	}
 	for _, cmd := range missing {
@@ -53,8 +53,8 @@ func Push(ctx context.Context, c *peer.Client, actor saltpeter.Actor, view *fsm.
 	return err
 }
 
-// FinishPush returns the leader's handler for the last part of an uploaded configuration. If this node is not currently
-// leading, the handler returns cluster.ErrNotLeader, so that the request is retried on the next leader.
+// FinishPush returns the leader's handler for a [FinishPushRequest]. On a node that is not the leader, the handler
+// returns cluster.ErrNotLeader, so that the sender retries with the next leader.
 func FinishPush(s *scheduler.Scheduler) func(context.Context, FinishPushRequest) (fsm.Done, error) {
 	return func(ctx context.Context, req FinishPushRequest) (fsm.Done, error) {
 		err := s.Apply(ctx, &req)

@@ -61,12 +61,12 @@ func ProposeViaLeader[Result any](
 	return res, err
 }
 
-// ProposeViaLeaderWithRetryFlag is like ProposeViaLeader, but also reports whether the request was retried. It is for
-// commands that may be rejected because an earlier attempt was committed.
+// ProposeViaLeaderWithRetryFlag is like [ProposeViaLeader], but also reports whether the request was retried. With that
+// flag, the caller can tell that a rejection may be due to its own earlier attempt.
 func ProposeViaLeaderWithRetryFlag[Result any](
 	ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command,
 ) (res Result, retried bool, err error) {
-	if err := requestRequiredRules(ctx, c, actor, cmd); err != nil {
+	if err := requestFSMRulesUpgrade(ctx, c, actor, cmd); err != nil {
 		return res, false, err
 	}
 	return peer.AskLeaderWithRetry[Result](ctx, c, peer.CommitCommand, Request{actor: actor, command: cmd})
@@ -78,14 +78,14 @@ func (c *Committer) HandleRequest(ctx context.Context, req Request) (any, error)
 	if cmd == nil {
 		return nil, newTooOldError(c.Roster.Name, buildinfo.Version(), CommandName(req.unknownCode))
 	}
-	// requestRequiredRules asked for rules that are already active.
+	// requestFSMRulesUpgrade asked for rules that are already active.
 	if code := cmd.Code(); code == fsm.RulesOf(code).Code() && c.view().Follows(code) {
 		return fsm.Done{}, nil
 	}
 	return c.Propose(ctx, cluster.High, c.actorEnvelope(req.actor), cmd)
 }
 
-// actorEnvelope returns the envelope for a command that the given actor requested.
+// actorEnvelope returns the envelope (metadata) for a command that the given actor, such as a user, requested.
 func (c *Committer) actorEnvelope(actor saltpeter.Actor) fsm.Envelope {
 	return fsm.Envelope{
 		Millis:  c.Wall().UnixMilli(),

@@ -13,7 +13,7 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// Revision is a set of configuration files to activate. It is passed to the scheduler's Apply.
+// Revision is a version of the configuration that is to be activated. Pass it to scheduler.Scheduler.Apply.
 type Revision struct {
 	ID     string
 	Files  *config.Result
@@ -63,8 +63,8 @@ type revisionItem struct {
 	add  func(*fsm.ApplyConfig)
 }
 
-// splitRevision splits a configuration revision into commands that each fit into a log entry. Most revisions need only
-// one command. If hasOldMembers is true, it omits the maintenance of groups and jobs, which old versions don't support.
+// splitRevision splits a configuration revision into commands that each fit into a log entry, usually just one. If
+// hasOldMembers is true, it leaves out the maintenance windows for groups and jobs, which old versions don't support.
 func splitRevision(rev *Revision, digests []saltpeter.JobDigest, hasOldMembers bool) ([]*fsm.ApplyConfig, error) {
 	settings, err := json.Marshal(rev.Files.Settings)
 	if err != nil {

@@ -14,9 +14,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/since"
 )
 
-// activateRequiredRules upgrades the state machine's rules, if necessary, to a version that supports every field used
-// in the given value. If a member does not support that version yet, the error names the feature and the member.
-func (c *Committer) activateRequiredRules(ctx context.Context, env fsm.Envelope, value any) error {
+// upgradeFSMRulesIfNeeded raises the state machine's rules (its behavior version) far enough to support every field
+// that is set in the given value. If a member is too old for that, the error names the member and the feature.
+func (c *Committer) upgradeFSMRulesIfNeeded(ctx context.Context, env fsm.Envelope, value any) error {
 	newest, feature := since.NewestField(value)
 	if fsm.Code(newest) <= c.view().HighestUsedCode() {
 		return nil
@@ -25,14 +25,16 @@ func (c *Committer) activateRequiredRules(ctx context.Context, env fsm.Envelope,
 		feature); err != nil {
 		return err
 	}
-	_, err := c.proposeFirstUse(ctx, cluster.Normal, env, fsm.RulesOf(fsm.Code(newest)))
+	_, err := c.proposeNewCommandType(ctx, cluster.Normal, env, fsm.RulesOf(fsm.Code(newest)))
 	return err
 }
 
-// requestRequiredRules asks the leader to activate the version of the state machine's rules that the given values need.
-// Call it before sending the values in a command: an older leader would silently drop unknown fields, whereas it
-// rejects unknown rules.
-func requestRequiredRules(ctx context.Context, c *peer.Client, actor saltpeter.Actor, values ...any) error {
+// requestFSMRulesUpgrade asks the leader to raise the state machine's rules (its behavior version) far enough to
+// support the given values.
+//
+// Call it before sending those values in a command. A leader that is too old rejects this request, but would silently
+// drop the command's unknown fields.
+func requestFSMRulesUpgrade(ctx context.Context, c *peer.Client, actor saltpeter.Actor, values ...any) error {
 	newest, feature := 0, ""
 	for _, v := range values {
 		if code, name := since.NewestField(v); code > newest {
@@ -51,7 +53,7 @@ func requestRequiredRules(ctx context.Context, c *peer.Client, actor saltpeter.A
 	return err
 }
 
-// BeginNewestRules activates the newest version of the state machine's rules that all members support.
+// BeginNewestRules raises the state machine's rules (its behavior version) to the newest that all members support.
 func (l *Leadership) BeginNewestRules(ctx context.Context) error {
 	view := l.committer.view()
 	members := l.committer.Members.Members()
@@ -72,15 +74,15 @@ func (l *Leadership) BeginNewestRules(ctx context.Context) error {
 	return nil
 }
 
-// BeginRulesOf activates the version of the state machine's rules that the given jobs and settings need. If a member
-// does not support that version yet, the error wraps ErrTooOld.
+// BeginRulesOf raises the state machine's rules (its behavior version) far enough to support the jobs and settings in
+// the given files. If a member is too old for that, the error wraps ErrTooOld.
 func (l *Leadership) BeginRulesOf(ctx context.Context, files *config.Result) error {
 	for _, j := range files.Jobs {
-		if err := l.committer.activateRequiredRules(ctx, l.Env(), j); err != nil {
+		if err := l.committer.upgradeFSMRulesIfNeeded(ctx, l.Env(), j); err != nil {
 			return fmt.Errorf("job %s: %w", j.Name, err)
 		}
 	}
-	if err := l.committer.activateRequiredRules(ctx, l.Env(), &files.Settings); err != nil {
+	if err := l.committer.upgradeFSMRulesIfNeeded(ctx, l.Env(), &files.Settings); err != nil {
 		return fmt.Errorf("saltpeter_config: %w", err)
 	}
 	return nil

@@ -3,8 +3,8 @@ package commit
 // maxPartBytes limits the variable-size content of one command. A log entry holds 256 KiB.
 const maxPartBytes = 200 << 10
 
-// Split splits list into consecutive parts that each fit into one command, given each element's size in bytes. An
-// element that exceeds the limit by itself gets its own part.
+// Split divides a list into consecutive parts that each fit into one command. The size function returns an element's
+// size in bytes. An element that is too large by itself gets its own part.
 func Split[T any](list []T, size func(T) int) [][]T {
 	var parts [][]T
 	start, partSize := 0, 0

@@ -16,15 +16,16 @@ import (
 // paths are tried.
 const maxLocalSelfChecks = 8
 
-// localSelfCheck is the self-check of one wrapper binary on this host, run as a simulated machine.
-type localSelfCheck struct {
+// localWrapperSelfCheck holds the inputs and the result of running one wrapper binary's self-check on this host, for a
+// simulated machine.
+type localWrapperSelfCheck struct {
 	path, machine string
 	out           []byte
 	err           error
 }
 
 // runLocalSelfChecks runs the given wrapper self-checks in batches, and stores each result in its slice element.
-func (d *Doctor) runLocalSelfChecks(ctx context.Context, selfChecks []localSelfCheck, urls []string) {
+func (d *Doctor) runLocalSelfChecks(ctx context.Context, selfChecks []localWrapperSelfCheck, urls []string) {
 	ctx, cancel := context.WithTimeout(ctx, selfCheckTimeout)
 	defer cancel()
 	for batch := range slices.Chunk(selfChecks, maxLocalSelfChecks) {
@@ -43,12 +44,12 @@ func (d *Doctor) runLocalSelfChecks(ctx context.Context, selfChecks []localSelfC
 	}
 }
 
-// checkLocalWrappers checks that every wrapper path that jobs use holds a working wrapper on this host. This host needs
-// them to simulate machines, so the check runs even if another node is the leader now.
+// checkLocalWrappers checks that each of the given paths holds a working wrapper binary on this host. It runs on
+// followers too, because every node needs these binaries to simulate machines once it is the leader.
 func (d *Doctor) checkLocalWrappers(ctx context.Context, f *findings, paths, urls []string) {
-	var selfChecks []localSelfCheck
+	var selfChecks []localWrapperSelfCheck
 	for _, path := range paths[:min(len(paths), maxLocalSelfChecks)] {
-		selfChecks = append(selfChecks, localSelfCheck{
+		selfChecks = append(selfChecks, localWrapperSelfCheck{
 			path: path, machine: salt.LocalMachines(d.State.View().Settings())[0],
 		})
 	}
@@ -65,11 +66,11 @@ func (d *Doctor) checkLocalWrappers(ctx context.Context, f *findings, paths, url
 
 // checkSimulatedMachines checks that this host simulates each of the machines, and that their wrappers work.
 func (d *Doctor) checkSimulatedMachines(ctx context.Context, f *findings, machines []string) {
-	var selfChecks []localSelfCheck
-	paths, urls := d.wrappersInUse()
+	var selfChecks []localWrapperSelfCheck
+	paths, urls := d.wrapperPathsAndGatewayURLs()
 	for _, id := range machines {
 		if slices.Contains(salt.LocalMachines(d.State.View().Settings()), id) {
-			selfChecks = append(selfChecks, localSelfCheck{path: paths[0], machine: id})
+			selfChecks = append(selfChecks, localWrapperSelfCheck{path: paths[0], machine: id})
 			continue
 		}
 		f.AddMachine(api.LevelFail, "machine", id, "add it to local_minions in saltpeter_config",
@@ -87,7 +88,7 @@ func (d *Doctor) checkSimulatedMachines(ctx context.Context, f *findings, machin
 	}
 }
 
-func (d *Doctor) newSimulatedMachineChecker(f *findings, c *localSelfCheck, machine string) *machineChecker {
+func (d *Doctor) newSimulatedMachineChecker(f *findings, c *localWrapperSelfCheck, machine string) *machineChecker {
 	m := &machineInfo{ID: machine, Reply: &saltclient.Reply{Return: saltclient.Return{Stdout: string(c.out)}}}
 	return &machineChecker{findings: f, machine: m, wrapperPath: c.path, requestedAt: d.Wall(), simulated: true}
 }

@@ -54,7 +54,7 @@ func (c *machineChecker) saltCommand(args string) string {
 	return "salt '" + strings.ReplaceAll(c.machine.ID, "'", `'\''`) + "' " + args
 }
 
-// saltKeyCommand returns a salt-key command line that applies option to the machine's key.
+// saltKeyCommand returns a salt-key command line for the machine's key, with the given command-line option.
 func (c *machineChecker) saltKeyCommand(option string) string {
 	return "salt-key " + option + " '" + strings.ReplaceAll(c.machine.ID, "'", `'\''`) + "'"
 }
@@ -67,9 +67,9 @@ func (c *machineChecker) installHint() string {
 	return c.saltCommand("state.apply saltpeter.wrapper")
 }
 
-// checkMachine adds the findings for one machine. It checks the key, the ping, the wrapper's reply and the wrapper's
-// self-check, in that order, and stops at the first failure. wrapperPath and requestedAt tell which wrapper was asked
-// for the self-check, and when.
+// checkMachine adds the findings for one machine. It checks the machine's key, its ping, whether the wrapper ran and
+// the wrapper's self-check, and stops at the first failure. wrapperPath is the wrapper binary whose self-check was
+// requested at the time requestedAt.
 func (f *findings) checkMachine(m *machineInfo, wrapperPath string, requestedAt time.Time, usesKeyAuth bool) {
 	c := machineChecker{
 		findings: f, machine: m, wrapperPath: wrapperPath, requestedAt: requestedAt, usesKeyAuth: usesKeyAuth,
@@ -142,7 +142,7 @@ func (c *machineChecker) checkPing() bool {
 		return false
 	}
 	c.addFinding(api.LevelOK, "ping", "", "answers")
-	if masters := c.mastersWithKeyStatus(lacksCachedData); masters != "" && !c.hasCachedData() {
+	if masters := c.mastersWithKeyStatus(lacksCachedData); masters != "" && !c.hasCachedGrainsAndPillar() {
 		c.addFinding(api.LevelWarn, "data", c.saltCommand("saltutil.refresh_pillar"),
 			"its grains and pillar are not cached on %s, so it receives every job that targets by them", masters)
 	}
@@ -157,9 +157,9 @@ var (
 	lacksCachedData = func(s saltclient.KeyStatus) bool { return s.Blank }
 )
 
-// hasCachedData reports whether the machine's grains and pillar are cached, as far as is known, on any master that
-// accepted its key. One master is enough, because a machine may be connected to only one of several.
-func (c *machineChecker) hasCachedData() bool {
+// hasCachedGrainsAndPillar reports whether any Salt master that accepted the machine's key has cached its grains and
+// pillar, as far as is known. One master is enough, because a machine may be connected to only one.
+func (c *machineChecker) hasCachedGrainsAndPillar() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Keys(c.machine.AcceptedKeys)),
 		func(master string) bool { return !c.machine.KeyStatus[master].Blank })
 }
@@ -344,8 +344,8 @@ func (c *machineChecker) checkGateways(dialed []wire.DialCheck) {
 	}
 }
 
-// checkClock compares the machine's clock with this node's. The machine read its clock at some point between the
-// request and the reply, so a time within that interval counts as correct. The skew is the distance from the interval.
+// checkClock checks that the machine's clock agrees with this node's. Any time between sending the request and
+// receiving the reply counts as correct. Skew is measured from the nearer end of that interval.
 func (c *machineChecker) checkClock(machineTime time.Time) {
 	skew := time.Duration(0)
 	if behind := machineTime.Sub(c.requestedAt); behind < 0 {

@@ -22,7 +22,7 @@ const (
 	maxUnfilteredMinions = 500
 )
 
-// findings collects the checks of one diagnosis.
+// findings collects the check results of one diagnosis.
 type findings struct{ health.Findings }
 
 // brokenSaltVersions maps Salt versions with known problems to a description of the problem.
@@ -128,8 +128,8 @@ func (f *findings) checkIdentityMode(mode string) {
 	f.Add(api.LevelOK, "identity", "", "", "machines authenticate with their Salt keys")
 }
 
-// checkNodeClocks checks the members' clocks. Without a leader their offsets are unknown, so it reports the missing
-// leader instead.
+// checkNodeClocks checks that the members' clocks agree with the leader's. If there is no leader, it reports that
+// instead.
 func (f *findings) checkNodeClocks(status *api.Cluster) {
 	if status.Leader == "" {
 		f.Add(api.LevelFail, "leader", "", "see: spctl cluster health", "no leader is known: nothing starts")

@@ -41,7 +41,7 @@ func TestCheckMachineExplainsFailedPing(t *testing.T) {
 			var f findings
 			tt.info.ID = "web-2"
 			tt.info.AcceptedKeys = keys
-			tt.info.SilentMaster = findSilentMaster(keys, tt.masters)
+			tt.info.SilentMaster = findMasterWithSilentMinions(keys, tt.masters)
 			f.checkMachine(&tt.info, "/w", time.Now(), true)
 			f.checkMasters(tt.masters)
 			h := api.Health{Checks: f.Findings}
@@ -50,7 +50,7 @@ func TestCheckMachineExplainsFailedPing(t *testing.T) {
 		})
 	}
 	bothKeys := map[string][]byte{"salt01": []byte("key"), "salt02": []byte("key")}
-	if master := findSilentMaster(bothKeys, []saltclient.MasterState{silent, responsive}); master != nil {
+	if master := findMasterWithSilentMinions(bothKeys, []saltclient.MasterState{silent, responsive}); master != nil {
 		t.Errorf("a minion of two masters is taken for one of %s alone", master.Name)
 	}
 }

@@ -59,8 +59,8 @@ func (d *Doctor) Diagnose(ctx context.Context, machines []string) (api.Health, e
 	return append(f.Findings, machineChecks...).Health(), nil
 }
 
-// runChecks checks the given machines. If includeCluster is true, it also runs the cluster-wide checks, concurrently,
-// and returns their results in f.
+// runChecks checks the given machines. If includeCluster is true, it runs the cluster-wide checks at the same time, and
+// returns their findings as the first result.
 func (d *Doctor) runChecks(
 	ctx context.Context, includeCluster bool, machines []string,
 ) (f findings, machineChecks []api.Check, err error) {
@@ -93,7 +93,7 @@ func (d *Doctor) runClusterChecks(ctx context.Context, f *findings) {
 	} else {
 		f.addLocalLauncherFinding()
 	}
-	paths, urls := d.wrappersInUse()
+	paths, urls := d.wrapperPathsAndGatewayURLs()
 	if !usesSalt {
 		d.checkLocalWrappers(ctx, f, paths, urls)
 	}
@@ -102,9 +102,9 @@ func (d *Doctor) runClusterChecks(ctx context.Context, f *findings) {
 	f.checkNodeClocks(&clusterStatus)
 }
 
-// wrappersInUse returns the wrapper paths that jobs use, the most common first, and all gateway URLs that those
-// wrappers dial.
-func (d *Doctor) wrappersInUse() (paths, urls []string) {
+// wrapperPathsAndGatewayURLs returns the paths of the wrapper binaries that jobs use, the most common first. It also
+// returns all gateway URLs that those wrappers dial.
+func (d *Doctor) wrapperPathsAndGatewayURLs() (paths, urls []string) {
 	jobsByPath := map[string]int{}
 	sampleJobs := []*saltpeter.Job{}
 	d.State.View().Jobs("", func(status saltpeter.JobStatus) bool {

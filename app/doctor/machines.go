@@ -12,8 +12,8 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// diagnoseOnLeader asks the leader to check the machines, because only the leader publishes through all masters. If no
-// leader is known, this node checks them through the masters that it can reach itself.
+// diagnoseOnLeader asks the leader to check the machines, because only the leader sends commands through all Salt
+// masters. If no leader is known, this node checks the machines through the masters that it can reach.
 func (d *Doctor) diagnoseOnLeader(ctx context.Context, machines []string) ([]api.Check, error) {
 	if id, self := d.Leader(); self || id == "" {
 		return d.DiagnoseMachines(ctx, machines)
@@ -46,7 +46,7 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 	if len(up) == 0 && len(accepted) > 0 && pingErr == nil {
 		masters = d.Salt.Client.ProbeMinions(ctx) // no machine responded, which may be a master's fault
 	}
-	wrapperPaths, _ := d.wrappersInUse()
+	wrapperPaths, _ := d.wrapperPathsAndGatewayURLs()
 	var replies map[string]saltclient.Reply
 	var selfCheckErr error
 	if len(up) > 0 {
@@ -67,16 +67,16 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 			m.Reply = &reply
 		}
 		if !m.Up {
-			m.SameKey, m.SilentMaster = d.Salt.Client.MachinesWithSameKey(id), findSilentMaster(keys[id], masters)
+			m.SameKey, m.SilentMaster = d.Salt.Client.MachinesWithSameKey(id), findMasterWithSilentMinions(keys[id], masters)
 		}
 		f.checkMachine(m, path, requestedAt, settings.WrapperIdentity != saltpeter.IdentityToken)
 	}
 	return f.Findings, nil
 }
 
-// findSilentMaster returns a master that accepted a machine's key but gets no response from any minion. It returns nil
-// if any of the masters that accepted the key does get responses.
-func findSilentMaster(keys map[string][]byte, masters []saltclient.MasterState) (silent *saltclient.MasterState) {
+// findMasterWithSilentMinions returns a Salt master that gets no response from any minion, among the masters that
+// accepted a machine's key. It returns nil if at least one of those masters gets responses.
+func findMasterWithSilentMinions(keys map[string][]byte, masters []saltclient.MasterState) (silent *saltclient.MasterState) {
 	for i := range masters {
 		if s := &masters[i]; len(keys[s.Name]) > 0 && s.Err == nil {
 			if !s.Silent {
@@ -103,7 +103,7 @@ func (d *Doctor) pingMachines(ctx context.Context, machines []string) ([]string,
 func (d *Doctor) requestSelfChecks(
 	ctx context.Context, settings *saltpeter.Settings, machines []string,
 ) (string, map[string]saltclient.Reply, error) {
-	paths, urls := d.wrappersInUse()
+	paths, urls := d.wrapperPathsAndGatewayURLs()
 	path := paths[0]
 	_, pin, err := d.Secrets(saltpeter.LaunchIDAt(d.Wall()))
 	if err != nil {

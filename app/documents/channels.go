@@ -18,9 +18,9 @@ import (
 // channelConfig is a saltpeter.Channel encoded as JSON, which makes it comparable.
 type channelConfig string
 
-// channelConfigForReader returns the configuration of the notification channel that the named feed reader delivers
-// events to. It returns nil if there is no such channel.
-func channelConfigForReader(settings *saltpeter.Settings, readerName string) destinationConfig {
+// channelConfigForFeedReader returns the configuration of the notification channel that the named reader of the event
+// feed delivers to, or nil if there is none.
+func channelConfigForFeedReader(settings *saltpeter.Settings, readerName string) destinationConfig {
 	for i := range settings.Channels {
 		if c := &settings.Channels[i]; saltpeter.ReaderOfChannel(c.Name) == readerName {
 			if text, err := json.Marshal(c); err == nil {
@@ -85,8 +85,8 @@ func (w *Writers) newSender(c *saltpeter.Channel) (notify.Sender, error) {
 	}}, nil
 }
 
-// activeAlertEvents returns an event for each alert that was sent to the notification channel and has not ended. An
-// alert counts as ended once a user has marked its job's failure as known.
+// activeAlertEvents returns an "alert raised" event for each active alert that was sent to the notification channel. It
+// skips jobs whose failure a user has acknowledged as known.
 func (w *Writers) activeAlertEvents(channel string) (records []sinks.Record) {
 	view := w.State.View()
 	view.Alerts(func(alert saltpeter.JobAlert) bool {
@@ -155,16 +155,16 @@ func alertDueTime(view *fsm.View, alert *saltpeter.JobAlert) int64 {
 	return 0
 }
 
-// heartbeatConfig is the destination that calls each job's heartbeat_url.
-type heartbeatConfig struct{}
+// heartbeatURLDestination is the event destination that calls each job's heartbeat_url.
+type heartbeatURLDestination struct{}
 
-func (heartbeatConfig) minInterval() time.Duration { return time.Second }
+func (heartbeatURLDestination) minInterval() time.Duration { return time.Second }
 
-func (heartbeatConfig) open(w *Writers) (sinks.Destination, error) {
+func (heartbeatURLDestination) open(w *Writers) (sinks.Destination, error) {
 	client, err := newHTTPClient(&saltpeter.SearchAccess{})
 	return &notify.Heartbeats{
 		Client:  client,
-		Failing: saltpeter.ParseJobProblems(cursorStore{state: w.State}.Mark(saltpeter.ReaderHeartbeat).Problem),
+		Failing: saltpeter.ParseJobProblems(feedCursorStore{state: w.State}.Mark(saltpeter.ReaderHeartbeat).Problem),
 		Address: func(job string) string {
 			if status, ok := w.State.View().Job(job); ok {
 				return status.Job.HeartbeatURL

@@ -28,11 +28,12 @@ var builtinDestinations = map[string]func(s *saltpeter.Settings) destinationConf
 	saltpeter.ReaderOpensearch: func(s *saltpeter.Settings) destinationConfig {
 		return newSearchConfig(s.Opensearch, s.OpensearchIndex, s.OpensearchAccess)
 	},
-	saltpeter.ReaderHeartbeat: func(*saltpeter.Settings) destinationConfig { return heartbeatConfig{} },
+	saltpeter.ReaderHeartbeat: func(*saltpeter.Settings) destinationConfig { return heartbeatURLDestination{} },
 }
 
-// destinationOfReader returns the configured destination of the named feed reader, or nil if it has none.
-func (w *Writers) destinationOfReader(name string) destinationConfig {
+// destinationOfFeedReader returns where the named reader of the event feed is configured to deliver events, or nil if
+// it has no destination.
+func (w *Writers) destinationOfFeedReader(name string) destinationConfig {
 	settings := w.State.View().Settings()
 	if name == saltpeter.ReaderHeartbeat &&
 		!slices.ContainsFunc(w.State.View().Readers(), func(r saltpeter.FeedReader) bool { return r.Name == name }) {
@@ -41,7 +42,7 @@ func (w *Writers) destinationOfReader(name string) destinationConfig {
 	if configOf := builtinDestinations[name]; configOf != nil {
 		return configOf(settings)
 	}
-	return channelConfigForReader(settings, name)
+	return channelConfigForFeedReader(settings, name)
 }
 
 // readerNames returns the names of the feed readers: all built-in ones, configured or not, and one for each

@@ -45,7 +45,7 @@ func (w *Writers) Lead(ctx context.Context, term commit.TermProposer) error {
 	var running sync.Map // set of the names of the running readers
 	for {
 		for _, name := range w.readerNames() {
-			dest := w.destinationOfReader(name)
+			dest := w.destinationOfFeedReader(name)
 			if dest == nil {
 				continue
 			}
@@ -54,7 +54,7 @@ func (w *Writers) Lead(ctx context.Context, term commit.TermProposer) error {
 			}
 			g.Go(func() error {
 				defer running.Delete(name)
-				w.runReader(ctx, term, name, dest)
+				w.deliverEventsToDestination(ctx, term, name, dest)
 				return nil
 			})
 		}
@@ -64,8 +64,8 @@ func (w *Writers) Lead(ctx context.Context, term commit.TermProposer) error {
 	}
 }
 
-// runReader delivers events to one destination until its settings change or ctx ends.
-func (w *Writers) runReader(ctx context.Context, term commit.TermProposer, name string, dest destinationConfig) {
+// deliverEventsToDestination delivers events to one destination until its settings change or ctx ends.
+func (w *Writers) deliverEventsToDestination(ctx context.Context, term commit.TermProposer, name string, dest destinationConfig) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	sink, err := dest.open(w)
@@ -75,7 +75,7 @@ func (w *Writers) runReader(ctx context.Context, term commit.TermProposer, name 
 		return
 	}
 	reader := &sinks.Reader{
-		Name: name, Feed: w.Feed, Marks: cursorStore{w.State, term}, Place: sink, Every: dest.minInterval(), Log: w.Log,
+		Name: name, Feed: w.Feed, Marks: feedCursorStore{w.State, term}, Place: sink, Every: dest.minInterval(), Log: w.Log,
 	}
 	var g errgroup.Group
 	g.Go(func() error { return reader.Run(ctx) })
@@ -86,21 +86,21 @@ func (w *Writers) runReader(ctx context.Context, term commit.TermProposer, name 
 	}
 }
 
-// waitForDestinationChange blocks until the named feed reader's configured destination differs from dest, or until ctx
-// ends.
+// waitForDestinationChange blocks until the settings no longer assign dest to the named feed reader, or until ctx ends.
 func (w *Writers) waitForDestinationChange(ctx context.Context, name string, dest destinationConfig) {
-	for w.destinationOfReader(name) == dest &&
+	for w.destinationOfFeedReader(name) == dest &&
 		sleep.For(ctx, settingsPollInterval) { //nolint:revive // the loop only waits
 	}
 }
 
-// cursorStore implements sinks.CursorStore. It keeps each reader's position in the event feed in the replicated state.
-type cursorStore struct {
+// feedCursorStore saves how far each reader has read the event feed, in the replicated state. It implements
+// sinks.CursorStore.
+type feedCursorStore struct {
 	state *fsm.Store
 	term  commit.TermProposer
 }
 
-func (c cursorStore) Mark(name string) saltpeter.FeedReader {
+func (c feedCursorStore) Mark(name string) saltpeter.FeedReader {
 	for _, r := range c.state.View().Readers() {
 		if r.Name == name {
 			return r
@@ -109,9 +109,9 @@ func (c cursorStore) Mark(name string) saltpeter.FeedReader {
 	return saltpeter.FeedReader{Name: name}
 }
 
-func (c cursorStore) Begin() uint64 { return c.state.View().FeedNext() }
+func (c feedCursorStore) Begin() uint64 { return c.state.View().FeedNext() }
 
-func (c cursorStore) Move(ctx context.Context, r saltpeter.FeedReader) error {
+func (c feedCursorStore) Move(ctx context.Context, r saltpeter.FeedReader) error {
 	if !c.state.View().Follows(fsm.CodeRules3) {
 		r.RefusedMillis, r.NotTold = 0, ""
 	}

@@ -148,7 +148,7 @@ func TestLeadFollowsDestinationChanges(t *testing.T) {
 		}
 	}
 	setServer("3", "")
-	if w.destinationOfReader(saltpeter.ReaderOpensearch) != nil || len(store.View().Readers()) != 0 {
+	if w.destinationOfFeedReader(saltpeter.ReaderOpensearch) != nil || len(store.View().Readers()) != 0 {
 		t.Errorf("without a server there are readers: %v", store.View().Readers())
 	}
 }

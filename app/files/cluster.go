@@ -12,7 +12,7 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// Cluster implements [Leadership] for one leader term.
+// Cluster gives [Files] access to the real cluster during one leader term. It implements [Leadership].
 type Cluster struct {
 	*commit.Leadership
 	Members func() []cluster.Member
@@ -30,9 +30,10 @@ func (c Cluster) Active() *saltpeter.Revision { return c.Roster.State.View().Rev
 // Known implements [Leadership]. It reports whether files with this digest were ever active.
 func (c Cluster) Known(digest string) bool { return c.Roster.State.View().KnowsFiles(digest) }
 
-// Have implements [Leadership]. It reports which members have announced files with the given digest. Holders.Came is
-// always true until the cluster uses the rules version fsm.CodeRules2, because members don't announce the necessary
-// information before then.
+// Have reports whether all or most members have configuration files with the given digest. It implements [Leadership].
+//
+// Members announce when their files arrived only from the state machine version fsm.CodeRules2 on. Before that version,
+// the result's Came field is always true.
 func (c Cluster) Have(digest, activeDigest string) Holders {
 	members, count := c.Members(), 0
 	out := Holders{Came: !c.Roster.State.View().Follows(fsm.CodeRules2)}
@@ -56,9 +57,10 @@ func (c Cluster) Announce(ctx context.Context, digest string) error {
 	return err
 }
 
-// Activate implements [Leadership]. It makes the given files the active configuration. It first stores the job
-// definitions outside the scheduler's loop, so that jobs keep starting on time: one changed default can produce
-// thousands of new definitions.
+// Activate makes the given files the active configuration. It implements [Leadership].
+//
+// One changed default can alter thousands of job definitions. Activate therefore commits the definitions before it
+// involves the scheduler, so that jobs keep starting on time.
 func (c Cluster) Activate(ctx context.Context, files *config.Result, baseRevision uint64, userName string) error {
 	if err := c.BeginRulesOf(ctx, files); err != nil {
 		return err

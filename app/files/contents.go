@@ -13,8 +13,8 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// configDigests summarizes a configuration as a map from each job's name to a short digest of the job. Two more
-// entries, under section names that no job can use, cover the settings and the maintenance windows.
+// configDigests maps each job's name to a short digest of its definition. The settings and the maintenance windows have
+// one entry each, under names that no job can use.
 type configDigests map[string]string
 
 const (

@@ -34,10 +34,10 @@ type Files struct {
 	changed       chan struct{} // closed and replaced when latest changes
 
 	// The next four fields track activation while this node is the leader.
-	attempted     *config.Result    // newest files that the leader has processed, successfully or not
-	activateErr   error             // why attempted is not active; nil if active or if the files have errors
-	attemptDone   chan struct{}     // closed and replaced when attempted is updated
-	pendingIntent activationReasons // a user's request that Lead has not picked up yet
+	attempted     *config.Result     // newest files that the leader has processed, successfully or not
+	activateErr   error              // why attempted is not active; nil if active or if the files have errors
+	attemptDone   chan struct{}      // closed and replaced when attempted is updated
+	pendingIntent activationTriggers // a user's request that Lead has not picked up yet
 
 	// baseDigest is the digest of the files that were active when this node's files last changed.
 	baseDigest string
@@ -54,13 +54,13 @@ type Files struct {
 
 	// stateMu guards the fields below. It is held for a whole update of the persisted state, so that no update is lost.
 	stateMu        sync.Mutex
-	state          persistedState
+	state          persistedConfigBaseline
 	stateMissing   bool // stateFile could not be read at startup
 	lastComparison configComparison
 }
 
-// LastStartSettings returns the settings that the node saved the last time it ran. They came from its own files or from
-// a configuration that a user pushed. It returns false if no settings were saved.
+// LastStartSettings returns the settings that the node saved the last time it ran, or false if it saved none. They may
+// come from the node's own files or from an uploaded configuration.
 func LastStartSettings(n *config.Node) (saltpeter.Settings, bool) {
 	settings := saltpeter.DefaultSettings()
 	text, err := os.ReadFile(filepath.Join(n.DataDir, settingsFile))
@@ -161,7 +161,7 @@ func (f *Files) latestFiles() (*config.Result, <-chan struct{}) {
 // StartSettings returns the settings that this node started with, which determine its ports.
 func (f *Files) StartSettings() saltpeter.Settings { return f.startSettings }
 
-// LatestValid returns the latest files, or nil if they have errors.
+// LatestValid returns the most recently read configuration files, or nil if they have errors.
 func (f *Files) LatestValid() *config.Result {
 	if r, _ := f.latestFiles(); r.OK() {
 		return r
@@ -196,13 +196,13 @@ func (f *Files) Problems() []saltpeter.Problem {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.pushed != nil {
-		return f.problemsAfterPush()
+		return f.problemsWhileFilesIgnored()
 	}
 	out := f.fileProblems()
 	if f.isFreshInstall() {
 		out = nil
 	} else if f.latest.OK() {
-		out = append(out, f.restartWarnings(f.latest.Settings)...)
+		out = append(out, f.restartImpactWarnings(f.latest.Settings)...)
 	}
 	if f.latest.Counts.Jobs == 0 && (f.isFreshInstall() || f.latest.OK()) {
 		out = append(out, saltpeter.Problem{
@@ -237,9 +237,9 @@ func (f *Files) fileProblems() []saltpeter.Problem {
 	return out
 }
 
-// problemsAfterPush returns the problems to report while this node's files are ignored in favor of a pushed
-// configuration. In that situation, having no files at all is not a problem.
-func (f *Files) problemsAfterPush() (out []saltpeter.Problem) {
+// problemsWhileFilesIgnored returns the configuration problems to report while an uploaded configuration overrides this
+// node's files. Having no files at all is then not a problem.
+func (f *Files) problemsWhileFilesIgnored() (out []saltpeter.Problem) {
 	if f.latest.Counts.Files > 0 {
 		out = f.fileProblems()
 	}
@@ -248,10 +248,10 @@ func (f *Files) problemsAfterPush() (out []saltpeter.Problem) {
 			out[i].Level = config.LevelWarning
 		}
 	}
-	return append(append(out, f.restartWarnings(f.pushed.Settings)...), f.node.SecurityWarnings(f.pushed.Settings)...)
+	return append(append(out, f.restartImpactWarnings(f.pushed.Settings)...), f.node.SecurityWarnings(f.pushed.Settings)...)
 }
 
-// activationProblem describes why the leader's valid files are not active.
+// activationProblem explains why the leader's configuration files are not active although they are valid.
 func (f *Files) activationProblem() saltpeter.Problem {
 	p := saltpeter.Problem{
 		File:    f.node.ConfigDir,
@@ -259,7 +259,7 @@ func (f *Files) activationProblem() saltpeter.Problem {
 		Message: "not active: " + f.activateErr.Error(),
 		Hint:    "the previous configuration stays active; the node keeps trying",
 	}
-	if held, ok := errors.AsType[*heldBackError](f.activateErr); ok {
+	if held, ok := errors.AsType[*activationBlockedError](f.activateErr); ok {
 		p.Level, p.Hint = held.level, held.hint
 	}
 	if errors.Is(f.activateErr, errMaintenanceNotActive) {
@@ -276,9 +276,9 @@ func (f *Files) isFreshInstall() bool {
 	return f.latest.Counts.Files == 0 && f.standalone && len(f.savedSettings) == 0
 }
 
-// restartWarnings returns a warning if the given settings would change this node's listen addresses, or would prevent
-// the node from restarting. The node keeps its current addresses until it restarts.
-func (f *Files) restartWarnings(settings saltpeter.Settings) []saltpeter.Problem {
+// restartImpactWarnings returns a warning if the given settings would change this node's listen addresses at its next
+// restart, or would make that restart fail.
+func (f *Files) restartImpactWarnings(settings saltpeter.Settings) []saltpeter.Problem {
 	p := saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelWarning}
 	current := config.ListenAddresses(*f.node, f.startSettings)
 	afterRestart := config.ListenAddresses(*f.node, settings)

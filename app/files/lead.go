@@ -21,14 +21,14 @@ const (
 	heldBackRetryInterval = 2 * time.Second
 )
 
-// heldBackError explains why the leader deliberately does not activate its valid configuration files.
-type heldBackError struct {
+// activationBlockedError explains why the leader refuses to activate its configuration files although they are valid.
+type activationBlockedError struct {
 	reason, hint, level string
 }
 
-func (e *heldBackError) Error() string { return e.reason }
+func (e *activationBlockedError) Error() string { return e.reason }
 
-// Leadership provides the leader with the operations that it needs to activate its files.
+// Leadership is the set of cluster operations that the leader needs to activate its configuration files.
 type Leadership interface {
 	// Active returns the active revision. Its number is 0 if no configuration is active yet.
 	Active() *saltpeter.Revision
@@ -48,7 +48,7 @@ type Leadership interface {
 	Maintain(ctx context.Context, m saltpeter.FileMaintenance, isComplete bool) error
 }
 
-// Holders describes which members have the same files as the leader. The leader itself is counted.
+// Holders describes how many members, including the leader, have the same configuration files as the leader.
 type Holders struct {
 	// All is set if every member has the files, and Most if a majority has them.
 	All, Most bool
@@ -56,8 +56,9 @@ type Holders struct {
 	Came bool
 }
 
-// activationReasons holds the reasons that allow a leader to replace the active configuration with its own files.
-type activationReasons struct {
+// activationTriggers records the events that allow the leader to replace the active configuration with its own files,
+// such as a file change or a forced reload.
+type activationTriggers struct {
 	changed  bool   // the files changed while this node was the leader
 	forced   bool   // a user forced the reload, or the replicated state was restored
 	useFiles bool   // a user is switching back to the files after a push
@@ -65,8 +66,8 @@ type activationReasons struct {
 	by       string // the user who made the request
 }
 
-// merge returns these reasons combined with those of a user's request.
-func (in activationReasons) merge(request activationReasons) activationReasons {
+// merge returns the receiver's triggers combined with those of a user's request.
+func (in activationTriggers) merge(request activationTriggers) activationTriggers {
 	in.forced = in.forced || request.forced
 	in.useFiles = in.useFiles || request.useFiles
 	if request.by != "" {
@@ -93,8 +94,8 @@ func (f *Files) ActivateAtStartup(ctx context.Context, leader Leadership) {
 	f.beginCalled = true
 	for waited := time.Duration(0); ; waited += startupAgreementTimeout / 20 {
 		files, _ := f.latestFiles()
-		err := f.activateFilesIfAllowed(ctx, leader, files, activationReasons{})
-		if _, isHeld := errors.AsType[*heldBackError](err); !isHeld {
+		err := f.activateFilesIfAllowed(ctx, leader, files, activationTriggers{})
+		if _, isHeld := errors.AsType[*activationBlockedError](err); !isHeld {
 			// If there was another error, Lead runs into it again and reports it.
 			return
 		}
@@ -107,12 +108,12 @@ func (f *Files) ActivateAtStartup(ctx context.Context, leader Leadership) {
 	}
 }
 
-// Lead activates this node's configuration files whenever they change while the node is the leader, until ctx ends.
-// Merely becoming the leader does not change the active configuration. After a restore or a forced reload, Lead
-// activates the files even if they haven't changed.
+// Lead activates this node's configuration files whenever they change, until ctx ends. It runs only on the leader.
+//
+// A change of leader alone activates nothing. Unchanged files are activated after a restore or a forced reload.
 func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) error {
 	lastDigest := f.Digest()
-	pending := activationReasons{forced: wasRestored}
+	pending := activationTriggers{forced: wasRestored}
 	f.takeActivationRequests() // discard requests left over from an earlier term
 	defer f.recordActivationAttempt(nil, nil)
 	for {
@@ -125,7 +126,7 @@ func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) e
 		}
 		err := f.activateFilesIfAllowed(ctx, leader, files, pending)
 		if err == nil {
-			err = f.applyMaintenance(ctx, leader, files, pending.changed)
+			err = f.applyMaintenanceWindows(ctx, leader, files, pending.changed)
 		}
 		retryDelay := time.Second
 		if errors.Is(err, scheduler.ErrNotLeading) {
@@ -136,7 +137,7 @@ func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) e
 				f.log.Warn("configuration not applied", "err", err)
 			}
 		}
-		_, isHeld := errors.AsType[*heldBackError](err)
+		_, isHeld := errors.AsType[*activationBlockedError](err)
 		if err != nil && !isHeld && !errors.Is(err, errMaintenanceNotActive) && sleep.For(ctx, retryDelay) {
 			continue
 		}
@@ -158,17 +159,17 @@ func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) e
 	}
 }
 
-// activateFilesIfAllowed activates the configuration files if they are valid, not active yet, and allowed to replace
-// the active configuration. It returns a *heldBackError if they are not allowed to.
+// activateFilesIfAllowed makes the given files the active configuration, unless they are invalid or already active. It
+// returns an *activationBlockedError if they are not allowed to replace the active configuration.
 func (f *Files) activateFilesIfAllowed(
-	ctx context.Context, leader Leadership, files *config.Result, pending activationReasons,
+	ctx context.Context, leader Leadership, files *config.Result, pending activationTriggers,
 ) error {
 	active := leader.Active()
 	compared := f.compareWithActive(active)
 	sameFiles := active.Number > 0 && files.Digest == active.FilesDigest
 	mayReplacePush := pending.useFiles && (pending.from == 0 || pending.from == active.Number)
 	if active.Pushed && !sameFiles && !mayReplacePush {
-		return newIgnoredAfterPushError(active, compared.diff)
+		return newFilesIgnoredError(active, compared.diff)
 	}
 	if !files.OK() {
 		return nil
@@ -182,7 +183,7 @@ func (f *Files) activateFilesIfAllowed(
 	if compared.files != files {
 		return nil
 	}
-	if err := f.checkMayReplaceActive(leader, &compared, pending); err != nil {
+	if err := f.checkMayReplaceActiveConfig(leader, &compared, pending); err != nil {
 		return err
 	}
 	// Announce the files before activating them. Otherwise a later leader with older files could conclude that all
@@ -199,25 +200,24 @@ func (f *Files) activateFilesIfAllowed(
 	return nil
 }
 
-// newIgnoredAfterPushError returns the error for configuration files that are ignored because a user pushed the active
-// revision.
-func newIgnoredAfterPushError(pushed *saltpeter.Revision, diff *api.ConfigChanges) error {
+// newFilesIgnoredError returns the error that explains that the configuration files are ignored, because a user has
+// uploaded (pushed) the active configuration.
+func newFilesIgnoredError(pushed *saltpeter.Revision, diff *api.ConfigChanges) error {
 	reason := "revision " + fmt.Sprint(pushed.Number) + " was pushed by " + pushed.Actor
 	if diff != nil && !diff.Empty() {
 		reason += ", and these files would " + diff.String()
 	}
-	return &heldBackError{reason, "the files are ignored until you run: spctl config source files", config.LevelNote}
+	return &activationBlockedError{reason, "the files are ignored until you run: spctl config source files", config.LevelNote}
 }
 
-// checkMayReplaceActive returns nil if the leader's valid files may replace the active configuration, and otherwise a
-// *heldBackError that explains why not.
+// checkMayReplaceActiveConfig returns an *activationBlockedError if the leader's files must not replace the active
+// configuration.
 //
-// Files that changed on the leader are allowed, unless they are based on an older revision and would undo later
-// changes.
+// Files that changed while this node was the leader are allowed, unless they would undo newer changes.
 //
-// Leadership can also move while a user is copying files to one node after another. In that case, new files are allowed
-// once a majority of the nodes has them. Files that were active in the past are allowed only once all nodes have them.
-func (f *Files) checkMayReplaceActive(leader Leadership, c *configComparison, pending activationReasons) error {
+// Otherwise the leader may have changed while a user was copying files from node to node. New files then need to be on
+// a majority of the nodes, and previously active files on all nodes.
+func (f *Files) checkMayReplaceActiveConfig(leader Leadership, c *configComparison, pending activationTriggers) error {
 	digest := c.files.Digest
 	activeDigest := c.active.FilesDigest
 	requested := pending.forced || (pending.useFiles && c.active.Pushed)
@@ -236,14 +236,14 @@ func (f *Files) checkMayReplaceActive(leader Leadership, c *configComparison, pe
 	}
 	const forceHint = "; if these are the right ones: spctl config reload --force"
 	if pending.changed {
-		return &heldBackError{
+		return &activationBlockedError{
 			reason: "these files are based on an older configuration than revision " + fmt.Sprint(c.active.Number) +
 				", and would undo later changes: " + c.reverted.String(),
 			hint:  "copy the newest files to this node" + forceHint,
 			level: config.LevelWarning,
 		}
 	}
-	return &heldBackError{
+	return &activationBlockedError{
 		reason: "this node is now the leader, and its files differ from revision " + fmt.Sprint(c.active.Number) +
 			": they would " + c.diff.String(),
 		hint:  "they apply when they change, or when all nodes have them" + forceHint,
@@ -254,9 +254,9 @@ func (f *Files) checkMayReplaceActive(leader Leadership, c *configComparison, pe
 // errMaintenanceNotActive means that the configuration files are active except for some of their maintenance windows.
 var errMaintenanceNotActive = errors.New("some maintenance windows in the files are not active yet")
 
-// applyMaintenance activates the maintenance windows in the configuration files. It handles two cases that activating a
-// revision does not: windows that the revision omits, and windows in valid files while other files have errors.
-func (f *Files) applyMaintenance(ctx context.Context, leader Leadership, files *config.Result, changed bool) error {
+// applyMaintenanceWindows activates the maintenance windows in the configuration files. This is a separate step because
+// activating the configuration can leave some windows out, and does not happen at all while any file has errors.
+func (f *Files) applyMaintenanceWindows(ctx context.Context, leader Leadership, files *config.Result, changed bool) error {
 	if files.Digest == "" || leader.Active().Pushed {
 		return nil
 	}
@@ -271,20 +271,21 @@ func (f *Files) applyMaintenance(ctx context.Context, leader Leadership, files *
 	return nil
 }
 
-// requestActivation queues a user's request that Lead activate the configuration files. The request can override the
-// rules that hold files back. It expires with the current leader term.
-func (f *Files) requestActivation(request activationReasons) {
+// requestActivation queues a user's request to activate the configuration files, for [Files.Lead] to process. The
+// request can override the checks that block activation. It expires when the leader term ends.
+func (f *Files) requestActivation(request activationTriggers) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.pendingIntent = f.pendingIntent.merge(request)
 }
 
-// takeActivationRequests returns and clears the users' requests that were queued since the last call, merged into one.
-func (f *Files) takeActivationRequests() activationReasons {
+// takeActivationRequests returns the queued requests to activate the configuration files, merged into one, and clears
+// the queue.
+func (f *Files) takeActivationRequests() activationTriggers {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	request := f.pendingIntent
-	f.pendingIntent = activationReasons{}
+	f.pendingIntent = activationTriggers{}
 	return request
 }
 

@@ -13,11 +13,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// stateFile is the file in the data directory that stores the persistedState.
+// stateFile is the file in the data directory that stores the persistedConfigBaseline.
 const stateFile = "files.json"
 
-// persistedState records which configuration a node's files are based on, so that this is still known after a restart.
-type persistedState struct {
+// persistedConfigBaseline records which configuration a node's files are based on. It is saved to disk to survive a
+// restart.
+type persistedConfigBaseline struct {
 	// Holds describes the configuration that this node's files are based on: the last active configuration that they
 	// matched.
 	Holds configDigests `json:"holds"`
@@ -66,8 +67,8 @@ func (f *Files) NotifyApplied() {
 	sleep.Wake(f.applied)
 }
 
-// compareWithActive compares the latest configuration files with the active revision, and updates the persisted state.
-// It returns the cached result if neither has changed.
+// compareWithActive compares the latest configuration files with the active configuration, and updates the record of
+// which configuration the files are based on. The result is cached until either side changes.
 func (f *Files) compareWithActive(active *saltpeter.Revision) configComparison {
 	f.stateMu.Lock()
 	defer f.stateMu.Unlock()
@@ -165,7 +166,7 @@ func (f *Files) BaseDigest() string {
 }
 
 // Refresh rereads the configuration files and returns how they differ from the active configuration. It returns nil if
-// they don't differ, or if they are ignored in favor of a pushed configuration.
+// there is no difference, or if an uploaded configuration overrides the files.
 func (f *Files) Refresh(ctx context.Context, active func() *saltpeter.Revision) (*api.ConfigChanges, error) {
 	if _, err := f.watcher.Reload(ctx); err != nil {
 		return nil, err

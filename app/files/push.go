@@ -77,8 +77,8 @@ func (p Pusher) Push(ctx context.Context, actor saltpeter.Actor, req api.ConfigP
 	return out, nil
 }
 
-// parseUploadedFiles parses configuration files that a user uploaded. It drops the notes about differences from the
-// Python version of Saltpeter, which are shown only when a user checks files.
+// parseUploadedFiles parses configuration files that a user uploaded. The result omits the compatibility notes about
+// Saltpeter's Python version, which only an explicit check of the files shows.
 func (f *Files) parseUploadedFiles(uploaded []api.ConfigFile) *config.Result {
 	list := make([]config.File, len(uploaded))
 	for i, file := range uploaded {
@@ -114,8 +114,8 @@ func previewPush(view *fsm.View, files *config.Result) (api.ConfigPushed, error)
 	return out, err
 }
 
-// Reload rereads the leader's files with [Files.Reload]. If the request is a dry run of switching from a pushed
-// configuration back to the files, the response also estimates how much history that switch would delete.
+// Reload rereads the leader's configuration files, like [Files.Reload]. A dry run previews a switch from an uploaded
+// configuration back to the files. Its response also estimates how much history the switch would delete.
 func (p Pusher) Reload(ctx context.Context, req ReloadRequest) (api.FilesRead, error) {
 	out, err := p.Files.Reload(ctx, req)
 	p.Files.stateMu.Lock()
@@ -132,9 +132,9 @@ func estimateHistoryDeletion(view *fsm.View, settings saltpeter.Settings) api.De
 	return api.Deletion(view.WouldDelete(settings, time.Now().Add(settings.DeletionDelay()).UnixMilli()))
 }
 
-// changedConfigKeys returns the configuration keys that were edited in each changed job and in the settings. A job can
-// also change without an edit, for example through a default. For such a job, it returns the keys whose effective
-// values differ. It omits the values, because some are secrets.
+// changedConfigKeys returns the edited configuration keys of the settings and of each changed job. If a job changed
+// only indirectly, for example through a default, it lists the keys whose effective values differ. Values are never
+// returned, because some are secrets.
 func changedConfigKeys(view *fsm.View, files *config.Result, changes *api.ConfigChanges) (map[string][]string, error) {
 	out := map[string][]string{}
 	if changes.Settings {

@@ -31,7 +31,7 @@ func (f *Files) Reload(ctx context.Context, req ReloadRequest) (out api.FilesRea
 		"actor", req.Name, "force", req.Force, "source", req.Source, "dry_run", req.DryRun)
 	// The changes can only be computed before the files are activated.
 	if req.Source {
-		if out.InForce, err = f.reloadSynchronously(ctx, activationReasons{}); err != nil {
+		if out.InForce, err = f.reloadAndWaitForActivation(ctx, activationTriggers{}); err != nil {
 			return out, err
 		}
 		out.Changes = f.unappliedChanges()
@@ -40,11 +40,11 @@ func (f *Files) Reload(ctx context.Context, req ReloadRequest) (out api.FilesRea
 		}
 	}
 	if !req.DryRun {
-		request := activationReasons{forced: req.Force, useFiles: req.Source, from: req.From}
+		request := activationTriggers{forced: req.Force, useFiles: req.Source, from: req.From}
 		if req.Force || req.Source {
 			request.by = req.Name
 		}
-		if out.InForce, err = f.reloadSynchronously(ctx, request); err != nil {
+		if out.InForce, err = f.reloadAndWaitForActivation(ctx, request); err != nil {
 			return out, err
 		}
 	}
@@ -66,9 +66,9 @@ func (f *Files) checkNoNewerPush(reviewedRevision uint64, changes *api.ConfigCha
 		WithHint("check again: spctl config source files --dry-run")
 }
 
-// reloadSynchronously rereads the configuration files, waits for Lead to process them, and reports whether they are
-// active.
-func (f *Files) reloadSynchronously(ctx context.Context, request activationReasons) (active bool, err error) {
+// reloadAndWaitForActivation rereads the configuration files, waits for the attempt to activate them, and reports
+// whether they are active.
+func (f *Files) reloadAndWaitForActivation(ctx context.Context, request activationTriggers) (active bool, err error) {
 	f.requestActivation(request)
 	if _, err := f.watcher.Reload(ctx); err != nil {
 		return false, err
@@ -108,9 +108,11 @@ func truncateChanges(changes *api.ConfigChanges) *api.ConfigChanges {
 	return &out
 }
 
-// problemsForReloadResponse returns the configuration problems to include in a Reload response. It differs from
-// Problems only while a pushed configuration is active: errors are not downgraded to warnings, and (except in a dry
-// run) an extra problem explains why the files are ignored.
+// problemsForReloadResponse returns the configuration problems to report after a reload. These are normally the same as
+// [Files.Problems].
+//
+// While an uploaded configuration overrides the files, there are two differences. Errors are not downgraded to
+// warnings. Unless dryRun is set, an extra problem explains why the files are ignored.
 func (f *Files) problemsForReloadResponse(dryRun bool) []saltpeter.Problem {
 	f.mu.Lock()
 	pushed := f.pushed != nil
@@ -139,8 +141,8 @@ func (f *Files) truncateProblems(all []saltpeter.Problem) []saltpeter.Problem {
 	return all
 }
 
-// waitForActivationAttempt waits until Lead has tried to activate the latest files, and reports whether they are
-// active.
+// waitForActivationAttempt waits until [Files.Lead] has tried to activate the latest configuration files, and reports
+// whether they are active.
 func (f *Files) waitForActivationAttempt(ctx context.Context) (active bool, err error) {
 	for {
 		f.mu.Lock()

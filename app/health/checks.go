@@ -67,8 +67,8 @@ type LeaderStats struct {
 	Lag     int64  `cbor:"5,keyasint,omitempty"` // 99th percentile of the claim lag, in ms
 }
 
-// CheckCluster turns the members' reports into health checks, the most severe first. The duplicates argument lists
-// nodes of other clusters that use this cluster's key, as a map from address to cluster ID.
+// CheckCluster turns the members' reports into health checks, the most severe first. The duplicates map lists foreign
+// nodes that use this cluster's key, from node address to cluster ID.
 func CheckCluster(status *api.Cluster, reports map[string]HostReport, duplicates map[string]string) api.Health {
 	var f Findings
 	if status.Forming != "" {
@@ -182,8 +182,8 @@ func (f *Findings) checkMember(m, leader *api.ClusterMember) {
 	}
 }
 
-// checkConfigFiles warns if a node's files differ from the active configuration. It does not compare with the leader's
-// files, which may be outdated themselves.
+// checkConfigFiles warns if a node's configuration files differ from the active configuration. The leader's files are
+// not the reference, because they may be outdated too.
 func (f *Findings) checkConfigFiles(m *api.ClusterMember, activeDigest string) {
 	if m.State == "unreachable" || m.ConfigDigest == "" || activeDigest == "" || m.ConfigDigest == activeDigest {
 		return

@@ -12,8 +12,8 @@ import (
 // run's scheduled time to its claim.
 const maxClaimSamples = 1000
 
-// ClaimStats tracks how long this node has been the leader, and how long after their scheduled times it claimed recent
-// runs.
+// ClaimStats measures the scheduler's lag: the delay between a run's scheduled time and its claim (the log entry that
+// creates the run). It also tracks how long this node has been the leader.
 type ClaimStats struct {
 	mu          sync.Mutex // guards the fields below
 	leaderSince time.Time  // zero if this node is not the leader
@@ -34,7 +34,8 @@ func (c *ClaimStats) End() {
 	c.leaderSince = time.Time{}
 }
 
-// Record records how long after its scheduled time (tick) each run was claimed. Skipped ticks are not counted.
+// Record adds a lag sample for each claim that created a run. The lag is the delay from the run's scheduled time to
+// claimedMillis.
 func (c *ClaimStats) Record(claimedMillis int64, claims []saltpeter.Claim, results []saltpeter.ClaimResult) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -46,8 +47,8 @@ func (c *ClaimStats) Record(claimedMillis int64, claims []saltpeter.Claim, resul
 	c.lagMillis = c.lagMillis[max(len(c.lagMillis)-maxClaimSamples, 0):]
 }
 
-// Stats returns how long this node has been the leader, the number of recorded claims, and the 99th percentile of
-// their lag in milliseconds. All results are zero if this node is not the leader.
+// Stats returns how long this node has been the leader, the number of lag samples, and their 99th percentile in
+// milliseconds. All results are zero if this node is not the leader.
 func (c *ClaimStats) Stats() (leaderFor time.Duration, claims int, p99 int64, isLeader bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

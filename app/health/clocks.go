@@ -41,8 +41,8 @@ type Clocks struct {
 	problem atomic.Pointer[string] // set while this node remains the leader although its clock is off
 }
 
-// Problem explains why this node is still the leader although its clock is off. It returns "" if there is no such
-// problem.
+// Problem explains why this node could not give up leadership when its clock was found to be wrong. It returns "" if
+// there is no such problem.
 func (c *Clocks) Problem() string {
 	if reason := c.problem.Load(); reason != nil {
 		return *reason
@@ -50,9 +50,11 @@ func (c *Clocks) Problem() string {
 	return ""
 }
 
-// Agreed implements scheduler.Clocks. It returns how far this node's clock is ahead of the voters' median, and whether
-// this node is the only voter. It fails if no majority agrees on the time, or while this node has to remain the leader
-// despite a wrong clock.
+// Agreed returns how far this node's clock is ahead of the voters' median, and whether this node is the only voter. It
+// implements scheduler.Clocks.
+//
+// It fails if no majority agrees on the time. It also fails while [Clocks.Problem] reports a problem with this node's
+// clock.
 func (c *Clocks) Agreed(ctx context.Context) (ahead time.Duration, alone bool, err error) {
 	others := c.Voters.otherVoters()
 	if len(others) == 0 {
@@ -66,8 +68,8 @@ func (c *Clocks) Agreed(ctx context.Context) (ahead time.Duration, alone bool, e
 	return ahead, false, err
 }
 
-// Offset returns how far this node's clock is ahead of the median of all responding clocks, including its own. Unlike
-// Agreed, it needs no majority, so it also works when the clocks disagree. ok is false if no other voter responds.
+// Offset returns how far this node's clock is ahead of the median of all responding voters, including this node. Unlike
+// [Clocks.Agreed], it works even if no majority agrees on the time. ok is false if no other voter responds.
 func (c *Clocks) Offset(ctx context.Context) (ahead time.Duration, ok bool) {
 	offsets := c.queryClockOffsets(ctx, c.Voters.otherVoters(), func(map[string]time.Duration) bool { return false })
 	return -medianOf(append(slices.Collect(maps.Values(offsets)), 0)), len(offsets) > 0
@@ -79,8 +81,9 @@ func medianOf(offsets []time.Duration) time.Duration {
 	return (offsets[(len(offsets)-1)/2] + offsets[len(offsets)/2]) / 2
 }
 
-// queryClockOffsets returns how far each other voter's clock is ahead of this node's, by node ID. It stops waiting when
-// hasEnough accepts the offsets so far, or remainingClocksTimeout after a majority has responded.
+// queryClockOffsets returns how far each other voter's clock is ahead of this node's, by node ID. It returns early once
+// the hasEnough callback returns true. After a majority has responded, it waits at most remainingClocksTimeout for the
+// rest.
 func (c *Clocks) queryClockOffsets(
 	ctx context.Context, others []cluster.Member, hasEnough func(map[string]time.Duration) bool,
 ) map[string]time.Duration {
@@ -117,11 +120,11 @@ func (c *Clocks) queryClockOffsets(
 	return offsets
 }
 
-// offsetFromMedian returns how far this node's clock is ahead of the median. The offsets are relative to this node's
-// clock and include its own zero offset.
+// offsetFromMedian returns how far this node's clock is ahead of the voters' median. Each given offset is a voter's
+// clock minus this node's, and the list must include a zero for this node.
 //
-// It returns errClocksDisagree unless a majority of the voters is close to the median, because two clocks that are far
-// apart don't show which one is wrong.
+// It returns errClocksDisagree unless a majority of the voters is close to the median. Without such a majority, there
+// is no telling which clock is wrong.
 func offsetFromMedian(offsets []time.Duration, voters int) (time.Duration, error) {
 	n := len(offsets)
 	if n <= voters/2 {
@@ -171,9 +174,8 @@ func evaluateClockSkew(others map[string]time.Duration, voters int) skewResult {
 	return skewResult{skewed: true, ahead: ahead, successor: best}
 }
 
-// measureClockSkew compares this node's clock with those of the other voters. It returns as soon as a majority is close
-// to this node's clock, because the median must then be close too. A new leader therefore does not wait for a dead
-// node.
+// measureClockSkew compares this node's clock with those of the other voters. It returns as soon as a majority agrees
+// with this node's clock, so that a dead node does not delay a new leader.
 func (c *Clocks) measureClockSkew(ctx context.Context) skewResult {
 	others := c.Voters.otherVoters()
 	voters := len(others) + 1
@@ -194,8 +196,9 @@ func (c *Clocks) measureClockSkew(ctx context.Context) skewResult {
 }
 
 // TransferIfSkewed transfers leadership if this node's clock is too far off, and reports whether it did. A new leader
-// calls it before making any decision. It waits at most clockAgreementTimeout for a majority to agree on the time, so
-// that jobs still start without such a majority.
+// must call it before making any decision.
+//
+// If no majority agrees on the time, it gives up after clockAgreementTimeout, so that jobs still start.
 func (c *Clocks) TransferIfSkewed(ctx context.Context) (transferred bool) {
 	result := c.measureClockSkew(ctx)
 	start := time.Now()

@@ -119,9 +119,9 @@ func targetFreeBytes(total uint64) uint64 {
 // filling the disk.
 const minOutputBytes = 16 << 20
 
-// OutputCapacity returns how many bytes of output the disk can hold in total, or 0 if the disk's size is unknown.
-// outputBytes is the space that output uses now. snapshotBytes are kept free for the next snapshot, which is written
-// while the older ones still exist.
+// OutputCapacity returns how many bytes of job output the disk can hold, including the outputBytes already stored. It
+// returns 0 if the disk's size is unknown. It reserves snapshotBytes for the next snapshot, which is written before
+// older ones are deleted.
 func (g *DiskGuard) OutputCapacity(outputBytes, snapshotBytes int64) uint64 {
 	free, total := g.Free()
 	if total == 0 {
@@ -139,9 +139,11 @@ const (
 	maxAutoOutputBytes = 8 << 30
 )
 
-// StorageLimits adjusts the settings output_total and feed_total to the nodes' disks. A result of 0 means that the
-// setting applies unchanged. Large disks raise output_total only if mayRaiseOutput is true. The last result is the node
-// whose lack of space lowers output_total the most, if any.
+// StorageLimits returns the limits on stored output and on the change feed that suit the nodes' disks. A limit of 0
+// means that the configured one (output_total or feed_total) applies. The output limit can exceed output_total only if
+// mayRaiseOutput is true.
+//
+// The last result names the node whose lack of space lowers the output limit the most, if any.
 func StorageLimits(
 	hosts map[string]HostReport, settings *saltpeter.Settings, mayRaiseOutput bool,
 ) (output, feed int64, node string) {

@@ -12,7 +12,7 @@ import (
 // Findings is a list of health check results.
 type Findings []api.Check
 
-// Add appends a check. The node argument is empty if the check is not about a single node.
+// Add appends a check result. Pass an empty node name if the result is not about a single node.
 func (f *Findings) Add(level, check, node, hint, format string, args ...any) {
 	*f = append(*f, api.Check{Level: level, Check: check, Node: node, Hint: hint, Text: fmt.Sprintf(format, args...)})
 }
@@ -33,8 +33,8 @@ func (f *Findings) AddMachine(level, check, id, hint, format string, args ...any
 // OneLine formats a multi-line error, such as the joined errors of several masters, as a single line.
 func OneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }
 
-// AddMasters appends a check for each Salt master that has a problem. The check fails if none of the master's minions
-// respond. Other problems are only warnings, because commands keep running for an hour without any master.
+// AddMasters appends a check result for each Salt master that has a problem. It is a failure if none of the master's
+// minions respond. Any other problem is only a warning, because commands keep running for an hour without a master.
 func (f *Findings) AddMasters(masters []api.SaltMaster) {
 	for i := range masters {
 		m := &masters[i]

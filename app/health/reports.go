@@ -24,17 +24,17 @@ type Reports struct {
 	peers   *peer.Client
 	node    Cluster
 	wall    func() time.Time
-	applied *appliedIndexes
+	applied *appliedIndexCache
 }
 
 // NewReports returns the Reports for a node. The wall function returns the node's wall clock time.
 func NewReports(peers *peer.Client, node Cluster, wall func() time.Time) Reports {
-	return Reports{peers: peers, node: node, wall: wall, applied: &appliedIndexes{byNodeID: map[string]uint64{}}}
+	return Reports{peers: peers, node: node, wall: wall, applied: &appliedIndexCache{byNodeID: map[string]uint64{}}}
 }
 
-// appliedIndexes stores the highest applied log index that each node has reported since this node started. An entry
-// that a node has applied is also on its disk.
-type appliedIndexes struct {
+// appliedIndexCache remembers the highest applied log index that each node has reported since this node started. A
+// node's log on disk reaches at least that far.
+type appliedIndexCache struct {
 	mu       sync.Mutex // guards byNodeID
 	byNodeID map[string]uint64
 }

@@ -26,11 +26,10 @@ type Gateways struct {
 	Own string
 }
 
-// URLsForJob returns the gateway URLs that a job's wrappers dial: the job's saltpeter_server_host if it has one, then
-// this node, then the other members.
+// URLsForJob returns the gateway URLs that a job's wrappers dial, with this node before the other members.
 //
-// saltpeter_server_host is an address that always reaches a node, such as a load balancer. It is listed twice, which
-// makes wrappers dial it first. The nodes' own addresses may be behind a firewall and cost each machine a timeout.
+// If the job sets saltpeter_server_host, such as a load balancer, that address comes first. It is listed twice, which
+// tells wrappers to prefer it. This spares them a timeout if the nodes' own addresses are behind a firewall.
 func (g *Gateways) URLsForJob(job *saltpeter.Job) []string {
 	urls := g.All()
 	own, err := url.Parse(urls[0])

@@ -41,11 +41,11 @@ type LaunchKeys struct {
 	Log     *slog.Logger
 }
 
-// RecordNewestKey records in the replicated state that new launches must use this leader's newest key, which is the
-// first in its key file. Every node then uses that key for those launches, even after a leader change.
+// RecordNewestKey commits the ID of the key that all nodes must use for new launches, even after a leader change. It
+// picks the newest key, which is the first in the leader's key file.
 //
-// Until a key is recorded, each node uses the first key in its own file. No key can be recorded while a member's
-// version is too old for that.
+// Nothing is committed while any member is too old to support this. Until a key is committed, each node uses the first
+// key in its own file.
 func (k *LaunchKeys) RecordNewestKey(ctx context.Context, lead *commit.Leadership) error {
 	if k.State.View().NewestLaunchKey() == k.Keyring.NewestID() {
 		return nil
@@ -61,8 +61,8 @@ func (k *LaunchKeys) RecordNewestKey(ctx context.Context, lead *commit.Leadershi
 	return err
 }
 
-// Secrets returns the start token and the wrapper CA pin for a launch. It uses the key that the replicated state has
-// recorded for that launch.
+// Secrets returns the credentials for a launch's wrappers: the start token, and the pin (fingerprint) of the gateway's
+// CA. They derive from the key that the replicated state has recorded for that launch.
 func (k *LaunchKeys) Secrets(id saltpeter.LaunchID) (token, pin string, err error) {
 	view := k.State.View()
 	key := view.LaunchKey(id)
@@ -74,8 +74,8 @@ func (k *LaunchKeys) Secrets(id saltpeter.LaunchID) (token, pin string, err erro
 	return token, caPin.String(), nil
 }
 
-// LocalMachineKey returns the key with which a simulated machine proves its identity in a launch, and the key's name.
-// All nodes derive the same key. ok is false while any member runs a version that does not support derived keys.
+// LocalMachineKey returns the name and the private key with which a simulated machine proves its identity during a
+// launch. All nodes derive the same key. ok is false while any member is too old to derive keys.
 func (k *LaunchKeys) LocalMachineKey(
 	launch saltpeter.LaunchID, machine string,
 ) (name string, key ed25519.PrivateKey, ok bool) {
@@ -88,13 +88,14 @@ func (k *LaunchKeys) LocalMachineKey(
 	return name, key, ok
 }
 
-// CheckKeyFile returns an error, which stops the node, if the key file lacks a key that unfinished runs need. Without
-// the key, the wrappers of those runs could not connect to this node's gateway. CheckKeyFile first waits until this
-// node has caught up, because an old snapshot may not show which runs are unfinished.
+// CheckKeyFile returns an error if the key file lacks a key that unfinished runs need. The error stops the node,
+// because the wrappers of those runs could not connect to it.
+//
+// The check waits until this node has caught up with the leader, so that the list of unfinished runs is current.
 func (k *LaunchKeys) CheckKeyFile(ctx context.Context) error {
 	for {
 		if err := k.Barrier(ctx); err == nil {
-			return k.checkKeysInUse()
+			return k.checkKeyringHasNeededKeys()
 		}
 		if !sleep.For(ctx, time.Second) {
 			return nil
@@ -102,8 +103,8 @@ func (k *LaunchKeys) CheckKeyFile(ctx context.Context) error {
 	}
 }
 
-// checkKeysInUse returns an error if runs need a key that the keyring does not list.
-func (k *LaunchKeys) checkKeysInUse() error {
+// checkKeyringHasNeededKeys returns an error if the keyring lacks a key that any run still needs.
+func (k *LaunchKeys) checkKeyringHasNeededKeys() error {
 	for key, runs := range k.State.View().KeysInUse(k.Wall().UnixMilli()) {
 		if k.Keyring.HasKey(key) { // HasKey also returns true for the empty key
 			continue
@@ -128,9 +129,8 @@ func (k *LaunchKeys) checkKeysInUse() error {
 	return nil
 }
 
-// Verify checks a launch's start token, which is valid only in the epoch (generation of the replicated state) that
-// issued it. A node that is behind may still have an old epoch, so Verify catches up with the leader before it rejects
-// a token.
+// Verify checks a launch's start token. A restore or recovery invalidates all earlier tokens. This node may not have
+// seen that event yet, so Verify catches up with the leader before it rejects a token.
 func (k *LaunchKeys) Verify(ctx context.Context, launch saltpeter.LaunchID, token string) error {
 	if k.verifyTokenWithLocalState(launch, token) == nil {
 		return nil

@@ -51,9 +51,10 @@ func NewLeader(options Options) *Leader {
 	}
 }
 
-// Hello returns the runs that a launch has started on the wrapper's machine. Before it reports that there are none, it
-// waits for a barrier to be sure that its state is current. A non-empty answer needs no barrier, because no command
-// starts until the leader has committed a grant for it.
+// Hello answers a newly connected wrapper with the runs that were launched on its machine.
+//
+// If it finds none, it waits for a Raft barrier and looks again, in case its state was stale. A stale non-empty answer
+// is harmless, because each command still needs the leader's permission to start.
 func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
 	l.options.Launched(info)
 	view := l.options.State.View()
@@ -104,9 +105,8 @@ func lookupRunAndJob(view *fsm.View, ref saltpeter.TargetRef) (run *saltpeter.Ru
 	return run, job, ok
 }
 
-// Start handles a wrapper's request for a grant, which is the permission to start a command. It commits the request
-// and, if granted, returns the command's spec. A request that would not change the state is answered after a barrier,
-// without a log entry of its own.
+// Start decides whether a wrapper may start its command and, if so, returns the command's spec. It normally commits the
+// request. A request that would change nothing only waits for a Raft barrier.
 func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
 	// A granted target's silence is measured from its request, so record the contact before the commit. A request for
 	// another machine's target does not count as contact.
@@ -116,11 +116,11 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 		if target.State == saltpeter.Launched || target.Nonce == req.Nonce {
 			l.options.Scheduler.Contact(req.Ref)
 		}
-		if delay := l.remainingSplay(&target); delay > 0 {
+		if delay := l.remainingStartDelay(&target); delay > 0 {
 			return saltpeter.GrantResponse{After: delay}, nil
 		}
 	}
-	outcome, decided, err := l.lookupGrantDecision(ctx, req.Ref, &req.Sight, req.Nonce)
+	outcome, decided, err := l.lookupStartPermission(ctx, req.Ref, &req.Sight, req.Nonce)
 	if err != nil {
 		return saltpeter.GrantResponse{}, err
 	}
@@ -142,12 +142,12 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 	return resp, nil
 }
 
-// lookupGrantDecision returns the outcome of a wrapper's request to start a target, if that outcome is already decided
-// and needs no commit. It waits for a barrier before it trusts the replicated state.
+// lookupStartPermission returns the answer to a wrapper's request to start its command, if the answer is already
+// decided and needs no commit. It waits for a Raft barrier before it trusts the replicated state.
 //
-// If another wrapper holds the grant and the machine may have rebooted, the request is rejected at once. This keeps the
-// new wrapper from being recorded as a second host with the same name.
-func (l *Leader) lookupGrantDecision(
+// It refuses at once if another wrapper got the permission and then went silent. The machine may have rebooted, and a
+// commit would wrongly record it as a second host with the same name.
+func (l *Leader) lookupStartPermission(
 	ctx context.Context, ref saltpeter.TargetRef, info *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
 ) (outcome fsm.GrantResult, decided bool, err error) {
 	target, _ := l.options.State.View().Target(ref)
@@ -175,10 +175,11 @@ func (l *Leader) remainingDelaySinceLaunch(target *saltpeter.Target, delay time.
 // support splay, the per-machine start delay.
 const maxOldWrapperDelay = 14 * time.Minute
 
-// remainingSplay returns how long the target must still wait for its splay, the per-machine start delay. Only old
-// wrappers without splay support ask to start early, and they are told to retry. They give up after maxOldWrapperDelay,
-// so a longer splay is scaled down to fit.
-func (l *Leader) remainingSplay(target *saltpeter.Target) time.Duration {
+// remainingStartDelay returns how much is left of the target's splay, a per-machine delay before the command starts.
+//
+// It matters only for old wrappers, which don't wait by themselves and are told to retry. They give up after
+// maxOldWrapperDelay, so a longer splay is scaled down to fit.
+func (l *Leader) remainingStartDelay(target *saltpeter.Target) time.Duration {
 	run, job, ok := lookupRunAndJob(l.options.State.View(), target.Ref)
 	if !ok || target.State != saltpeter.Launched || job.Splay == 0 || run.Splay != nil {
 		return 0
@@ -231,8 +232,8 @@ func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef) *saltpeter.CommandSpe
 	return spec
 }
 
-// commandEnv returns the job's environment variables merged with the run's. A run has two kinds of variables: those set
-// by a user, and those that identify the run that triggered it.
+// commandEnv returns the environment variables for a command: the job's, overridden by the run's. A run's variables are
+// set by a user, or identify the upstream run that triggered it.
 func commandEnv(run *saltpeter.Run, job *saltpeter.Job) map[string]string {
 	variables := run.Variables()
 	if len(variables) == 0 {
@@ -275,10 +276,11 @@ func (l *Leader) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltp
 	return resp, nil
 }
 
-// RefuseLock records in the replicated state that another run holds the job's lock on a machine.
+// RefuseLock records that a wrapper did not start its command, because another run holds the job's lock on that
+// machine.
 func (l *Leader) RefuseLock(ctx context.Context, refusal saltpeter.LockRefusal) (struct{}, error) {
 	l.options.Launched(refusal.Sight)
-	_, decided, err := l.lookupGrantDecision(ctx, refusal.Ref, &refusal.Sight, saltpeter.Nonce{})
+	_, decided, err := l.lookupStartPermission(ctx, refusal.Ref, &refusal.Sight, saltpeter.Nonce{})
 	if err == nil && !decided {
 		_, err = l.options.Committer.Propose(ctx, cluster.Normal, l.options.Committer.WrapperEnv(),
 			&fsm.RefuseLock{Refusal: refusal})
@@ -286,10 +288,10 @@ func (l *Leader) RefuseLock(ctx context.Context, refusal saltpeter.LockRefusal) 
 	return struct{}{}, err
 }
 
-// Heartbeats records heartbeats from the wrappers that were allowed to start the given targets.
+// Heartbeats records a heartbeat for each of the given targets, from the wrapper that runs its command.
 //
-// If a target was assumed lost, Heartbeats also marks it as running again, which matters for the check against
-// overlapping runs. It does so by reporting "started" on behalf of the wrapper, which never repeats that message.
+// A target that was presumed lost is marked as running again, so that the check for overlapping runs sees it.
+// Heartbeats commits a "started" report for such a target, because the wrapper never repeats its own.
 func (l *Leader) Heartbeats(ctx context.Context, refs []saltpeter.TargetRef) (struct{}, error) {
 	view := l.options.State.View()
 	var reconnected []saltpeter.Report
@@ -312,21 +314,21 @@ func (l *Leader) Heartbeats(ctx context.Context, refs []saltpeter.TargetRef) (st
 
 // Report commits updates, such as output and results, from the wrappers that run commands.
 //
-// It defers updates in two cases. If disk space is low, it accepts numbered updates only up to the first one with
-// output. If a machine sends too many small chunks, it accepts only as many as the rate limit allows. The response's
-// Later field then tells the wrapper to resend the rest.
+// It may accept only some updates, and then sets the response's Later field so that the wrapper resends the rest. If
+// disk space is low, it defers the sequence of updates from the first output onward. If a machine sends too many small
+// chunks, it defers those beyond the rate limit.
 func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
 	// The local gateway keeps using its slice until the updates are committed, so modify a copy.
 	reports = slices.Clone(reports)
-	admitted := make([]admittedUpdates, len(reports))
+	admitted := make([]throttledReport, len(reports))
 	view := l.options.State.View()
 	diskShort := l.options.DiskShort()
 	for i := range reports {
 		deferred := false
 		if diskShort {
-			reports[i].Updates, deferred = deferOutputUpdates(reports[i].Updates)
+			reports[i].Updates, deferred = dropUpdatesFromFirstOutput(reports[i].Updates)
 		}
-		admitted[i] = l.admitReport(view, &reports[i])
+		admitted[i] = l.throttleReport(view, &reports[i])
 		admitted[i].deferred = admitted[i].deferred || deferred
 		reports[i].Updates = admitted[i].updates
 	}
@@ -348,10 +350,10 @@ func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]salt
 	return responses, nil
 }
 
-// deferOutputUpdates drops the numbered updates from the first one with output onward, so that the wrapper resends them
-// later. It keeps unnumbered updates, because a wrapper sends those only once. The second result reports whether any
-// update was dropped.
-func deferOutputUpdates(updates []saltpeter.Update) (kept []saltpeter.Update, deferred bool) {
+// dropUpdatesFromFirstOutput drops the first update that carries output and all later ones, and reports whether it
+// dropped any. The wrapper resends them later. Updates without a sequence number are kept, because a wrapper sends
+// those only once.
+func dropUpdatesFromFirstOutput(updates []saltpeter.Update) (kept []saltpeter.Update, deferred bool) {
 	for i := range updates {
 		deferred = deferred || len(updates[i].Data) > 0
 		if !deferred || updates[i].Seq == 0 {

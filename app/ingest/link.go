@@ -39,7 +39,7 @@ func (l LeaderClient) Lock(ctx context.Context, refusal saltpeter.LockRefusal) e
 	return err
 }
 
-// Heard passes the targets that sent heartbeats to the Alive callback and to the leader.
+// Heard forwards the given targets' heartbeats to the leader, after passing them to the l.Alive callback.
 func (l LeaderClient) Heard(ctx context.Context, refs []saltpeter.TargetRef) error {
 	l.Alive(refs)
 	_, err := peer.AskLeader[struct{}](ctx, l.Peers, peer.Heartbeats, refs)

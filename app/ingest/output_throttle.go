@@ -21,19 +21,19 @@ const (
 	largeChunkBytes = 4 << 10
 )
 
-// admittedUpdates is the part of a wrapper's report that may be committed now.
-type admittedUpdates struct {
+// throttledReport is the part of a wrapper's report that the output limits allow to be committed now.
+type throttledReport struct {
 	updates  []saltpeter.Update
 	cost     int  // charged to the rate limit after the commit
 	deferred bool // some numbered updates were omitted and must be sent again
 }
 
-// admitReport selects the updates of a report that may be committed now. It replaces output beyond the storage limit
-// with a skip update that records only the number of bytes.
-func (l *Leader) admitReport(view *fsm.View, report *saltpeter.Report) (result admittedUpdates) {
+// throttleReport returns the updates of a wrapper's report that the rate limit allows to be committed now. Output
+// beyond the storage limit is discarded, and only its size is recorded.
+func (l *Leader) throttleReport(view *fsm.View, report *saltpeter.Report) (result throttledReport) {
 	target, known := view.Target(report.Ref)
 	if target.Done || (target.Won && target.Nonce != report.Nonce) {
-		return admittedUpdates{} // the state machine would reject all updates
+		return throttledReport{} // the state machine would reject all updates
 	}
 	maxStored := maxStoredOutputBytes(view, report.Ref)
 	allowance := l.chunkLimiter.Available(report.Ref)
@@ -50,7 +50,7 @@ func (l *Leader) admitReport(view *fsm.View, report *saltpeter.Report) (result a
 				Skipped:  uint64(len(update.Data)),
 			}
 		}
-		cost := chunkCost(&update, nextSeq)
+		cost := outputRateLimitCost(&update, nextSeq)
 		if cost > 0 && result.cost+cost > allowance {
 			result.deferred = true
 			continue
@@ -65,9 +65,9 @@ func (l *Leader) admitReport(view *fsm.View, report *saltpeter.Report) (result a
 	return result
 }
 
-// chunkCost returns how many output chunks the given update counts as for the rate limit. nextSeq is the sequence
-// number that the state machine expects.
-func chunkCost(update *saltpeter.Update, nextSeq uint64) int {
+// outputRateLimitCost returns how many chunks a wrapper's update is charged against the output rate limit. nextSeq is
+// the sequence number that the state machine expects next.
+func outputRateLimitCost(update *saltpeter.Update, nextSeq uint64) int {
 	if update.Seq == 0 {
 		return 0
 	}

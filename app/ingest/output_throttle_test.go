@@ -94,7 +94,7 @@ func TestReportSkipsOutputBeyondStorageLimit(t *testing.T) {
 		{Kind: saltpeter.UpdateOutput, Seq: 1, Data: bytes.Repeat([]byte("a"), 250)},
 		{Kind: saltpeter.UpdateOutput, Seq: 2, Data: bytes.Repeat([]byte("b"), 60_000)},
 		{Kind: saltpeter.UpdateOutput, Seq: 3, Data: []byte("c")}}}
-	for i, update := range leader.admitReport(store.View(), &report).updates {
+	for i, update := range leader.throttleReport(store.View(), &report).updates {
 		if len(update.Data) > 250 || (len(update.Data) == 0 && update.Skipped != 60_000) ||
 			update.Seq != report.Updates[i].Seq {
 			t.Errorf("update %d: %d bytes, %d left out", i, len(update.Data), update.Skipped)

@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/wsgateway"
 )
 
-// ProofVerifier verifies machine identities with the method that the active settings require, whichever kind of proof a
-// wrapper offers.
+// ProofVerifier verifies a machine's proof of identity. The active settings choose the method, regardless of the kind
+// of proof that the wrapper offers.
 type ProofVerifier struct {
 	settings func() *saltpeter.Settings
 	barrier  func(context.Context) error // blocks until this node has caught up with the leader

@@ -11,16 +11,16 @@ import (
 // minBarrierInterval is the shortest time between the starts of two shared barriers.
 const minBarrierInterval = 100 * time.Millisecond
 
-// SharedBarrier wraps a barrier function, which waits until this node has caught up, so that concurrent callers share
-// one call. It makes at most ten calls per second.
+// SharedBarrier wraps a Raft barrier function so that concurrent callers share one call. It makes at most ten calls per
+// second.
 //
-// Use it for responses that change nothing, such as "not found" or a decision made long ago. Anyone can repeat such
-// requests, and each barrier costs an entry in the Raft log.
+// Use it for requests that change nothing, such as those answered with "not found". Anyone can repeat such requests,
+// and each barrier adds an entry to the Raft log.
 func SharedBarrier(barrier func(context.Context) error) func(context.Context) error {
-	return (&barrierGroup{barrier: barrier}).wait
+	return (&barrierCoalescer{barrier: barrier}).wait
 }
 
-type barrierGroup struct {
+type barrierCoalescer struct {
 	barrier func(context.Context) error
 
 	mu        sync.Mutex         // guards the fields below
@@ -34,9 +34,9 @@ type sharedBarrierCall struct {
 	err  error
 }
 
-// wait joins the next shared barrier call and returns its result. The first caller to join runs the barrier with its
-// own context. If that context is canceled, the other callers get the error too and have to retry.
-func (g *barrierGroup) wait(ctx context.Context) error {
+// wait blocks until the next Raft barrier has completed, and returns its result. Concurrent callers share that barrier,
+// which runs with the first caller's context. If that context is canceled, all callers get the error and have to retry.
+func (g *barrierCoalescer) wait(ctx context.Context) error {
 	g.mu.Lock()
 	call := g.next
 	isFirst := g.next == nil
@@ -57,7 +57,7 @@ func (g *barrierGroup) wait(ctx context.Context) error {
 	}
 }
 
-func (g *barrierGroup) runSharedCall(ctx context.Context, call *sharedBarrierCall, delay time.Duration) {
+func (g *barrierCoalescer) runSharedCall(ctx context.Context, call *sharedBarrierCall, delay time.Duration) {
 	if delay > 0 {
 		sleep.For(ctx, delay)
 	}

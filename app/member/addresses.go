@@ -18,14 +18,14 @@ func (m *Membership) Advertise() (string, error) {
 		addrs, err := m.opts.Lookup(ctx, host)
 		// The name was valid when this node became a member, so a DNS outage must not stop the node.
 		if err != nil && m.Standing == Clustered {
-			return placeholderLookup(host)
+			return stubDNSLookup(host)
 		}
 		return addrs, err
 	})
 }
 
-// placeholderLookup is a substitute for a DNS lookup. It always succeeds with a placeholder address.
-func placeholderLookup(string) ([]string, error) { return []string{"0.0.0.0"}, nil }
+// stubDNSLookup stands in for a DNS lookup. It always succeeds with a placeholder address.
+func stubDNSLookup(string) ([]string, error) { return []string{"0.0.0.0"}, nil }
 
 // Addresses returns the addresses at which other nodes may be found: first those of the members, then the join
 // addresses.
@@ -44,8 +44,8 @@ func (m *Membership) Addresses(ctx context.Context) []string {
 	return out
 }
 
-// joinAddresses returns the join addresses, excluding this node's own. A name that resolves to several hosts is
-// expanded to the address of each.
+// joinAddresses returns the configured addresses for joining a cluster (--join), except this node's own. A host name
+// with several IP addresses yields one entry for each.
 func (m *Membership) joinAddresses(ctx context.Context) (out []string) {
 	if len(m.opts.Node.Join) == 0 {
 		return nil

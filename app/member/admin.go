@@ -20,14 +20,14 @@ func (o *Overview) Init(ctx context.Context, by saltpeter.Actor, force bool) (ap
 	}
 	o.Log.Info("cluster begun", "cluster", id, "actor", by.Name)
 	out := api.ClusterBegun{ID: id, Node: o.Roster.Name}
-	if addr, err := o.Membership.opts.Node.AdvertiseNode(placeholderLookup); err == nil {
+	if addr, err := o.Membership.opts.Node.AdvertiseNode(stubDNSLookup); err == nil {
 		out.Address = addr
 	}
 	return out, nil
 }
 
-// Moved records a user's confirmation that no other node is running with a copy of this node's data directory. The
-// cluster then accepts this node's new address.
+// Moved makes the cluster accept this node's new address. By calling it, a user confirms that the node has moved, and
+// that no other node runs with a copy of its data directory.
 func (o *Overview) Moved(ctx context.Context, by saltpeter.Actor) (api.Member, error) {
 	if o.Membership.Standing != Clustered {
 		return api.Member{}, saltpeter.Errorf(saltpeter.CodeConflict,

@@ -46,13 +46,11 @@ func nonMemberIDs(members []cluster.Member, nodes []fsm.NodeRecord) (ids []strin
 	return ids
 }
 
-// ForgetFormerMembers deletes the records of nodes that are not members. Such nodes were removed, were dropped in a
-// recovery from a lost majority, or asked to join and were not admitted. The records stay while any member's version is
-// too old to delete them.
+// ForgetFormerMembers deletes the records of all nodes that are not members, such as removed nodes and rejected
+// joiners. It does nothing while any member is too old to support that.
 //
-// It finds the records by comparing them with the member list, so that a crash during a removal can't leave one behind.
-// It blocks membership changes while it works, because a joining node's record is written just before that node becomes
-// a member.
+// It scans all records, so it also cleans up after a crash during a removal. It blocks membership changes meanwhile,
+// because a joining node gets its record just before it becomes a member.
 func (a *Admitter) ForgetFormerMembers(ctx context.Context, env fsm.Envelope) error {
 	if len(nonMemberIDs(a.Node.Members(), a.Roster.State.View().Nodes())) == 0 {
 		return nil
@@ -77,9 +75,11 @@ func (a *Admitter) ForgetFormerMembers(ctx context.Context, env fsm.Envelope) er
 	return err
 }
 
-// ValidateJoin checks a joining node's name and version, which package cluster knows nothing about. It returns the
-// reason for rejecting the node, or "" to admit it. It records an accepted node's name and version, so that the name is
-// reserved and the node's capabilities count as soon as it is a member.
+// ValidateJoin checks a joining node's name and version. It returns the reason for rejecting the node, or "" to admit
+// it.
+//
+// It commits the name and version of an accepted node. This reserves the name, and ensures that the version is known as
+// soon as the node is a member.
 func (a *Admitter) ValidateJoin(ctx context.Context, req cluster.JoinRequest) (reason string, err error) {
 	if a.Membership.Recovering() {
 		return "", errors.New("a new epoch is about to begin")

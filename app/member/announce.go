@@ -55,7 +55,7 @@ func (a *Announcer) Self() fsm.NodeRecord {
 
 // Run updates this node's record whenever it differs from [Announcer.Self], until ctx ends.
 func (a *Announcer) Run(ctx context.Context) error {
-	var tracker agedLogIndexTracker
+	var tracker delayedLogIndex
 	for {
 		a.agedLogIndex.Store(tracker.update(time.Now(), a.Roster.State.AppliedIndex()))
 		if self := a.Self(); a.Roster.Lookup(self.ID) != self {
@@ -78,14 +78,13 @@ func (a *Announcer) Run(ctx context.Context) error {
 // rejecting any of them as outdated.
 const minAnnouncedIndexAge = time.Hour
 
-// agedLogIndexTracker tracks the index of an entry that has been in this node's Raft log for at least
-// minAnnouncedIndexAge.
-type agedLogIndexTracker struct {
+// delayedLogIndex follows this node's applied Raft log index with a delay of at least minAnnouncedIndexAge.
+type delayedLogIndex struct {
 	aged, candidate uint64
 	candidateAt     time.Time // when the log reached candidate
 }
 
-func (t *agedLogIndexTracker) update(now time.Time, applied uint64) (aged uint64) {
+func (t *delayedLogIndex) update(now time.Time, applied uint64) (aged uint64) {
 	if now.Sub(t.candidateAt) >= minAnnouncedIndexAge {
 		t.aged = t.candidate
 		t.candidate = applied

@@ -23,9 +23,9 @@ const (
 	duplicateClusterTTL = 30 * time.Second
 )
 
-// duplicateClusterNodes tracks the nodes of duplicate clusters, by address. A duplicate cluster is another cluster with
-// the same key, so both start the same jobs. A cluster discovers a duplicate by probing its own join addresses, or by
-// receiving a request from the duplicate.
+// duplicateClusterNodes tracks, by address, the nodes of other clusters that use this cluster's key. Such a duplicate
+// cluster starts the same jobs a second time. It is discovered when this node probes its join addresses, or receives a
+// request from it.
 type duplicateClusterNodes struct {
 	mu   sync.Mutex // guards seen
 	seen map[string]duplicateClusterSighting
@@ -44,7 +44,7 @@ func (s *duplicateClusterNodes) add(addr, clusterID string) {
 	}
 }
 
-// remove deletes the node at addr, which no longer belongs to another cluster with the same key.
+// remove forgets the node at addr. Call it when that node no longer belongs to a duplicate cluster.
 func (s *duplicateClusterNodes) remove(addr string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -79,8 +79,8 @@ func (m *Membership) Faults() []string {
 	return faults
 }
 
-// unconfirmedAddressFaults returns an explanation if this node stays out of elections because its address is
-// unconfirmed. Otherwise it returns nil.
+// unconfirmedAddressFaults returns a message if this node can't take part in elections because its address is not
+// confirmed yet. Otherwise it returns nil.
 func (m *Membership) unconfirmedAddressFaults() []string {
 	if reason := m.node.Status().Silent; reason != "" {
 		return []string{reason}
@@ -118,23 +118,23 @@ func (m *Membership) scanForDuplicateClusters(ctx context.Context) {
 	}
 }
 
-// nodeResponse is the result of a join or identification request to one address.
-type nodeResponse struct {
+// joinResponseOrError is the result of asking the node at one address to admit this node or to identify itself.
+type joinResponseOrError struct {
 	cluster.JoinResponse
 	err error
 }
 
 // identifyNodes asks the node at each address to identify itself, and returns the responses by address. An address that
 // turns out to be this node's own is omitted.
-func (m *Membership) identifyNodes(ctx context.Context, addrs []string) map[string]nodeResponse {
+func (m *Membership) identifyNodes(ctx context.Context, addrs []string) map[string]joinResponseOrError {
 	var nodes []cluster.Member
 	for _, addr := range addrs {
 		nodes = append(nodes, cluster.Member{ID: addr, Addr: addr})
 	}
 	return peer.AskAllWithin(ctx, identifyTimeout, nodes,
-		func(ctx context.Context, node cluster.Member) (nodeResponse, bool) {
+		func(ctx context.Context, node cluster.Member) (joinResponseOrError, bool) {
 			verdict, err := m.node.Who(ctx, node.Addr)
 			isSelf := err == nil && verdict.Instance != "" && verdict.Instance == m.node.Instance()
-			return nodeResponse{verdict, err}, !isSelf
+			return joinResponseOrError{verdict, err}, !isSelf
 		})
 }

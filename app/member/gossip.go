@@ -69,7 +69,8 @@ func (m *Membership) memberHosts() map[string]string {
 	return out
 }
 
-// joinHosts returns the hosts of the join addresses, to which members may have moved.
+// joinHosts returns the host part of each join address (--join). A member whose address has changed may be found at one
+// of these hosts.
 func (m *Membership) joinHosts() (hosts []string) {
 	for _, addr := range m.joinAddresses(context.Background()) {
 		if host, _, err := net.SplitHostPort(addr); err == nil {

@@ -77,8 +77,8 @@ func (id *nodeIdentity) save(dir string) error {
 	return fileutil.WriteAtomic(identityPath(dir), append(text, '\n'))
 }
 
-// loadOrCreateIdentity reads node.json from the data directory, or creates it. A new file uses the given IDs, or random
-// ones if they are empty. If isJoining is true, a new node gets no cluster ID yet.
+// loadOrCreateIdentity reads node.json from the data directory, or creates the file with the given IDs. An empty ID is
+// replaced with a random one. If isJoining is true, a new node gets no cluster ID until it has joined.
 func loadOrCreateIdentity(dir, nodeID, clusterID string, isJoining bool) (nodeIdentity, error) {
 	id, exists, err := readIdentity(dir)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 )
 
 // Init makes this node the first member of a new cluster, and then restarts the node. It fails if another cluster may
-// exist at the join addresses. By passing force, the caller asserts that there is none and never will be.
+// exist at the join addresses. Set force to skip that check, but only if no such cluster exists or ever will.
 func (m *Membership) Init(ctx context.Context, force bool) (clusterID string, err error) {
 	if m.Standing == Removed {
 		return "", saltpeter.Errorf(saltpeter.CodeConflict, "%w", ErrRemoved).
@@ -25,12 +25,12 @@ func (m *Membership) Init(ctx context.Context, force bool) (clusterID string, er
 		return "", err
 	}
 	if m.Standing == Waiting {
-		return m.enterCluster(uuid.New(), true)
+		return m.saveClusterIDAndRestart(uuid.New(), true)
 	}
 	if err := m.opts.TryPort(); err != nil {
 		return "", err
 	}
-	return m.enterCluster(m.ClusterID, false)
+	return m.saveClusterIDAndRestart(m.ClusterID, false)
 }
 
 // checkNoExistingCluster returns an error if a cluster exists, or might exist, at the join addresses. Two clusters
@@ -68,9 +68,10 @@ func (m *Membership) checkNoExistingCluster(ctx context.Context) error {
 	return nil
 }
 
-// enterCluster records that this node is a member of the given cluster, triggers a restart, and returns the cluster ID.
-// If two concurrent calls both found a cluster (isFounder), both return the ID from the first.
-func (m *Membership) enterCluster(clusterID string, isFounder bool) (string, error) {
+// saveClusterIDAndRestart records that this node is a member of the given cluster, triggers a restart, and returns the
+// cluster ID. isFounder means that this node creates the cluster. If two concurrent calls both create one, the first
+// wins, and both return its ID.
+func (m *Membership) saveClusterIDAndRestart(clusterID string, isFounder bool) (string, error) {
 	err := m.restartWithUpdatedIdentity(func(id *nodeIdentity) error {
 		switch {
 		case isFounder && id.Found:

@@ -32,7 +32,7 @@ func (m *Membership) joinUntilAdmitted(ctx context.Context) error {
 		verdict, reason := m.sendJoinRequests(ctx)
 		if verdict.Outcome == cluster.Admitted {
 			m.opts.Log.Info("admitted", "cluster", verdict.ClusterID)
-			_, err := m.enterCluster(verdict.ClusterID, false)
+			_, err := m.saveClusterIDAndRestart(verdict.ClusterID, false)
 			// The node has just entered another cluster and is already restarting.
 			if saltpeter.CodeOf(err) == saltpeter.CodeConflict {
 				m.opts.Log.Warn("admission could not be applied", "err", err)
@@ -56,8 +56,8 @@ func (m *Membership) joinUntilAdmitted(ctx context.Context) error {
 	}
 }
 
-// restartWithNewID gives a new ID to a node that is not yet a member, and restarts the node. This is needed if a host
-// was cloned after the node's first start, so that all clones have the same ID. No data is tied to that ID yet.
+// restartWithNewID gives this node a new ID and restarts it. This separates cloned hosts, which all have the same ID.
+// It applies only to a node that is not a member yet, so no data is tied to the old ID.
 func (m *Membership) restartWithNewID(reason string) error {
 	m.opts.Log.Warn("this node takes a new id", "reason", reason)
 	return m.restartWithUpdatedIdentity(func(id *nodeIdentity) error {
@@ -68,19 +68,19 @@ func (m *Membership) restartWithNewID(reason string) error {
 	})
 }
 
-// sendJoinRequests asks all other nodes concurrently to admit this node. It stops early if one of them admits this node
-// or says that this node was removed. It returns the deciding response and a description for users.
+// sendJoinRequests asks all other nodes concurrently to admit this node. It stops early if a response says that this
+// node is admitted or was removed. It returns the overall outcome and a description for users.
 func (m *Membership) sendJoinRequests(ctx context.Context) (verdict cluster.JoinResponse, reason string) {
 	// Resolve the addresses first, so that a slow DNS server does not use up the requests' timeout.
 	addrs := m.Addresses(ctx)
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	responses := make([]nodeResponse, len(addrs))
+	responses := make([]joinResponseOrError, len(addrs))
 	var wg sync.WaitGroup
 	for i, addr := range addrs {
 		wg.Go(func() {
 			verdict, err := m.node.RequestJoin(ctx, addr)
-			responses[i] = nodeResponse{verdict, err}
+			responses[i] = joinResponseOrError{verdict, err}
 			if err == nil && (verdict.Outcome == cluster.Admitted || verdict.Outcome == cluster.Removed) {
 				cancel() // no need to wait for the other nodes
 			}
@@ -92,9 +92,9 @@ func (m *Membership) sendJoinRequests(ctx context.Context) (verdict cluster.Join
 
 // summarizeJoinResponses picks the deciding response among the responses to join requests. If none is decisive, it
 // returns cluster.RetryLater with a message that lists all responses.
-func (m *Membership) summarizeJoinResponses(addrs []string, responses []nodeResponse) (cluster.JoinResponse, string) {
+func (m *Membership) summarizeJoinResponses(addrs []string, responses []joinResponseOrError) (cluster.JoinResponse, string) {
 	var messages []string
-	var rejection *nodeResponse
+	var rejection *joinResponseOrError
 	for i, resp := range responses {
 		if resp.err == nil && resp.Instance != "" && resp.Instance == m.node.Instance() {
 			continue // the response came from this node
@@ -116,7 +116,7 @@ func (m *Membership) summarizeJoinResponses(addrs []string, responses []nodeResp
 	if rejection != nil {
 		return rejection.JoinResponse, rejection.Reason
 	}
-	keyMayMatch := func(r nodeResponse) bool { return !errors.Is(r.err, keys.ErrOtherKey) }
+	keyMayMatch := func(r joinResponseOrError) bool { return !errors.Is(r.err, keys.ErrOtherKey) }
 	if len(addrs) > 0 && !slices.ContainsFunc(responses, keyMayMatch) {
 		return cluster.JoinResponse{Outcome: outcomeKeyMismatch},
 			"all other nodes have a different key: copy the key file from one of them, and restart this node"

@@ -93,7 +93,7 @@ func Open(opts Options) (*Membership, error) {
 // Raft log, or is running on an outdated copy of its data directory.
 func (m *Membership) Attach(node Cluster) error {
 	m.node = node
-	if err := m.recordLogExists(); err != nil {
+	if err := m.checkAndRecordRaftLogExists(); err != nil {
 		return err
 	}
 	return m.checkLogNotOutdated()
@@ -110,11 +110,11 @@ func (m *Membership) Run(ctx context.Context) error {
 			return nil
 		}
 	})
-	g.Go(func() error { return m.maintainMembership(ctx) })
+	g.Go(func() error { return m.joinOrWatchMembership(ctx) })
 	return g.Wait()
 }
 
-func (m *Membership) maintainMembership(ctx context.Context) error {
+func (m *Membership) joinOrWatchMembership(ctx context.Context) error {
 	if m.opts.Static {
 		return nil
 	}
@@ -137,8 +137,8 @@ func (m *Membership) identity() nodeIdentity {
 	return m.id
 }
 
-// updateIdentity calls the given function to change a copy of the node's identity. It saves the result to node.json and
-// then keeps it in memory. Nothing changes if the function returns an error.
+// updateIdentity applies the given function to a copy of the node's identity, and saves the result to node.json and in
+// memory. If the function returns an error, nothing changes.
 func (m *Membership) updateIdentity(update func(*nodeIdentity) error) error {
 	m.saveMu.Lock()
 	defer m.saveMu.Unlock()
@@ -167,16 +167,15 @@ func (m *Membership) restartWithUpdatedIdentity(update func(*nodeIdentity) error
 	return nil
 }
 
-// Recovering reports whether a manual recovery has made this node the only member, but is not finished yet. The
-// recovery finishes when the node begins a new epoch of the replicated state. Until then, the node serves no requests
-// and admits no members.
+// Recovering reports whether a manual recovery from quorum loss is still unfinished on this node. Such a node serves no
+// requests and admits no members. [Membership.FinishRecovery] ends that state.
 func (m *Membership) Recovering() bool { return m.identity().Recovered }
 
 // IsFounder reports whether this node has to write the first entry of its cluster's log.
 func (m *Membership) IsFounder() bool { return m.identity().Found }
 
-// IsServing reports whether this node works as a member. Only then does it have wrappers, logs and a meaningful
-// replicated state.
+// IsServing reports whether this node is standalone or a member of a cluster. Any other node accepts no wrappers, and
+// has no logs and no meaningful replicated state.
 func (m *Membership) IsServing() bool { return m.Standing == Standalone || m.Standing == Clustered }
 
 // IsStandalone reports whether this node is standalone, meaning that no other node connects to it.
@@ -206,9 +205,10 @@ func (m *Membership) setProblem(reason string) bool {
 	return changed
 }
 
-// recordLogExists records in node.json that this node has a Raft log, as soon as the log has entries. It returns an
-// error if the node has lost its log, because the node would then vote without knowing what it has acknowledged.
-func (m *Membership) recordLogExists() error {
+// checkAndRecordRaftLogExists notes in node.json that this node's Raft log has entries. If that was noted before and
+// the log is now empty, it returns an error. A node that has lost its log must not vote, because it has forgotten the
+// entries that it acknowledged.
+func (m *Membership) checkAndRecordRaftLogExists() error {
 	if m.Standing != Clustered {
 		return nil
 	}
@@ -225,8 +225,8 @@ func (m *Membership) recordLogExists() error {
 	})
 }
 
-// checkLogNotOutdated returns an error if the other members report that this node's data directory is an older copy.
-// Such a node would vote without knowing what it has acknowledged.
+// checkLogNotOutdated returns an error if the other members report that this node runs on an old copy of its data
+// directory. Such a node must not vote, because it has forgotten entries that it acknowledged.
 func (m *Membership) checkLogNotOutdated() error {
 	ctx, cancel := context.WithTimeout(context.Background(), peer.StatusTimeout)
 	defer cancel()

@@ -50,8 +50,8 @@ func (o *Overview) Cluster(ctx context.Context) (api.Cluster, error) {
 	return status, nil
 }
 
-// Inspect queries every member, and returns the cluster's status and the members' health reports. It omits the summary
-// of the schedules, because that requires visiting every job and the leader calls Inspect every few seconds.
+// Inspect queries every member, and returns the cluster's status and the members' health reports. The status lacks the
+// summary of job schedules, which is too costly for a method that the leader calls every few seconds.
 func (o *Overview) Inspect(ctx context.Context) (api.Cluster, map[string]health.HostReport) {
 	out := api.Cluster{ID: o.Membership.ClusterID, Members: []api.ClusterMember{}, Forming: o.Membership.Problem()}
 	if !o.Membership.IsServing() {

@@ -85,9 +85,10 @@ func explainRecoveryError(n config.Node, err error) error {
 	return err
 }
 
-// FinishRecovery completes a manual recovery by calling beginEpoch, which starts a new epoch (generation) of the
-// replicated state. It must run before the node does any other work as the leader. It saves the new epoch's number
-// first, so that a crash can't cause two epochs to be started.
+// FinishRecovery completes a manual recovery from quorum loss. It must run before any other work of the leader.
+//
+// It calls beginEpoch to start a new epoch (generation) of the replicated state. The epoch's number is saved first, so
+// that a retry after a crash does not start a second epoch.
 func (m *Membership) FinishRecovery(currentEpoch uint64, beginEpoch func(epoch uint64) error) error {
 	id := m.identity()
 	if !id.Recovered {

@@ -19,7 +19,7 @@ func (m *Membership) watchMembership(ctx context.Context) error {
 	var lastScan time.Time
 	for sleep.For(ctx, joinInterval) {
 		if !m.identity().Log {
-			if err := m.recordLogExists(); err != nil {
+			if err := m.checkAndRecordRaftLogExists(); err != nil {
 				return err
 			}
 		}

@@ -44,12 +44,12 @@ func NewCompactor(state *fsm.Store, lowOnSpace func() bool) Compactor {
 	return Compactor{state, lowOnSpace}
 }
 
-// Compact proposes compacting each range of segments that is worth it, until none is left or maxCompactDuration has
-// passed.
+// Compact proposes a compaction for each range of output segments (storage files) that would benefit from one. It stops
+// when none is left, or after maxCompactDuration.
 func (c Compactor) Compact(ctx context.Context, leader Leadership) error {
 	store := c.state.Output()
 	for deadline := time.Now().Add(maxCompactDuration); time.Now().Before(deadline); {
-		if c.retiredFileBytes() >= maxRetiredBytes || (c.lowOnSpace() && c.retiredFileBytes() > 0) {
+		if c.bytesAwaitingDeletion() >= maxRetiredBytes || (c.lowOnSpace() && c.bytesAwaitingDeletion() > 0) {
 			if !sleep.For(ctx, pausedCompactionPollInterval) {
 				return nil
 			}
@@ -70,8 +70,8 @@ func (c Compactor) Compact(ctx context.Context, leader Leadership) error {
 	return nil
 }
 
-// retiredFileBytes returns the size of the old segment files that will be deleted after the next snapshot.
-func (c Compactor) retiredFileBytes() (bytes int64) {
+// bytesAwaitingDeletion returns the size of the obsolete segment files, which will be deleted after the next snapshot.
+func (c Compactor) bytesAwaitingDeletion() (bytes int64) {
 	if store := c.state.Output(); store != nil {
 		bytes += store.Usage().Retired
 	}
@@ -84,7 +84,7 @@ func (c Compactor) retiredFileBytes() (bytes int64) {
 // SnapshotDue reports whether a snapshot should be taken now, so that the old files of compacted segments can be
 // deleted.
 func (c Compactor) SnapshotDue(sinceSnapshot time.Duration) bool {
-	return shouldSnapshotToFreeSpace(c.retiredFileBytes(), c.state.SnapshotSize(), sinceSnapshot, c.lowOnSpace())
+	return shouldSnapshotToFreeSpace(c.bytesAwaitingDeletion(), c.state.SnapshotSize(), sinceSnapshot, c.lowOnSpace())
 }
 
 func shouldSnapshotToFreeSpace(retiredBytes, snapshotBytes int64, sinceSnapshot time.Duration, lowOnSpace bool) bool {

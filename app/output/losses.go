@@ -37,8 +37,8 @@ func (s Segments) HandleMissing(ctx context.Context, payload []byte) ([]byte, er
 	return peer.NewNodeHandler(s.listMissingSegments)(ctx, payload)
 }
 
-// listMissingSegments returns the segments that this node lacks. That excludes segments from log entries that the node
-// has not applied yet, because it will create those itself.
+// listMissingSegments returns the segments (storage files) that this node needs to fetch. It omits the segments that
+// the node will create itself as it applies the rest of the Raft log.
 func (s Segments) listMissingSegments(req missingSegmentsRequest) (missingSegmentsResponse, error) {
 	var out missingSegmentsResponse
 	store := s.segmentStore(req.Feed)
@@ -68,12 +68,12 @@ type LossTracker struct {
 	missingRounds map[bool]map[fsm.LostSegment]int
 }
 
-// Losses returns a new tracker of lost segments, for use during one leader term.
+// Losses returns a new tracker for the segments that no member has. Use it for one leader term only.
 func (s Segments) Losses() *LossTracker { return &LossTracker{s, map[bool]map[fsm.LostSegment]int{}} }
 
-// AbandonLost checks once which segments all members lack, and proposes abandoning those that were missing in enough
-// checks in a row. A member that does not respond, or whose version doesn't support the request, is assumed to have
-// every segment.
+// AbandonLost asks all members which segments (storage files) they lack. Once a segment has been missing everywhere for
+// several consecutive calls, it proposes marking the segment as lost. A member that does not or can't answer is assumed
+// to have every segment.
 func (l *LossTracker) AbandonLost(ctx context.Context, leader Leadership) error {
 	s := l.segments
 	for _, feed := range []bool{false, true} {

@@ -28,8 +28,11 @@ const (
 	partOverheadBytes = 48
 )
 
-// Packer packs the output of finalized runs during one leader term. It scans each run once. New runs are scanned as
-// they appear, and older runs gradually, from the newest to the oldest.
+// Packer saves space by packing the output of finished runs: it merges the outputs of a run's machines, and stores
+// identical texts only once.
+//
+// A Packer serves one leader term. It scans new runs as they appear, and works through older runs gradually, newest
+// first.
 type Packer struct {
 	state *fsm.Store
 	log   *slog.Logger
@@ -55,7 +58,7 @@ func NewPacker(state *fsm.Store, log *slog.Logger) *Packer {
 	return p
 }
 
-// Pack packs the output of finalized runs for a limited time. Later calls continue with the remaining runs.
+// Pack deduplicates the output of finished runs, for a limited time. The next call continues with the remaining runs.
 func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 	view := p.state.View()
 	store := p.state.Output()
@@ -68,10 +71,10 @@ func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 		p.oldQueue, p.oldRunsBelow = view.RunsToPack(0, p.oldRunsBelow, maxOldRunsPerScan)
 	}
 	var retry []uint64
-	err := p.packQueuedRuns(ctx, leader, &p.oldQueue, &retry, oldRunsPackTimeLimit)
+	err := p.deduplicateQueuedOutput(ctx, leader, &p.oldQueue, &retry, oldRunsPackTimeLimit)
 	// Pack new runs last, so that few runs end between packing and retention.
 	if err == nil {
-		err = p.packQueuedRuns(ctx, leader, &p.newQueue, &retry, newRunsPackTimeLimit)
+		err = p.deduplicateQueuedOutput(ctx, leader, &p.newQueue, &retry, newRunsPackTimeLimit)
 	}
 	p.newQueue = append(p.newQueue, retry...)
 	if errors.Is(err, commit.ErrTooOld) {
@@ -80,9 +83,10 @@ func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 	return err
 }
 
-// packQueuedRuns packs the output of the queued runs, until the queue is empty or the time limit has passed. Runs that
-// the next call of Pack must check again are appended to *recheckLater.
-func (p *Packer) packQueuedRuns(
+// deduplicateQueuedOutput packs (merges and deduplicates) the output of each queued run, until the queue is empty or
+// the time limit has passed. Runs that need another look in the next call of [Packer.Pack] are appended to
+// *recheckLater.
+func (p *Packer) deduplicateQueuedOutput(
 	ctx context.Context, leader Leadership, queue, recheckLater *[]uint64, timeLimit time.Duration,
 ) error {
 	deadline := time.Now().Add(timeLimit)
@@ -99,7 +103,7 @@ func (p *Packer) packQueuedRuns(
 		}
 		for _, part := range parts {
 			if p.pendingBytes+len(part.Data)+partOverheadBytes > maxPackCommandBytes {
-				if err := p.proposePendingParts(ctx, leader); err != nil {
+				if err := p.flushDeduplicatedOutput(ctx, leader); err != nil {
 					return err
 				}
 			}
@@ -108,11 +112,11 @@ func (p *Packer) packQueuedRuns(
 		}
 		*queue = (*queue)[1:]
 	}
-	return p.proposePendingParts(ctx, leader)
+	return p.flushDeduplicatedOutput(ctx, leader)
 }
 
-// proposePendingParts proposes the parts of packed output that have accumulated, if there are any.
-func (p *Packer) proposePendingParts(ctx context.Context, leader Leadership) error {
+// flushDeduplicatedOutput proposes the buffered parts of deduplicated output as one command, if there are any.
+func (p *Packer) flushDeduplicatedOutput(ctx context.Context, leader Leadership) error {
 	cmd := p.pending
 	p.pending = fsm.PackOutput{}
 	p.pendingBytes = 0

@@ -34,7 +34,7 @@ func (s Store) HandleOutput(ctx context.Context, payload []byte) ([]byte, error)
 	return peer.NewNodeHandler(s.readChunk)(ctx, payload)
 }
 
-// readChunk reads a chunk of output for another node that lacks it.
+// readChunk reads a chunk of output from this node's store, in response to another node's request.
 func (s Store) readChunk(req outputRequest) (outputChunk, error) {
 	if s.Incomplete() {
 		return outputChunk{}, outlog.ErrSegmentsMissing
@@ -55,7 +55,8 @@ func (s Store) readChunk(req outputRequest) (outputChunk, error) {
 	return chunk, nil
 }
 
-// Incomplete reports whether this node is still fetching segments, or indexing those that it has just fetched.
+// Incomplete reports whether this node's copy of the output is incomplete, because it is still fetching or indexing
+// segment files.
 func (s Store) Incomplete() bool {
 	store := s.state.Output()
 	return store != nil && !store.Complete()
@@ -85,7 +86,8 @@ func (s Store) Open(ctx context.Context, ref saltpeter.TargetRef) (*Reader, erro
 	return r, nil
 }
 
-// fetchChunk requests a chunk from the node that responded last, and then from the other nodes until one responds.
+// fetchChunk requests a chunk of output from the other nodes in turn, until one responds. It starts with the node that
+// served the previous request.
 func (r *Reader) fetchChunk(off int64, size int) (outputChunk, error) {
 	ids := r.store.peers.OtherNodeIDs()
 	if i := slices.Index(ids, r.lastPeer); i > 0 {
@@ -111,9 +113,8 @@ func (r *Reader) fetchChunk(off int64, size int) (outputChunk, error) {
 // errPeerBehind means that another node has applied fewer log entries than this one.
 var errPeerBehind = errors.New("it is behind this node")
 
-// fetchChunkFromNode requests a chunk of output from one node. If that node reports less output than this node expects,
-// it may be lagging and missing acknowledged output. In that case, its response is accepted only if it has applied at
-// least as many log entries as this node.
+// fetchChunkFromNode requests a chunk of output from one peer. A peer that has less output than expected may be
+// lagging. Its response is then accepted only if its applied log index is at least as high as this node's.
 func (r *Reader) fetchChunkFromNode(id string, off int64, size int) (outputChunk, error) {
 	view := r.store.state.View()
 	req := outputRequest{Ref: r.ref, Off: off, Size: size}

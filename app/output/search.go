@@ -26,9 +26,9 @@ type Scanner struct {
 // NewScanner returns a Scanner for a state machine. It starts no goroutines.
 func NewScanner(state *fsm.Store) *Scanner { return &Scanner{state: state} }
 
-// runKeyRange is the inclusive range of run keys in one segment. A run key is the number under which a run's output is
-// stored.
-type runKeyRange struct{ low, high uint64 }
+// storageKeyRange is the inclusive range of storage keys in one segment file. Each key identifies the stored output of
+// one run.
+type storageKeyRange struct{ low, high uint64 }
 
 // Scan searches the output from the newest segment to the oldest, and returns the number of damaged segments. If this
 // node lacks segments, it fails with CodeUnavailable, which makes clients try the next node.
@@ -42,7 +42,7 @@ func (s *Scanner) Scan(ctx context.Context, scan *grep.Scan) (unreadable int, er
 	if !store.Complete() {
 		return 0, toSearchError(outlog.ErrSegmentsMissing)
 	}
-	keys, err := s.buildRunKeyIndex(ctx, view, store, scan)
+	keys, err := s.buildStorageKeyToRunIndex(ctx, view, store, scan)
 	if err != nil || !scan.OnProgress(scan.MaxRun) {
 		return 0, toSearchError(err)
 	}
@@ -51,7 +51,7 @@ func (s *Scanner) Scan(ctx context.Context, scan *grep.Scan) (unreadable int, er
 	stats, err := store.Search(ctx, &outlog.Query{
 		Lines: scan.Matcher,
 		Segment: func(low, high uint64) bool {
-			newest := keys.newestRunInSegment(runKeyRange{low, high}, scan)
+			newest := keys.newestRunInSegment(storageKeyRange{low, high}, scan)
 			if newest > 0 {
 				remaining = append(remaining, newest)
 			}
@@ -103,23 +103,23 @@ func toSearchError(err error) error {
 	return fmt.Errorf("search output: %w", err)
 }
 
-// runKeyIndex maps the keys under which output is stored to run numbers. The two differ only for output that was
-// restored from a backup.
-type runKeyIndex struct {
+// storageKeyToRunIndex finds the run number for the key under which output is stored. Key and run number are equal,
+// except for output that was restored from a backup.
+type storageKeyToRunIndex struct {
 	restored restoredRuns
 	// mixed covers the segments that hold both ordinary and restored output. It gives each one's highest ordinary run
 	// number, which the segment's key range does not show.
-	mixed map[runKeyRange]uint64
+	mixed map[storageKeyRange]uint64
 }
 
-// buildRunKeyIndex returns the mapping from storage keys to run numbers for a search. It reads segments only if the
-// store contains output from a backup.
-func (s *Scanner) buildRunKeyIndex(
+// buildStorageKeyToRunIndex builds the mapping from storage keys to run numbers that a search needs. It has to read
+// segment files only if some output was restored from a backup.
+func (s *Scanner) buildStorageKeyToRunIndex(
 	ctx context.Context, view *fsm.View, store *outlog.Store, scan *grep.Scan,
-) (runKeyIndex, error) {
-	keys := runKeyIndex{mixed: map[runKeyRange]uint64{}}
+) (storageKeyToRunIndex, error) {
+	keys := storageKeyToRunIndex{mixed: map[storageKeyRange]uint64{}}
 	hasRestored := false
-	var mixed []runKeyRange
+	var mixed []storageKeyRange
 	var highest uint64
 	_, err := store.Search(ctx, &outlog.Query{
 		Lines: scan.Matcher,
@@ -128,7 +128,7 @@ func (s *Scanner) buildRunKeyIndex(
 			if low > scan.MaxRun || high < fsm.RestoredKey {
 				return false
 			}
-			mixed = append(mixed, runKeyRange{low, high})
+			mixed = append(mixed, storageKeyRange{low, high})
 			return true
 		},
 		Run: func(key uint64) bool {
@@ -151,13 +151,13 @@ func (s *Scanner) buildRunKeyIndex(
 	return keys, err
 }
 
-// newestRunInSegment returns the newest run that a segment may contain, among the runs that the search covers. It
-// returns 0 if there is none.
-func (k runKeyIndex) newestRunInSegment(segment runKeyRange, scan *grep.Scan) (newest uint64) {
+// newestRunInSegment returns the highest run number within the search's range that a segment file may contain, or 0 if
+// there is none.
+func (k storageKeyToRunIndex) newestRunInSegment(segment storageKeyRange, scan *grep.Scan) (newest uint64) {
 	if high := cmp.Or(k.mixed[segment], segment.high); segment.low <= scan.MaxRun && high >= scan.MinRun {
 		newest = min(high, scan.MaxRun)
 	}
-	for _, r := range k.restored[k.restored.lowerBound(segment.low):k.restored.lowerBound(segment.high+1)] {
+	for _, r := range k.restored[k.restored.firstIndexAtOrAboveKey(segment.low):k.restored.firstIndexAtOrAboveKey(segment.high+1)] {
 		if scan.MinRun <= r.num && r.num <= scan.MaxRun {
 			newest = max(newest, r.num)
 		}
@@ -165,7 +165,8 @@ func (k runKeyIndex) newestRunInSegment(segment runKeyRange, scan *grep.Scan) (n
 	return newest
 }
 
-// restoredRuns lists the runs whose output was restored from a backup, sorted by key.
+// restoredRuns lists the runs whose output was restored from a backup, sorted by the key under which that output is
+// stored.
 type restoredRuns []restoredRun
 
 type restoredRun struct{ key, num uint64 }
@@ -185,18 +186,18 @@ func (s *Scanner) loadRestoredRuns(view *fsm.View) restoredRuns {
 	return s.restored
 }
 
-// lowerBound returns the index of the first run whose key is at least minKey.
-func (rs restoredRuns) lowerBound(minKey uint64) int {
+// firstIndexAtOrAboveKey returns the index of the first run whose storage key is at least minKey.
+func (rs restoredRuns) firstIndexAtOrAboveKey(minKey uint64) int {
 	i, _ := slices.BinarySearchFunc(rs, minKey, func(r restoredRun, key uint64) int { return cmp.Compare(r.key, key) })
 	return i
 }
 
-// runForKey returns the number of the run whose output is stored under key, or 0 if there is none.
+// runForKey returns the number of the run whose output has the given storage key, or 0 if there is none.
 func (rs restoredRuns) runForKey(key uint64) uint64 {
 	if key < fsm.RestoredKey {
 		return key
 	}
-	if i := rs.lowerBound(key); i < len(rs) && rs[i].key == key {
+	if i := rs.firstIndexAtOrAboveKey(key); i < len(rs) && rs[i].key == key {
 		return rs[i].num
 	}
 	return 0

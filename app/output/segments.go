@@ -43,7 +43,8 @@ type segmentChunk struct {
 	Data []byte
 }
 
-// Segments fetches the segments that this node lacks, and serves this node's segments to others.
+// Segments copies the segments (storage files) of the output and the change feed between nodes. It fetches those that
+// this node lacks, and serves this node's own to others.
 type Segments struct {
 	peers     *peer.Client
 	state     *fsm.Store
@@ -64,8 +65,8 @@ func (s Segments) WithSpaceLimit(available func() uint64) Segments {
 	return s
 }
 
-// MissingCount returns the number of segments that this node is waiting for. A store that has all its segments but
-// can't read them adds 1 to the count.
+// MissingCount returns the number of segment files that this node is waiting for. The output store and the feed store
+// each count as at least 1 while they are unreadable, even if they lack no file.
 func (s Segments) MissingCount() (n int) {
 	for _, feed := range []bool{false, true} {
 		if store := s.segmentStore(feed); store != nil && !store.Complete() {

@@ -48,8 +48,8 @@ func (s Store) readLocalOutput(ref saltpeter.TargetRef, p []byte, off int64) (in
 
 // findOutputGaps returns the places where a target's output is missing, in order.
 //
-// Output that retention deleted, or that a restore left out, is reported as a gap at the beginning, because a machine
-// that was lost may still append more. Other unaccounted bytes are reported as a gap at the end.
+// Output that was deleted or not restored counts as a gap at the beginning, because a lost machine may come back and
+// append more. Any other missing bytes count as a gap at the end.
 func (s Store) findOutputGaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) {
 	view := s.state.View()
 	store := s.state.Output()
@@ -139,8 +139,9 @@ func (s Store) Gaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) {
 	return gaps, s.toSinkError(ref, err)
 }
 
-// toSinkError returns sinks.ErrOutputPending if this node has not fetched the segments yet, and sinks.ErrOutputGone if
-// retention has already deleted the target. Otherwise it returns err.
+// toSinkError translates the error from reading a target's output for package sinks. It returns sinks.ErrOutputPending
+// if this node has yet to fetch the output, and sinks.ErrOutputGone if the target was deleted. Otherwise it returns
+// err.
 func (s Store) toSinkError(ref saltpeter.TargetRef, err error) error {
 	switch {
 	case errors.Is(err, outlog.ErrSegmentsMissing):

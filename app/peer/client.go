@@ -50,7 +50,7 @@ func AskLeader[Resp any](ctx context.Context, c *Client, kind LeaderKind, req an
 	if err != nil {
 		return resp, err
 	}
-	envelope, err := convertTo[leaderResponse](raw)
+	envelope, err := convertMessageTo[leaderResponse](raw)
 	if err != nil {
 		return resp, fmt.Errorf("decode answer: %w", err)
 	}
@@ -58,9 +58,9 @@ func AskLeader[Resp any](ctx context.Context, c *Client, kind LeaderKind, req an
 	case envelope.Code != "":
 		return resp, &saltpeter.Error{Code: envelope.Code, Message: envelope.Message, Hint: envelope.Hint}
 	case envelope.Body != nil:
-		resp, err = convertTo[Resp]([]byte(envelope.Body))
+		resp, err = convertMessageTo[Resp]([]byte(envelope.Body))
 	default:
-		resp, err = convertTo[Resp](envelope.localBody)
+		resp, err = convertMessageTo[Resp](envelope.localBody)
 	}
 	if err != nil {
 		return resp, fmt.Errorf("decode answer: %w", err)
@@ -73,7 +73,7 @@ func AskLeader[Resp any](ctx context.Context, c *Client, kind LeaderKind, req an
 func AskLeaderWithRetry[Resp any](
 	ctx context.Context, c *Client, kind LeaderKind, req any,
 ) (resp Resp, retried bool, err error) {
-	if ctx, err = c.limitLeaderWait(ctx); err != nil {
+	if ctx, err = c.withLeaderWaitTimeout(ctx); err != nil {
 		return resp, false, err
 	}
 	for {
@@ -85,10 +85,10 @@ func AskLeaderWithRetry[Resp any](
 	}
 }
 
-// limitLeaderWait returns a context that limits the wait for a leader to api.LeaderWait, so that users get a response
-// before their client gives up. It returns an error if this node is not a working member, because no leader will
-// appear.
-func (c *Client) limitLeaderWait(ctx context.Context) (context.Context, error) {
+// withLeaderWaitTimeout returns a context that limits the wait for a leader to api.LeaderWait, so that users get a
+// response before their client gives up. It fails at once if this node is not a working member, because no leader would
+// ever appear.
+func (c *Client) withLeaderWaitTimeout(ctx context.Context) (context.Context, error) {
 	if reason := c.checkMembership(); reason != nil {
 		return ctx, saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", reason).
 			WithHint("ask another node, or run spctl status on this one")
@@ -99,7 +99,7 @@ func (c *Client) limitLeaderWait(ctx context.Context) (context.Context, error) {
 // Barrier waits until this node has applied all entries that were acknowledged before the call. Errors are suitable for
 // users.
 func (c *Client) Barrier(ctx context.Context) error {
-	ctx, err := c.limitLeaderWait(ctx)
+	ctx, err := c.withLeaderWaitTimeout(ctx)
 	if err != nil {
 		return err
 	}

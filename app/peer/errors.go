@@ -19,9 +19,9 @@ func OutcomeUnknownError(err error) error {
 	return &saltpeter.Error{Code: saltpeter.CodeTimeout, Message: "no leader confirmed the change in time", Err: err}
 }
 
-// ToUserError converts a cluster error into a user-facing error. It handles a missing leader, a node that is shutting
-// down, an unknown outcome and an oversized request. Other errors are returned unchanged. wasRetried means that an
-// earlier attempt of the request may have been handled.
+// ToUserError converts these cluster errors into user-facing ones: no leader, shutting down, unknown outcome and
+// request too large. It returns other errors unchanged. Set wasRetried if an earlier attempt of the request may have
+// been handled.
 func ToUserError(err error, wasRetried bool) error {
 	closed := errors.Is(err, cluster.ErrClosed)
 	leaderless := errors.Is(err, cluster.ErrNotLeader)

@@ -72,7 +72,7 @@ type leaderResponse struct {
 // the response. Any other error means that the request may be retried.
 func NewLeaderHandler[Req, Resp any](f func(context.Context, Req) (Resp, error)) LeaderHandler {
 	return func(ctx context.Context, in any) (any, error) {
-		req, err := convertTo[Req](in)
+		req, err := convertMessageTo[Req](in)
 		if err != nil {
 			return nil, fmt.Errorf("decode request: %w", err)
 		}
@@ -101,9 +101,9 @@ func NewLeaderHandler[Req, Resp any](f func(context.Context, Req) (Resp, error))
 	}
 }
 
-// convertTo converts a request or response to type T. A value that is already a T is returned unchanged. A []byte is
-// decoded from CBOR. Any other value is encoded and then decoded, as if it had been sent to another node.
-func convertTo[T any](v any) (out T, err error) {
+// convertMessageTo converts a request or response to type T. It returns a T unchanged, and decodes a []byte as CBOR.
+// Any other value makes a round trip through CBOR, as if it had been sent to another node.
+func convertMessageTo[T any](v any) (out T, err error) {
 	if typed, ok := v.(T); ok {
 		return typed, nil
 	}

@@ -2,8 +2,8 @@ package peer
 
 import "github.com/syscollective/saltpeter/cluster"
 
-// Kind identifies a kind of request to a specific node, which need not be the leader. Nodes of different versions
-// exchange its Number, so a number must never be changed or reused.
+// Kind identifies a type of request that any node can handle, unlike a [LeaderKind]. Its Number is part of the wire
+// protocol, and must never be changed or reused.
 type Kind struct {
 	Number   byte
 	priority cluster.Priority

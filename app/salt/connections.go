@@ -68,8 +68,8 @@ func New(opts Options) *Connections {
 	c := &Connections{opts: opts}
 	c.Client = saltclient.NewMasters(saltclient.Options{
 		Masters:     c.listMasters,
-		Publication: c.launchPublication,
-		Waiting:     c.standbyPublication,
+		Publication: c.buildLaunchPublication,
+		Waiting:     c.buildStandbyPublication,
 		Together:    func() bool { return c.opts.State.View().Settings().SaltLaunch != saltpeter.SaltLaunchModule },
 		QuestionID:  c.NewQueryID,
 		Leads:       func() bool { return c.opts.Term() != 0 },
@@ -179,9 +179,9 @@ func toAPIMasters(states []saltclient.MasterState) (out []api.SaltMaster) {
 	return out
 }
 
-// flagMastersWithoutResponses marks the working masters through which no minion responds. Such a master gets a problem,
-// or only a note if minions respond through another master. Minions may be connected to just one of several masters.
-func flagMastersWithoutResponses(masters []api.SaltMaster) {
+// flagMastersWithSilentMinions reports a problem on each working Salt master that gets no response from any minion. If
+// another master does get responses, it adds only a note, because minions may be connected to just one master.
+func flagMastersWithSilentMinions(masters []api.SaltMaster) {
 	anyResponsive := slices.ContainsFunc(masters, func(m api.SaltMaster) bool { return m.Problem == "" && !m.Silent })
 	for i := range masters {
 		m := &masters[i]
@@ -201,15 +201,17 @@ func silentMasterProblem(master string, minions int) string {
 		master, minions)
 }
 
-// launchPublication returns the Salt publication that starts the wrappers of a launch.
-func (c *Connections) launchPublication(
+// buildLaunchPublication returns the Salt publication (a command sent to minions) that starts the wrappers for a
+// launch.
+func (c *Connections) buildLaunchPublication(
 	launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
 ) (*saltclient.Publication, error) {
 	return c.newWrapperStarter().Publication(launch, job, window)
 }
 
-// standbyPublication returns the Salt publication that starts standby wrappers for a job.
-func (c *Connections) standbyPublication(job *saltpeter.Job, spread time.Duration) (*saltclient.Publication, error) {
+// buildStandbyPublication returns the Salt publication (a command sent to minions) that starts a job's wrappers in
+// advance, as standbys.
+func (c *Connections) buildStandbyPublication(job *saltpeter.Job, spread time.Duration) (*saltclient.Publication, error) {
 	return c.newWrapperStarter().StandbyPublication(job, spread)
 }
 
@@ -224,14 +226,14 @@ func (c *Connections) newWrapperStarter() *saltclient.Starter {
 	}
 }
 
-// NewQueryID returns a random ID for a Salt publication that is not a launch, such as a ping.
+// NewQueryID returns a random Salt job ID for a request that launches nothing, such as a ping.
 //
-// A minion ignores an ID that it has already seen, so the ID must never equal that of a future launch. Launch IDs are
-// increasing timestamps: max(last ID + 1, the leader's time). A new one is never an hour in the past, unless a leader's
-// clock was off by that much. NewQueryID therefore picks a time between one and two hours ago.
+// The ID is a timestamp from one to two hours ago. That keeps it apart from future launch IDs, which are current
+// timestamps unless a leader's clock is off by an hour. A collision would make minions ignore the launch as a
+// duplicate.
 //
-// A collision with a past launch would only lose the response to this query. Even so, NewQueryID avoids the IDs of
-// known launches on the given machines.
+// It also avoids the IDs of known past launches on the given machines. A collision with one of those would only lose
+// the response to this query.
 func (c *Connections) NewQueryID(machines []string) saltpeter.LaunchID {
 	v := c.opts.State.View()
 	for {

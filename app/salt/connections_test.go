@@ -36,7 +36,7 @@ func TestMasterStatus(t *testing.T) {
 		},
 	} {
 		got := toAPIMasters(test.states)
-		flagMastersWithoutResponses(got)
+		flagMastersWithSilentMinions(got)
 		if m := got[0]; !strings.HasPrefix(m.Problem, test.problem) || (m.Problem == "") != (test.problem == "") ||
 			m.Notes != test.notes {
 			t.Errorf("%s: problem %q, notes %q", name, m.Problem, m.Notes)

@@ -22,8 +22,8 @@ func (c *Connections) Launcher(settings *saltpeter.Settings) scheduler.Launcher 
 	}
 }
 
-// localLauncherFor returns the launcher that simulates machines on this host. It returns the same launcher for as long
-// as it is called with the same settings pointer.
+// localLauncherFor returns the launcher that simulates machines on this host. The launcher is cached until the settings
+// pointer changes.
 func (c *Connections) localLauncherFor(settings *saltpeter.Settings) *local.Launcher {
 	if cached := c.localLauncher.Load(); cached != nil && cached.settings == settings {
 		return cached.Launcher

@@ -18,8 +18,9 @@ import (
 // pingTimeout is how long Match waits for machines to respond to a ping.
 const pingTimeout = 10 * time.Second
 
-// Masters returns the status of each master as this node sees it. The queue figures come from the leader, because only
-// the leader launches. If the leader does not respond, they are this node's own figures.
+// Masters returns the status of each Salt master as this node sees it. The counts of waiting and in-flight requests
+// come from the leader, because only the leader launches commands. If the leader does not respond, this node's own
+// counts are used.
 func (c *Connections) Masters(ctx context.Context) []api.SaltMaster {
 	if c.opts.State.View().Settings().Launcher != saltpeter.LauncherSalt {
 		return nil
@@ -36,7 +37,7 @@ func (c *Connections) Masters(ctx context.Context) []api.SaltMaster {
 			masters[i].Silent = onLeader.Silent
 		}
 	}
-	flagMastersWithoutResponses(masters)
+	flagMastersWithSilentMinions(masters)
 	return masters
 }
 

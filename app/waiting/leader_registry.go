@@ -36,17 +36,17 @@ type LeaderRegistry struct {
 	mu           sync.Mutex    // guards the fields below
 	ready        chan struct{} // closed when Ask has returned
 	leadingSince time.Time
-	nodes        map[string]*nodeStandbys      // nil while this node is not the leader
-	wrappers     map[standbyKey][]standbyEntry // each list is sorted with the newest wrapper first
+	nodes        map[string]*standbyWrappersOnNode                    // nil while this node is not the leader
+	wrappers     map[machineAndWrapperPath][]registeredStandbyWrapper // each list is sorted with the newest wrapper first
 	lastSeq      uint64
 }
 
-// standbyKey identifies the standby wrappers on one machine that accept the same launches. scheduler.Prestarter
-// explains the place field.
-type standbyKey struct{ machine, place string }
+// machineAndWrapperPath identifies a group of interchangeable standby wrappers. The place field is usually the path of
+// the wrapper binary (see scheduler.Prestarter).
+type machineAndWrapperPath struct{ machine, place string }
 
-// standbyEntry describes one standby wrapper and the node that it is connected to.
-type standbyEntry struct {
+// registeredStandbyWrapper describes one standby wrapper and the node that it is connected to.
+type registeredStandbyWrapper struct {
 	node      string
 	id        uint64
 	bootID    string
@@ -54,10 +54,10 @@ type standbyEntry struct {
 	seq       uint64 // order in which the leader learned of the wrappers
 }
 
-// nodeStandbys is the leader's view of the standby wrappers that are connected to one node.
-type nodeStandbys struct {
+// standbyWrappersOnNode is the leader's view of the standby wrappers that are connected to one node.
+type standbyWrappersOnNode struct {
 	incarnation, lastChange uint64
-	keys                    map[uint64]standbyKey
+	keys                    map[uint64]machineAndWrapperPath
 }
 
 // Lead requests the standby wrappers from all nodes, and keeps the registry active until ctx is canceled.
@@ -66,12 +66,12 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 	r.mu.Lock()
 	r.leadingSince = time.Now()
 	r.ready = ready
-	r.nodes = make(map[string]*nodeStandbys)
-	r.wrappers = make(map[standbyKey][]standbyEntry)
+	r.nodes = make(map[string]*standbyWrappersOnNode)
+	r.wrappers = make(map[machineAndWrapperPath][]registeredStandbyWrapper)
 	r.mu.Unlock()
 	go func() {
 		defer close(ready)
-		r.Ask(ctx, func(update Update) { r.processUpdate(&update) })
+		r.Ask(ctx, func(update Update) { r.applyUpdateAndNotify(&update) })
 	}()
 	defer func() { <-ready }()
 	<-ctx.Done()
@@ -85,12 +85,12 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 
 // HandleUpdate applies an update from a node's LocalRegistry and returns the leader's response.
 func (r *LeaderRegistry) HandleUpdate(_ context.Context, update Update) (UpdateResponse, error) {
-	return UpdateResponse{Again: !r.processUpdate(&update), Stay: r.Stay()}, nil
+	return UpdateResponse{Again: !r.applyUpdateAndNotify(&update), Stay: r.Stay()}, nil
 }
 
-// processUpdate applies a node's update and passes the machines with new standby wrappers to the Came callback. It
-// returns false if the node has to send a full update.
-func (r *LeaderRegistry) processUpdate(update *Update) bool {
+// applyUpdateAndNotify applies a node's update, and calls r.Came with the machines that have new standby wrappers. It
+// returns false if the node has to send its full list instead.
+func (r *LeaderRegistry) applyUpdateAndNotify(update *Update) bool {
 	added, ok := r.applyUpdate(update)
 	if len(added) > 0 {
 		r.Came(added)
@@ -122,7 +122,7 @@ func (r *LeaderRegistry) applyUpdate(update *Update) (added []string, ok bool) {
 		}
 	case update.All:
 		r.removeNode(update.Node)
-		state = &nodeStandbys{incarnation: update.Life, keys: make(map[uint64]standbyKey)}
+		state = &standbyWrappersOnNode{incarnation: update.Life, keys: make(map[uint64]machineAndWrapperPath)}
 		r.nodes[update.Node] = state
 	case !sameIncarnation || update.From > state.lastChange:
 		return nil, false
@@ -139,10 +139,10 @@ func (r *LeaderRegistry) applyUpdate(update *Update) (added []string, ok bool) {
 		if _, known := state.keys[id]; known {
 			continue
 		}
-		key := standbyKey{info.Machine, info.Place}
+		key := machineAndWrapperPath{info.Machine, info.Place}
 		r.lastSeq++
 		state.keys[id] = key
-		entries := append(slices.Clone(r.wrappers[key]), standbyEntry{
+		entries := append(slices.Clone(r.wrappers[key]), registeredStandbyWrapper{
 			node: update.Node, id: id, bootID: info.BootID, startTime: info.Since, seq: r.lastSeq,
 		})
 		slices.SortFunc(entries, compareNewestFirst)
@@ -165,13 +165,13 @@ func (r *LeaderRegistry) removeNode(node string) {
 }
 
 // removeWrapper removes one wrapper of a node. The caller must hold r.mu.
-func (r *LeaderRegistry) removeWrapper(node string, state *nodeStandbys, id uint64) {
+func (r *LeaderRegistry) removeWrapper(node string, state *standbyWrappersOnNode, id uint64) {
 	key, known := state.keys[id]
 	if !known {
 		return
 	}
 	delete(state.keys, id)
-	entries := slices.DeleteFunc(slices.Clone(r.wrappers[key]), func(entry standbyEntry) bool {
+	entries := slices.DeleteFunc(slices.Clone(r.wrappers[key]), func(entry registeredStandbyWrapper) bool {
 		return entry.node == node && entry.id == id
 	})
 	if len(entries) == 0 {
@@ -181,31 +181,31 @@ func (r *LeaderRegistry) removeWrapper(node string, state *nodeStandbys, id uint
 	}
 }
 
-// Waits implements scheduler.StandbyWrappers. It reports whether machine has a standby wrapper for the given place.
+// Waits reports whether the machine has a standby wrapper for the given place, which is usually the wrapper binary's
+// path. It implements scheduler.StandbyWrappers.
 func (r *LeaderRegistry) Waits(machine, place string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return len(r.wrappers[standbyKey{machine, place}]) > 0
+	return len(r.wrappers[machineAndWrapperPath{machine, place}]) > 0
 }
 
-// newestPerHost selects the standby wrappers that receive a machine's launches, which is normally just the newest one.
-// If several hosts use the same machine name, it selects the newest on each host (by boot ID), so that the conflict is
-// detected.
-func newestPerHost(entries []standbyEntry) []standbyEntry {
+// newestStandbyPerHost returns the newest of a machine's standby wrappers on each host, identified by boot ID. There is
+// normally one host. If several share the machine's name, each gets the launch, so that the conflict is detected.
+func newestStandbyPerHost(entries []registeredStandbyWrapper) []registeredStandbyWrapper {
 	if len(entries) < 2 {
 		return entries
 	}
-	var newest []standbyEntry
+	var newest []registeredStandbyWrapper
 	for _, entry := range entries {
-		if !slices.ContainsFunc(newest, func(other standbyEntry) bool { return other.bootID == entry.bootID }) {
+		if !slices.ContainsFunc(newest, func(other registeredStandbyWrapper) bool { return other.bootID == entry.bootID }) {
 			newest = append(newest, entry)
 		}
 	}
 	return newest
 }
 
-// Hand implements scheduler.StandbyWrappers. It sends a launch to the standby wrappers on its machines, and returns the
-// targets that definitely did not receive it.
+// Hand sends a launch (a request to start a run's command) to the standby wrappers on the launch's machines. It returns
+// the targets that definitely did not receive it. Hand implements scheduler.StandbyWrappers.
 func (r *LeaderRegistry) Hand(
 	ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
 ) (missed []uint32) {
@@ -224,8 +224,8 @@ func (r *LeaderRegistry) Hand(
 	return slices.Compact(missed)
 }
 
-// waitForInitialSync waits until the nodes have listed their standby wrappers, or until initialSyncTimeout has passed
-// since the leadership began. It returns false without waiting if that time is already over.
+// waitForInitialSync waits until all nodes have sent a new leader their standby wrappers. The wait ends at the latest
+// initialSyncTimeout after leadership began. If that deadline has already passed, it returns false immediately.
 func (r *LeaderRegistry) waitForInitialSync(ctx context.Context) bool {
 	r.mu.Lock()
 	ready := r.ready
@@ -251,7 +251,7 @@ func (r *LeaderRegistry) splitLaunchByNode(
 	defer r.mu.Unlock()
 	dispatches = make(map[string]*Dispatch)
 	for i, machine := range launch.Machines {
-		entries := newestPerHost(r.wrappers[standbyKey{machine, place}])
+		entries := newestStandbyPerHost(r.wrappers[machineAndWrapperPath{machine, place}])
 		if len(entries) == 0 {
 			missed = append(missed, launch.Targets[i])
 		}

@@ -217,6 +217,6 @@ func (r *LocalRegistry) Deliver(dispatch Dispatch) (missed []uint32, err error) 
 
 // compareNewestFirst orders the standby wrappers of one machine so that the newest, which receives the launches, comes
 // first.
-func compareNewestFirst(a, b standbyEntry) int {
+func compareNewestFirst(a, b registeredStandbyWrapper) int {
 	return cmp.Or(cmp.Compare(b.startTime, a.startTime), cmp.Compare(b.seq, a.seq))
 }

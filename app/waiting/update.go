@@ -6,8 +6,8 @@ import (
 
 // Nodes of different versions exchange the types in this file, so fields may be added but never changed or removed.
 
-// Update notifies the leader of changes to the standby wrappers on one node. The Life field is a random ID that changes
-// whenever the node restarts. After each restart, changes are numbered from 1 again.
+// Update tells the leader which standby wrappers have connected to or disconnected from one node. Changes are numbered
+// from 1 after each restart of the node. The Life field is a random ID that distinguishes these restarts.
 type Update struct {
 	Node string           `cbor:"1,keyasint"`
 	Life uint64           `cbor:"2,keyasint"`
@@ -18,7 +18,8 @@ type Update struct {
 	Gone []uint64         `cbor:"7,keyasint,omitempty"`
 }
 
-// StandbyWrapper describes one standby wrapper. Its ID is unique on its node.
+// StandbyWrapper describes a wrapper process that waits on a machine for a command to run. Its ID is unique within the
+// node that it is connected to.
 type StandbyWrapper struct {
 	ID    uint64                `cbor:"1,keyasint"`
 	Sight saltpeter.StandbyInfo `cbor:"2,keyasint"`
@@ -32,7 +33,8 @@ type UpdateResponse struct {
 	Stay bool `cbor:"2,keyasint,omitempty"`
 }
 
-// Dispatch is a launch for the standby wrappers on one node. The wrapper IDs[i] receives the target Targets[i].
+// Dispatch tells one node to start a run's command through its standby wrappers. IDs and Targets are parallel lists:
+// wrapper IDs[i] runs target Targets[i].
 type Dispatch struct {
 	Launch  saltpeter.LaunchID    `cbor:"1,keyasint"`
 	Run     saltpeter.LaunchedRun `cbor:"2,keyasint"` // the same for all wrappers, except for Ref.Target

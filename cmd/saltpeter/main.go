@@ -31,7 +31,7 @@ const (
 )
 
 func main() {
-	code := run()
+	code := runMain()
 	if code == 0 && stdoutErr != nil {
 		printError(fmt.Errorf("write to standard output: %w", stdoutErr))
 		code = exitFailed
@@ -54,7 +54,7 @@ func printStdout(format string, args ...any) {
 	}
 }
 
-func run() int {
+func runMain() int {
 	if len(os.Args) > 1 {
 		switch os.Args[1] {
 		case "recover":
@@ -84,7 +84,7 @@ func run() int {
 	if fatal := printSettingsProblems(problems); fatal {
 		return exitUsage
 	}
-	if err := serve(node); err != nil {
+	if err := serveNode(node); err != nil {
 		printError(err)
 		return exitFailed
 	}
@@ -127,7 +127,7 @@ func printSettingsProblems(problems []saltpeter.Problem) bool {
 	return fatal
 }
 
-func serve(node config.Node) error {
+func serveNode(node config.Node) error {
 	level := new(slog.LevelVar) // Info until the settings are loaded
 	log := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: level}))
 	ctx, reload := handleSignals(log)

@@ -17,7 +17,7 @@ func TestHelpGoesToStandardOutput(t *testing.T) {
 			t.Fatal(err)
 		}
 		os.Stdout, os.Args = out, strings.Fields(line)
-		code := run()
+		code := runMain()
 		out.Close()
 		if text, _ := os.ReadFile(path); code != 0 || !strings.Contains(string(text), "port") {
 			t.Errorf("%s: exit %d, %q", line, code, text)

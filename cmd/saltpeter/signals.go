@@ -11,7 +11,7 @@ import (
 )
 
 // handleSignals starts a goroutine that handles the process's signals. SIGTERM and SIGINT cancel the returned context.
-// SIGHUP sends on the returned channel, to request that the configuration files be read again.
+// Each SIGHUP requests a configuration reload through the returned channel.
 func handleSignals(log *slog.Logger) (ctx context.Context, reload <-chan struct{}) {
 	// Catch SIGPIPE, which would otherwise kill the node when the reader of its log exits. Ignoring the signal is not
 	// an option, because child processes would inherit that.

@@ -18,7 +18,7 @@ const (
 // line has been written. If the consumer falls behind, Write queues the line and returns immediately. Lines that don't
 // fit in the queue are dropped and counted.
 type asyncWriter struct {
-	queue   chan *queuedLine
+	queue   chan *queuedLogLine
 	pending atomic.Int64
 
 	mu      sync.Mutex // guards the fields below
@@ -26,7 +26,7 @@ type asyncWriter struct {
 	dropped int // lines dropped since the last one that was queued
 }
 
-type queuedLine struct {
+type queuedLogLine struct {
 	text          []byte
 	droppedBefore int // number of lines dropped just before this one
 	written       chan struct{}
@@ -34,7 +34,7 @@ type queuedLine struct {
 
 // newAsyncWriter returns an asyncWriter for out. Its goroutine runs until the process exits.
 func newAsyncWriter(out io.Writer) *asyncWriter {
-	w := &asyncWriter{queue: make(chan *queuedLine, maxQueuedLines)}
+	w := &asyncWriter{queue: make(chan *queuedLogLine, maxQueuedLines)}
 	go w.run(out)
 	return w
 }
@@ -75,8 +75,8 @@ func (w *asyncWriter) flush() {
 
 // enqueue queues text for writing. It returns the queued line, or nil if the queue is full, and reports whether that
 // line is first in the queue. The caller must hold w.mu.
-func (w *asyncWriter) enqueue(text []byte) (line *queuedLine, first bool) {
-	line = &queuedLine{bytes.Clone(text), w.dropped, make(chan struct{})}
+func (w *asyncWriter) enqueue(text []byte) (line *queuedLogLine, first bool) {
+	line = &queuedLogLine{bytes.Clone(text), w.dropped, make(chan struct{})}
 	first = w.pending.Add(1) == 1
 	select {
 	case w.queue <- line:
@@ -88,7 +88,7 @@ func (w *asyncWriter) enqueue(text []byte) (line *queuedLine, first bool) {
 	}
 }
 
-func (l *queuedLine) waitWritten(timeout time.Duration) bool {
+func (l *queuedLogLine) waitWritten(timeout time.Duration) bool {
 	select {
 	case <-l.written:
 		return true

@@ -37,12 +37,12 @@ func Reap(ctx context.Context) {
 	}
 }
 
-// reapOrphansOnce reaps the zombie children that are orphans. A zombie in another session can only have been inherited,
-// so it is reaped immediately. A zombie in this process's session is reaped only if the previous scan saw it too,
-// because other code may be about to wait for it.
+// reapOrphansOnce reaps the zombie processes that this process has inherited. A zombie in another session must be
+// inherited, so it is reaped immediately. A zombie in this session is reaped only if it is in previousZombies, because
+// other code may be about to wait for it.
 //
-// The result holds the zombies that were left alone, for the next call. They are keyed by the contents of their stat
-// files, which no longer change.
+// It returns the remaining zombies, to be passed to the next call. Their keys are the contents of /proc/PID/stat, which
+// no longer change.
 func reapOrphansOnce(previousZombies map[string]bool) map[string]bool {
 	zombies := map[string]bool{}
 	ownSession := 0

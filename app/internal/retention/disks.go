@@ -22,17 +22,17 @@ type Disks struct {
 	ClockSuspect  bool // the leader's clock may be wrong
 }
 
-// nodeOutputLimit is how much output one node's disk allows.
+// nodeOutputLimit is the amount of job output that one node has disk space for.
 type nodeOutputLimit struct {
 	bytes        int64
 	node         string
 	isLowOnSpace bool // the limit comes from free space, not from disk size or the settings
 }
 
-// Limit returns the next limit on stored output, given the previous one.
+// Limit returns the new limit on stored output, given the previous one.
 //
-// Normally the smallest disk sets the limit. If that would delete stored output, the limit only stops the output from
-// growing. Stored output is deleted only after most nodes have been low on space for history_delay.
+// Normally the smallest disk sets the limit. If more than that is already stored, the output is only kept from growing.
+// The limit drops further only after most nodes have been low on space for the time set in history_delay.
 func (d Disks) Limit(previous fsm.DiskLimit) fsm.DiskLimit {
 	ceiling := d.outputLimitForHosts(nil).bytes
 	current := min(cmp.Or(previous.Bytes, ceiling), ceiling)

@@ -14,8 +14,8 @@ import (
 // maxEstimateAge is how long a deletion estimate is cached. Computing one reads some runs of every job.
 const maxEstimateAge = time.Minute
 
-// Announcer creates warnings about history that retention is about to delete, or is deleting because a disk is too
-// full. The zero value is ready to use.
+// Announcer warns that history is about to be deleted, or is already being deleted because a disk is too full. The zero
+// value is ready to use.
 type Announcer struct {
 	mu          sync.Mutex // guards the fields below
 	estimate    api.Deletion
@@ -24,7 +24,7 @@ type Announcer struct {
 	estimatedAt time.Time
 }
 
-// Warnings returns one alert for each cause of deletion.
+// Warnings returns one alert for each reason why history is deleted early, such as a lowered limit or a full disk.
 func (a *Announcer) Warnings(view *fsm.View) []saltpeter.Alert {
 	var warnings []saltpeter.Alert
 	add := func(name, format string, args ...any) {

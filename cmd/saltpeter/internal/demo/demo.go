@@ -154,7 +154,7 @@ func (d *demo) prepare() error {
 		// An empty node file keeps the demo from reading this host's node settings.
 		os.WriteFile(d.path("none.yaml"), []byte("{}\n"), 0o644),
 		os.WriteFile(d.path("key"), []byte(keys.Generate().Hex()+"\n"), 0o600),
-		os.WriteFile(d.path("start"), []byte(d.startScript(executable)), 0o755),
+		os.WriteFile(d.path("start"), []byte(d.nodeStartScript(executable)), 0o755),
 	)
 }
 
@@ -175,10 +175,10 @@ func findWrapper(binDir string) (string, error) {
 			"or put the program there", binDir)
 }
 
-// startScript returns a shell script that starts the node whose number is its first argument. Users also run the script
-// to restart a node that they killed. The node gets its own session, so that Ctrl-C in the terminal does not stop the
-// node before its runs are killed.
-func (d *demo) startScript(executable string) string {
+// nodeStartScript returns a shell script that starts one node, given the node's number. Users can also run it to
+// restart a node that they killed. The node gets its own session, so that Ctrl-C does not stop it before the demo has
+// killed its runs.
+func (d *demo) nodeStartScript(executable string) string {
 	var join []string
 	for i := 1; i <= nodeCount; i++ {
 		join = append(join, fmt.Sprintf("%s.%d:%d", d.Subnet, i, d.NodePort))

@@ -65,7 +65,7 @@ func (d *demo) killRuns(ctx context.Context) {
 func (d *demo) killAllProcesses() {
 	for range 50 {
 		nodes := d.nodePIDs()
-		wrappers := d.pidsWithPathArg(`/machines/.*/machines/[^/]*`)
+		wrappers := d.findPIDsByPathArgument(`/machines/.*/machines/[^/]*`)
 		if len(nodes)+len(wrappers) == 0 {
 			return
 		}
@@ -83,11 +83,11 @@ func (d *demo) killAllProcesses() {
 	}
 }
 
-func (d *demo) nodePIDs() []int { return d.pidsWithPathArg(`/n[0-9]`) }
+func (d *demo) nodePIDs() []int { return d.findPIDsByPathArgument(`/n[0-9]`) }
 
-// pidsWithPathArg returns the processes that have a certain path inside the demo's directory as an argument. The part
-// of the path after the directory must match the given regular expression.
-func (d *demo) pidsWithPathArg(pattern string) []int {
+// findPIDsByPathArgument returns the processes with a command-line argument that consists of the demo's directory
+// followed by a match of the given regular expression.
+func (d *demo) findPIDsByPathArgument(pattern string) []int {
 	argPattern := regexp.MustCompile("^" + regexp.QuoteMeta(d.dir) + pattern + "$")
 	return findPIDs(func(dir string) bool {
 		cmdline, _ := os.ReadFile(dir + "/cmdline")
