@@ -21,11 +21,12 @@ const maxFormBytes = 1 << 20
 // formAction performs the action of a submitted form, and returns the URL of the page that shows the result.
 type formAction func(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error)
 
-// formHandler returns a handler that checks the user's permission, runs action and redirects to the result. Every
-// action is idempotent, so a form may be submitted twice. If errorPage is passed, a rejected form is shown again on
-// that page, together with the error.
+// formHandler returns a handler for a submitted form. It checks the user's permission, calls the action and redirects
+// to the resulting page. Actions are idempotent, so a form may be submitted twice.
+//
+// If errorPage is given, a rejected form is shown again on that page, with the error.
 func (u *UI) formHandler(need server.Need, action formAction, errorPage ...pageBuilder) http.HandlerFunc {
-	return u.authorized(need, func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
+	return u.requirePermission(need, func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
 		r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 		if err := r.ParseForm(); err != nil {
 			return saltpeter.Errorf(saltpeter.CodeInvalid, "read form: %w", err)
@@ -40,7 +41,7 @@ func (u *UI) formHandler(need server.Need, action formAction, errorPage ...pageB
 		}
 		// The next page may come from another node, which must already show this change.
 		setCookie(w, "seen", strconv.FormatUint(pageReq.Index(), 10), 10*time.Second)
-		http.Redirect(w, r, withGroup(redirectURL, r.URL.Query().Get("group")), http.StatusSeeOther)
+		http.Redirect(w, r, withGroupParam(redirectURL, r.URL.Query().Get("group")), http.StatusSeeOther)
 		return nil
 	})
 }
@@ -68,24 +69,24 @@ func (p *page) SubmittedValue(field string) string {
 	return p.Rejected.Form.Get(field)
 }
 
-// renderRejectedForm sends a page that shows the submitted form and the reason for its rejection. If the page can't be
-// built, it returns reason.
+// renderRejectedForm sends a page that shows the submitted form and why it was rejected. If the page can't be built, it
+// returns rejectErr.
 func (u *UI) renderRejectedForm(
-	w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest, build pageBuilder, reason error,
+	w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest, build pageBuilder, rejectErr error,
 ) error {
 	p := newPage(r, pageReq)
-	p.Rejected = &rejectedForm{api.NewProblem(reason), r.PostForm}
-	v, err := p.renderFresh(build)
+	p.Rejected = &rejectedForm{api.NewProblem(rejectErr), r.PostForm}
+	v, err := p.renderUncached(build)
 	if err != nil || v.status != http.StatusOK {
-		return reason
+		return rejectErr
 	}
 	v.status = p.Rejected.Status
-	return u.sendDocument(w, r, p, v)
+	return u.sendFullPage(w, r, p, v)
 }
 
 func startJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	job, parent := r.PathValue("job"), ""
-	choice, machines, err := readStartChoice(r)
+	choice, machines, err := readMachineChoice(r)
 	if err != nil {
 		return "", err
 	}
@@ -118,7 +119,7 @@ func startJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request)
 		Note:       r.PostFormValue("note"),
 		Machines:   machines,
 		Parent:     parent,
-		Parameters: parseParameters(r.PostForm),
+		Parameters: parseJobParameters(r.PostForm),
 	})
 	if err != nil {
 		return "", err
@@ -126,8 +127,8 @@ func startJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request)
 	return "/ui/runs/" + pathEscape(run.ID), nil
 }
 
-// idempotencyKey derives the idempotency key of a manual run from the form's key. It includes the user's name, because
-// users with the same permissions share a rendered page, but each must start their own run.
+// idempotencyKey returns the key that keeps a resubmitted Start form from starting a second run. The key includes the
+// user's name, because several users may receive the same cached form and each must start their own run.
 func idempotencyKey(pageReq *server.PageRequest, r *http.Request, job string) string {
 	key := r.PostFormValue("key")
 	if key == "" {
@@ -140,9 +141,9 @@ func idempotencyKey(pageReq *server.PageRequest, r *http.Request, job string) st
 // parameterFieldPrefix is the prefix of the form fields that hold job parameters.
 const parameterFieldPrefix = "set-"
 
-// parseParameters returns the job parameters in form. It returns nil if there are none, so that a rerun keeps the
-// parameters of the original run.
-func parseParameters(form url.Values) (params map[string]string) {
+// parseJobParameters returns the job parameters of a submitted form. It returns nil if there are none, so that a rerun
+// keeps the parameters of the original run.
+func parseJobParameters(form url.Values) (params map[string]string) {
 	for field := range form {
 		if name, ok := strings.CutPrefix(field, parameterFieldPrefix); ok {
 			if params == nil {
@@ -176,7 +177,7 @@ func resumeJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request
 	return "/ui/jobs/" + pathEscape(job), err
 }
 
-func markKnown(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
+func acknowledgeJobFailure(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	job := r.PathValue("job")
 	return "/ui/jobs/" + pathEscape(job), pageReq.MarkKnown(ctx, job, r.PostFormValue("remark"))
 }

@@ -38,13 +38,14 @@ func buildActivityPage(_ context.Context, p *page) (string, any, error) {
 		data.OlderURL = data.URLWith("cursor", data.NextCursor)
 	}
 	if data.HasAny("person") {
-		data.Headline = "What " + abbreviate(data.Get("person")) + " did"
+		data.Headline = "What " + abbreviateCommand(data.Get("person")) + " did"
 	}
 	p.Title = data.Headline
 	return "activity", data, nil
 }
 
-// SubjectURL returns the URL of the run, job or configuration that action affected, or "" if it has no page.
+// SubjectURL returns the URL of the run, job or configuration that a user's action affected. It returns "" if there is
+// no such page.
 func (a *activityData) SubjectURL(action api.Action) string {
 	switch {
 	case action.Run != "":

@@ -22,7 +22,8 @@ type textStyle struct {
 	bold, faint, italic, underline, inverse bool
 }
 
-// String encodes the style for the URL of a stream that resumes at this position. parseStyle decodes it.
+// String encodes the style for use in a URL, so that a resumed output stream continues in the same style.
+// parseTextStyle decodes it.
 func (s textStyle) String() string {
 	flags := 0
 	for i, on := range []bool{s.bold, s.faint, s.italic, s.underline, s.inverse} {
@@ -33,7 +34,7 @@ func (s textStyle) String() string {
 	return fmt.Sprintf("%d.%d.%d", s.foreground, s.background, flags)
 }
 
-func parseStyle(text string) textStyle {
+func parseTextStyle(text string) textStyle {
 	var fields [3]int
 	for i, part := range strings.SplitN(text, ".", 3) {
 		v, err := strconv.Atoi(part)
@@ -68,9 +69,9 @@ func (s textStyle) cssClasses() string {
 // maxEscapeLen limits how many bytes are held back while waiting for the end of a control sequence.
 const maxEscapeLen = 512
 
-// renderOutput is like render, for output that starts at offset and may have gaps. It marks each gap with a line that
-// explains the missing bytes.
-func (a *ansiRenderer) renderOutput(
+// renderWithGaps appends the HTML for a chunk of output to b, and returns the number of bytes consumed. The chunk
+// begins at the given offset in the output. Wherever output was dropped, it inserts a line that says so.
+func (a *ansiRenderer) renderWithGaps(
 	b *bytes.Buffer, text []byte, offset int64, gaps []saltpeter.Gap, last bool,
 ) (consumed int) {
 	spans := api.Stretches(text, offset, gaps, last)
@@ -93,8 +94,8 @@ func (a *ansiRenderer) renderOutput(
 	return consumed
 }
 
-// mayEndMidLine reports whether the output up to the end of text may lack a final newline. If text is empty, that
-// depends on the earlier output, which is not available here.
+// mayEndMidLine reports whether the output may lack a final newline, given its latest chunk. For an empty chunk it
+// can't tell, and returns true if there was earlier output.
 func mayEndMidLine(text []byte, hasEarlierOutput bool) bool {
 	if len(text) == 0 {
 		return hasEarlierOutput
@@ -117,9 +118,9 @@ func isUnsafeControl(r rune) bool {
 	return isC1 || isBidiOverride || isBidiIsolate
 }
 
-// render appends the HTML for text to b, and returns the number of bytes consumed. Unless last is set, it leaves an
-// incomplete character or control sequence at the end for the next chunk.
-func (a *ansiRenderer) render(b *bytes.Buffer, text []byte, last bool) int {
+// render appends the HTML for a chunk of output to b, and returns the number of bytes consumed. An incomplete character
+// or control sequence at the end is left for the next call, unless isLastChunk is true.
+func (a *ansiRenderer) render(b *bytes.Buffer, text []byte, isLastChunk bool) int {
 	inSpan := false
 	closeSpan := func() {
 		if inSpan {
@@ -150,7 +151,7 @@ func (a *ansiRenderer) render(b *bytes.Buffer, text []byte, last bool) int {
 		switch {
 		case c == 0x1b:
 			n, codes := parseEscape(text[i:])
-			if n == 0 && !last && len(text)-i < maxEscapeLen {
+			if n == 0 && !isLastChunk && len(text)-i < maxEscapeLen {
 				return i
 			}
 			if codes != nil {
@@ -159,7 +160,7 @@ func (a *ansiRenderer) render(b *bytes.Buffer, text []byte, last bool) int {
 			}
 			i += max(n, 1)
 		case c == '\r':
-			if i+1 == len(text) && !last {
+			if i+1 == len(text) && !isLastChunk {
 				return i
 			}
 			if i+1 < len(text) && text[i+1] != '\n' {
@@ -173,7 +174,7 @@ func (a *ansiRenderer) render(b *bytes.Buffer, text []byte, last bool) int {
 			write("\u2421")
 			i++
 		default:
-			if !utf8.FullRune(text[i:]) && !last {
+			if !utf8.FullRune(text[i:]) && !isLastChunk {
 				return i
 			}
 			r, n := utf8.DecodeRune(text[i:])
@@ -292,8 +293,8 @@ func (s *textStyle) applySGR(codes []int) {
 	}
 }
 
-// parseExtendedColor parses the arguments of a 256-color or RGB code. It returns the nearest of the 16 basic colors,
-// and the number of codes consumed.
+// parseExtendedColor parses the parameters of an ANSI 256-color or RGB escape sequence. It returns the nearest of the
+// 16 basic colors, and the number of parameters consumed.
 func parseExtendedColor(codes []int) (color, consumed int) {
 	switch {
 	case len(codes) >= 2 && codes[0] == 5:

@@ -24,8 +24,8 @@ func TestRenderOutputMarksGaps(t *testing.T) {
 	for cut := range len(text) {
 		var b bytes.Buffer
 		var renderer ansiRenderer
-		n := renderer.renderOutput(&b, []byte(text[:cut]), 0, gaps, false)
-		n += renderer.renderOutput(&b, []byte(text[n:]), int64(n), gaps, true)
+		n := renderer.renderWithGaps(&b, []byte(text[:cut]), 0, gaps, false)
+		n += renderer.renderWithGaps(&b, []byte(text[n:]), int64(n), gaps, true)
 		if b.String() != want || n != len(text) {
 			t.Errorf("cut at %d: %q", cut, b.String())
 		}
@@ -76,7 +76,7 @@ func FuzzANSIRenderer(f *testing.F) {
 		for len(rest) > buffered {
 			buffered = min(buffered+size, len(rest))
 			consumed := renderer.render(&b, rest[:buffered], buffered == len(rest))
-			renderer = ansiRenderer{parseStyle(renderer.style.String())} // as when a browser reconnects
+			renderer = ansiRenderer{parseTextStyle(renderer.style.String())} // as when a browser reconnects
 			rest, buffered = rest[consumed:], buffered-consumed
 		}
 		got := spanTagPattern.ReplaceAllString(b.String(), "")

@@ -6,17 +6,16 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// mergedStart is one start of a job, including its retries. The embedded JobStart is the last attempt, which decides
-// the outcome.
-type mergedStart struct {
+// startWithRetries is one start of a job, including its retries. The embedded JobStart is the last attempt, which
+// decides the outcome.
+type startWithRetries struct {
 	api.JobStart
 	EarlierAttempts []api.JobStart // oldest first
 }
 
-// mergeAttempts merges the attempts of each start into the entry of its last attempt. Both all and the result are
-// sorted newest first.
-func mergeAttempts(all []api.JobStart) []mergedStart {
-	starts := make([]mergedStart, 0, len(all))
+// groupRetries combines each run with its retries into one entry. The input and the result are sorted newest first.
+func groupRetries(all []api.JobStart) []startWithRetries {
+	starts := make([]startWithRetries, 0, len(all))
 	indexByRunID := map[string]int{} // index into starts, for every attempt
 	for _, s := range all {
 		if s.Retry != nil && s.Retry.Next != "" {
@@ -30,19 +29,20 @@ func mergeAttempts(all []api.JobStart) []mergedStart {
 		if s.ID == "" {
 			delete(indexByRunID, "")
 		}
-		starts = append(starts, mergedStart{JobStart: s})
+		starts = append(starts, startWithRetries{JobStart: s})
 	}
 	return starts
 }
 
-// plannedAttempt is a retry that is scheduled but has not started.
-type plannedAttempt struct {
+// scheduledRetry is a retry that is scheduled but has not started.
+type scheduledRetry struct {
 	Number int // the first run is 1
 	At     api.Time
 }
 
-// NextAttempt returns the retry that is scheduled after the last attempt of this run's start, or nil if there is none.
-func (r *runData) NextAttempt() *plannedAttempt {
+// NextAttempt returns the upcoming retry, or nil if none is scheduled. If this run has been retried already, it returns
+// the retry that follows the latest attempt.
+func (r *runData) NextAttempt() *scheduledRetry {
 	last := r.Detail.Run.Retry
 	if n := len(r.Detail.Attempts); n > 0 {
 		last = r.Detail.Attempts[n-1].Retry
@@ -50,7 +50,7 @@ func (r *runData) NextAttempt() *plannedAttempt {
 	if last == nil || last.At == 0 {
 		return nil
 	}
-	return &plannedAttempt{last.Number + 2, last.At}
+	return &scheduledRetry{last.Number + 2, last.At}
 }
 
 // HasPendingRetry reports whether a retry of this particular run is scheduled.

@@ -21,7 +21,7 @@ func (p svgPaths) add(class, format string, args ...any) {
 	fmt.Fprintf(p[class], format, args...)
 }
 
-// render returns one path element for each of the classes that has data, in that order.
+// render returns one SVG path element per CSS class, in the given order. It skips classes without path data.
 func (p svgPaths) render(classes ...string) template.HTML {
 	var b strings.Builder
 	for _, class := range classes {
@@ -82,7 +82,7 @@ func sparkline(starts []api.Start) template.HTML {
 	return template.HTML(svg) + paths.render("ok", "bad", "skip", "run") + "</svg>" //nolint:gosec // no user input
 }
 
-// startsChart is the overview's chart of starts per minute, for the last hour and the next.
+// startsChart is the Overview page's chart of job starts per minute, from an hour ago to an hour ahead.
 type startsChart struct {
 	Width   int
 	Paths   template.HTML

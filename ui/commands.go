@@ -6,13 +6,13 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// commandsData is the template data for the commands that users ran with spctl exec. They belong to no job, so they are
-// listed at the URL that a job named "exec" would have.
-type commandsData struct{ Starts []*mergedStart }
+// execRunsData is the template data of the page that lists the ad hoc commands run with spctl exec. These runs belong
+// to no job, so the page uses the URL that a job named "exec" would have.
+type execRunsData struct{ Starts []*startWithRetries }
 
-func buildCommandsPage(ctx context.Context, p *page) (string, any, error) {
-	data := &commandsData{}
-	for _, s := range mergeAttempts(p.state.Commands(ctx)) {
+func buildExecRunsPage(ctx context.Context, p *page) (string, any, error) {
+	data := &execRunsData{}
+	for _, s := range groupRetries(p.state.Commands(ctx)) {
 		data.Starts = append(data.Starts, &s)
 	}
 	p.Title = "Single commands"
@@ -22,7 +22,8 @@ func buildCommandsPage(ctx context.Context, p *page) (string, any, error) {
 // HasCommands reports whether the history has any runs of spctl exec.
 func (p *page) HasCommands() bool { return p.state.HasCommands() }
 
-// isExecPseudoJob reports whether job is the name that spctl exec runs use, and no real job has that name.
+// isExecPseudoJob reports whether the name is the placeholder under which runs of spctl exec are recorded. It returns
+// false if a real job has that name.
 func (p *page) isExecPseudoJob(job string) bool {
 	_, isRealJob := p.state.View.Job(job)
 	return job == saltpeter.ExecJob && !isRealJob

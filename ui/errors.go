@@ -12,9 +12,9 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-// authorized returns a handler that calls handle only if the user has the required permission. An error from the check
-// or from handle becomes the response.
-func (u *UI) authorized(
+// requirePermission returns a handler that calls handle only if the user has the given permission. If the check or the
+// call fails, it responds with the error.
+func (u *UI) requirePermission(
 	need server.Need, handle func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error,
 ) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -57,11 +57,11 @@ func (u *UI) sendStandalonePage(w http.ResponseWriter, r *http.Request, status i
 		http.Error(w, "internal error", http.StatusInternalServerError)
 		return
 	}
-	u.writeHTML(w, status, sanitizeControls(html.Bytes()))
+	u.writeHTML(w, status, sanitizeControlChars(html.Bytes()))
 }
 
-// ProblemPage returns a function that sends an error page. The API uses it for browser requests that it rejects outside
-// this package, such as a failed sign-in.
+// ProblemPage returns a function that sends an HTML error page. The API server calls it when it rejects a browser's
+// request itself, for example after a failed sign-in.
 func ProblemPage(log *slog.Logger) func(http.ResponseWriter, *http.Request, api.Problem) {
 	u := &UI{log: log}
 	return func(w http.ResponseWriter, r *http.Request, p api.Problem) {

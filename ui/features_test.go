@@ -98,7 +98,7 @@ func TestParameterPatternsAreTranslatedAndDescribed(t *testing.T) {
 		`\bx`:       "",
 		"(":         "",
 	} {
-		if got := browserPattern(pattern); got != want {
+		if got := toJSRegexp(pattern); got != want {
 			t.Errorf("%s is %s, want %s", pattern, got, want)
 		}
 	}
@@ -174,7 +174,7 @@ func TestAbbreviate(t *testing.T) {
 	for command, want := range map[string]string{
 		"uptime\n": "uptime", "a\nb": "a …", strings.Repeat("ü", 61): strings.Repeat("ü", 60) + " …",
 	} {
-		if got := abbreviate(command); got != want {
+		if got := abbreviateCommand(command); got != want {
 			t.Errorf("%q is %q", command, got)
 		}
 	}

@@ -29,8 +29,8 @@ func formatCount[N int | int64 | uint64](n N, singular, plural string) string {
 	return formatNumber(n) + " " + plural
 }
 
-// formatTimes formats a number of repetitions: "twice", "three times", "4 times".
-func formatTimes(n int) string {
+// formatRepeatCount formats a number of repetitions: "twice", "three times", "4 times".
+func formatRepeatCount(n int) string {
 	switch n {
 	case 2:
 		return "twice"
@@ -106,7 +106,7 @@ func formatDurationRange(minMillis, maxMillis int64) string {
 	return low + " to " + high
 }
 
-// formatRoughMillis formats milliseconds in a single unit, and as at least one second.
+// formatRoughMillis formats a duration in a single unit, such as "3 min". Durations under a second are shown as "1 s".
 func formatRoughMillis(millis int64) string {
 	return formatOneUnit(max(time.Duration(millis)*time.Millisecond, time.Second))
 }
@@ -238,8 +238,8 @@ func formatOneUnit(d time.Duration) string {
 	}
 }
 
-// DayOffText formats a day that a job's schedule excludes, with the name of the calendar that lists it: "Fri 25 Dec
-// (holidays)".
+// DayOffText formats a day on which a job's schedule does not run, such as "Fri 25 Dec (holidays)". The parentheses
+// name the calendar that excludes the day.
 func (p *page) DayOffText(off api.DayOff) string {
 	day, err := time.Parse(time.DateOnly, off.Day)
 	if err != nil {
@@ -255,8 +255,8 @@ func (p *page) DayOffText(off api.DayOff) string {
 	return text + " (" + off.For + ")"
 }
 
-// abbreviate shortens a command to the first 60 characters of its first line, and marks any omission with "…".
-func abbreviate(command string) string {
+// abbreviateCommand shortens a command to the first 60 characters of its first line, and marks any omission with "…".
+func abbreviateCommand(command string) string {
 	const maxRunes = 60
 	line, rest, _ := strings.Cut(strings.TrimSpace(command), "\n")
 	if runes := []rune(line); len(runes) > maxRunes {
@@ -300,10 +300,11 @@ func secretSource(s saltpeter.Secret) string {
 	return s.File + s.EnvFile
 }
 
-// formatTimestamp formats t in UTC, as the datetime attribute requires.
+// formatTimestamp formats t in UTC for the datetime attribute of an HTML time element.
 func formatTimestamp(t api.Time) string { return t.Time().Format("2006-01-02T15:04:05Z") }
 
-// joinNames joins up to limit names for use in a sentence, and counts the rest of total: "a, b and 3 more".
+// joinNames lists names for use in a sentence, such as "a, b and 3 more". At most limit names are shown. total is the
+// full count, from which "3 more" is computed.
 func joinNames(names []string, total, limit int) string {
 	shown := names[:min(len(names), limit)]
 	rest := total - len(shown)

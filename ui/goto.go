@@ -9,18 +9,18 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// goToData is the template data of the "Go to" page, which lists the matches for a query. The Ctrl-K dialog shows the
-// same list.
-type goToData struct {
+// quickSearchData is the template data of the "Go to" page, which lists the matches for a query. The Ctrl-K dialog
+// shows the same list.
+type quickSearchData struct {
 	Query string
-	Hits  []goToHit
+	Hits  []quickSearchHit
 }
 
-// goToHit is one match on the "Go to" page: a page, job, machine, run, action or search.
-type goToHit struct{ Kind, Text, Detail, URL string }
+// quickSearchHit is one match on the "Go to" page: a page, job, machine, run, action or search.
+type quickSearchHit struct{ Kind, Text, Detail, URL string }
 
 // pageHits lists the pages that "Go to" can find. Detail holds additional search terms.
-var pageHits = []goToHit{
+var pageHits = []quickSearchHit{
 	{"page", "Overview", "failures now", "/ui/"},
 	{"page", "Jobs", "", "/ui/jobs"},
 	{"page", "Runs", "search the history", "/ui/runs"},
@@ -39,8 +39,8 @@ var pageHits = []goToHit{
 // actionVerbs are the verbs that a query may start with, as in "kill backup". Only that action is then offered.
 var actionVerbs = []string{"start", "pause", "resume", "kill", "stop", "maintenance"}
 
-func buildGoToPage(ctx context.Context, p *page) (string, any, error) {
-	data := &goToData{Query: strings.TrimSpace(p.r.URL.Query().Get("q"))}
+func buildQuickSearchPage(ctx context.Context, p *page) (string, any, error) {
+	data := &quickSearchData{Query: strings.TrimSpace(p.r.URL.Query().Get("q"))}
 	p.Title = "Go to"
 	verb, rest, _ := strings.Cut(data.Query, " ")
 	verb = strings.ToLower(verb)
@@ -49,7 +49,7 @@ func buildGoToPage(ctx context.Context, p *page) (string, any, error) {
 		if err != nil {
 			return "", nil, err
 		}
-		data.Hits = p.actionHits(&names, strings.Replace(verb, "stop", "kill", 1))
+		data.Hits = p.searchHitsForActions(&names, strings.Replace(verb, "stop", "kill", 1))
 	}
 	names, err := p.state.Names(ctx, data.Query)
 	if err != nil {
@@ -61,29 +61,29 @@ func buildGoToPage(ctx context.Context, p *page) (string, any, error) {
 			data.Hits = append(data.Hits, pageHit)
 		}
 	}
-	data.Hits = append(data.Hits, p.nameHits(&names)...)
+	data.Hits = append(data.Hits, p.searchHitsForNames(&names)...)
 	if data.Query != "" {
 		bestMatches := api.Names{
 			Jobs:     names.Jobs[:min(len(names.Jobs), 1)],
 			Machines: names.Machines[:min(len(names.Machines), 1)],
 			Runs:     names.Runs,
 		}
-		data.Hits = append(data.Hits, p.actionHits(&bestMatches, "")...)
-		text := "Runs that printed “" + abbreviate(data.Query) + "”"
-		data.Hits = append(data.Hits, goToHit{"search", text, "", buildURL("/ui/runs", "q", data.Query)})
+		data.Hits = append(data.Hits, p.searchHitsForActions(&bestMatches, "")...)
+		text := "Runs that printed “" + abbreviateCommand(data.Query) + "”"
+		data.Hits = append(data.Hits, quickSearchHit{"search", text, "", buildURL("/ui/runs", "q", data.Query)})
 	}
 	return "goto", data, nil
 }
 
-func (p *page) nameHits(names *api.Names) (hits []goToHit) {
+func (p *page) searchHitsForNames(names *api.Names) (hits []quickSearchHit) {
 	for _, j := range names.Jobs {
-		hits = append(hits, goToHit{"job", j.Name, abbreviate(j.Command), "/ui/jobs/" + pathEscape(j.Name)})
+		hits = append(hits, quickSearchHit{"job", j.Name, abbreviateCommand(j.Command), "/ui/jobs/" + pathEscape(j.Name)})
 	}
 	for _, m := range names.Machines {
-		hits = append(hits, goToHit{"machine", m, "", buildURL("/ui/machines", "machine", m)})
+		hits = append(hits, quickSearchHit{"machine", m, "", buildURL("/ui/machines", "machine", m)})
 	}
 	for _, r := range names.Runs {
-		hits = append(hits, goToHit{"run", r.Job, p.describeRun(&r), "/ui/runs/" + pathEscape(r.ID)})
+		hits = append(hits, quickSearchHit{"run", r.Job, p.describeRun(&r), "/ui/runs/" + pathEscape(r.ID)})
 	}
 	return hits
 }
@@ -92,12 +92,13 @@ func (p *page) describeRun(r *api.RunSummary) string {
 	return stateLabel(r.State) + ", started " + formatTime(r.Started.Time().In(p.zone), p.now)
 }
 
-// actionHits returns the actions that the user may perform on names. A non-empty verb selects one kind of action. Each
-// hit links to a confirmation form, so following it changes nothing.
-func (p *page) actionHits(names *api.Names, verb string) (hits []goToHit) {
+// searchHitsForActions returns a search result for each action that the user may perform on the matched jobs, runs and
+// machines. A non-empty verb, such as "kill", selects one kind of action. Each result links to a confirmation form, so
+// following the link changes nothing.
+func (p *page) searchHitsForActions(names *api.Names, verb string) (hits []quickSearchHit) {
 	add := func(action string, allowed bool, name, detail, link string) {
 		if allowed && (verb == "" || verb == action) {
-			hits = append(hits, goToHit{"action", capitalize(action) + " " + name + " …", detail, link})
+			hits = append(hits, quickSearchHit{"action", capitalize(action) + " " + name + " …", detail, link})
 		}
 	}
 	for _, r := range names.Runs {

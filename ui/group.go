@@ -40,7 +40,7 @@ func addGroupToLinks(page []byte, group string) []byte {
 				out = append(out, `<input type="hidden" name="group" value="`+html.EscapeString(group)+`">`...)
 			}
 		} else if link := linkAttrPattern.FindSubmatchIndex(tag); link != nil {
-			target := withGroup(html.UnescapeString(string(tag[link[2]:link[3]])), group)
+			target := withGroupParam(html.UnescapeString(string(tag[link[2]:link[3]])), group)
 			out = append(out, tag[:link[2]]...)
 			out = append(out, html.EscapeString(target)...)
 			out = append(out, tag[link[3]:]...)
@@ -51,8 +51,9 @@ func addGroupToLinks(page []byte, group string) []byte {
 	return append(out, page[copied:]...)
 }
 
-// withGroup adds the group parameter to rawURL, unless it already has one.
-func withGroup(rawURL, group string) string {
+// withGroupParam adds the "group" query parameter, which filters pages by job group, to rawURL. It does nothing if the
+// URL already has one.
+func withGroupParam(rawURL, group string) string {
 	page, fragment, hasFragment := strings.Cut(rawURL, "#")
 	path, query, _ := strings.Cut(page, "?")
 	if group == "" || strings.Contains("&"+query, "&group=") {
@@ -65,8 +66,9 @@ func withGroup(rawURL, group string) string {
 	return rawURL
 }
 
-// handleChooseGroup redirects to the page in the "back" parameter, with the newly selected group.
-func handleChooseGroup(w http.ResponseWriter, r *http.Request) {
+// handleGroupFilterForm applies the job group that the user chose as a filter. It redirects to the URL in the "back"
+// parameter, with that group in its query.
+func handleGroupFilterForm(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	back, err := url.Parse(safeRedirectURL(query.Get("back")))
 	if err != nil {
@@ -75,7 +77,7 @@ func handleChooseGroup(w http.ResponseWriter, r *http.Request) {
 	backQuery := back.Query()
 	backQuery.Del("group")
 	back.RawQuery = backQuery.Encode()
-	http.Redirect(w, r, withGroup(back.String(), query.Get("group")), http.StatusSeeOther)
+	http.Redirect(w, r, withGroupParam(back.String(), query.Get("group")), http.StatusSeeOther)
 }
 
 // IsUnknownGroup reports whether the URL selects a group that has no jobs.
@@ -83,7 +85,7 @@ func (p *page) IsUnknownGroup() bool {
 	return p.Group != "" && !slices.Contains(p.Frame.Groups, p.Group)
 }
 
-func groupSuffix(group string) string {
+func inGroupPhrase(group string) string {
 	if group == "" {
 		return ""
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// histogram is a chart of the start times of the runs that printed the listed messages. Each time step is 10 units
-// wide, and the tallest bar is 60 units high.
-type histogram struct {
+// runHistogram is a bar chart of when the runs found by a message search started. In SVG units, each time step is 10
+// wide and the tallest bar is 60 high.
+type runHistogram struct {
 	Width int
 	// BarWidth grows with the number of steps, so that bars have the same width on the screen in every chart.
 	BarWidth     int
@@ -27,13 +27,14 @@ type histogramBar struct {
 	Title, URL   string // URL narrows the search to the bar's time step
 }
 
-// newHistogram returns the histogram for m, or nil if the search found no runs.
-func (r *runListData) newHistogram(p *page, m *api.Messages) *histogram {
+// newRunHistogram returns a bar chart of when the runs that printed the messages started, or nil if the search found no
+// runs.
+func (r *runListData) newRunHistogram(p *page, m *api.Messages) *runHistogram {
 	if m.Runs == 0 {
 		return nil
 	}
 	step := api.Time(m.ChartStepMillis)
-	h := &histogram{Step: formatDuration(m.ChartStepMillis), PeakCount: slices.Max(m.Chart)}
+	h := &runHistogram{Step: formatDuration(m.ChartStepMillis), PeakCount: slices.Max(m.Chart)}
 	if m.Before != 0 {
 		firstWithRuns := slices.IndexFunc(m.Chart, func(n int) bool { return n > 0 })
 		h.skippedSteps = min(int(max(m.Reached-m.ChartFrom, 0)/step), firstWithRuns)
@@ -67,7 +68,7 @@ func (r *runListData) newHistogram(p *page, m *api.Messages) *histogram {
 }
 
 // MessageChart draws a small chart of one message's counts, over the same period as h.
-func (h *histogram) MessageChart(counts []int) template.HTML {
+func (h *runHistogram) MessageChart(counts []int) template.HTML {
 	paths := svgPaths{}
 	peak := max(slices.Max(counts), 1)
 	paths.add("base", "M0 20H%d", h.Width)

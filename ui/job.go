@@ -18,27 +18,27 @@ type jobData struct {
 	api.JobDetail
 	Bars          template.HTML // chart of recent and upcoming starts
 	Width         int
-	History       []historyEntry
+	History       []historyRow
 	NextInJobZone string // next start in the schedule's time zone, if that differs from the user's
 	FailedRun     *api.RunSummary
 	Fields        []parameterField // parameters that a manual run may set
-	Choices       startChoices
+	Choices       startMachineChoices
 }
 
-// historyEntry is one row of a job's history: either a single start, or a series of consecutive starts with the same
+// historyRow is one row of a job's history table: either a single start, or several consecutive starts with the same
 // outcome.
-type historyEntry struct {
-	Single *mergedStart
-	Series []mergedStart
+type historyRow struct {
+	Single *startWithRetries
+	Series []startWithRetries
 }
 
-// MinMillis returns the duration of the shortest run in the series.
-func (e historyEntry) MinMillis() int64 { shortest, _ := e.durationRange(); return shortest }
+// MinMillis returns the duration of the shortest run in a row that combines several runs.
+func (e historyRow) MinMillis() int64 { shortest, _ := e.durationRange(); return shortest }
 
-// MaxMillis returns the duration of the longest run in the series.
-func (e historyEntry) MaxMillis() int64 { _, longest := e.durationRange(); return longest }
+// MaxMillis returns the duration of the longest run in a row that combines several runs.
+func (e historyRow) MaxMillis() int64 { _, longest := e.durationRange(); return longest }
 
-func (e historyEntry) durationRange() (shortest, longest int64) {
+func (e historyRow) durationRange() (shortest, longest int64) {
 	for i, r := range e.Series {
 		elapsed := int64(r.Ended - r.Started)
 		if i == 0 {
@@ -50,24 +50,24 @@ func (e historyEntry) durationRange() (shortest, longest int64) {
 	return shortest, longest
 }
 
-// OldestStart returns the start time of the oldest run in the series.
-func (e historyEntry) OldestStart() api.Time { return e.Series[len(e.Series)-1].Started }
+// OldestStart returns the start time of the oldest run in a row that combines several runs.
+func (e historyRow) OldestStart() api.Time { return e.Series[len(e.Series)-1].Started }
 
-// NewestStart returns the start time of the newest run in the series.
-func (e historyEntry) NewestStart() api.Time { return e.Series[0].Started }
+// NewestStart returns the start time of the newest run in a row that combines several runs.
+func (e historyRow) NewestStart() api.Time { return e.Series[0].Started }
 
 func buildJobPage(ctx context.Context, p *page) (string, any, error) {
 	name := p.r.PathValue("job")
 	if p.isExecPseudoJob(name) {
-		return buildCommandsPage(ctx, p)
+		return buildExecRunsPage(ctx, p)
 	}
 	detail, err := p.state.Job(ctx, name)
 	if err != nil {
 		return "", nil, err
 	}
-	starts := mergeAttempts(detail.Starts)
-	data := &jobData{JobDetail: detail, History: foldHistory(starts)}
-	data.Bars, data.Width = p.drawBars(&detail, starts)
+	starts := groupRetries(detail.Starts)
+	data := &jobData{JobDetail: detail, History: collapseSimilarRuns(starts)}
+	data.Bars, data.Width = p.drawDurationChart(&detail, starts)
 	p.Title = detail.Name
 	if detail.State != "" {
 		p.Title += ", " + stateLabel(detail.State)
@@ -80,7 +80,7 @@ func buildJobPage(ctx context.Context, p *page) (string, any, error) {
 		data.NextInJobZone = p.formatInZone(detail.Next, detail.Timezone)
 	}
 	data.Fields = p.parameterFields(data)
-	data.Choices = p.startChoices(data)
+	data.Choices = p.machineChoicesForStart(data)
 	return "job", data, nil
 }
 
@@ -97,7 +97,8 @@ func (j *jobData) IsBlockedByOverlap() bool {
 	return j.Running != nil && !j.Job.AllowOverlap && j.Job.Overlap == ""
 }
 
-// Summary returns the embedded JobSummary, for methods that job lists use too.
+// Summary returns a pointer to the embedded JobSummary, so that the template can pass it to helpers shared with the job
+// list.
 func (j *jobData) Summary() *api.JobSummary { return &j.JobSummary }
 
 // UnlistedFailing returns the number of failing machines that the page doesn't list.
@@ -120,7 +121,8 @@ func (j *jobData) TrendText() string {
 	return text
 }
 
-// formatApproxDuration formats a duration for comparisons. From three minutes on, it rounds to whole minutes.
+// formatApproxDuration formats a duration, rounded to whole minutes if it is three minutes or longer. It is meant for
+// comparing durations.
 func formatApproxDuration(millis int64) string {
 	if d := time.Duration(millis) * time.Millisecond; d >= 3*time.Minute {
 		return formatDuration(d.Round(time.Minute).Milliseconds())
@@ -131,8 +133,8 @@ func formatApproxDuration(millis int64) string {
 // AllRunsURL returns the URL of the list of all runs of the job.
 func (j *jobData) AllRunsURL() string { return buildURL("/ui/runs", "job", j.Name) }
 
-// formatInZone formats t in the named time zone, such as "02:00 UTC". It returns "" if the zone is unknown, or shows
-// the same time of day as the user's zone.
+// formatInZone formats t in the named time zone, such as "02:00 UTC". It returns "" if the zone is unknown, or if the
+// time of day is the same as in the user's zone.
 func (p *page) formatInZone(t api.Time, zone string) string {
 	loc, err := zones.Load(zone)
 	if err != nil || zone == "" {
@@ -149,27 +151,28 @@ func (p *page) formatInZone(t api.Time, zone string) string {
 	return inZone.Format("15:04 MST")
 }
 
-// foldHistory converts starts to history entries. Three or more consecutive runs that succeeded, or that failed in the
-// same way, become a single entry.
-func foldHistory(starts []mergedStart) (entries []historyEntry) {
+// collapseSimilarRuns converts a job's starts to the rows of its history table. Three or more consecutive runs that
+// succeeded, or that failed in the same way, share one row.
+func collapseSimilarRuns(starts []startWithRetries) (entries []historyRow) {
 	for i := 0; i < len(starts); {
 		end := i
-		for end < len(starts) && canFold(&starts[i], &starts[end]) {
+		for end < len(starts) && canShareHistoryRow(&starts[i], &starts[end]) {
 			end++
 		}
 		if end-i >= 3 {
-			entries = append(entries, historyEntry{Series: starts[i:end]})
+			entries = append(entries, historyRow{Series: starts[i:end]})
 			i = end
 			continue
 		}
-		entries = append(entries, historyEntry{Single: &starts[i]})
+		entries = append(entries, historyRow{Single: &starts[i]})
 		i++
 	}
 	return entries
 }
 
-// canFold reports whether s may join the series that begins with first.
-func canFold(first, s *mergedStart) bool {
+// canShareHistoryRow reports whether s can be collapsed into the history row that begins with the given first run. Both
+// must have succeeded, or failed in the same way.
+func canShareHistoryRow(first, s *startWithRetries) bool {
 	switch {
 	case s.Skip != nil || s.State != first.State:
 		return false
@@ -193,9 +196,9 @@ const (
 	minBarSlots = 40
 )
 
-// drawBars draws the job's recent starts, oldest first, followed by its upcoming starts. Successes point up, failures
-// point down, and the height shows the duration. It returns the SVG content and its width.
-func (p *page) drawBars(detail *api.JobDetail, starts []mergedStart) (template.HTML, int) {
+// drawDurationChart draws a bar for each of the job's recent starts, oldest first, followed by its upcoming starts.
+// Successes point up, failures point down, and the height shows the duration. It returns the SVG content and its width.
+func (p *page) drawDurationChart(detail *api.JobDetail, starts []startWithRetries) (template.HTML, int) {
 	var b strings.Builder
 	if len(starts)+len(detail.Upcoming) == 0 {
 		return "", 0

@@ -59,7 +59,7 @@ func buildJobListPage(ctx context.Context, p *page) (string, any, error) {
 		}
 	}
 	failing := list.Counts["failing"]
-	data.Headline = formatCount(list.Counts["all"], "job", "jobs") + groupSuffix(p.Group)
+	data.Headline = formatCount(list.Counts["all"], "job", "jobs") + inGroupPhrase(p.Group)
 	if data.Query != "" {
 		data.Headline += " found"
 	}
@@ -94,7 +94,8 @@ func buildJobListPage(ctx context.Context, p *page) (string, any, error) {
 // dayClausePattern matches the start of the clause about days that follows the time in a schedule's description.
 var dayClausePattern = regexp.MustCompile(`, (every \d|except )`)
 
-// ScheduleText returns a short description of the job's schedule, with the time zone if it names a time of day.
+// ScheduleText returns a short description of the job's schedule. A description that includes a time of day also gets
+// the job's time zone.
 func (p *page) ScheduleText(j *api.JobSummary) string {
 	text := j.Words
 	if text == "" {

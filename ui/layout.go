@@ -12,7 +12,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/zones"
 )
 
-// IsCurrent reports whether a navigation link points to the section of this page. Run pages count as part of Jobs.
+// IsCurrent reports whether a navigation link points to the section that this page belongs to. The page of a run
+// belongs to the Jobs section.
 func (p *page) IsCurrent(link string) bool {
 	path := p.NavPath
 	if strings.HasPrefix(path, "/ui/runs/") {
@@ -31,11 +32,11 @@ func (p *page) TimeOfDay() string { return p.now.Format("15:04:05") }
 // shows the state as of that time.
 func (p *page) LastLeaderContact() api.Time { return p.Frame.Now - api.Time(p.Frame.AgeMillis) }
 
-// notice is the banner below the page header. A page shows only the most severe notice.
-type notice struct{ Class, Label, Text string }
+// noticeBanner is the banner below the page header. A page shows only the most severe notice.
+type noticeBanner struct{ Class, Label, Text string }
 
 // Notice returns the banner that every page shows, or nil if there is nothing to report.
-func (p *page) Notice() *notice {
+func (p *page) Notice() *noticeBanner {
 	frame := &p.Frame
 	switch {
 	case frame.Leader == "":
@@ -44,15 +45,15 @@ func (p *page) Notice() *notice {
 		if frame.LeaderLost != 0 {
 			text = "The leader was lost at " + formatTime(frame.LeaderLost.Time().In(p.zone), p.now) + ". " + text
 		}
-		return &notice{"bad", "No leader", text + " This page shows the last state that " + frame.Node + " knows."}
+		return &noticeBanner{"bad", "No leader", text + " This page shows the last state that " + frame.Node + " knows."}
 	case frame.Banner != "":
-		return &notice{"warn", "Open", "Authentication is off: anyone who can reach this port can start and kill jobs."}
+		return &noticeBanner{"warn", "Open", "Authentication is off: anyone who can reach this port can start and kill jobs."}
 	case frame.Shadow != nil:
 		text := "Another scheduler starts the jobs; this cluster only records when they are due."
 		if n := len(frame.Shadow.TakenOver); n > 0 {
 			text = "Another scheduler starts the jobs, except those in " + joinNames(frame.Shadow.TakenOver, n, 8) + "."
 		}
-		return &notice{"", "Shadow", text}
+		return &noticeBanner{"", "Shadow", text}
 	default:
 		return nil
 	}
@@ -99,7 +100,8 @@ func (p *page) FailedMachinesText(r *api.RunSummary) string {
 	}
 }
 
-// FailedOnText is like FailedMachinesText, but always starts with "on", so that it can follow a verb.
+// FailedOnText describes how many machines of a run failed, such as "on 2 of 5 machines". It begins with "on", so that
+// it can follow a verb.
 func (p *page) FailedOnText(r *api.RunSummary) string {
 	text := p.FailedMachinesText(r)
 	if text == "" || strings.HasPrefix(text, "on ") {
@@ -108,17 +110,18 @@ func (p *page) FailedOnText(r *api.RunSummary) string {
 	return "on " + text
 }
 
-// lastNight returns the period from 18:00 yesterday to 08:00 today. After midnight, that is the night in progress.
+// lastNight returns the period from 18:00 yesterday to 08:00 today. Before 08:00, the period has not ended yet.
 func (p *page) lastNight() (from, to time.Time) {
 	y, m, d := p.now.Date()
 	return time.Date(y, m, d-1, 18, 0, 0, 0, p.zone), time.Date(y, m, d, 8, 0, 0, 0, p.zone)
 }
 
-// nodeLink is a link to the current page on another node. It is offered when the page's own node stops responding.
+// nodeLink is a link to the current page on another node. The browser offers it when the node that served the page
+// stops responding.
 type nodeLink struct{ Name, URL string }
 
-// linksToOtherNodes returns links to the requested page on the other members. Nodes don't report their API port, so it
-// is assumed to be the same as this node's.
+// linksToOtherNodes returns links to the requested page on the other cluster members. The links use this node's API
+// port, because members don't report theirs.
 func linksToOtherNodes(r *http.Request, frame *api.Frame) (links []nodeLink) {
 	local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	if !ok {
@@ -141,7 +144,7 @@ func linksToOtherNodes(r *http.Request, frame *api.Frame) (links []nodeLink) {
 	return links
 }
 
-// browserZone returns the browser's time zone, which the script stores in a cookie. The default is UTC.
+// browserZone returns the browser's time zone, which the page's JavaScript stores in a cookie. The default is UTC.
 func browserZone(r *http.Request) *time.Location {
 	loc, err := zones.Load(cookieValue(r, "zone"))
 	if err != nil {

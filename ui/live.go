@@ -29,13 +29,14 @@ const (
 	maxFollowedOutputs = 32                    // per stream
 )
 
-// stateUpdate is the payload of a "news" event. The browser compares it with its page to decide whether to refresh.
+// stateUpdate is the payload of the server-sent event "news". The browser compares it with the state that its page
+// shows, to decide whether to refresh.
 type stateUpdate struct {
 	Index  uint64 `json:"index"`
 	Leader string `json:"leader"`
 }
 
-// outputChunk is the payload of a "piece" event: the next part of a machine's output, as HTML.
+// outputChunk is the payload of the server-sent event "piece". It holds the next part of a machine's output as HTML.
 type outputChunk struct {
 	ID    string `json:"id"`
 	Next  int64  `json:"next"`
@@ -44,7 +45,7 @@ type outputChunk struct {
 	Final bool   `json:"final"`
 }
 
-// followedOutput is the output of one machine that a browser tab follows.
+// followedOutput tracks one machine's output while it is streamed to a browser tab.
 type followedOutput struct {
 	id       string
 	offset   int64
@@ -55,7 +56,7 @@ type followedOutput struct {
 	done     bool
 }
 
-// liveStream is the event stream of one browser.
+// liveStream sends state changes and command output to one browser as server-sent events.
 type liveStream struct {
 	pageReq      *server.PageRequest
 	w            http.ResponseWriter
@@ -80,13 +81,13 @@ func serveLiveStream(w http.ResponseWriter, r *http.Request, pageReq *server.Pag
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // stops proxies from buffering the stream
 	w.WriteHeader(http.StatusOK)
-	for s.bufferEvents() && s.flush() && s.wait(r) {
+	for s.bufferPendingEvents() && s.flush() && s.waitForEvents(r) {
 	}
 	return nil
 }
 
-// openOutputs opens the outputs that the request wants to follow. Each "out" parameter holds an ID, run, machine,
-// offset and style, separated by newlines.
+// openOutputs opens the command outputs that the browser asks to have streamed. Each "out" query parameter names one,
+// in five newline-separated fields: ID, run, machine, offset and style.
 func (s *liveStream) openOutputs(r *http.Request) error {
 	specs := r.URL.Query()["out"]
 	if len(specs) > maxFollowedOutputs {
@@ -101,7 +102,7 @@ func (s *liveStream) openOutputs(r *http.Request) error {
 		if err != nil || offset < 0 {
 			return saltpeter.Errorf(saltpeter.CodeInvalid, "%q is not a valid offset", fields[3])
 		}
-		out := &followedOutput{id: fields[0], offset: offset, renderer: ansiRenderer{parseStyle(fields[4])}}
+		out := &followedOutput{id: fields[0], offset: offset, renderer: ansiRenderer{parseTextStyle(fields[4])}}
 		// Skip an output that can't be opened now, for example because its node is down, so that the others still work.
 		// The browser requests it again.
 		state, err := s.pageReq.Summarizer(r.Context())
@@ -115,8 +116,8 @@ func (s *liveStream) openOutputs(r *http.Request) error {
 	return nil
 }
 
-// bufferEvents appends all pending events to s.buf. It returns false if an output can't be read.
-func (s *liveStream) bufferEvents() bool {
+// bufferPendingEvents appends all pending events to s.buf. It returns false if a machine's output can't be read.
+func (s *liveStream) bufferPendingEvents() bool {
 	update := stateUpdate{Index: s.pageReq.Index(), Leader: s.pageReq.Leader()}
 	if update != s.lastUpdate && time.Since(s.lastUpdateAt) >= minUpdateInterval {
 		s.lastUpdate = update
@@ -124,15 +125,16 @@ func (s *liveStream) bufferEvents() bool {
 		s.bufferEvent("news", update)
 	}
 	for _, out := range s.outputs {
-		if !out.done && !s.bufferChunk(out) {
+		if !out.done && !s.bufferOutputChunk(out) {
 			return false
 		}
 	}
 	return true
 }
 
-// bufferChunk reads the next chunk of an output and appends it to s.buf. It returns false if the read fails.
-func (s *liveStream) bufferChunk(out *followedOutput) bool {
+// bufferOutputChunk reads the next chunk of a machine's output and appends it to s.buf. It returns false if the read
+// fails.
+func (s *liveStream) bufferOutputChunk(out *followedOutput) bool {
 	out.changed = out.stored.More() // before reading, so that no change is missed
 	final := out.stored.Final()
 	text := make([]byte, max(min(out.stored.Size()-out.offset, maxOutputChunk), 0))
@@ -143,7 +145,7 @@ func (s *liveStream) bufferChunk(out *followedOutput) bool {
 	out.hasMore = n == maxOutputChunk
 	last := final && out.offset+int64(n) >= out.stored.Size()
 	var b bytes.Buffer
-	consumed := out.renderer.renderOutput(&b, text[:n], out.offset, out.stored.Gaps(), last)
+	consumed := out.renderer.renderWithGaps(&b, text[:n], out.offset, out.stored.Gaps(), last)
 	out.offset += int64(consumed)
 	if consumed > 0 || last {
 		out.done = last
@@ -176,8 +178,8 @@ func (s *liveStream) flush() bool {
 	return err == nil && s.rc.Flush() == nil
 }
 
-// wait blocks until there may be something to send. It reports whether the stream should continue.
-func (s *liveStream) wait(r *http.Request) bool {
+// waitForEvents blocks until there may be something to send. It reports whether the stream should continue.
+func (s *liveStream) waitForEvents(r *http.Request) bool {
 	pause := time.NewTimer(minChunkInterval)
 	defer pause.Stop()
 	select {

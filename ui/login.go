@@ -22,14 +22,14 @@ type loginData struct {
 // ssoPathPrefix is the prefix of the single sign-on routes. The API serves them, although they are below /ui/.
 const ssoPathPrefix = "/ui/oidc"
 
-// ssoURL returns the URL that starts single sign-on and then redirects to back. It returns "" if single sign-on is not
-// configured.
-func (u *UI) ssoURL(ctx context.Context, back string) string {
+// ssoURL returns the URL that starts single sign-on and then redirects to returnURL. It returns "" if single sign-on is
+// not configured.
+func (u *UI) ssoURL(ctx context.Context, returnURL string) string {
 	signInURL := u.apiServer.SignInURL(ctx)
 	if signInURL == "" {
 		return ""
 	}
-	return buildURL(signInURL, "next", back)
+	return buildURL(signInURL, "next", returnURL)
 }
 
 func (u *UI) showLogin(w http.ResponseWriter, r *http.Request) {

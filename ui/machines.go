@@ -51,7 +51,7 @@ func buildMachinesPage(ctx context.Context, p *page) (string, any, error) {
 	}
 	data.Shown = data.Notable
 	if data.Query == "" && data.State == "" {
-		data.Shown, data.Folded = splitFolded(data.Notable, maxUnfoldedMachines)
+		data.Shown, data.Folded = splitVisibleAndCollapsed(data.Notable, maxUnfoldedMachines)
 	}
 	data.UnresponsiveCount = data.Counts["unreachable"] + data.Counts["silent"]
 	data.Headline = data.headline()
@@ -76,8 +76,8 @@ func buildMachinesPage(ctx context.Context, p *page) (string, any, error) {
 	return "machines", data, nil
 }
 
-// headline summarizes how many machines respond. Machines in maintenance are counted separately: no job runs there, so
-// their state is unknown.
+// headline summarizes how many machines respond. Machines in maintenance are counted separately, because no job runs on
+// them to show whether they respond.
 func (m *machinesData) headline() string {
 	noun := "machine"
 	if m.Query != "" {
@@ -114,17 +114,17 @@ func (m *machinesData) MachineURL(name string) string {
 	return buildURL("/ui/machines", "machine", name, "q", m.Query, "state", m.State)
 }
 
-// diagnosticHandler returns a handler for forms that test a machine or a notification channel. It responds with a page
-// that shows the result, instead of redirecting.
-func (u *UI) diagnosticHandler(build pageBuilder) http.HandlerFunc {
+// diagnosticFormHandler returns a handler for forms that test a machine or a notification channel. It responds with a
+// page that shows the result, instead of redirecting.
+func (u *UI) diagnosticFormHandler(build pageBuilder) http.HandlerFunc {
 	handle := func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
 		r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 		p := newPage(r, pageReq)
-		v, err := p.renderFresh(build)
+		v, err := p.renderUncached(build)
 		if err != nil {
 			return err
 		}
-		return u.sendDocument(w, r, p, v)
+		return u.sendFullPage(w, r, p, v)
 	}
-	return u.authorized(server.NeedDiagnose, handle)
+	return u.requirePermission(server.NeedDiagnose, handle)
 }

@@ -16,11 +16,11 @@ import (
 type maintenanceData struct {
 	Headline, Subheading string
 	Current, Ended       []api.WindowDetail // Current has the active windows, then the planned ones
-	Draft                windowDraft
+	Draft                maintenanceDraft
 }
 
-// windowDraft is a maintenance window that the user is still editing. The page previews its impact.
-type windowDraft struct {
+// maintenanceDraft is a maintenance window that the user is still editing. The page previews its impact.
+type maintenanceDraft struct {
 	Scope, Name, For, Reason string
 	Impact                   *api.Impact
 	Problem                  string // why the draft is invalid
@@ -29,7 +29,7 @@ type windowDraft struct {
 }
 
 func buildMaintenancePage(ctx context.Context, p *page) (string, any, error) {
-	data := &maintenanceData{Draft: p.previewDraft(ctx)}
+	data := &maintenanceData{Draft: p.previewMaintenance(ctx)}
 	var planned []api.WindowDetail
 	for _, w := range p.state.Maintenance(ctx) {
 		switch {
@@ -41,14 +41,15 @@ func buildMaintenancePage(ctx context.Context, p *page) (string, any, error) {
 			data.Ended = append(data.Ended, w)
 		}
 	}
-	data.Headline, data.Subheading = p.summarizeWindows(data.Current)
+	data.Headline, data.Subheading = p.summarizeMaintenance(data.Current)
 	data.Current = append(data.Current, planned...)
 	p.Title = data.Headline
 	return "maintenance", data, nil
 }
 
-// summarizeWindows returns a headline and a subheading that describe the active maintenance windows and pauses.
-func (p *page) summarizeWindows(active []api.WindowDetail) (headline, subheading string) {
+// summarizeMaintenance returns a headline and a subheading that describe the active maintenance windows and paused
+// jobs.
+func (p *page) summarizeMaintenance(active []api.WindowDetail) (headline, subheading string) {
 	var broadest *api.WindowDetail
 	counts := map[string]int{}
 	for i, w := range active {
@@ -98,10 +99,11 @@ func (p *page) summarizeWindows(active []api.WindowDetail) (headline, subheading
 	return headline, subheading
 }
 
-// previewDraft reads a draft from the URL's query, and computes which machines and jobs it would affect.
-func (p *page) previewDraft(ctx context.Context) windowDraft {
+// previewMaintenance reads the maintenance window being edited from the URL's query, and computes which machines and
+// jobs it would affect.
+func (p *page) previewMaintenance(ctx context.Context) maintenanceDraft {
 	query := p.r.URL.Query()
-	d := windowDraft{
+	d := maintenanceDraft{
 		Scope:  cmp.Or(query.Get("scope"), "machine"),
 		Name:   strings.TrimSpace(query.Get("name")),
 		For:    "2h",
@@ -141,9 +143,9 @@ func (p *page) previewDraft(ctx context.Context) windowDraft {
 	return d
 }
 
-// checkScope rejects a draft that has names although its scope is "Everything". Such a window would stop far more than
-// the names that the user typed.
-func (d windowDraft) checkScope() error {
+// checkScope returns an error if the user typed names but chose the scope "Everything". That maintenance window would
+// stop far more than the named machines or jobs.
+func (d maintenanceDraft) checkScope() error {
 	if d.Scope != "all" || d.Name == "" {
 		return nil
 	}
@@ -151,8 +153,9 @@ func (d windowDraft) checkScope() error {
 		WithHint("choose Machines, Groups or Jobs, or remove the names")
 }
 
-// suggestOtherScope returns a link to the draft in another scope where its name matches, or nil if there is none.
-func (p *page) suggestOtherScope(ctx context.Context, d windowDraft) *filterLink {
+// suggestOtherScope helps a user who chose the wrong scope, such as "machine" for the name of a group. It returns a
+// link to the same form with a scope in which the name matches, or nil if there is none.
+func (p *page) suggestOtherScope(ctx context.Context, d maintenanceDraft) *filterLink {
 	for _, scope := range []string{"group", "job", "machine"} {
 		if scope == d.Scope {
 			continue
@@ -170,13 +173,13 @@ func (p *page) suggestOtherScope(ctx context.Context, d windowDraft) *filterLink
 }
 
 // previewURL returns the URL of the page that previews the draft.
-func (d windowDraft) previewURL() string {
+func (d maintenanceDraft) previewURL() string {
 	return buildURL("/ui/maintenance",
 		"scope", d.Scope, "name", d.Name, "for", cmp.Or(d.For, "forever"), "reason", d.Reason) + "#begin"
 }
 
-// ImpactText describes the starts that the draft would skip.
-func (p *page) ImpactText(d windowDraft) string {
+// ImpactText describes how many job starts a maintenance window would skip if the user submitted it.
+func (p *page) ImpactText(d maintenanceDraft) string {
 	impact, within := d.Impact, ""
 	if d.Until == 0 {
 		within = " in the next 24 hours"
@@ -205,7 +208,7 @@ func beginMaintenance(ctx context.Context, pageReq *server.PageRequest, r *http.
 	if err != nil {
 		return "", err
 	}
-	d := windowDraft{
+	d := maintenanceDraft{
 		Scope:  r.PostFormValue("scope"),
 		Name:   strings.TrimSpace(r.PostFormValue("name")),
 		For:    r.PostFormValue("for"),

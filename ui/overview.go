@@ -58,10 +58,10 @@ func buildOverviewPage(ctx context.Context, p *page) (string, any, error) {
 	for _, problem := range overview.Triage.Problems {
 		data.UnlistedJobs -= len(problem.Jobs)
 	}
-	data.Problems, data.FoldedProblems = splitFolded(overview.Triage.Problems, maxUnfoldedProblems)
+	data.Problems, data.FoldedProblems = splitVisibleAndCollapsed(overview.Triage.Problems, maxUnfoldedProblems)
 	// Unintended skips come first.
-	slices.SortStableFunc(overview.Skipped, func(a, b api.SkipSummary) int { return skipRank(&a) - skipRank(&b) })
-	data.Skips, data.FoldedSkips = splitFolded(overview.Skipped, maxUnfoldedSkips)
+	slices.SortStableFunc(overview.Skipped, func(a, b api.SkipSummary) int { return skipSortKey(&a) - skipSortKey(&b) })
+	data.Skips, data.FoldedSkips = splitVisibleAndCollapsed(overview.Skipped, maxUnfoldedSkips)
 	if len(overview.Minutes.OK) > 0 {
 		data.Chart = new(p.newStartsChart(overview.Minutes))
 	}
@@ -78,17 +78,18 @@ func buildOverviewPage(ctx context.Context, p *page) (string, any, error) {
 	return "overview", data, nil
 }
 
-// splitFolded splits rows into the first limit, which are visible, and the rest, which are collapsed. It never
-// collapses a single row.
-func splitFolded[T any](all []T, limit int) (visible, folded []T) {
+// splitVisibleAndCollapsed splits rows into those that are shown and those that are collapsed. It shows up to limit
+// rows, or one more rather than collapse a single row.
+func splitVisibleAndCollapsed[T any](all []T, limit int) (visible, folded []T) {
 	if len(all) <= limit+1 {
 		return all, nil
 	}
 	return all[:limit], all[limit:]
 }
 
-// skipRank is a sort key: 1 for intended skips, such as those of a paused job, and 0 for all others.
-func skipRank(s *api.SkipSummary) int {
+// skipSortKey sorts unexpected skipped starts first. It returns 1 for intended skips, such as those of a paused job,
+// and 0 for all others.
+func skipSortKey(s *api.SkipSummary) int {
 	if stateClass(s.Reason) == "wait" {
 		return 1
 	}
@@ -98,7 +99,7 @@ func skipRank(s *api.SkipSummary) int {
 // overviewHeadline summarizes the health of all jobs in one line.
 func (p *page) overviewHeadline(o *api.Overview) string {
 	triage := &o.Triage
-	suffix := groupSuffix(p.Group)
+	suffix := inGroupPhrase(p.Group)
 	switch {
 	case o.Jobs == 0:
 		return "No job is in group " + p.Group
@@ -116,7 +117,8 @@ func (p *page) overviewHeadline(o *api.Overview) string {
 	}
 }
 
-// SelectionURL returns the URL of the page that confirms an action, "start" or "known", on the jobs.
+// SelectionURL returns the URL of the page that confirms an action on several failing jobs. The action is "start" to
+// rerun them, or "known" to acknowledge their failures.
 func (*page) SelectionURL(action string, jobs []api.FailingJob) string {
 	query := url.Values{"do": {action}}
 	for i := range jobs {

@@ -29,7 +29,7 @@ var templates = template.Must(template.New("").Funcs(template.FuncMap{
 	"countInt64":    formatCount[int64],
 	"countUint64":   formatCount[uint64],
 	"ordinal":       formatOrdinal,
-	"times":         formatTimes,
+	"times":         formatRepeatCount,
 	"size":          formatAnySize,
 	"duration":      formatDuration,
 	"durationRange": formatDurationRange,
@@ -39,7 +39,7 @@ var templates = template.Must(template.New("").Funcs(template.FuncMap{
 	"stateLabel":    stateLabel,
 	"joinNames":     joinNames,
 	"capitalize":    capitalize,
-	"abbreviate":    abbreviate,
+	"abbreviate":    abbreviateCommand,
 	"sparkline":     sparkline,
 	"yaml":          formatJobYAML,
 	"masked":        api.Masked,
@@ -73,8 +73,9 @@ type page struct {
 	now     time.Time
 }
 
-// document is the template data for the HTML around a view. Unlike the view, it is rendered for each user.
-type document struct {
+// documentData is the template data for the outer HTML document. It is rendered for each user, whereas the content
+// inside it may be cached and shared.
+type documentData struct {
 	Title        string
 	ETag         string // the view's ETag
 	Index        uint64
@@ -87,12 +88,12 @@ type document struct {
 // viewPlaceholder marks the position in a document where the view is inserted.
 const viewPlaceholder = "<!--view-->"
 
-// ViewPlaceholder returns viewPlaceholder. A template can't contain it literally, because html/template strips
-// comments.
-func (document) ViewPlaceholder() template.HTML { return viewPlaceholder }
+// ViewPlaceholder returns the HTML comment that marks where the page's content is inserted. A template can't contain
+// the comment literally, because html/template strips comments.
+func (documentData) ViewPlaceholder() template.HTML { return viewPlaceholder }
 
-// WithData returns a copy of p with other Data. Nested templates receive such a copy, because the page's methods need
-// the user's time zone.
+// WithData returns a copy of p with its Data field replaced. Nested templates receive such a copy so that they can call
+// the page's methods, which need the user's time zone.
 func (p *page) WithData(data any) *page {
 	clone := *p
 	clone.Data = data
@@ -102,7 +103,7 @@ func (p *page) WithData(data any) *page {
 // Now returns the node's current time.
 func (p *page) Now() api.Time { return p.Frame.Now }
 
-// FormKey returns a random key that makes a form safe to submit twice: each key starts one run per user.
+// FormKey returns a random idempotency key for a form. If a user submits the form twice, only one run starts.
 func (p *page) FormKey() string { return rand.Text() }
 
 // May reports whether the user may perform action: "start", "kill", "maintenance", "diagnose" or "cluster".
@@ -110,10 +111,10 @@ func (p *page) May(action string) bool {
 	if p.Frame.Leader == "" && action != "diagnose" { // no change can be committed without a leader
 		return false
 	}
-	return p.pageReq.May(permissionFor(action))
+	return p.pageReq.May(permissionForAction(action))
 }
 
-func permissionFor(action string) server.Need {
+func permissionForAction(action string) server.Need {
 	switch action {
 	case "start":
 		return server.NeedStart
@@ -128,13 +129,14 @@ func permissionFor(action string) server.Need {
 	}
 }
 
-// MayOnGroup is like May, for the jobs of one group. A user's role may be limited to certain groups.
+// MayOnGroup reports whether the user may perform the action on the jobs of a group. A user's role may be limited to
+// certain groups.
 func (p *page) MayOnGroup(action, group string) bool {
 	groups := p.pageReq.Caller().Groups
 	return p.May(action) && (groups == nil || slices.Contains(groups, group))
 }
 
-// DenyReason explains why the user may not perform action.
+// DenyReason explains why the user may not perform the given action.
 func (p *page) DenyReason(action string) string {
 	who := p.pageReq.Caller()
 	switch {
@@ -143,13 +145,13 @@ func (p *page) DenyReason(action string) string {
 	case p.May(action):
 		return "You may act only on " + joinNames(who.Groups, len(who.Groups), 5) + "."
 	case who.Role == "":
-		return "Needs the role " + roleFor(action) + "."
+		return "Needs the role " + requiredRoleForAction(action) + "."
 	default:
-		return "Needs the role " + roleFor(action) + "; you are " + who.Role + "."
+		return "Needs the role " + requiredRoleForAction(action) + "; you are " + who.Role + "."
 	}
 }
 
-func roleFor(action string) string {
+func requiredRoleForAction(action string) string {
 	if action == "cluster" {
 		return "admin"
 	}
@@ -165,17 +167,17 @@ const (
 	volatileEnd   = "\x02"
 )
 
-// renderFresh renders the view from the current state, instead of the cached state that pages share.
-func (p *page) renderFresh(build pageBuilder) (v *view, err error) {
+// renderUncached renders the page's content from the current cluster state, bypassing the cache that requests share.
+func (p *page) renderUncached(build pageBuilder) (v *renderedView, err error) {
 	if p.state, err = p.pageReq.Summarizer(p.r.Context()); err != nil {
 		return nil, err
 	}
 	return p.render(p.r.Context(), build)
 }
 
-// render renders the view of a page. The view is the part that is refreshed while the page is open: everything from the
-// page header to the end of the content.
-func (p *page) render(ctx context.Context, build pageBuilder) (*view, error) {
+// render renders the part of the page that the browser refreshes while it is open: everything from the page header to
+// the end of the content.
+func (p *page) render(ctx context.Context, build pageBuilder) (*renderedView, error) {
 	p.Frame = p.state.Frame(ctx, p.Group)
 	p.now = p.Frame.Now.Time().In(p.zone)
 	name, data, err := build(ctx, p)
@@ -198,10 +200,10 @@ func (p *page) render(ctx context.Context, build pageBuilder) (*view, error) {
 	if err := templates.ExecuteTemplate(&viewHTML, "view", p); err != nil {
 		return nil, err
 	}
-	return newView(addGroupToLinks(viewHTML.Bytes(), p.Group), p.Title, status, p.Frame), nil
+	return newRenderedView(addGroupToLinks(viewHTML.Bytes(), p.Group), p.Title, status, p.Frame), nil
 }
 
-// Volatile marks text that changes on every rendering, so that it does not affect the view's ETag.
+// Volatile wraps text in markers that exclude it from the page's ETag. Use it for text that changes on every rendering.
 func (p *page) Volatile(text string) string { return volatileStart + text + volatileEnd }
 
 // TimeWithRelative formats t followed by its distance from now, such as "03:00 in 17 h".
@@ -218,7 +220,8 @@ func (p *page) ShortTime(t api.Time) template.HTML {
 	return template.HTML(element) //nolint:gosec // no user input
 }
 
-// Elapsed formats the time that has passed since the given time. The script keeps it counting.
+// Elapsed returns an HTML element with the time that has passed since the given time. JavaScript keeps it up to date in
+// the browser.
 func (p *page) Elapsed(since api.Time) template.HTML {
 	elapsed := volatileStart + formatDuration(p.millisSince(since)) + volatileEnd
 	element := `<time class="for" datetime="` + formatTimestamp(since) + `">` + elapsed + `</time>`

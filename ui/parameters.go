@@ -18,8 +18,8 @@ type parameterField struct {
 	Required    bool
 }
 
-// parameterFields returns a field for each parameter of the job. A field's value comes from the rejected form, the
-// failed run that is being repeated, or the job's default, in that order of preference.
+// parameterFields returns a form field for each parameter of the job. A field is prefilled with the first of these that
+// exists: the value in a rejected form, the value of the failed run being repeated, the job's default.
 func (p *page) parameterFields(j *jobData) (fields []parameterField) {
 	hasDefault := func(name string) bool { _, ok := j.Job.Env[name]; return ok }
 	names := slices.Sorted(maps.Keys(j.Job.Parameters))
@@ -27,9 +27,9 @@ func (p *page) parameterFields(j *jobData) (fields []parameterField) {
 	withDefault := slices.DeleteFunc(names, func(name string) bool { return !hasDefault(name) })
 	for _, name := range slices.Concat(withoutDefault, withDefault) { // the values that users must enter come first
 		pattern := j.Job.Parameters[name]
-		field := parameterField{Name: name, Hint: describePattern(pattern), Pattern: browserPattern(pattern)}
+		field := parameterField{Name: name, Hint: describePattern(pattern), Pattern: toJSRegexp(pattern)}
 		value, isSet := j.Job.Env[name]
-		field.Value, field.Required = value, !isSet || !matchesWhole(pattern, "")
+		field.Value, field.Required = value, !isSet || !regexpMatchesWhole(pattern, "")
 		if j.FailedRun != nil && j.Job.LastEnd != nil && j.Job.LastEnd.ID == j.FailedRun.ID {
 			if previous, ok := j.Job.LastEnd.Parameters[name]; ok {
 				field.Value = previous
@@ -43,7 +43,7 @@ func (p *page) parameterFields(j *jobData) (fields []parameterField) {
 	return fields
 }
 
-func matchesWhole(pattern, value string) bool {
+func regexpMatchesWhole(pattern, value string) bool {
 	re, err := regexp.Compile(`^(?:` + pattern + `)$`)
 	return err == nil && re.MatchString(value)
 }
@@ -62,32 +62,32 @@ func describePattern(pattern string) string {
 	return "only " + pattern
 }
 
-// browserPattern translates a Go regular expression for browsers, which have different escaping rules. It returns "" if
-// the pattern uses a feature that browsers lack; only the API checks the value then.
-func browserPattern(pattern string) string {
+// toJSRegexp translates a Go regular expression to JavaScript's syntax, for validating input in the browser. It returns
+// "" if the expression uses a feature that browsers lack. In that case, only the API validates the input.
+func toJSRegexp(pattern string) string {
 	parsed, err := syntax.Parse(pattern, syntax.Perl)
 	if err != nil {
 		return ""
 	}
 	var b strings.Builder
-	if !writePattern(&b, parsed) {
+	if !writeJSRegexp(&b, parsed) {
 		return ""
 	}
 	return b.String()
 }
 
-func writePattern(b *strings.Builder, re *syntax.Regexp) bool {
+func writeJSRegexp(b *strings.Builder, re *syntax.Regexp) bool {
 	separator, suffix := "", ""
 	switch re.Op {
 	case syntax.OpEmptyMatch, syntax.OpConcat, syntax.OpCapture:
 	case syntax.OpLiteral:
 		for _, r := range re.Rune {
-			writeRune(b, r, re.Flags&syntax.FoldCase != 0)
+			writeJSRegexpRune(b, r, re.Flags&syntax.FoldCase != 0)
 		}
 	case syntax.OpCharClass:
 		b.WriteString("[")
 		for i := 0; i+1 < len(re.Rune); i += 2 {
-			b.WriteString(escapeRune(re.Rune[i]) + "-" + escapeRune(re.Rune[i+1]))
+			b.WriteString(escapeJSRegexpRune(re.Rune[i]) + "-" + escapeJSRegexpRune(re.Rune[i+1]))
 		}
 		b.WriteString("]")
 	case syntax.OpAnyChar, syntax.OpAnyCharNotNL: // an input field has no newlines
@@ -120,7 +120,7 @@ func writePattern(b *strings.Builder, re *syntax.Regexp) bool {
 		if i > 0 {
 			b.WriteString(separator)
 		}
-		if !writePattern(b, sub) {
+		if !writeJSRegexp(b, sub) {
 			return false
 		}
 	}
@@ -128,19 +128,19 @@ func writePattern(b *strings.Builder, re *syntax.Regexp) bool {
 	return true
 }
 
-func writeRune(b *strings.Builder, r rune, fold bool) {
-	if !fold {
-		b.WriteString(escapeRune(r))
+func writeJSRegexpRune(b *strings.Builder, r rune, ignoreCase bool) {
+	if !ignoreCase {
+		b.WriteString(escapeJSRegexpRune(r))
 		return
 	}
-	b.WriteString("[" + escapeRune(r))
+	b.WriteString("[" + escapeJSRegexpRune(r))
 	for other := unicode.SimpleFold(r); other != r; other = unicode.SimpleFold(other) {
-		b.WriteString(escapeRune(other))
+		b.WriteString(escapeJSRegexpRune(other))
 	}
 	b.WriteString("]")
 }
 
-func escapeRune(r rune) string {
+func escapeJSRegexpRune(r rune) string {
 	if r < unicode.MaxASCII && (unicode.IsLetter(r) || unicode.IsDigit(r)) {
 		return string(r)
 	}

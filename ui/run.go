@@ -51,8 +51,8 @@ type machinePanel struct {
 	NotRestored bool // the reason for Dropped is that a restored backup lacked the output
 }
 
-// IsOutputMissing reports whether the machine has no output to show because the run's output was dropped. A machine
-// that was assumed lost may have sent more output since then, or may still do so.
+// IsOutputMissing reports whether the machine has no output to show because the run's output was deleted. It is false
+// for a machine that reconnected after it was given up as lost, because that machine may still send output.
 func (m *machinePanel) IsOutputMissing() bool { return m.Dropped && m.Stored == 0 && !m.Back }
 
 func buildRunPage(ctx context.Context, p *page) (string, any, error) {
@@ -96,8 +96,8 @@ func buildRunPage(ctx context.Context, p *page) (string, any, error) {
 	return "run", data, nil
 }
 
-// groupByOutcome sorts the machines into sections, with failures first and successes last. It also draws the outcome
-// bar, and counts the failed, killed and unfinished machines.
+// groupByOutcome sorts the run's machines into sections, with failures first and successes last. It also draws a bar
+// that shows each outcome's share, and counts the failed, killed and unfinished machines.
 func (r *runData) groupByOutcome(counts map[string]int) {
 	sections := []struct {
 		class, label string
@@ -112,7 +112,7 @@ func (r *runData) groupByOutcome(counts map[string]int) {
 		{class: "ok", label: "ok"},
 	}
 	for _, g := range r.Detail.Groups {
-		i := sectionIndex(g.State)
+		i := outcomeSectionIndex(g.State)
 		sections[i].count += g.Count
 		sections[i].section.Groups = append(sections[i].section.Groups, g)
 	}
@@ -157,7 +157,7 @@ func outcomeBarClass(class string) string {
 	}
 }
 
-func sectionIndex(state string) int {
+func outcomeSectionIndex(state string) int {
 	switch {
 	case stateClass(state) == "bad":
 		return 0
@@ -191,7 +191,7 @@ func (r *runData) headline() string {
 		return "Looking for its machines"
 	case r.Failed > 0 && r.Unfinished > 0:
 		return fmt.Sprintf("%s of %s failed, %s still running",
-			formatNumber(r.Failed), formatCount(total, "machine", "machines"), countWithVerb(r.Unfinished))
+			formatNumber(r.Failed), formatCount(total, "machine", "machines"), formatCountIsOrAre(r.Unfinished))
 	case r.Failed > 0 && total == 1:
 		return "It failed on its only machine"
 	case r.Failed > 0:
@@ -237,8 +237,8 @@ func (r *runData) IsAfterFailure() bool {
 	return r.Predecessor != nil && r.Predecessor.State != saltpeter.RunOK
 }
 
-// countWithVerb returns "1 is" or "n are".
-func countWithVerb(n int) string {
+// formatCountIsOrAre returns a count followed by the matching verb, such as "1 is" or "3 are".
+func formatCountIsOrAre(n int) string {
 	if n == 1 {
 		return "1 is"
 	}
@@ -263,8 +263,8 @@ func (r *runData) MachineURL(name string) string {
 	return buildURL("/ui/runs/"+pathEscape(r.Detail.Run.ID), "machine", name, "q", r.Query) + "#panel"
 }
 
-// RerunGroups returns the machine groups that can be rerun separately. It returns none if a single group contains all
-// failed machines.
+// RerunGroups returns the sets of machines that failed in the same way, each of which can be rerun separately. It
+// returns none if one set contains all failed machines.
 func (r *runData) RerunGroups() (groups []api.MachineGroup) {
 	for _, g := range r.Detail.Groups {
 		if r.CanRerunGroup(g) {
@@ -274,7 +274,7 @@ func (r *runData) RerunGroups() (groups []api.MachineGroup) {
 	return groups
 }
 
-// CanRerunGroup reports whether the page offers to rerun the job on just the machines of g.
+// CanRerunGroup reports whether the page offers to rerun the job on just the machines in g, which share one result.
 func (r *runData) CanRerunGroup(g api.MachineGroup) bool {
 	failedOrKilled := stateClass(g.State) == "bad" || g.State == "killed"
 	return r.Final && r.Detail.Job && g.Same && g.Count < r.RerunCount() && failedOrKilled
@@ -295,8 +295,8 @@ func (r *runData) IsSlow(now api.Time) bool {
 // RerunCount returns the number of machines that a rerun would include: those that failed or were killed.
 func (r *runData) RerunCount() int { return r.Failed + r.Killed }
 
-// RerunMachines returns the names of the machines that failed or were killed. The list is incomplete if a group has
-// more machines than it names.
+// RerunMachines returns the names of the machines that failed or were killed. The list may be incomplete, because the
+// API names only the first 200 machines with the same result.
 func (r *runData) RerunMachines() (names []string) {
 	for _, g := range r.Detail.Groups {
 		if stateClass(g.State) == "bad" || g.State == "killed" {
@@ -343,7 +343,7 @@ func (p *page) buildMachinePanel(ctx context.Context, run, name string) (*machin
 			before = -1
 		}
 	}
-	panel.Output, err = readOutput(stored, before)
+	panel.Output, err = renderOutputTail(stored, before)
 	if err != nil {
 		return nil, err
 	}
@@ -354,13 +354,13 @@ func (p *page) buildMachinePanel(ctx context.Context, run, name string) (*machin
 	return panel, nil
 }
 
-// readOutput renders the last part of a machine's output. If before is a valid offset, it renders the part that ends
-// there instead.
-func readOutput(stored summary.Output, before int64) (*renderedOutput, error) {
+// renderOutputTail renders the last part of a machine's output as HTML. If endOffset lies within the output, it renders
+// the part that ends at that offset instead.
+func renderOutputTail(stored summary.Output, endOffset int64) (*renderedOutput, error) {
 	final, size := stored.Final(), stored.Size()
 	end := size
-	if before > 0 && before < size {
-		end, final = before, true
+	if endOffset > 0 && endOffset < size {
+		end, final = endOffset, true
 	}
 	from := max(end-maxOutputChunk, 0)
 	text := make([]byte, end-from)
@@ -377,7 +377,7 @@ func readOutput(stored summary.Output, before int64) (*renderedOutput, error) {
 	}
 	var b bytes.Buffer
 	var renderer ansiRenderer
-	consumed := renderer.renderOutput(&b, text, from, stored.Gaps(), final)
+	consumed := renderer.renderWithGaps(&b, text, from, stored.Gaps(), final)
 	return &renderedOutput{
 		HTML: template.HTML(b.String()), //nolint:gosec // the renderer escapes the output
 		From: from, Next: from + int64(consumed), Size: size, Style: renderer.style.String(), Final: final,

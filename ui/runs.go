@@ -42,7 +42,7 @@ type runListData struct {
 	HasMoreRunning         bool
 	Runs                   []api.FoundRun
 	Messages               *api.Messages
-	Chart                  *histogram
+	Chart                  *runHistogram
 	End                    api.SearchEnd
 	OlderURL               string // next page; empty if there is none
 	LongSearchURL          string // repeats the search with longSearchBudget
@@ -50,7 +50,7 @@ type runListData struct {
 	highlight              *regexp.Regexp
 }
 
-// queryFilters holds the path and query parameters of a page that lists the history.
+// queryFilters holds the URL path and query parameters that filter a list page, such as Runs or Activity.
 type queryFilters struct {
 	path string
 	url.Values
@@ -58,8 +58,8 @@ type queryFilters struct {
 
 func (p *page) queryFilters() queryFilters { return queryFilters{p.r.URL.Path, p.r.URL.Query()} }
 
-// URLWith returns the URL of the first page of results with some parameters replaced. params holds pairs of name and
-// value.
+// URLWith returns the current URL with some query parameters replaced, and with paging reset to the first page. params
+// alternates names and values.
 func (f queryFilters) URLWith(params ...string) string {
 	query := maps.Clone(f.Values)
 	query.Del("cursor")
@@ -74,7 +74,7 @@ func (f queryFilters) URLWith(params ...string) string {
 	return buildURL(f.path, pairs...)
 }
 
-// filterLinks returns a link for each value of the named parameter. choices holds pairs of label and value.
+// filterLinks returns one link for each choice of the named query parameter. choices alternates labels and values.
 func (f queryFilters) filterLinks(name, current string, choices ...string) (links []filterLink) {
 	for c := range slices.Chunk(choices, 2) {
 		links = append(links, filterLink{c[0], f.URLWith(name, c[1]), -1, c[1] == current})
@@ -93,8 +93,8 @@ type selectMenu struct {
 	Options            [][]string // pairs of label and value
 }
 
-// newMenu returns a menu for the named parameter. choices holds pairs of label and value. If the URL has some other
-// value, such as a comma-separated list, that value becomes an extra option.
+// newMenu returns a drop-down menu for the named query parameter. choices alternates labels and values. If the URL's
+// current value is not among them, it becomes an extra option.
 func (f queryFilters) newMenu(label, name string, choices ...string) selectMenu {
 	m := selectMenu{label, name, f.Get(name), slices.Collect(slices.Chunk(append([]string{"any", ""}, choices...), 2))}
 	if !slices.ContainsFunc(m.Options, func(o []string) bool { return o[1] == m.Value }) {
@@ -103,9 +103,10 @@ func (f queryFilters) newMenu(label, name string, choices ...string) selectMenu 
 	return m
 }
 
-// uncachedPageHandler returns a handler for a page that searches the history. The page is rendered for each request, so
-// a long search delays no other user, and the script does not refresh it. A submitted form is first redirected to a
-// normalized URL, which means the same in every time zone.
+// uncachedPageHandler returns a handler for a page that searches the run history. Each request is rendered separately,
+// so that a long search delays no other user. The browser does not refresh the page automatically.
+//
+// A submitted search form is first redirected to a URL with UTC times, which means the same in every time zone.
 func (u *UI) uncachedPageHandler(build pageBuilder) http.Handler {
 	handle := func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
 		p := newPage(r, pageReq)
@@ -113,19 +114,19 @@ func (u *UI) uncachedPageHandler(build pageBuilder) http.Handler {
 			http.Redirect(w, r, strings.TrimSuffix(r.URL.Path+"?"+query.Encode(), "?"), http.StatusSeeOther)
 			return nil
 		}
-		v, err := p.renderFresh(build)
+		v, err := p.renderUncached(build)
 		switch {
 		case r.Context().Err() != nil:
 			return nil //nolint:nilerr // the browser has disconnected
 		case err != nil:
 			return err
 		case r.Header.Get("X-View") != "":
-			u.sendView(w, r, v)
+			u.sendPageFragment(w, r, v)
 			return nil
 		}
-		return u.sendDocument(w, r, p, v)
+		return u.sendFullPage(w, r, p, v)
 	}
-	return u.authorized(server.NeedRead, handle)
+	return u.requirePermission(server.NeedRead, handle)
 }
 
 // normalizeQuery drops empty parameters, keeps only the first non-empty value of each, and converts local times to UTC.
@@ -169,7 +170,7 @@ func buildRunListPage(ctx context.Context, p *page) (string, any, error) {
 		messages, err = p.state.Messages(ctx, search)
 		data.Messages = &messages
 		data.End = messages.SearchEnd
-		data.Chart = data.newHistogram(p, &messages)
+		data.Chart = data.newRunHistogram(p, &messages)
 	case view != "" && view != "list":
 		err = invalidParamError("view", view, "list or messages")
 	case search.Text != "":
@@ -189,13 +190,14 @@ func buildRunListPage(ctx context.Context, p *page) (string, any, error) {
 			data.LongSearchURL = data.URLWith("cursor", data.Get("cursor"), "long", "1")
 		}
 	}
-	data.buildControls(cmp.Or(view, "list"))
+	data.buildFilterControls(cmp.Or(view, "list"))
 	data.Headline = data.headline(search)
 	p.Title = data.Headline
 	return "runs", data, nil
 }
 
-// parseSearch builds the search from the URL's parameters. It also sets the time inputs and the highlight pattern.
+// parseSearch builds the search from the URL's parameters. It also fills in the form's Since and Until fields, and the
+// pattern for highlighting matches.
 func (r *runListData) parseSearch(p *page) (summary.Search, error) {
 	query := maps.Clone(r.Values)
 	ago, relative := parseAge(r.Get("since"))
@@ -248,8 +250,8 @@ func (r *runListData) listRuns(p *page, search summary.Search) {
 	})
 }
 
-// buildControls fills in the page's filter links and menus.
-func (r *runListData) buildControls(view string) {
+// buildFilterControls fills in the page's filter links and menus.
+func (r *runListData) buildFilterControls(view string) {
 	openEnded := queryFilters{r.path, maps.Clone(r.Values)}
 	openEnded.Del("until")
 	r.PeriodLinks = openEnded.filterLinks("since", r.Get("since")+r.Get("until"),
@@ -306,7 +308,8 @@ func (r *runListData) ActiveFilters() string {
 	return strings.Join(active, ", ")
 }
 
-// UngroupedCount returns the number of lines that belong to no message, except those that End.Missing explains.
+// UngroupedCount returns the number of output lines that could not be grouped with similar lines. It excludes runs
+// whose output is missing, which the search counts separately.
 func (r *runListData) UngroupedCount() int {
 	if r.Messages == nil {
 		return 0
@@ -316,7 +319,7 @@ func (r *runListData) UngroupedCount() int {
 
 func (r *runListData) headline(search summary.Search) string {
 	n := len(r.Runs)
-	printed := " printed “" + abbreviate(search.Text) + "”"
+	printed := " printed “" + abbreviateCommand(search.Text) + "”"
 	if r.Messages != nil {
 		n = r.Messages.Runs
 	}
@@ -371,8 +374,8 @@ func (r *runListData) Highlight(line string) template.HTML {
 // placeholderPattern matches the placeholders that replace the variable parts in a message's pattern.
 var placeholderPattern = regexp.MustCompile(`#|<machine>`)
 
-// SearchPhrase returns the longest constant part of a message, which can be used to find all runs that printed it. It
-// returns "" if there is no such part.
+// SearchPhrase returns text with which to search for all runs that printed a message. It is the longest part of the
+// message without variable parts such as numbers, or "" if there is none.
 func (r *runListData) SearchPhrase(m api.Message) (longest string) {
 	for _, part := range placeholderPattern.Split(m.Pattern, -1) {
 		part = strings.TrimSpace(part)
@@ -419,7 +422,8 @@ func (r *runListData) RunURL(f api.FoundRun) string {
 	return buildURL("/ui/runs/"+pathEscape(f.Run.ID), "machine", machine)
 }
 
-// DurationSinceClaim is like RunDuration for an api.Run. It measures from the time when the run was claimed.
+// DurationSinceClaim formats how long a run took, or has been running. It measures from the run's claim, the moment
+// when the cluster recorded its start.
 func (p *page) DurationSinceClaim(r api.Run) template.HTML {
 	return p.RunDuration(&api.RunSummary{Started: r.Claimed, Ended: r.Ended})
 }

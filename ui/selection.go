@@ -12,9 +12,9 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// selectionData is the template data of the page that confirms an action on the failing jobs that the user selected on
-// the overview.
-type selectionData struct {
+// bulkActionData is the template data of the page that confirms an action on several failing jobs. The user selects
+// those jobs on the Overview page.
+type bulkActionData struct {
 	IsRerun    bool // if false, the action marks the failures as known
 	Jobs       []selectedJob
 	ReadyCount int      // jobs without a BlockedReason
@@ -30,8 +30,8 @@ type selectedJob struct {
 // maxSelectedJobs limits the number of jobs in one form.
 const maxSelectedJobs = 500
 
-// normalizeSelection sorts the job names and removes duplicates. It fails if there are none, or too many.
-func normalizeSelection(names []string) ([]string, error) {
+// normalizeSelectedJobs sorts the job names and removes duplicates. It fails if there are none, or too many.
+func normalizeSelectedJobs(names []string) ([]string, error) {
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
 	if len(names) == 0 || len(names) > maxSelectedJobs {
 		jobs := formatCount(len(names), "job is", "jobs are")
@@ -41,13 +41,13 @@ func normalizeSelection(names []string) ([]string, error) {
 	return names, nil
 }
 
-func buildSelectionPage(ctx context.Context, p *page) (string, any, error) {
+func buildBulkActionPage(ctx context.Context, p *page) (string, any, error) {
 	query := p.r.URL.Query()
 	action := query.Get("do")
 	if action != "start" && action != "known" {
 		return "", nil, invalidParamError("do", action, "start or known")
 	}
-	names, err := normalizeSelection(query["job"])
+	names, err := normalizeSelectedJobs(query["job"])
 	if err != nil {
 		return "", nil, err
 	}
@@ -55,7 +55,7 @@ func buildSelectionPage(ctx context.Context, p *page) (string, any, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	data := &selectionData{IsRerun: action == "start"}
+	data := &bulkActionData{IsRerun: action == "start"}
 	for _, name := range names {
 		i := slices.IndexFunc(failing.Jobs, func(j api.JobSummary) bool { return j.Name == name })
 		if i < 0 {
@@ -70,7 +70,7 @@ func buildSelectionPage(ctx context.Context, p *page) (string, any, error) {
 		if len(machines) > 0 {
 			selected.FailingOn = "on " + joinNames(machines, len(machines), 4)
 		}
-		selected.BlockedReason = p.blockedReason(&selected.JobSummary, data.IsRerun)
+		selected.BlockedReason = p.bulkActionBlockedReason(&selected.JobSummary, data.IsRerun)
 		if selected.BlockedReason == "" {
 			data.ReadyCount++
 		}
@@ -83,9 +83,9 @@ func buildSelectionPage(ctx context.Context, p *page) (string, any, error) {
 	return "selection", data, nil
 }
 
-// blockedReason explains why the user can't rerun the job or mark its failure as known. It returns "" if the action is
-// possible.
-func (p *page) blockedReason(j *api.JobSummary, isRerun bool) string {
+// bulkActionBlockedReason explains why the user can't rerun a job or, if isRerun is false, acknowledge its failure. It
+// returns "" if the action is possible.
+func (p *page) bulkActionBlockedReason(j *api.JobSummary, isRerun bool) string {
 	action := "maintenance"
 	if isRerun {
 		action = "start"
@@ -113,7 +113,7 @@ func rerunSelectedJobs(ctx context.Context, pageReq *server.PageRequest, r *http
 	return "/ui/", err
 }
 
-func markSelectedKnown(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
+func acknowledgeSelectedFailures(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	remark := strings.TrimSpace(r.PostFormValue("remark"))
 	if remark == "" {
 		return "", saltpeter.Errorf(saltpeter.CodeInvalid, "the remark is empty").
@@ -124,10 +124,11 @@ func markSelectedKnown(ctx context.Context, pageReq *server.PageRequest, r *http
 	})
 }
 
-// forEachSelectedJob calls action for every job in the form, even after a failure. The error reports how many jobs
-// succeeded and why the others failed. verb names the action in that error, such as "started".
-func forEachSelectedJob(r *http.Request, verb string, action func(job string) error) error {
-	names, err := normalizeSelection(r.PostForm["job"])
+// forEachSelectedJob calls action for every job selected in the form, and continues after a failure. The returned error
+// says how many jobs succeeded and why the others failed. pastVerb, such as "started", names the action in that
+// message.
+func forEachSelectedJob(r *http.Request, pastVerb string, action func(job string) error) error {
+	names, err := normalizeSelectedJobs(r.PostForm["job"])
 	if err != nil {
 		return err
 	}
@@ -143,5 +144,5 @@ func forEachSelectedJob(r *http.Request, verb string, action func(job string) er
 		return nil
 	}
 	return saltpeter.Errorf(lastProblem.Code, "%s %d of %s, but not %s",
-		verb, len(names)-len(reasons), formatCount(len(names), "job", "jobs"), joinNames(reasons, len(reasons), 10))
+		pastVerb, len(names)-len(reasons), formatCount(len(names), "job", "jobs"), joinNames(reasons, len(reasons), 10))
 }

@@ -8,15 +8,15 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// startChoices describes the machines that the Start dialog offers.
-type startChoices struct {
+// startMachineChoices describes the sets of machines on which the Start dialog offers to run a job.
+type startMachineChoices struct {
 	MachineCount   int    // how many machines the job has; 0 if that is not known
 	FailedRun      string // the run whose failed machines are offered; empty if there are none
 	FailedMachines []string
 }
 
-func (p *page) startChoices(j *jobData) startChoices {
-	choices := startChoices{MachineCount: p.state.ExpectedMachines(j.Name)}
+func (p *page) machineChoicesForStart(j *jobData) startMachineChoices {
+	choices := startMachineChoices{MachineCount: p.state.ExpectedMachines(j.Name)}
 	runID := ""
 	if p.SubmittedValue("on") == "failed" { // a rejected form keeps its run
 		runID = p.SubmittedValue("parent")
@@ -32,9 +32,10 @@ func (p *page) startChoices(j *jobData) startChoices {
 	return choices
 }
 
-// readStartChoice returns the choice of machines in a Start form ("all", "some", "failed" or "alike"), and the names
-// typed for "some". It rejects a contradictory form, so that the job never starts on unintended machines.
-func readStartChoice(r *http.Request) (choice string, names []string, err error) {
+// readMachineChoice returns the machines chosen in a job's Start form: "all", "some" (the returned names), "failed", or
+// "alike" (those that failed the same way). It rejects a contradictory form, so that the job never starts on unintended
+// machines.
+func readMachineChoice(r *http.Request) (choice string, names []string, err error) {
 	choice = r.PostFormValue("on")
 	names = strings.FieldsFunc(r.PostFormValue("machines"), func(r rune) bool { return r == ',' || r <= ' ' })
 	switch choice {

@@ -43,8 +43,8 @@ func loadAssets() (map[string]asset, string) {
 	return all, hex.EncodeToString(sum.Sum(nil)[:6])
 }
 
-// serveStatic serves a static file. If the URL has another version, the node serves its own file anyway, because during
-// an upgrade that is better than none.
+// serveStatic serves a static file. It does so even if the URL names a different asset version, because during an
+// upgrade a mismatched file is better than none.
 func serveStatic(w http.ResponseWriter, r *http.Request) {
 	a, ok := assets[r.PathValue("file")]
 	if !ok || a.contentType == "" {
@@ -59,7 +59,7 @@ func serveStatic(w http.ResponseWriter, r *http.Request) {
 		h.Set("Cache-Control", "public, max-age=31536000, immutable")
 	}
 	body := a.body
-	if useGzip(w, r) {
+	if negotiateGzip(w, r) {
 		body = a.gzipped
 	}
 	h.Set("Content-Length", strconv.Itoa(len(body)))

@@ -11,8 +11,8 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// timelineData is the template data of the Timeline page, which shows the runs of a period and, by default, the starts
-// of the next hour.
+// timelineData is the template data of the Timeline page, which shows the runs of a period. The default period also
+// includes the starts planned for the next hour.
 type timelineData struct {
 	api.Timeline
 	Headline     string
@@ -34,7 +34,7 @@ const maxUnfoldedFailures = 12
 // ListedHealthyJobs returns the jobs that ran as planned, up to maxListedJobs.
 func (t *timelineData) ListedHealthyJobs() []string { return t.Calm[:min(len(t.Calm), maxListedJobs)] }
 
-// NotDueCount returns the number of jobs that have not started in the period and are not due later in it.
+// NotDueCount returns the number of jobs that have no start in the timeline's period, neither past nor upcoming.
 func (t *timelineData) NotDueCount() int { return t.Quiet - t.Later }
 
 // timelineLane is one job's row in the timeline.
@@ -44,7 +44,7 @@ type timelineLane struct {
 	Description string
 }
 
-// axisLabel is a label on the time axis above the lanes.
+// axisLabel is a label on the time axis of the Timeline page.
 type axisLabel struct {
 	Text  string
 	IsDay bool
@@ -68,7 +68,7 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 		links = append(links, filterLink{choice.label, link, -1, choice.show == period})
 	}
 	if from.After(p.now) {
-		return p.buildPlanPage(ctx, &planData{Query: query.Get("q"), Date: query.Get("date"), Filters: links}, from, to)
+		return p.buildUpcomingRunsPage(ctx, &upcomingRunsData{Query: query.Get("q"), Date: query.Get("date"), Filters: links}, from, to)
 	}
 	filter := summary.JobFilter{Query: query.Get("q"), Group: p.Group}
 	timeline, err := p.state.Timeline(ctx, from, to.Add(-time.Millisecond), filter)
@@ -108,8 +108,10 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 	return "timeline", data, nil
 }
 
-// timelinePeriod returns the period that the parameters select: a day, last night, a week, or by default the last 24
-// hours and the next hour. The period result is "date" or the value of show.
+// timelinePeriod returns the time range that the "date" and "show" query parameters select: a day, last night or a
+// week. The default is the last 24 hours and the next hour.
+//
+// The returned period names the choice: "date" if a date was given, and otherwise the "show" parameter.
 func (p *page) timelinePeriod(date, show string) (from, to time.Time, period string, err error) {
 	y, m, d := p.now.Date()
 	switch {
@@ -172,7 +174,7 @@ func (p *page) axisLabels(from, to time.Time) (labels []axisLabel) {
 	return labels
 }
 
-// timeAxis maps times to positions on a lane. from and to are in Unix milliseconds.
+// timeAxis maps times to horizontal positions in the timeline. Its bounds are in Unix milliseconds.
 type timeAxis struct{ from, to int64 }
 
 func (a timeAxis) position(t api.Time) int {

@@ -40,7 +40,7 @@ func parseEndTime(text string, now time.Time, zone *time.Location) (api.Time, er
 }
 
 // parseFuturePeriod parses the start and end of an upcoming period. For example, 22:00 to 06:00 is the next night, or
-// the current night if it has begun. An empty from means now, and an empty to means one hour after the start.
+// the current night if it has begun. If omitted, the start is now and the end is one hour after the start.
 func (p *page) parseFuturePeriod(from, to string) (begin, end time.Time, err error) {
 	from = cmp.Or(from, p.now.Truncate(time.Minute).Format(time.RFC3339))
 	first, err := units.ParseTimeSpec(from, p.now, p.zone)

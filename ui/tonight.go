@@ -9,19 +9,20 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// planData is the template data of the Tonight page, which shows what will run during a night or another future period.
-type planData struct {
+// upcomingRunsData is the template data of the Tonight page, which shows what will run during a night or another future
+// period.
+type upcomingRunsData struct {
 	api.Plan
 	Headline, Query, Date string
 	From, To              string // as the user typed them
-	Hours                 []plannedHour
+	Hours                 []upcomingHour
 	// BlockingCollisions skip or delay runs. MachineCollisions are jobs that run on a machine at the same time.
 	BlockingCollisions, MachineCollisions []api.Collision
 	Filters                               []filterLink
 }
 
-// plannedHour is an hour of the plan that has starts or running jobs.
-type plannedHour struct {
+// upcomingHour is one hour on the Tonight page in which jobs will start or still be running.
+type upcomingHour struct {
 	api.PlanHour
 	Label, URL   string
 	BarPercent   int // number of starts, as a percentage of the busiest hour
@@ -41,7 +42,7 @@ const maxUnfoldedStarts = 60
 
 func buildTonightPage(ctx context.Context, p *page) (string, any, error) {
 	query := p.r.URL.Query()
-	data := &planData{Query: query.Get("q"), Date: query.Get("date"), From: query.Get("from"), To: query.Get("to")}
+	data := &upcomingRunsData{Query: query.Get("q"), Date: query.Get("date"), From: query.Get("from"), To: query.Get("to")}
 	y, m, d := p.now.Date()
 	if p.now.Hour() < morningHour {
 		d--
@@ -67,11 +68,12 @@ func buildTonightPage(ctx context.Context, p *page) (string, any, error) {
 		{"Tonight", buildURL("/ui/tonight", "q", data.Query), -1, data.Date+data.From+data.To == ""},
 		{"The night after", buildURL("/ui/tonight", "date", tomorrow, "q", data.Query), -1, data.Date == tomorrow},
 	}
-	return p.buildPlanPage(ctx, data, from, to)
+	return p.buildUpcomingRunsPage(ctx, data, from, to)
 }
 
-// buildPlanPage fills data with the starts that are planned in a period. Its results are those of a pageBuilder.
-func (p *page) buildPlanPage(ctx context.Context, data *planData, from, to time.Time) (_ string, _ any, err error) {
+// buildUpcomingRunsPage fills in data with the job starts that are planned in a period. It returns the name of the
+// template and its data.
+func (p *page) buildUpcomingRunsPage(ctx context.Context, data *upcomingRunsData, from, to time.Time) (_ string, _ any, err error) {
 	if data.Plan, err = p.state.Plan(ctx, from, to, summary.JobFilter{Query: data.Query, Group: p.Group}); err != nil {
 		return "", nil, err
 	}
@@ -84,11 +86,11 @@ func (p *page) buildPlanPage(ctx context.Context, data *planData, from, to time.
 		data.Headline = "That time is over"
 		data.Date = from.Format(time.DateOnly)
 	case data.Jobs == 0:
-		data.Headline = "No job" + groupSuffix(p.Group) + " starts " + periodText
+		data.Headline = "No job" + inGroupPhrase(p.Group) + " starts " + periodText
 	case data.Jobs == 1:
-		data.Headline = "1 job" + groupSuffix(p.Group) + " starts " + periodText
+		data.Headline = "1 job" + inGroupPhrase(p.Group) + " starts " + periodText
 	default:
-		data.Headline = formatNumber(data.Jobs) + " jobs" + groupSuffix(p.Group) + " start " + periodText
+		data.Headline = formatNumber(data.Jobs) + " jobs" + inGroupPhrase(p.Group) + " start " + periodText
 	}
 	if data.Incomplete && data.Jobs > 0 {
 		data.Headline = "At least " + data.Headline
@@ -111,7 +113,7 @@ func (p *page) buildPlanPage(ctx context.Context, data *planData, from, to time.
 			continue
 		}
 		begin := h.From.Time().In(p.zone)
-		hour := plannedHour{
+		hour := upcomingHour{
 			PlanHour:   h,
 			Label:      formatTime(begin, p.now),
 			BarPercent: (100*h.Starts + busiest - 1) / busiest,
@@ -128,12 +130,13 @@ func (p *page) buildPlanPage(ctx context.Context, data *planData, from, to time.
 }
 
 // IsPast reports whether the whole period is in the past.
-func (d *planData) IsPast() bool { return len(d.Plan.Hours) == 0 }
+func (d *upcomingRunsData) IsPast() bool { return len(d.Plan.Hours) == 0 }
 
 // UnlistedCount returns the number of starts in the hour that the page does not list.
-func (h plannedHour) UnlistedCount() int { return h.Starts + h.Skipped - len(h.Listed) }
+func (h upcomingHour) UnlistedCount() int { return h.Starts + h.Skipped - len(h.Listed) }
 
-// CollisionText describes the consequences of a collision.
+// CollisionText describes what will happen in a predicted conflict between runs, such as a skipped start or a wait for
+// a resource.
 func (p *page) CollisionText(c api.Collision) string {
 	machines := joinNames(c.Machines, c.MachineCount, 1)
 	switch c.Kind {

@@ -222,7 +222,7 @@ func TestGroupIsAddedToAllLinksAndForms(t *testing.T) {
 	forms := regexp.MustCompile(`(?s)<form ([^>]*)>(.*?)</form>`)
 	for _, path := range slices.DeleteFunc(slices.Clone(allPages),
 		func(path string) bool { return path == "/ui/login" }) {
-		w := get(t, h, withGroup(path, group), "X-View", "1")
+		w := get(t, h, withGroupParam(path, group), "X-View", "1")
 		for _, link := range links.FindAllStringSubmatch(w.Body.String(), -1) {
 			// A job's page links to the job's own group, db.
 			target := must(url.Parse(html.UnescapeString(link[1])))
@@ -239,7 +239,7 @@ func TestGroupIsAddedToAllLinksAndForms(t *testing.T) {
 			t.Errorf("%s: status %d, cookie %q", path, w.Code, w.Header().Get("Set-Cookie"))
 		}
 	}
-	assertPageContains(t, h, withGroup("/ui/", group), `&lt;a href=&#34;/ui/jobs&#34;&gt;`,
+	assertPageContains(t, h, withGroupParam("/ui/", group), `&lt;a href=&#34;/ui/jobs&#34;&gt;`,
 		`Jobs <span class="state bad">1<`)
 	assertPageContains(t, h, "/ui/jobs?group=db", "<h1>1 job in group db")
 	page := get(t, h, "/ui/", "Cookie", "ui_group=db").Body.String()

@@ -32,18 +32,18 @@ type UI struct {
 // API.
 func Pages(log *slog.Logger) func(*server.Server, server.Origin, http.Handler) http.Handler {
 	return func(s *server.Server, origin server.Origin, next http.Handler) http.Handler {
-		return (&UI{apiServer: s, origin: origin, log: log}).handler(next)
+		return (&UI{apiServer: s, origin: origin, log: log}).routePages(next)
 	}
 }
 
-// handler returns a handler that routes requests for pages, and passes all other requests to next.
-func (u *UI) handler(next http.Handler) http.Handler {
+// routePages returns a handler that serves the UI's pages and passes all other requests to next.
+func (u *UI) routePages(next http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /{$}", http.RedirectHandler("/ui/", http.StatusFound))
 	mux.Handle("GET /ui", http.RedirectHandler("/ui/", http.StatusMovedPermanently))
 	mux.HandleFunc("GET /ui/static/{version}/{file}", serveStatic)
-	mux.HandleFunc("GET /ui/live", u.authorized(server.NeedRead, serveLiveStream))
-	mux.HandleFunc("GET /ui/group", handleChooseGroup)
+	mux.HandleFunc("GET /ui/live", u.requirePermission(server.NeedRead, serveLiveStream))
+	mux.HandleFunc("GET /ui/group", handleGroupFilterForm)
 	mux.Handle("POST /ui/jobs/{job}/start", u.formHandler(server.NeedStart, startJob, buildJobPage))
 	// A browser sends this request when the user reloads a rejected form.
 	mux.HandleFunc("GET /ui/jobs/{job}/start", func(w http.ResponseWriter, r *http.Request) {
@@ -51,13 +51,13 @@ func (u *UI) handler(next http.Handler) http.Handler {
 	})
 	mux.Handle("POST /ui/jobs/{job}/pause", u.formHandler(server.NeedMaintenance, pauseJob))
 	mux.Handle("POST /ui/jobs/{job}/resume", u.formHandler(server.NeedMaintenance, resumeJob))
-	mux.Handle("POST /ui/jobs/{job}/known", u.formHandler(server.NeedMaintenance, markKnown))
-	mux.Handle("GET /ui/failing", u.cachedPageHandler(buildSelectionPage))
+	mux.Handle("POST /ui/jobs/{job}/known", u.formHandler(server.NeedMaintenance, acknowledgeJobFailure))
+	mux.Handle("GET /ui/failing", u.cachedPageHandler(buildBulkActionPage))
 	mux.Handle("POST /ui/failing/start", u.formHandler(server.NeedStart, rerunSelectedJobs))
-	mux.Handle("POST /ui/failing/known", u.formHandler(server.NeedMaintenance, markSelectedKnown))
+	mux.Handle("POST /ui/failing/known", u.formHandler(server.NeedMaintenance, acknowledgeSelectedFailures))
 	mux.Handle("POST /ui/runs/{run}/kill", u.formHandler(server.NeedKill, killRun))
-	mux.HandleFunc("POST /ui/machines", u.diagnosticHandler(buildMachinesPage))
-	mux.HandleFunc("POST /ui/notifications", u.diagnosticHandler(buildNotificationsPage))
+	mux.HandleFunc("POST /ui/machines", u.diagnosticFormHandler(buildMachinesPage))
+	mux.HandleFunc("POST /ui/notifications", u.diagnosticFormHandler(buildNotificationsPage))
 	mux.Handle("POST /ui/maintenance/begin", u.formHandler(server.NeedMaintenance, beginMaintenance))
 	mux.Handle("POST /ui/maintenance/end", u.formHandler(server.NeedMaintenance, endMaintenance))
 	mux.Handle("POST /ui/cluster/leader", u.formHandler(server.NeedCluster, transferLeadership))
@@ -68,7 +68,7 @@ func (u *UI) handler(next http.Handler) http.Handler {
 	mux.Handle("GET /ui/jobs/{job}", u.cachedPageHandler(buildJobPage))
 	mux.Handle("GET /ui/runs", u.uncachedPageHandler(buildRunListPage))
 	mux.Handle("GET /ui/activity", u.uncachedPageHandler(buildActivityPage))
-	mux.Handle("GET /ui/goto", u.cachedPageHandler(buildGoToPage))
+	mux.Handle("GET /ui/goto", u.cachedPageHandler(buildQuickSearchPage))
 	mux.Handle("GET /ui/runs/{run}", u.cachedPageHandler(buildRunPage))
 	mux.Handle("GET /ui/resources", u.cachedPageHandler(buildResourcesPage))
 	mux.Handle("GET /ui/timeline", u.cachedPageHandler(buildTimelinePage))

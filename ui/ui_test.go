@@ -219,7 +219,7 @@ func TestSnapshotLifetimeGrowsWithRenderTime(t *testing.T) {
 	for renderTime, want := range map[time.Duration]bool{
 		0: true, 400 * time.Millisecond: true, 2 * time.Second: false,
 	} {
-		snap := &snapshot{createdAt: time.Now().Add(-3 * time.Second), slowestRender: renderTime}
+		snap := &stateSnapshot{createdAt: time.Now().Add(-3 * time.Second), slowestRender: renderTime}
 		snap.done = make(chan struct{})
 		close(snap.done)
 		snap.value = &summary.Summarizer{View: countingView{View: must(apitest.New().Read(t.Context(), true))}}

@@ -29,8 +29,9 @@ const (
 // maxCachedViews limits the number of views that a node caches.
 const maxCachedViews = 500
 
-// view is the rendered part of a page that users can share. It omits everything specific to one user.
-type view struct {
+// renderedView is the rendered HTML of a page without its user-specific parts, so that it can be cached for several
+// users.
+type renderedView struct {
 	title   string
 	html    []byte
 	gzipped []byte // html, compressed
@@ -40,9 +41,9 @@ type view struct {
 	frame   api.Frame
 }
 
-// newView removes the volatile markers from html, and computes the ETag from the title and the text outside the
-// markers.
-func newView(html []byte, title string, status int, frame api.Frame) *view {
+// newRenderedView prepares rendered HTML for serving. It computes the ETag from the title and the HTML, skipping text
+// that page.Volatile marked as always changing. The markers themselves are removed.
+func newRenderedView(html []byte, title string, status int, frame api.Frame) *renderedView {
 	sum := sha256.New()
 	sum.Write([]byte(title))
 	out := make([]byte, 0, len(html))
@@ -56,9 +57,9 @@ func newView(html []byte, title string, status int, frame api.Frame) *view {
 		volatile, rest, _ = bytes.Cut(volatile, []byte(volatileEnd))
 		out = append(out, volatile...)
 	}
-	v := &view{
+	v := &renderedView{
 		title:  title,
-		html:   sanitizeControls(out),
+		html:   sanitizeControlChars(out),
 		status: status,
 		index:  frame.Index,
 		frame:  frame,
@@ -76,9 +77,9 @@ func gzipBytes(html []byte) []byte {
 	return b.Bytes()
 }
 
-// sanitizeControls removes control characters from html in place, and replaces bidirectional controls with U+FFFD. This
-// keeps text from users and machines from disguising the text around it.
-func sanitizeControls(html []byte) []byte {
+// sanitizeControlChars removes control characters from html in place, and replaces bidirectional control characters
+// with U+FFFD. Otherwise untrusted text could use them to disguise the text around it.
+func sanitizeControlChars(html []byte) []byte {
 	out := html[:0]
 	for i := 0; i < len(html); i++ {
 		b := html[i]
@@ -95,28 +96,28 @@ func sanitizeControls(html []byte) []byte {
 	return out
 }
 
-// isBidiControl reports whether the bytes 0xE2, a and b encode a bidirectional control character: U+202A to U+202E, or
-// U+2066 to U+2069.
+// isBidiControl reports whether the UTF-8 sequence {0xE2, a, b} encodes a bidirectional control character: U+202A to
+// U+202E, or U+2066 to U+2069.
 func isBidiControl(a, b byte) bool {
 	isOverride := a == 0x80 && b >= 0xaa && b <= 0xae
 	isIsolate := a == 0x81 && b >= 0xa6 && b <= 0xa9
 	return isOverride || isIsolate
 }
 
-// snapshotCache holds the newest snapshot.
+// snapshotCache holds the newest snapshot of the cluster state, which page requests share.
 type snapshotCache struct {
 	mu      sync.Mutex
-	current *snapshot
+	current *stateSnapshot
 }
 
-// snapshot is one state of the cluster, with the views that were rendered from it. Many users thus cost no more than
-// one, and different pages share their expensive computations.
-type snapshot struct {
+// stateSnapshot is the cluster state at one moment, with a cache of the pages rendered from it. Requests share it, so
+// that a page is rendered once for many users, and different pages can reuse expensive computations.
+type stateSnapshot struct {
 	createdAt time.Time
 	future[*summary.Summarizer]
 
 	mu            sync.Mutex // guards the fields below
-	views         map[string]*future[*view]
+	views         map[string]*future[*renderedView]
 	slowestRender time.Duration
 }
 
@@ -158,19 +159,19 @@ func (f *future[T]) failed() bool {
 	}
 }
 
-// get returns a snapshot of the state at minIndex or later. It calls readState if the cached snapshot is missing or
-// expired.
+// get returns a snapshot of the cluster state whose Raft index is at least minIndex. It calls readState if the cached
+// snapshot is missing or expired.
 func (c *snapshotCache) get(
 	ctx context.Context, minIndex uint64, readState func(context.Context) (*summary.Summarizer, error),
-) (*snapshot, error) {
+) (*stateSnapshot, error) {
 	for {
 		c.mu.Lock()
 		snap := c.current
 		if snap == nil || snap.isExpired(minIndex) {
-			snap = &snapshot{
+			snap = &stateSnapshot{
 				createdAt: time.Now(),
 				future:    future[*summary.Summarizer]{done: make(chan struct{})},
-				views:     map[string]*future[*view]{},
+				views:     map[string]*future[*renderedView]{},
 			}
 			c.current = snap
 			c.mu.Unlock()
@@ -185,9 +186,9 @@ func (c *snapshotCache) get(
 	}
 }
 
-// evict drops snap if it is still the cached snapshot. An unused snapshot wastes memory, because it keeps the old copy
-// of everything that has changed since.
-func (c *snapshotCache) evict(snap *snapshot) {
+// evict removes snap from the cache, unless a newer snapshot has replaced it. This frees memory: a snapshot keeps alive
+// the old version of all state that has changed since it was taken.
+func (c *snapshotCache) evict(snap *stateSnapshot) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.current == snap {
@@ -195,9 +196,9 @@ func (c *snapshotCache) evict(snap *snapshot) {
 	}
 }
 
-// isExpired reports whether the snapshot failed, is too old, or is from before minIndex. A snapshot that is still being
-// read is not expired.
-func (s *snapshot) isExpired(minIndex uint64) bool {
+// isExpired reports whether the snapshot must be replaced: reading it failed, it is too old, or its Raft index is below
+// minIndex. A snapshot that is still being read is not expired.
+func (s *stateSnapshot) isExpired(minIndex uint64) bool {
 	select {
 	case <-s.done:
 	default:
@@ -209,10 +210,10 @@ func (s *snapshot) isExpired(minIndex uint64) bool {
 	return s.err != nil || s.value.View.Index() < minIndex || time.Since(s.createdAt) >= lifetime
 }
 
-// viewFor returns the cached view for key. It calls render if there is none.
-func (s *snapshot) viewFor(
-	ctx context.Context, key string, render func(context.Context) (*view, error),
-) (*view, error) {
+// getOrRenderView returns the page that is cached under key. If there is none, it calls render and caches the result.
+func (s *stateSnapshot) getOrRenderView(
+	ctx context.Context, key string, render func(context.Context) (*renderedView, error),
+) (*renderedView, error) {
 	s.mu.Lock()
 	entry := s.views[key]
 	if entry != nil && !entry.failed() {
@@ -222,7 +223,7 @@ func (s *snapshot) viewFor(
 	if len(s.views) >= maxCachedViews {
 		clear(s.views)
 	}
-	entry = &future[*view]{done: make(chan struct{})}
+	entry = &future[*renderedView]{done: make(chan struct{})}
 	s.views[key] = entry
 	s.mu.Unlock()
 	start := time.Now()
@@ -234,25 +235,25 @@ func (s *snapshot) viewFor(
 	return entry.compute(ctx, render)
 }
 
-// cachedPageHandler returns a handler that serves a page from the shared snapshot. The script of an open page sends the
-// X-View header, and receives only the view.
+// cachedPageHandler returns a handler that serves a page from the cache that all users share. A request with the X-View
+// header, which the browser sends to refresh an open page, receives the content without the outer document.
 func (u *UI) cachedPageHandler(build pageBuilder) http.Handler {
 	handle := func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
 		p := newPage(r, pageReq)
 		who := pageReq.Caller()
 		groups := strings.Join(who.Groups, "\x00")
 		key := strings.Join([]string{p.RequestURI, who.Role, groups, p.zone.String()}, "\x00\x00")
-		var v *view
+		var v *renderedView
 		snap, err := u.snapshots.get(r.Context(), minStateIndex(r), pageReq.Summarizer)
 		if err == nil {
 			p.state = snap.value
-			v, err = snap.viewFor(r.Context(), key, func(ctx context.Context) (*view, error) {
+			v, err = snap.getOrRenderView(r.Context(), key, func(ctx context.Context) (*renderedView, error) {
 				return p.render(ctx, build)
 			})
 		}
 		// The requested job or run may be newer than the shared snapshot.
 		if err == nil && v.status == http.StatusNotFound {
-			v, err = p.renderFresh(build)
+			v, err = p.renderUncached(build)
 		}
 		switch {
 		case r.Context().Err() != nil:
@@ -260,12 +261,12 @@ func (u *UI) cachedPageHandler(build pageBuilder) http.Handler {
 		case err != nil:
 			return err
 		case r.Header.Get("X-View") != "":
-			u.sendView(w, r, v)
+			u.sendPageFragment(w, r, v)
 			return nil
 		}
-		return u.sendDocument(w, r, p, v)
+		return u.sendFullPage(w, r, p, v)
 	}
-	return u.authorized(server.NeedRead, handle)
+	return u.requirePermission(server.NeedRead, handle)
 }
 
 func newPage(r *http.Request, pageReq *server.PageRequest) *page {
@@ -306,8 +307,8 @@ func cookieValue(r *http.Request, name string) string {
 	return value
 }
 
-// minStateIndex returns the lowest index of the replicated state that a page may show. It is the index of the last
-// change that this browser made, on any node.
+// minStateIndex returns the lowest Raft index that a page may be rendered from. It is the index of this browser's last
+// change on any node, so that users see their own writes.
 func minStateIndex(r *http.Request) uint64 {
 	n, err := strconv.ParseUint(cookieValue(r, "seen"), 10, 64)
 	if err != nil {
@@ -316,7 +317,7 @@ func minStateIndex(r *http.Request) uint64 {
 	return n
 }
 
-func (u *UI) sendView(w http.ResponseWriter, r *http.Request, v *view) {
+func (u *UI) sendPageFragment(w http.ResponseWriter, r *http.Request, v *renderedView) {
 	h := w.Header()
 	h.Set("Etag", v.etag)
 	h.Set("X-Index", strconv.FormatUint(v.index, 10))
@@ -327,16 +328,16 @@ func (u *UI) sendView(w http.ResponseWriter, r *http.Request, v *view) {
 		return
 	}
 	body := v.html
-	if useGzip(w, r) {
+	if negotiateGzip(w, r) {
 		body = v.gzipped
 	}
 	u.writeHTML(w, v.status, body)
 }
 
-// sendDocument sends a complete page: the view inside a document, whose footer names the user.
-func (u *UI) sendDocument(w http.ResponseWriter, r *http.Request, p *page, v *view) error {
+// sendFullPage sends a complete HTML document, with v as its content and the user's name in the footer.
+func (u *UI) sendFullPage(w http.ResponseWriter, r *http.Request, p *page, v *renderedView) error {
 	var b bytes.Buffer
-	err := templates.ExecuteTemplate(&b, "document", document{
+	err := templates.ExecuteTemplate(&b, "document", documentData{
 		Title:        v.title,
 		ETag:         v.etag,
 		Index:        v.index,
@@ -349,17 +350,17 @@ func (u *UI) sendDocument(w http.ResponseWriter, r *http.Request, p *page, v *vi
 		return err
 	}
 	before, after, _ := bytes.Cut(b.Bytes(), []byte(viewPlaceholder))
-	html := append(append(sanitizeControls(before), v.html...), sanitizeControls(after)...)
+	html := append(append(sanitizeControlChars(before), v.html...), sanitizeControlChars(after)...)
 	w.Header().Set("Vary", "Accept-Encoding, Cookie, X-View")
-	if useGzip(w, r) {
+	if negotiateGzip(w, r) {
 		html = gzipBytes(html)
 	}
 	u.writeHTML(w, v.status, html)
 	return nil
 }
 
-// useGzip reports whether the browser accepts gzip, and if so sets the response's Content-Encoding.
-func useGzip(w http.ResponseWriter, r *http.Request) bool {
+// negotiateGzip reports whether the browser accepts gzip, and if so sets the response's Content-Encoding.
+func negotiateGzip(w http.ResponseWriter, r *http.Request) bool {
 	accepts := strings.Contains(r.Header.Get("Accept-Encoding"), "gzip")
 	if accepts {
 		w.Header().Set("Content-Encoding", "gzip")

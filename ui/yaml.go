@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// formatJobYAML formats a job as it is written in the configuration files. The API provides that definition as JSON,
-// with the keys in their original order.
+// formatJobYAML converts a job's definition from the API's JSON to YAML, as it is written in the configuration files.
+// The keys keep their original order.
 func formatJobYAML(name, definition string) string {
 	d := json.NewDecoder(strings.NewReader(definition))
 	d.UseNumber()
@@ -31,7 +31,7 @@ func writeYAML(b *bytes.Buffer, d *json.Decoder, indent string) error {
 	}
 	delim, nested := token.(json.Delim)
 	if !nested {
-		b.WriteString(" " + yamlValue(token, indent) + "\n")
+		b.WriteString(" " + formatYAMLScalar(token, indent) + "\n")
 		return nil
 	}
 	if !d.More() {
@@ -66,7 +66,7 @@ func writeYAML(b *bytes.Buffer, d *json.Decoder, indent string) error {
 	return err
 }
 
-func yamlValue(token json.Token, indent string) string {
+func formatYAMLScalar(token json.Token, indent string) string {
 	switch value := token.(type) {
 	case string:
 		if lines := strings.Split(strings.TrimSuffix(value, "\n"), "\n"); len(lines) > 1 {

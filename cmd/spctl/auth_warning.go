@@ -9,8 +9,8 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// warnAuthOffOnce warns that authentication is off. It warns only once per user and node address, because spctl status
-// always shows the warning.
+// warnAuthOffOnce warns that authentication is off, once per user and node address. Once is enough, because spctl
+// status always repeats the warning.
 func (c *cli) warnAuthOffOnce() {
 	if c.authWarned {
 		return
@@ -33,8 +33,8 @@ func (c *cli) warnAuthOffOnce() {
 	}
 }
 
-// authWarningMarkerPath returns the path of the marker file, which exists once the user has seen the warning that
-// authentication is off. It returns "" if the user has no cache directory.
+// authWarningMarkerPath returns the path of the file whose existence records that the user was warned about disabled
+// authentication. It returns "" if the user has no cache directory.
 func (c *cli) authWarningMarkerPath() string {
 	dir := c.getenv("XDG_CACHE_HOME")
 	if dir == "" && c.getenv("HOME") != "" {

@@ -83,7 +83,8 @@ func (c *cli) isStdout(info fs.FileInfo) bool {
 	return err == nil && os.SameFile(info, stdoutInfo)
 }
 
-// isFileOrDisk reports whether info describes a regular file or a disk, whose content a backup would overwrite.
+// isFileOrDisk reports whether info describes a regular file or a block device. Writing a backup to either would
+// overwrite existing data.
 func isFileOrDisk(info fs.FileInfo) bool {
 	return info.Mode().IsRegular() || isBlockDevice(info)
 }

@@ -58,7 +58,7 @@ type cli struct {
 // run executes one command line and returns the exit code.
 func run(ctx context.Context, env environment, args []string) int {
 	c := &cli{environment: env, format: "table", color: "auto"}
-	root := c.root()
+	root := c.rootCommand()
 	// Pass a non-nil slice, because cobra uses os.Args for nil.
 	root.SetArgs(append([]string{}, args...))
 	// Buffer cobra's output, because cobra ignores write errors.
@@ -80,7 +80,7 @@ func run(ctx context.Context, env environment, args []string) int {
 	return code
 }
 
-func (c *cli) root() *cobra.Command {
+func (c *cli) rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "spctl",
 		Short: "Operate saltpeter: jobs, runs, output, maintenance",
@@ -89,7 +89,7 @@ func (c *cli) root() *cobra.Command {
 			"host's unix socket if you may open it, http://127.0.0.1:8888.",
 		Version:           version(),
 		Args:              c.rejectUnknownCommand,
-		RunE:              c.clientRunE(c.status),
+		RunE:              c.clientRunE(c.runStatus),
 		PersistentPreRunE: c.checkGlobalFlags,
 		SilenceErrors:     true,
 		SilenceUsage:      true,
@@ -186,8 +186,8 @@ func (c *cli) followContext(ctx context.Context) (context.Context, context.Cance
 	return context.WithCancel(ctx)
 }
 
-// connect returns the API client, creating it on first use. It does not contact a node.
-func (c *cli) connect() (*client.Client, error) {
+// apiClient returns the API client, creating it on first use. It does not contact a node.
+func (c *cli) apiClient() (*client.Client, error) {
 	if c.client != nil {
 		return c.client, nil
 	}
@@ -209,8 +209,8 @@ func (c *cli) connect() (*client.Client, error) {
 	return c.client, err
 }
 
-// nodeAddrs returns the comma-separated node addresses from --addr or SPCTL_ADDR. Without either, it returns this
-// host's unix socket, or the local API port if the user may not open the socket.
+// nodeAddrs returns the comma-separated node addresses from --addr or SPCTL_ADDR. The default is this host's unix
+// socket if the user may open it, and otherwise the local API port.
 func (c *cli) nodeAddrs() string {
 	if list := cmp.Or(c.addr, c.getenv("SPCTL_ADDR")); list != "" {
 		return list
@@ -251,7 +251,7 @@ func (c *cli) printRaw(raw json.RawMessage) error {
 	return c.outErr
 }
 
-// printRawList prints the items of all fetched pages as a single API page, in JSON or YAML.
+// printRawList prints a list as JSON or YAML. Items that were fetched in several pages are printed as one API page.
 func printRawList[T any](c *cli, l client.List[T]) error {
 	return c.printValue(api.Page[json.RawMessage]{Items: l.Raw, NextCursor: l.Next, Index: l.Index})
 }
@@ -267,11 +267,12 @@ func (c *cli) printValue(v any) error {
 	return c.printRaw(json.RawMessage(b.String()))
 }
 
-// exactArgs returns a validator that requires exactly the named positional arguments, in the given order.
-func exactArgs(names ...string) cobra.PositionalArgs { return rangeArgs(len(names), names...) }
+// exactArgs returns a cobra validator that requires one positional argument per name. The names appear in error
+// messages.
+func exactArgs(names ...string) cobra.PositionalArgs { return argsInRange(len(names), names...) }
 
-// minArgs returns a validator that requires at least minCount arguments and rejects an empty first argument. The error
-// message refers to the missing arguments as argName.
+// minArgs returns a cobra validator that requires at least minCount arguments, of which the first must not be empty.
+// argName appears in the error message.
 func minArgs(minCount int, argName string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) < minCount || args[0] == "" {
@@ -281,9 +282,9 @@ func minArgs(minCount int, argName string) cobra.PositionalArgs {
 	}
 }
 
-// rangeArgs returns a validator that accepts from minCount to len(names) arguments, none of them empty. Error messages
-// refer to each argument by its entry in names.
-func rangeArgs(minCount int, names ...string) cobra.PositionalArgs {
+// argsInRange returns a cobra validator that requires at least minCount and at most len(names) arguments, none of them
+// empty. Error messages call the i-th argument names[i].
+func argsInRange(minCount int, names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) < minCount:
@@ -308,10 +309,10 @@ func (c *cli) rejectUnknownCommand(cmd *cobra.Command, args []string) error {
 	}
 	err := usageErrorf("unknown command %q for %s", args[0], cmd.CommandPath())
 	return err.WithHint("%s",
-		didYouMean(suggest.Nearest(args[0], commandNames(cmd)), "see: "+cmd.CommandPath()+" --help"))
+		didYouMean(suggest.Nearest(args[0], subcommandNames(cmd)), "see: "+cmd.CommandPath()+" --help"))
 }
 
-func commandNames(cmd *cobra.Command) (names []string) {
+func subcommandNames(cmd *cobra.Command) (names []string) {
 	for _, sub := range cmd.Commands() {
 		names = append(names, sub.Name())
 	}

@@ -22,7 +22,7 @@ func (c *cli) clusterCommand() *cobra.Command {
 		Use:   "cluster",
 		Short: "Show or create the cluster, and change its members",
 		Args:  c.rejectUnknownCommand,
-		RunE:  c.clientRunE(c.clusterStatus),
+		RunE:  c.clientRunE(c.runClusterStatus),
 	}
 	var force, forceInit bool
 	remove := &cobra.Command{
@@ -49,7 +49,7 @@ func (c *cli) clusterCommand() *cobra.Command {
 		Short: "Create a cluster on the node at the first address; run it once, on one node",
 		Args:  exactArgs(),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
-			return c.clusterInit(ctx, cl, forceInit)
+			return c.createCluster(ctx, cl, forceInit)
 		}),
 	}
 	initCmd.Flags().BoolVar(&forceInit, "force", false,
@@ -58,42 +58,42 @@ func (c *cli) clusterCommand() *cobra.Command {
 		Use:   "status",
 		Short: "Show the state of the members; the exit code is 1 while something is wrong",
 		Args:  exactArgs(),
-		RunE:  c.clientRunE(c.clusterStatus),
+		RunE:  c.clientRunE(c.runClusterStatus),
 	}, &cobra.Command{
-		Use: "members", Short: "List the members", Args: exactArgs(), RunE: c.clientRunE(c.clusterMembers),
+		Use: "members", Short: "List the members", Args: exactArgs(), RunE: c.clientRunE(c.listClusterMembers),
 	}, &cobra.Command{
 		Use:   "health",
 		Short: "Check all members; the exit code is 1 if a check fails",
 		Args:  exactArgs(),
-		RunE:  c.clientRunE(c.clusterHealth),
+		RunE:  c.clientRunE(c.checkClusterHealth),
 	}, initCmd, &cobra.Command{
 		Use:   "moved",
 		Short: "Confirm that the node at the first address has moved and that no copy of its data directory is running",
 		Args:  exactArgs(),
-		RunE:  c.clientRunE(c.clusterMoved),
+		RunE:  c.clientRunE(c.confirmNodeMoved),
 	}, c.completeFirstArg(&cobra.Command{
 		Use:   "transfer-leader [NODE]",
 		Short: "Transfer leadership to a node, or to any node that can take it",
-		Args:  rangeArgs(0, "NODE"),
+		Args:  argsInRange(0, "NODE"),
 		RunE:  c.clientRunE(c.transferLeader),
 	}, (*cli).nodeNames), remove, leave, c.recoverCommand())
 	return cmd
 }
 
-func (c *cli) clusterStatus(ctx context.Context, cl *client.Client, _ []string) error {
+func (c *cli) runClusterStatus(ctx context.Context, cl *client.Client, _ []string) error {
 	resp, err := cl.Cluster(ctx)
 	err = printResponse(c, resp, err, func(cluster *api.Cluster) {
 		c.showCluster(cluster)
 		if cluster.Leader != "" {
-			c.showMasterCount(ctx, cl)
+			c.showSaltMasterCount(ctx, cl)
 		}
 	})
-	return exitUnless(err, resp.Value.Healthy, exitFailed)
+	return errorOrExitCode(err, resp.Value.Healthy, exitFailed)
 }
 
-// showMasterCount prints how many Salt masters are working, if Salt is the launcher. The line is optional, so it is
-// omitted if the status request fails.
-func (c *cli) showMasterCount(ctx context.Context, cl *client.Client) {
+// showSaltMasterCount prints how many Salt masters are working. It prints nothing if the cluster does not use Salt, or
+// if the status request fails.
+func (c *cli) showSaltMasterCount(ctx context.Context, cl *client.Client) {
 	status, err := cl.Status(ctx)
 	if err != nil || status.Value.Launcher.Kind != saltpeter.LauncherSalt {
 		return
@@ -150,7 +150,7 @@ func (c *cli) showCluster(cluster *api.Cluster) {
 	}
 }
 
-// shortClusterID returns the first group of a cluster's UUID, which is enough to distinguish clusters.
+// shortClusterID returns a cluster's UUID up to the first hyphen, which is enough to tell clusters apart.
 func shortClusterID(id string) string {
 	first, _, _ := strings.Cut(id, "-")
 	return printable(cmp.Or(first, "none"))
@@ -212,8 +212,8 @@ func formatClockOffset(ms *int64) string {
 	return formatOptional(ms, "%+dms")
 }
 
-// formatMillis formats a number of milliseconds in a unit that is easy to read, such as "1m" for 69014. Durations under
-// a minute have sep between the number and the unit.
+// formatMillis formats milliseconds in a readable unit, such as "1m" for 69014. For durations under a minute, sep is
+// put between the number and the unit.
 func formatMillis(ms int64, sep string) string {
 	d := time.Duration(ms) * time.Millisecond
 	switch {
@@ -281,7 +281,7 @@ func clusterWarnings(cluster *api.Cluster) []string {
 		case m.Problem != "":
 			problems = append(problems, m.Problem)
 		case m.State == "unreachable":
-			problems = append(problems, "does not answer"+gossipNote(m))
+			problems = append(problems, "does not answer"+gossipStatusSuffix(m))
 		case !m.Voter:
 			problems = append(problems, "is catching up and does not vote yet")
 		case m.Lag != nil && *m.Lag > api.HealthyLag:
@@ -309,9 +309,9 @@ func clusterWarnings(cluster *api.Cluster) []string {
 	return warnings
 }
 
-// gossipNote returns what the gossip protocol knows about an unreachable member, as a suffix for a warning. It returns
-// "" if gossip knows nothing about the member.
-func gossipNote(m *api.ClusterMember) string {
+// gossipStatusSuffix returns what the gossip protocol knows about an unreachable member, to be appended to a warning.
+// It returns "" if nothing is known.
+func gossipStatusSuffix(m *api.ClusterMember) string {
 	switch {
 	case m.Seen == "":
 		return ""
@@ -322,7 +322,7 @@ func gossipNote(m *api.ClusterMember) string {
 	}
 }
 
-func (c *cli) clusterMembers(ctx context.Context, cl *client.Client, _ []string) error {
+func (c *cli) listClusterMembers(ctx context.Context, cl *client.Client, _ []string) error {
 	resp, err := cl.Cluster(ctx)
 	if err != nil {
 		return err
@@ -339,9 +339,9 @@ func (c *cli) clusterMembers(ctx context.Context, cl *client.Client, _ []string)
 	return nil
 }
 
-// clusterInit creates a cluster and waits until the node is its leader. The wait is needed because the node
-// reinitializes itself before it becomes the leader.
-func (c *cli) clusterInit(ctx context.Context, cl *client.Client, forceInit bool) error {
+// createCluster creates a cluster and waits until the contacted node is its leader. That takes a moment, because the
+// node reinitializes itself first.
+func (c *cli) createCluster(ctx context.Context, cl *client.Client, forceInit bool) error {
 	initCluster := cl.InitCluster
 	if forceInit {
 		initCluster = cl.InitClusterBeside
@@ -370,8 +370,9 @@ func (c *cli) clusterInit(ctx context.Context, cl *client.Client, forceInit bool
 	})
 }
 
-// clusterMoved confirms that the node has moved to a new address and is not a copy. Only an operator can know that.
-func (c *cli) clusterMoved(ctx context.Context, cl *client.Client, _ []string) error {
+// confirmNodeMoved tells a node that it has moved to a new address and is not a copy of another node. Only an operator
+// can tell the two cases apart.
+func (c *cli) confirmNodeMoved(ctx context.Context, cl *client.Client, _ []string) error {
 	resp, err := cl.ConfirmMove(ctx)
 	return printResponse(c, resp, err, func(m *api.Member) { c.stdout("%s is at %s\n", printable(m.Name), m.Address) })
 }
@@ -397,9 +398,10 @@ func (c *cli) transferLeader(ctx context.Context, cl *client.Client, args []stri
 // transferImpactTimeout limits how long describeTransferImpact waits for the new leader.
 const transferImpactTimeout = 3 * time.Second
 
-// describeTransferImpact describes the effect of a leadership transfer: how many scheduled starts were missed since
-// oldState was fetched, and how many wrapper connections stayed in place. It returns "" if the new leader has not
-// scheduled a future start within transferImpactTimeout.
+// describeTransferImpact describes the effect of a leadership transfer. It counts the scheduled starts missed since
+// oldState was fetched, and the machine connections that stayed open.
+//
+// It waits up to transferImpactTimeout for the new leader to resume scheduling, and returns "" if that does not happen.
 func (c *cli) describeTransferImpact(
 	ctx context.Context, cl *client.Client, oldState *api.Cluster, newLeader string,
 ) string {
@@ -412,7 +414,7 @@ func (c *cli) describeTransferImpact(
 		requestedAt := c.now()
 		resp, err := cl.Cluster(ctx)
 		current := &resp.Value
-		if err == nil && current.Leader == newLeader && isScheduledBeyond(current.Schedules, requestedAt) {
+		if err == nil && current.Leader == newLeader && isNextStartAfter(current.Schedules, requestedAt) {
 			wrappers := 0
 			for i := range current.Members {
 				if w := current.Members[i].Wrappers; w != nil {
@@ -428,8 +430,9 @@ func (c *cli) describeTransferImpact(
 	return ""
 }
 
-// isScheduledBeyond reports whether the next scheduled start is after t, or there are no jobs to schedule.
-func isScheduledBeyond(s *api.Schedules, t time.Time) bool {
+// isNextStartAfter reports whether the next scheduled start is after t. It is also true if there are no jobs to
+// schedule.
+func isNextStartAfter(s *api.Schedules, t time.Time) bool {
 	if s == nil {
 		return false
 	}
@@ -445,8 +448,8 @@ func (c *cli) showRemovedMember(resp client.Answer[api.Removed], err error) erro
 	})
 }
 
-func (c *cli) clusterHealth(ctx context.Context, cl *client.Client, _ []string) error {
+func (c *cli) checkClusterHealth(ctx context.Context, cl *client.Client, _ []string) error {
 	resp, err := cl.Health(ctx)
 	err = printResponse(c, resp, err, func(h *api.Health) { c.showHealthChecks(h, "NODE", " — ") })
-	return exitUnless(err, resp.Value.Healthy, exitFailed)
+	return errorOrExitCode(err, resp.Value.Healthy, exitFailed)
 }

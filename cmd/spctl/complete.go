@@ -25,7 +25,7 @@ func (c *cli) completeFirstArg(cmd *cobra.Command, complete completer) *cobra.Co
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		return c.completions(cmd.Context(), complete), cobra.ShellCompDirectiveNoFileComp
+		return c.runCompleter(cmd.Context(), complete), cobra.ShellCompDirectiveNoFileComp
 	}
 	return cmd
 }
@@ -35,7 +35,7 @@ func (c *cli) completeFlag(cmd *cobra.Command, flag string, complete completer) 
 	err := cmd.RegisterFlagCompletionFunc(flag,
 		func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
 			prefix := typed[:strings.LastIndexByte(typed, ',')+1]
-			candidates := c.completions(cmd.Context(), complete)
+			candidates := c.runCompleter(cmd.Context(), complete)
 			for i := range candidates {
 				candidates[i] = prefix + candidates[i]
 			}
@@ -46,11 +46,11 @@ func (c *cli) completeFlag(cmd *cobra.Command, flag string, complete completer) 
 	}
 }
 
-// completions runs a completer and returns its candidates. Shell completion can't show errors, so the result is nil if
-// no node responds.
-func (c *cli) completions(ctx context.Context, complete completer) []string {
+// runCompleter returns the shell completion candidates of a completer. It returns nil if no node responds, because
+// completion can't show errors.
+func (c *cli) runCompleter(ctx context.Context, complete completer) []string {
 	c.authWarned, c.quiet = true, true
-	cl, err := c.connect()
+	cl, err := c.apiClient()
 	if err != nil {
 		return nil
 	}
@@ -79,19 +79,19 @@ func (c *cli) groupNames(ctx context.Context, cl *client.Client) []string {
 const maxRunSuggestions = 50
 
 func (c *cli) recentRunIDs(ctx context.Context, cl *client.Client) []string {
-	return runIDs(ctx, cl, nil)
+	return fetchRunIDs(ctx, cl, nil)
 }
 
 func (c *cli) unfinishedRunIDs(ctx context.Context, cl *client.Client) []string {
-	return runIDs(ctx, cl, url.Values{"state": {"unfinished"}})
+	return fetchRunIDs(ctx, cl, url.Values{"state": {"unfinished"}})
 }
 
 // jobNamesAndRunIDs is the completer for an argument that is either a run ID or a job name.
 func (c *cli) jobNamesAndRunIDs(ctx context.Context, cl *client.Client) []string {
-	return append(c.jobNames(ctx, cl), runIDs(ctx, cl, nil)...)
+	return append(c.jobNames(ctx, cl), fetchRunIDs(ctx, cl, nil)...)
 }
 
-func runIDs(ctx context.Context, cl *client.Client, query url.Values) []string {
+func fetchRunIDs(ctx context.Context, cl *client.Client, query url.Values) []string {
 	runs, err := cl.Runs(ctx, query, maxRunSuggestions)
 	return collectNames(runs.Items, err, func(r *api.Run) string { return r.ID })
 }

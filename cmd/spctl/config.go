@@ -37,7 +37,7 @@ func (c *cli) configCheckCommand() *cobra.Command {
 			"An expression that matches no machine is a warning, " +
 			"and so is an unknown machine in a list or in saltpeter_maintenance. " +
 			"Another warning says how much history lower limits would delete.",
-		Args: rangeArgs(0, "DIR"),
+		Args: argsInRange(0, "DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			dir := firstArgOr(args, "/etc/saltpeter")
 			result := config.Load(dir)
@@ -48,7 +48,7 @@ func (c *cli) configCheckCommand() *cobra.Command {
 				if err := c.checkTargets(ctx, result); err != nil {
 					return err
 				}
-				c.checkHistoryDeletion(ctx, dir, result)
+				c.warnIfConfigDeletesHistory(ctx, dir, result)
 			}
 			return c.showConfigCheck(result)
 		},
@@ -57,8 +57,8 @@ func (c *cli) configCheckCommand() *cobra.Command {
 	return cmd
 }
 
-// checkCertificate checks the API's TLS certificate, if this host has the file, and adds any problem to result. A node
-// with a bad certificate still accepts the other configuration files.
+// checkCertificate adds any problem with the API's TLS certificate to result. It does nothing if the certificate file
+// is not on this host. A bad certificate does not keep a node from accepting the rest of the configuration.
 func (c *cli) checkCertificate(result *config.Result) {
 	files := api.TLSFiles{Cert: result.Settings.APITLSCert, Key: result.Settings.APITLSKey}
 	if _, err := os.Stat(files.Cert); files.Cert == "" || err != nil {
@@ -80,5 +80,5 @@ func (c *cli) showConfigCheck(result *config.Result) error {
 	} else {
 		c.stdout("%s", result)
 	}
-	return exitUnless(err, result.OK(), exitInvalidConfig)
+	return errorOrExitCode(err, result.OK(), exitInvalidConfig)
 }

@@ -36,7 +36,7 @@ type targetMatchResult struct {
 // checkTargets asks a node to match each distinct target expression of the jobs, and adds any problems to result. It
 // returns an error only if the expressions could not be checked.
 func (c *cli) checkTargets(ctx context.Context, result *config.Result) error {
-	cl, err := c.connect()
+	cl, err := c.apiClient()
 	if err != nil {
 		return err
 	}
@@ -73,14 +73,14 @@ func (c *cli) checkTargets(ctx context.Context, result *config.Result) error {
 	return nil
 }
 
-// checkHistoryDeletion adds a warning to result if the limits in the configuration files would delete stored history.
+// warnIfConfigDeletesHistory adds a warning to result if activating the files in dir would delete stored run history.
 // To find out, it pushes the files to a node as a dry run.
-func (c *cli) checkHistoryDeletion(ctx context.Context, dir string, result *config.Result) {
+func (c *cli) warnIfConfigDeletesHistory(ctx context.Context, dir string, result *config.Result) {
 	if !result.OK() {
 		return
 	}
 	files, _ := config.ReadDir(dir) // result already has these problems
-	dryRun, err := c.sendConfigPush(ctx, api.ConfigPush{Files: filesToSend(files), DryRun: true})
+	dryRun, err := c.sendConfigPush(ctx, api.ConfigPush{Files: toAPIConfigFiles(files), DryRun: true})
 	if err != nil {
 		c.stderr("%s can't tell whether these files delete history: %s\n",
 			c.colorize(yellow, "!"), printable(err.Error()))
@@ -92,8 +92,8 @@ func (c *cli) checkHistoryDeletion(ctx context.Context, dir string, result *conf
 	}
 }
 
-// checkMaintenanceMachines adds a warning for each machine in saltpeter_maintenance that the launcher does not know,
-// because such an entry has no effect.
+// checkMaintenanceMachines adds a warning for each unknown machine in the configuration's saltpeter_maintenance
+// section, because such an entry has no effect.
 func checkMaintenanceMachines(ctx context.Context, cl *client.Client, result *config.Result) error {
 	// The local launcher's machines are defined by the files themselves.
 	if len(result.Maintenance.Machines) == 0 || result.Settings.Launcher == saltpeter.LauncherLocal {
@@ -117,8 +117,8 @@ func checkMaintenanceMachines(ctx context.Context, cl *client.Client, result *co
 	return nil
 }
 
-// fetch asks a node to match the expression and stores the response in m. An error about the expression itself is
-// stored in m.err, and any other error is returned.
+// fetch asks a node which machines match the job's target expression, and stores the response in m. An error about the
+// expression itself is stored in m.err. Any other error is returned.
 func (m *targetMatchResult) fetch(ctx context.Context, cl *client.Client) error {
 	resp, err := cl.Match(ctx, m.job.TargetType, m.job.Targets)
 	switch saltpeter.CodeOf(err) {
@@ -130,7 +130,7 @@ func (m *targetMatchResult) fetch(ctx context.Context, cl *client.Client) error 
 	return err
 }
 
-// addProblems adds the expression's errors and warnings to result, as problems of the given job.
+// addProblems adds the errors and warnings about the target expression to result, under the given job's name.
 func (m *targetMatchResult) addProblems(result *config.Result, job string) {
 	if e, ok := errors.AsType[*saltpeter.Error](m.err); ok {
 		level := config.LevelError

@@ -21,32 +21,32 @@ func (c *cli) doctorCommand() *cobra.Command {
 			"fails.",
 		RunE: func(cmd *cobra.Command, machines []string) error {
 			if !all {
-				return c.clientRunE(c.doctor)(cmd, machines)
+				return c.clientRunE(c.diagnoseMachines)(cmd, machines)
 			}
 			if len(machines) > 0 {
 				return usageErrorf("--all can't be combined with machine names").WithHint("name some, or give --all")
 			}
-			cl, err := c.connect()
+			cl, err := c.apiClient()
 			if err != nil {
 				return err
 			}
 			ctx, cancel := c.followContext(cmd.Context()) // checking a whole fleet takes minutes
 			defer cancel()
-			return c.doctorAll(ctx, cl)
+			return c.diagnoseAllMachines(ctx, cl)
 		},
 	}, (*cli).machineNames)
 	cmd.Flags().BoolVar(&all, "all", false, "check every machine, and show only problems")
 	return cmd
 }
 
-func (c *cli) doctor(ctx context.Context, cl *client.Client, machines []string) error {
+func (c *cli) diagnoseMachines(ctx context.Context, cl *client.Client, machines []string) error {
 	resp, err := cl.Doctor(ctx, machines)
 	err = printResponse(c, resp, err, func(h *api.Health) { c.showHealthChecks(h, "WHERE", ": ") })
-	return exitUnless(err, resp.Value.Healthy, exitFailed)
+	return errorOrExitCode(err, resp.Value.Healthy, exitFailed)
 }
 
-// showHealthChecks prints a table of health checks. locationHeader is the title of the node or machine column, and
-// hintSep separates each finding from its suggested fix.
+// showHealthChecks prints a table of health checks. locationHeader is the title of the column that names the node or
+// machine. hintSep is printed between a check's result and its suggested fix.
 func (c *cli) showHealthChecks(h *api.Health, locationHeader, hintSep string) {
 	t := &table{header: []string{"LEVEL", "CHECK", locationHeader, "FOUND"}}
 	for i := range h.Checks {

@@ -12,8 +12,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// doctorAll checks all machines, one page at a time, and prints the combined result.
-func (c *cli) doctorAll(ctx context.Context, cl *client.Client) error {
+// diagnoseAllMachines runs the checks of spctl doctor on all machines, one API page at a time, and prints the combined
+// result.
+func (c *cli) diagnoseAllMachines(ctx context.Context, cl *client.Client) error {
 	all := api.Diagnosis{Health: api.Health{Healthy: true, Checks: []api.Check{}}}
 	for more := true; more; more = all.Next != "" {
 		resp, err := cl.DoctorAll(ctx, all.Next)
@@ -34,26 +35,26 @@ func (c *cli) doctorAll(ctx context.Context, cl *client.Client) error {
 	if c.wantsJSONOrYAML() {
 		err = c.printValue(all)
 	} else {
-		c.showFaults(&all)
+		c.showFailedChecks(&all)
 	}
-	return exitUnless(err, all.Healthy, exitFailed)
+	return errorOrExitCode(err, all.Healthy, exitFailed)
 }
 
-// faultGroup is a failed check together with all machines that have the same problem.
-type faultGroup struct {
+// failedCheckGroup is a failed health check together with all machines that have the same problem.
+type failedCheckGroup struct {
 	api.Check
 	machines []string
 }
 
-// showFaults prints one row for each distinct problem, followed by a summary line.
-func (c *cli) showFaults(d *api.Diagnosis) {
+// showFailedChecks prints one row for each distinct problem that spctl doctor found, followed by a summary line.
+func (c *cli) showFailedChecks(d *api.Diagnosis) {
 	faulty := make(map[string]bool)
 	t := &table{header: []string{"LEVEL", "CHECK", "WHERE", "FOUND"}}
-	for _, f := range groupFaults(d.Checks) {
+	for _, f := range groupFailedChecks(d.Checks) {
 		for _, m := range f.machines {
 			faulty[m] = true
 		}
-		t.addRow(levelCell(f.Level), f.Check.Check, f.location(c.format == formatWide),
+		t.addRow(levelCell(f.Level), f.Check.Check, f.affectedHosts(c.format == formatWide),
 			joinNonEmpty(": ", f.Text, f.Hint))
 	}
 	if len(d.Checks) > 0 {
@@ -68,10 +69,10 @@ var elapsedPattern = regexp.MustCompile(` after \d+ ms`)
 // machinePlaceholder replaces the machine name in the text of a problem that several machines share.
 const machinePlaceholder = "MACHINE"
 
-// groupFaults groups machines that have the same problem. The groups are sorted by severity, then by size.
-func groupFaults(checks []api.Check) []*faultGroup {
-	var faults []*faultGroup
-	byCheck := make(map[api.Check]*faultGroup)
+// groupFailedChecks groups machines that have the same problem. The groups are sorted by severity, then by size.
+func groupFailedChecks(checks []api.Check) []*failedCheckGroup {
+	var faults []*failedCheckGroup
+	byCheck := make(map[api.Check]*failedCheckGroup)
 	for _, check := range checks {
 		common := check
 		if check.Machine != "" {
@@ -82,7 +83,7 @@ func groupFaults(checks []api.Check) []*faultGroup {
 		}
 		f := byCheck[common]
 		if f == nil {
-			f = &faultGroup{Check: check}
+			f = &failedCheckGroup{Check: check}
 			byCheck[common] = f
 			faults = append(faults, f)
 		} else {
@@ -92,7 +93,7 @@ func groupFaults(checks []api.Check) []*faultGroup {
 			f.machines = append(f.machines, check.Machine)
 		}
 	}
-	slices.SortStableFunc(faults, func(a, b *faultGroup) int {
+	slices.SortStableFunc(faults, func(a, b *failedCheckGroup) int {
 		if a.Level != b.Level {
 			return strings.Compare(a.Level, b.Level) // "fail" sorts before "warn"; "ok" never occurs here
 		}
@@ -101,9 +102,9 @@ func groupFaults(checks []api.Check) []*faultGroup {
 	return faults
 }
 
-// location returns the names of the affected machines, or the node's name if no machine is affected. Unless listAll is
-// true, it names only the first few machines.
-func (f *faultGroup) location(listAll bool) string {
+// affectedHosts returns the names of the machines that failed the check, or the node's name if there are none. Unless
+// listAll is true, it names only the first few machines.
+func (f *failedCheckGroup) affectedHosts(listAll bool) string {
 	const maxNamed = 3
 	n := len(f.machines)
 	switch {

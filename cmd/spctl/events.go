@@ -27,7 +27,7 @@ func (c *cli) eventsCommand() *cobra.Command {
 			case req.Follow:
 				req.Since = ""
 			}
-			cl, err := c.connect()
+			cl, err := c.apiClient()
 			if err != nil {
 				return err
 			}

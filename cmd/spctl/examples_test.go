@@ -31,7 +31,7 @@ func runnableCommands() map[string]*cobra.Command {
 			add(sub)
 		}
 	}
-	add((&cli{format: "table", color: "auto"}).root())
+	add((&cli{format: "table", color: "auto"}).rootCommand())
 	return all
 }
 

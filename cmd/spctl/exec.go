@@ -54,7 +54,7 @@ func (c *cli) execCommand() *cobra.Command {
 				return usageErrorf("--timeout %q is not a duration", timeout).WithHint("write seconds, or 5m, 2h")
 			}
 			body.Timeout = api.Duration(limit)
-			return c.exec(cmd.Context(), body, maybeTarget, !background, yes)
+			return c.execOnMachines(cmd.Context(), body, maybeTarget, !background, yes)
 		},
 	}
 	flags := cmd.Flags()
@@ -84,8 +84,8 @@ func shellCommand(words []string) string {
 	return strings.Join(quoted, " ")
 }
 
-func (c *cli) exec(ctx context.Context, body api.ExecBody, maybeTarget string, follow, yes bool) error {
-	cl, err := c.connect()
+func (c *cli) execOnMachines(ctx context.Context, body api.ExecBody, maybeTarget string, follow, yes bool) error {
+	cl, err := c.apiClient()
 	if err != nil {
 		return err
 	}
@@ -103,13 +103,13 @@ func (c *cli) exec(ctx context.Context, body api.ExecBody, maybeTarget string, f
 		return err
 	}
 	if follow {
-		return c.followStart(ctx, cl, &resp.Value)
+		return c.followStartedRun(ctx, cl, &resp.Value)
 	}
 	return c.printStartedRun(resp)
 }
 
-// confirmExec guards against mistakes in spctl exec. It rejects a command whose first word is a machine's name and, on
-// a terminal, asks for confirmation before a run on many machines.
+// confirmExec guards against two mistakes in spctl exec. It rejects a command whose first word is a machine's name. On
+// a terminal, it also asks for confirmation before a run on many machines.
 func (c *cli) confirmExec(ctx context.Context, cl *client.Client, body api.ExecBody, firstWord string, yes bool) error {
 	reqCtx, cancel := c.requestContext(ctx)
 	defer cancel()

@@ -16,9 +16,9 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// parseExecCommand returns the command to run, given the words after TARGETS. It first parses any spctl options that
-// precede the command. It rejects a word that could belong to either spctl or the command, because a wrong guess would
-// run the wrong command.
+// parseExecCommand extracts the command to run from the words after the TARGETS argument of spctl exec. It first parses
+// any spctl options in front of the command. A word that could belong to either is an error, because a wrong guess
+// would run the wrong command.
 func parseExecCommand(cmd *cobra.Command, words []string) ([]string, error) {
 	flags := cmd.Flags()
 	var err error
@@ -74,8 +74,8 @@ func parseLeadingFlags(cmd *cobra.Command, words []string) ([]string, error) {
 	return cmd.Flags().Args(), nil
 }
 
-// matchesKnownMachine reports whether word, read as a name, a list or a pattern, matches a known machine. It returns
-// false if the request fails, because starting the run will then fail with a more useful error.
+// matchesKnownMachine reports whether the given name, list or pattern matches a known machine. It returns false if the
+// request fails, because starting the run will then fail with a more useful error.
 func matchesKnownMachine(ctx context.Context, cl *client.Client, word string) bool {
 	if word == "" {
 		return false
@@ -90,11 +90,11 @@ func matchesKnownMachine(ctx context.Context, cl *client.Client, word string) bo
 
 var characterClass = regexp.MustCompile(`\[[^]]*\]`)
 
-// parseExecTargets returns the target type and the targets, given the --type value and the TARGETS argument. If --type
-// is empty, an argument with commas is read as a list of machines.
-func parseExecTargets(kind, text string) (string, []string, error) {
+// parseExecTargets returns the target type and the targets for spctl exec. typeFlag is the value of --type, and text is
+// the TARGETS argument. Without --type, text that contains commas is a list of machines.
+func parseExecTargets(typeFlag, text string) (string, []string, error) {
 	hasCommas := strings.Contains(characterClass.ReplaceAllString(text, ""), ",") // web-[1,2] is a glob
-	if kind == "" && hasCommas {
+	if typeFlag == "" && hasCommas {
 		if saltpeter.IsPattern(text) || strings.ContainsAny(text, "@:") {
 			return "", nil, usageErrorf("a list takes only names of machines: %q", text).
 				WithHint("for several patterns, write: --type compound 'web-* or db-*'")
@@ -103,11 +103,11 @@ func parseExecTargets(kind, text string) (string, []string, error) {
 			return "", nil, usageErrorf("the list %q ends with a comma", text).
 				WithHint("write it without spaces: web-1,web-2")
 		}
-		kind = "list"
+		typeFlag = "list"
 	}
-	if kind != "list" {
-		return kind, []string{text}, nil
+	if typeFlag != "list" {
+		return typeFlag, []string{text}, nil
 	}
 	names := strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ' ' })
-	return kind, names, nil
+	return typeFlag, names, nil
 }

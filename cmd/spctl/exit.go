@@ -70,8 +70,8 @@ func (c *cli) reportError(ctx context.Context, err error) int {
 	return exitCodes[apiErr.Code]
 }
 
-// staleWarning returns the warning that a response is the node's local view, because there is no leader.
-func (c *cli) staleWarning() string {
+// staleResponseWarning returns the warning that a response may be out of date, because the cluster has no leader.
+func (c *cli) staleResponseWarning() string {
 	text := "this is the node's local view"
 	if age := c.client.Age(); age >= time.Second {
 		text += ", as of " + formatRoughDuration(age) + " ago"
@@ -79,14 +79,14 @@ func (c *cli) staleWarning() string {
 	return text + ": nothing new starts until there is a leader"
 }
 
-// printClientWarnings warns on standard error if the responses were stale or authentication is off. If an error was
-// already printed there as JSON, it prints nothing, so that standard error stays valid JSON.
+// printClientWarnings warns on standard error if the responses were stale or authentication is off. It prints nothing
+// after an error in JSON format, so that standard error stays valid JSON.
 func (c *cli) printClientWarnings(err error) {
 	if _, silent := errors.AsType[silentExitError](err); err != nil && !silent && c.wantsJSONOrYAML() {
 		return
 	}
 	if c.client.Stale() {
-		c.stderr("%s\n", c.colorize(red, "! "+c.staleWarning()))
+		c.stderr("%s\n", c.colorize(red, "! "+c.staleResponseWarning()))
 	}
 	if c.client.Unguarded() {
 		c.warnAuthOffOnce()

@@ -51,7 +51,7 @@ func (c *cli) explainCommand() *cobra.Command {
 			}
 			switch {
 			case f.job == "":
-				return c.explainExpr(f)
+				return c.explainCronExpr(f)
 			case f.hasExpr:
 				return usageErrorf("--job and --expr can't be combined")
 			case f.filesDir != "":
@@ -80,7 +80,7 @@ func (c *cli) explainCommand() *cobra.Command {
 
 // explainJobFromFiles prints when a job would be due according to configuration files that are not active yet.
 func (c *cli) explainJobFromFiles(name string, f explainFlags) error {
-	after, err := f.startTime(c)
+	after, err := f.parseAfterFlag(c)
 	if err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func (c *cli) explainJobFromFiles(name string, f explainFlags) error {
 	}
 	errs := slices.DeleteFunc(result.Problems, func(p saltpeter.Problem) bool { return p.Level != config.LevelError })
 	if i < 0 ||
-		slices.ContainsFunc(errs, func(p saltpeter.Problem) bool { return affectsSchedule(p, result.Jobs[i]) }) {
+		slices.ContainsFunc(errs, func(p saltpeter.Problem) bool { return makesScheduleUnreliable(p, result.Jobs[i]) }) {
 		c.stderr("%s", config.Format(errs))
 		return saltpeter.Errorf(saltpeter.CodeConfig, "can't explain %s: %s has %s",
 			name, f.filesDir, units.Count(len(errs), "error"))
@@ -109,9 +109,9 @@ func (c *cli) explainJobFromFiles(name string, f explainFlags) error {
 	return c.showExplanation(f, &explanation)
 }
 
-// affectsSchedule reports whether a configuration error makes the schedule of a successfully parsed job unreliable.
-// That happens if the job or one of its calendars is defined twice.
-func affectsSchedule(p saltpeter.Problem, job *saltpeter.Job) bool {
+// makesScheduleUnreliable reports whether a configuration problem casts doubt on a job's schedule, although the job was
+// parsed. That is the case if the job, or a calendar that it uses, is defined twice.
+func makesScheduleUnreliable(p saltpeter.Problem, job *saltpeter.Job) bool {
 	isUnder := func(path string) bool { return p.Path == path || strings.HasPrefix(p.Path, path+".") }
 	const calendars = "saltpeter_config.calendars"
 	names := cronexpr.Of(&job.Schedule).Except()
@@ -121,8 +121,8 @@ func affectsSchedule(p saltpeter.Problem, job *saltpeter.Job) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return isUnder(calendars + "." + name) })
 }
 
-// describeTriggers returns phrases for the results of other jobs that start a job, such as "dump and sync" or "a
-// failure of backup". It ignores empty job names.
+// describeTriggers describes what starts a job that depends on other jobs. Successes are given as job names ("dump and
+// sync"), and a failure as "a failure of backup". Empty job names are ignored.
 func describeTriggers(afterSuccessOf []string, afterFailureOf string) (triggers []string) {
 	names := slices.DeleteFunc(slices.Clone(afterSuccessOf), func(name string) bool { return name == "" })
 	if len(names) > 0 {
@@ -136,7 +136,7 @@ func describeTriggers(afterSuccessOf []string, afterFailureOf string) (triggers 
 
 // explainJob prints when a job of the active configuration is due.
 func (c *cli) explainJob(ctx context.Context, cl *client.Client, name string, f explainFlags) error {
-	after, err := f.startTime(c)
+	after, err := f.parseAfterFlag(c)
 	if err != nil {
 		return err
 	}
@@ -160,8 +160,9 @@ func (c *cli) explainJob(ctx context.Context, cl *client.Client, name string, f 
 	return c.showExplanation(f, &explanation)
 }
 
-// startTime returns the time after which scheduled times are listed. It also validates -n.
-func (f *explainFlags) startTime(c *cli) (time.Time, error) {
+// parseAfterFlag returns the value of --after, the time from which a job's starts are listed. The default is now. It
+// also validates the -n flag.
+func (f *explainFlags) parseAfterFlag(c *cli) (time.Time, error) {
 	now := c.now()
 	if f.count < 0 || f.count > maxExplainedTicks {
 		return now, usageErrorf("-n %d is out of range", f.count).WithHint("0 to %d", maxExplainedTicks)
@@ -178,20 +179,20 @@ func (f *explainFlags) startTime(c *cli) (time.Time, error) {
 		WithHint("write it like 2026-01-02T15:04:05Z or 2026-01-02")
 }
 
-func (c *cli) explainExpr(f explainFlags) error {
+func (c *cli) explainCronExpr(f explainFlags) error {
 	switch {
 	case !f.hasExpr:
 		return usageErrorf("--expr is missing").WithHint("usage: spctl jobs explain --expr '0 2 * * *'")
 	case f.Match != "" && f.Match != "or" && f.Match != "and":
 		return usageErrorf("--day-match %q is unknown", f.Match).WithHint("use and, or")
 	}
-	after, err := f.startTime(c)
+	after, err := f.parseAfterFlag(c)
 	if err != nil {
 		return err
 	}
 	explanation := cronexpr.Explain(f.Definition, after, f.count)
 	if c.wantsJSONOrYAML() {
-		return exitUnless(c.printValue(explanation), explanation.Valid, exitInvalidConfig)
+		return errorOrExitCode(c.printValue(explanation), explanation.Valid, exitInvalidConfig)
 	}
 	if !explanation.Valid {
 		return c.printExprErrors(f.Expr, explanation.Errors)
@@ -227,8 +228,8 @@ func utcOffset(at time.Time, zone *time.Location) int {
 	return offset
 }
 
-// zoneLabel returns the name to display for a time zone. For the local zone, that is an abbreviation such as CET, or
-// "this host" if the abbreviation differs between the first and the last of the given times.
+// zoneLabel returns the name to display for a time zone. The local zone is shown as an abbreviation, such as CET. If
+// the first and the last time have different abbreviations, it is shown as "this host".
 func zoneLabel(zone *time.Location, times []time.Time) string {
 	if zone != time.Local || len(times) == 0 {
 		return zone.String()

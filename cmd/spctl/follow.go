@@ -72,7 +72,7 @@ func newRunFollower(c *cli, cl *client.Client, runID string, machines []string) 
 // follow prints the run's progress until the end, and returns the run's last state.
 func (f *runFollower) follow(ctx context.Context) (client.Answer[api.Run], error) {
 	ctx, cancel := context.WithCancel(ctx)
-	run, err := f.watch(ctx)
+	run, err := f.pollRunUntilDone(ctx)
 	if err != nil {
 		cancel() // stop the streams, which would otherwise keep waiting
 	}
@@ -81,12 +81,12 @@ func (f *runFollower) follow(ctx context.Context) (client.Answer[api.Run], error
 	return run, cmp.Or(err, streamErr)
 }
 
-func (f *runFollower) watch(ctx context.Context) (run client.Answer[api.Run], err error) {
+func (f *runFollower) pollRunUntilDone(ctx context.Context) (run client.Answer[api.Run], err error) {
 	tag, lastResponse := "", f.c.now()
 	for {
 		resp, newTag, err := f.cl.WaitRun(ctx, f.runID, tag, longPollTimeout)
 		if err == nil && newTag != tag {
-			if err = f.update(ctx, &resp.Value); err == nil {
+			if err = f.refreshMachines(ctx, &resp.Value); err == nil {
 				run, tag = resp, newTag
 			}
 		}
@@ -103,13 +103,11 @@ func (f *runFollower) watch(ctx context.Context) (run client.Answer[api.Run], er
 	}
 }
 
-// waitIfTransient decides whether spctl keeps following a run after a request that returned err. A nil result means
-// that it does.
+// waitIfTransient handles the result of a request made while following a run. It returns nil if the caller should keep
+// polling, and otherwise the error.
 //
-//   - After a success, it sets *lastResponse to the current time.
-//   - After a transient error, such as a node restart or a leader election, it waits and returns nil so that the caller
-//     retries. Once *lastResponse is older than followRetryTimeout, it returns the error instead.
-//   - Any other error is returned.
+// After a transient error, such as a node restart or a leader election, it sleeps and returns nil. It gives up when no
+// request has succeeded for followRetryTimeout. Each success updates *lastResponse for that purpose.
 func (c *cli) waitIfTransient(ctx context.Context, err error, lastResponse *time.Time) error {
 	if err == nil {
 		*lastResponse = c.now()
@@ -132,8 +130,9 @@ func (c *cli) printRetrying(err error) {
 	c.stderr("%s %s; trying again\n", c.colorize(yellow, "!"), printable(err.Error()))
 }
 
-// update prints the machines' state changes and starts streaming the output of machines that have started.
-func (f *runFollower) update(ctx context.Context, run *api.Run) error {
+// refreshMachines fetches the run's machines and prints their state changes. It begins to stream the output of each
+// machine on which the command has started.
+func (f *runFollower) refreshMachines(ctx context.Context, run *api.Run) error {
 	if run.Counts["total"] == 0 {
 		return nil // the run's machines are not known yet, or it has none
 	}
@@ -147,7 +146,7 @@ func (f *runFollower) update(ctx context.Context, run *api.Run) error {
 	width := machinePrefixWidth(machines.Items)
 	single := len(machines.Items) == 1 || len(f.selected) == 1
 	if f.raw && !single {
-		return rawNeedsOneMachineError(machines.Items)
+		return rawFlagManyMachinesError(machines.Items)
 	}
 	for i := range machines.Items {
 		m := &machines.Items[i]
@@ -175,7 +174,8 @@ func (f *runFollower) update(ctx context.Context, run *api.Run) error {
 	return nil
 }
 
-// allSelectedEnded reports whether all selected machines have a final result and none is still running.
+// allSelectedEnded reports whether all machines that the user selected have a final result. A machine that was given up
+// as lost but turned out to be still running has not ended.
 func (f *runFollower) allSelectedEnded(machines []api.Machine) bool {
 	for i := range machines {
 		if m := &machines[i]; f.selected[m.Machine] && (!m.Final() || m.Back) {
@@ -185,8 +185,8 @@ func (f *runFollower) allSelectedEnded(machines []api.Machine) bool {
 	return true
 }
 
-// shouldStream reports whether m's output should be streamed now. With JSON output, a machine that ended without output
-// is included too, so that its empty output is reported.
+// shouldStream reports whether it is time to stream a machine's output. In JSON mode, it is also true for a machine
+// that ended without printing anything, so that the empty output is reported.
 func (f *runFollower) shouldStream(m *api.Machine) bool {
 	if f.failedOnly && !isFailedMachine(m) {
 		return false
@@ -224,7 +224,7 @@ func (f *runFollower) printMachineResult(m *api.Machine, width int) {
 	f.printedStates[m.Machine] = m.State
 	f.group.Go(func() error {
 		<-stream.done
-		f.printState(m, width)
+		f.printMachineState(m, width)
 		return nil
 	})
 }
@@ -232,11 +232,11 @@ func (f *runFollower) printMachineResult(m *api.Machine, width int) {
 func (f *runFollower) printStateIfChanged(m *api.Machine, width int) {
 	if f.printedStates[m.Machine] != m.State {
 		f.printedStates[m.Machine] = m.State
-		f.printState(m, width)
+		f.printMachineState(m, width)
 	}
 }
 
-func (f *runFollower) printState(m *api.Machine, width int) {
+func (f *runFollower) printMachineState(m *api.Machine, width int) {
 	state := machineStateCell(m)
 	line := state.text
 	switch {
@@ -281,8 +281,8 @@ func (s *outputStream) isRunning() bool {
 	}
 }
 
-// startStream starts a goroutine that prints m's output until m has a final result. If m was assumed lost and has
-// reconnected, only the output stored so far is printed.
+// startStream starts a goroutine that prints a machine's output until the machine has a final result. For a machine
+// that reconnected after it was given up as lost, it prints only the output stored so far.
 func (f *runFollower) startStream(ctx context.Context, m *api.Machine, w *lineWriter) {
 	ctx, cancel := context.WithCancel(ctx)
 	stream := &outputStream{cancel, make(chan struct{}), make(chan struct{})}
@@ -373,8 +373,8 @@ func padMachineName(name string, width int) string {
 	return text.Pad(name, width, ' ')
 }
 
-// lineWriter writes a machine's output in complete lines, each with a prefix. If it has neither a prefix to add nor
-// text to sanitize, it passes bytes through as they arrive.
+// lineWriter writes a machine's output in complete lines, each with a prefix. If the prefix is empty and sanitizing is
+// off, it passes bytes through unbuffered.
 type lineWriter struct {
 	out      io.Writer
 	mu       *sync.Mutex // guards out

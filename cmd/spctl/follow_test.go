@@ -412,7 +412,7 @@ func TestFollowPrintsResultAfterOutput(t *testing.T) {
 		addr:        serve(t, n),
 		color:       "never",
 	}
-	cl, err := c.connect()
+	cl, err := c.apiClient()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -30,7 +30,7 @@ func (c *cli) helpCommand(root *cobra.Command) *cobra.Command {
 			return c.showHelp(root, args)
 		},
 		ValidArgsFunction: func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-			return append(helpTopics(), commandNames(root)...), cobra.ShellCompDirectiveNoFileComp
+			return append(helpTopics(), subcommandNames(root)...), cobra.ShellCompDirectiveNoFileComp
 		},
 	}
 	return cmd
@@ -71,7 +71,7 @@ func (c *cli) showHelp(root *cobra.Command, args []string) error {
 	case isCommand:
 		return command.Help()
 	}
-	nearest := suggest.Nearest(requested, append(helpTopics(), commandNames(root)...))
+	nearest := suggest.Nearest(requested, append(helpTopics(), subcommandNames(root)...))
 	return usageErrorf("there is no command or topic %q", requested).
 		WithHint("%s", didYouMean(nearest, "see: spctl help"))
 }

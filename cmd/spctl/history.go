@@ -22,8 +22,7 @@ func fetchHistoryStart(ctx context.Context, cl *client.Client, job string) (api.
 	return counts.HistoryFrom, err
 }
 
-// timeFromQuery parses the time that parsePeriod formatted for the named query parameter. It returns 0 if the parameter
-// is missing.
+// timeFromQuery returns the RFC 3339 time in the named query parameter, or 0 if the parameter is missing.
 func timeFromQuery(query url.Values, name string) api.Time {
 	t, err := time.Parse(time.RFC3339, query.Get(name))
 	if err != nil {
@@ -32,8 +31,8 @@ func timeFromQuery(query url.Values, name string) api.Time {
 	return api.TimeOf(t)
 }
 
-// explainNoRuns looks for the reason why a query matched no runs. It returns an error if the job does not exist, and
-// prints a note if the requested period begins before the stored history does.
+// explainNoRuns tells the user why a query matched no runs. It returns an error if the job does not exist. It prints a
+// note if the requested period is older than the stored history.
 func (c *cli) explainNoRuns(ctx context.Context, cl *client.Client, query url.Values) error {
 	job := query.Get("job")
 	if job != "" && !saltpeter.IsPattern(job) && !strings.Contains(job, ",") {
@@ -46,19 +45,19 @@ func (c *cli) explainNoRuns(ctx context.Context, cl *client.Client, query url.Va
 	}
 	from, err := fetchHistoryStart(ctx, cl, job)
 	if since := timeFromQuery(query, "since"); from > since && (since != 0 || from > timeFromQuery(query, "until")) {
-		c.warnAboutHistoryStart(from)
+		c.warnHistoryIncomplete(from)
 	}
 	return err
 }
 
-// warnAboutHistoryStart warns that the requested period begins before the stored history does.
-func (c *cli) warnAboutHistoryStart(from api.Time) {
+// warnHistoryIncomplete warns that runs before the given time may be missing, because the stored history begins then.
+func (c *cli) warnHistoryIncomplete(from api.Time) {
 	c.stderr("the history begins at %s; older runs may be missing\n", c.formatTime(from))
 }
 
-// trendLines describes a job's last success and its usual duration. Both results are empty if t is nil, because older
-// nodes report no trend.
-func (c *cli) trendLines(t *api.Trend) (lastOK, duration string) {
+// describeJobTrend describes a job's last success and its usual duration. Both results are empty if t is nil, as it is
+// in responses from older node versions.
+func (c *cli) describeJobTrend(t *api.Trend) (lastOK, duration string) {
 	switch {
 	case t == nil:
 		return "", ""

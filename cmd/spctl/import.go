@@ -45,7 +45,7 @@ type importFlags struct {
 	unresponsive []string // minions that matched but did not respond
 }
 
-func (f *importFlags) register(flags *pflag.FlagSet, kind, destination string) {
+func (f *importFlags) addToFlagSet(flags *pflag.FlagSet, kind, destination string) {
 	flags.StringVar(&f.outputDir, "write", "", "write the jobs into "+destination+", instead of standard output")
 	flags.StringVar(&f.minions, "minions", "",
 		"fetch the "+kind+" of the minions that this compound expression matches")
@@ -53,8 +53,8 @@ func (f *importFlags) register(flags *pflag.FlagSet, kind, destination string) {
 		"with --minions: Salt's configuration directory, if it isn't /etc/salt")
 }
 
-// existingJobNames returns the names of the jobs that are already in the output directory. As a side effect, it changes
-// f.outputDir from "-" to "".
+// existingJobNames returns the names of the jobs that are already in the output directory. It also normalizes
+// f.outputDir: "-", meaning standard output, becomes "".
 func (f *importFlags) existingJobNames() (names []string) {
 	if f.outputDir == stdioPath {
 		f.outputDir = "" // empty already means standard output
@@ -86,7 +86,7 @@ func (c *cli) importCrontabCommand() *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	im.register(flags, "crontabs", "this directory, one file per crontab")
+	im.addToFlagSet(flags, "crontabs", "this directory, one file per crontab")
 	flags.StringVar(&im.Zone, "timezone", "", "time zone of the crontabs (their machine's)")
 	flags.StringVar(&im.User, "user", "", "user for crontabs that have no user column")
 	flags.BoolVar(&im.System, "system", false, "the lines name a user, as in /etc/crontab")
@@ -127,7 +127,7 @@ func (im *crontabImportOptions) readSources(cmd *cobra.Command, args []string) (
 	if err != nil {
 		return nil, fmt.Errorf("look at this host's cron: %w", err)
 	}
-	local, err := im.parseScriptOutput(host, string(text))
+	local, err := im.parseHostReport(host, string(text))
 	if err != nil {
 		return nil, err
 	}
@@ -217,7 +217,7 @@ func (c *cli) importCrontabs(im *crontabImportOptions, sources []crontab.Source)
 	}
 	c.reportUnresponsiveMinions(&im.importFlags, "crontabs")
 	c.reportCrontabImport(sources, jobs, notes)
-	return exitUnless(nil, len(jobs) > 0, exitFailed)
+	return errorOrExitCode(nil, len(jobs) > 0, exitFailed)
 }
 
 // writeImportedJobs writes jobs as YAML into dir, one file per crontab, or to standard output if dir is empty. If one

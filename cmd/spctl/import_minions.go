@@ -123,7 +123,7 @@ func (im *crontabImportOptions) fetchFromMinions(ctx context.Context) ([]crontab
 	var sources []crontab.Source
 	for _, minion := range slices.Sorted(maps.Keys(responses)) {
 		text, _ := responses[minion].(string)
-		reported, err := im.parseScriptOutput(minion, text)
+		reported, err := im.parseHostReport(minion, text)
 		if err != nil {
 			return nil, err
 		}
@@ -132,8 +132,9 @@ func (im *crontabImportOptions) fetchFromMinions(ctx context.Context) ([]crontab
 	return sources, nil
 }
 
-// parseScriptOutput parses the output of describeHostScript or collectCrontabsScript from one machine.
-func (im *crontabImportOptions) parseScriptOutput(machine, text string) (result hostCrontabs, err error) {
+// parseHostReport parses the time zone, cron settings and crontabs that one machine reported. The text is the output of
+// describeHostScript or collectCrontabsScript.
+func (im *crontabImportOptions) parseHostReport(machine, text string) (result hostCrontabs, err error) {
 	hasZone := false
 	var attributes *crontab.FileAttributes // from the last "stat" line, for the next file
 	result.host = &crontab.Host{}

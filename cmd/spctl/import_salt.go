@@ -40,7 +40,7 @@ func (c *cli) importSaltCommand() *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	im.register(flags, "schedules", "this directory")
+	im.addToFlagSet(flags, "schedules", "this directory")
 	flags.StringVar(&im.zone, "timezone", "", "time zone of the schedules, which is the minions' zone (UTC)")
 	return cmd
 }

@@ -17,7 +17,8 @@ import (
 // upcomingStartsShown is how many scheduled times spctl import saltpeter lists for each job.
 const upcomingStartsShown = 10
 
-// jobCompatibility describes how a job of the Python Saltpeter behaves in this version.
+// jobCompatibility describes whether a job written for the Python Saltpeter, this program's predecessor, still behaves
+// the same.
 type jobCompatibility struct {
 	Name    string              `json:"name"`
 	Verdict string              `json:"verdict"` // "as before", "different" or "refused"
@@ -32,7 +33,7 @@ func (c *cli) importSaltpeterCommand() *cobra.Command {
 		Long: "For each job of the Python Saltpeter, show whether it runs as before, runs differently or is refused, " +
 			"and list its next ten starts. This version reads the files in DIR (/etc/saltpeter) as they are, so " +
 			"nothing is converted or changed. The exit code is 8 if a job is refused.",
-		Args: rangeArgs(0, "DIR"),
+		Args: argsInRange(0, "DIR"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return c.reportCompatibility(config.Load(firstArgOr(args, "/etc/saltpeter")))
 		},
@@ -42,11 +43,11 @@ func (c *cli) importSaltpeterCommand() *cobra.Command {
 func (c *cli) reportCompatibility(result *config.Result) error {
 	jobs, otherProblems := c.classifyJobCompatibility(result)
 	if c.wantsJSONOrYAML() {
-		return exitUnless(c.printValue(map[string]any{"jobs": jobs, "problems": otherProblems}), result.OK(),
+		return errorOrExitCode(c.printValue(map[string]any{"jobs": jobs, "problems": otherProblems}), result.OK(),
 			exitInvalidConfig)
 	}
 	c.showCompatibility(jobs, otherProblems)
-	return exitUnless(nil, result.OK(), exitInvalidConfig)
+	return errorOrExitCode(nil, result.OK(), exitInvalidConfig)
 }
 
 // classifyJobCompatibility returns the compatibility of each job, sorted by name, and the problems that belong to no
@@ -105,7 +106,7 @@ func (c *cli) showCompatibility(jobs []jobCompatibility, otherProblems []saltpet
 	c.stdout("%s", b.String())
 }
 
-// formatStartTimes joins start times with commas. A time includes its date only if that differs from the previous date.
+// formatStartTimes joins start times with commas. The date is printed only when it changes.
 func formatStartTimes(starts []time.Time) string {
 	if len(starts) == 0 {
 		return "never"

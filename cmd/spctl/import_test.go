@@ -175,7 +175,7 @@ func TestImportSaltpeter(t *testing.T) {
 }
 
 func TestParseScriptOutputRejectsMinionWithoutBase64(t *testing.T) {
-	_, err := new(crontabImportOptions).parseScriptOutput("web-1", "zone UTC\nfile  \n")
+	_, err := new(crontabImportOptions).parseHostReport("web-1", "zone UTC\nfile  \n")
 	if err == nil || !strings.Contains(err.Error(), "web-1 sent a crontab without its name") {
 		t.Errorf("got %v", err)
 	}

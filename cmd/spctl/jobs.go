@@ -30,7 +30,7 @@ func (c *cli) jobsCommand() *cobra.Command {
 			if len(args) > 1 { // several arguments mean that the first is a mistyped subcommand
 				return c.rejectUnknownCommand(cmd, args)
 			}
-			return rangeArgs(0, "TEXT")(cmd, args)
+			return argsInRange(0, "TEXT")(cmd, args)
 		},
 	}
 	cmd.RunE = c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
@@ -45,7 +45,7 @@ func (c *cli) jobsCommand() *cobra.Command {
 		}
 		if len(args) == 1 && len(jobs.Items) == 0 { // the text may be a mistyped subcommand
 			return saltpeter.Errorf(saltpeter.CodeNotFound, "%s has %q in its name", subject, args[0]).
-				WithHint("%s", didYouMean(suggest.Nearest(args[0], append(commandNames(cmd), allJobNames(ctx, cl)...)),
+				WithHint("%s", didYouMean(suggest.Nearest(args[0], append(subcommandNames(cmd), allJobNames(ctx, cl)...)),
 					"see: spctl jobs, spctl jobs --help"))
 		}
 		return printList(c, jobs, nil, "no jobs", func(jobs []api.Job) {
@@ -94,7 +94,7 @@ func (c *cli) showJobs(jobs []api.Job) {
 			elapsed = c.formatElapsed(r.Claimed, r.Ended)
 			result = c.runResultCell(r)
 		}
-		if lastRunHidesFailures(j) {
+		if failsDespiteLastRun(j) {
 			result = cell{result.text + ", failed on " + joinFirstNames(j.FailsOn), red}
 		}
 		t.addRow(j.Name, j.Group, j.Schedule.Words, last, elapsed, result, c.nextRunCell(j), targetsLine(j), j.Command)
@@ -130,16 +130,17 @@ func (c *cli) warnAboutMaintenance(ctx context.Context, cl *client.Client, jobs 
 	}
 }
 
-// lastRunHidesFailures reports whether a job has open failures (machines where it failed and has not succeeded since)
-// that the result of its last run does not show.
-func lastRunHidesFailures(j *api.Job) bool {
+// failsDespiteLastRun reports whether a job is still failing on some machines although its last run does not show that.
+// A job is failing on a machine until it next succeeds there.
+func failsDespiteLastRun(j *api.Job) bool {
 	if len(j.FailsOn) == 0 || j.LastRun == nil || j.LastEnd == nil {
 		return false
 	}
 	return j.LastRun.ID != j.LastEnd.ID || j.LastRun.State == saltpeter.RunKilled.String()
 }
 
-// maintenanceBlocksJob reports whether the maintenance window w covers the whole job j, rather than single machines.
+// maintenanceBlocksJob reports whether a maintenance window keeps the job from starting at all. It is false for a
+// window that covers only machines.
 func maintenanceBlocksJob(w *api.Window, j *api.Job) bool {
 	switch w.Scope {
 	case "all":
@@ -167,8 +168,8 @@ func (c *cli) runResultCell(r *api.Run) cell {
 	return cell{r.State + successRatio(r), color}
 }
 
-// successRatio returns " N/M" with a leading space, where N of the run's M machines succeeded. M excludes skipped and
-// ignored machines. It returns "" if the run has no machines.
+// successRatio returns the number of successful machines and the total, such as " 2/3", with a leading space. The total
+// excludes skipped and ignored machines. It returns "" if the run has no machines.
 func successRatio(r *api.Run) string {
 	if r.Counts["total"] == 0 {
 		return ""
@@ -194,7 +195,7 @@ func (c *cli) jobsShowCommand() *cobra.Command {
 }
 
 func (c *cli) showJob(j *api.Job, trend *api.Trend) {
-	lastOK, duration := c.trendLines(trend)
+	lastOK, duration := c.describeJobTrend(trend)
 	last := "-"
 	if j.LastRun != nil {
 		last = j.LastRun.ID + " " + c.runResultCell(j.LastRun).text + " " + c.relativeTime(j.LastRun.Claimed)
@@ -271,7 +272,8 @@ func parametersLine(j *api.Job) string {
 	return strings.Join(parts, ", ")
 }
 
-// waitPolicyLine describes what a new run of j waits for, and for how long at most.
+// waitPolicyLine describes whether a new run of the job waits for the previous run, and the longest time that it may
+// wait to start.
 func waitPolicyLine(j *api.Job) string {
 	var parts []string
 	switch j.Overlap {

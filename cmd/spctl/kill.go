@@ -25,7 +25,7 @@ func (c *cli) killCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			cl, err := c.connect()
+			cl, err := c.apiClient()
 			if err != nil {
 				return err
 			}
@@ -35,7 +35,7 @@ func (c *cli) killCommand() *cobra.Command {
 				}
 			}
 			return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
-				return c.kill(ctx, cl, args[0], names)
+				return c.killRun(ctx, cl, args[0], names)
 			})
 		},
 	}
@@ -44,7 +44,7 @@ func (c *cli) killCommand() *cobra.Command {
 	return c.completeFirstArg(cmd, (*cli).unfinishedRunIDs)
 }
 
-func (c *cli) kill(ctx context.Context, cl *client.Client, run string, machines []string) error {
+func (c *cli) killRun(ctx context.Context, cl *client.Client, run string, machines []string) error {
 	resp, err := cl.Kill(ctx, run, machines)
 	err = withMachineHint(ctx, cl, run, machines, withRunHint(ctx, cl, run, err))
 	return printResponse(c, resp, err, func(k *api.Killed) {
@@ -58,8 +58,8 @@ func (c *cli) kill(ctx context.Context, cl *client.Client, run string, machines 
 	})
 }
 
-// confirmKill asks the user, on a terminal, to confirm killing a run in progress. If the run can't be fetched or has
-// finished, it returns nil, so that the kill request reports the error.
+// confirmKill asks the user to confirm killing a run, if there is a terminal. It skips the question if the run has
+// finished or can't be fetched, and leaves it to the kill request to report the error.
 func (c *cli) confirmKill(ctx context.Context, cl *client.Client, run string, machines []string) error {
 	if !c.stdinTTY || !c.stdoutTTY {
 		return nil

@@ -14,7 +14,7 @@ func (c *cli) knownFailureCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "known JOB [REMARK]",
 		Short: "Mark a job's failure as known until its next success, so that new failures stand out",
-		Args:  rangeArgs(1, "JOB", "REMARK"),
+		Args:  argsInRange(1, "JOB", "REMARK"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			if off && len(args) > 1 {
 				return usageErrorf("--off takes no remark")

@@ -47,14 +47,14 @@ func (c *cli) logsCommand() *cobra.Command {
 			if f.since != "" && f.follow {
 				return usageErrorf("--since and --follow can't be combined").WithHint("leave out one of them")
 			}
-			cl, err := c.connect()
+			cl, err := c.apiClient()
 			if err != nil {
 				return err
 			}
 			if f.since != "" {
-				return c.logsSince(cmd.Context(), cl, args[0], f)
+				return c.showLogsSince(cmd.Context(), cl, args[0], f)
 			}
-			return c.logs(cmd.Context(), cl, args[0], f)
+			return c.showOrFollowLogs(cmd.Context(), cl, args[0], f)
 		},
 	}
 	c.addMachineFlag(cmd, &machines)
@@ -67,8 +67,8 @@ func (c *cli) logsCommand() *cobra.Command {
 	return c.completeFirstArg(cmd, (*cli).jobNamesAndRunIDs)
 }
 
-// logsSince prints the output of all runs of a job since --since, oldest first.
-func (c *cli) logsSince(ctx context.Context, cl *client.Client, job string, f logFlags) error {
+// showLogsSince prints the output of all of a job's runs in the period given by --since, oldest first.
+func (c *cli) showLogsSince(ctx context.Context, cl *client.Client, job string, f logFlags) error {
 	since, _, err := c.parsePeriod(f.since, "")
 	if err != nil {
 		return err
@@ -86,7 +86,7 @@ func (c *cli) logsSince(ctx context.Context, cl *client.Client, job string, f lo
 		return err
 	}
 	if from > timeFromQuery(query, "since") {
-		c.warnAboutHistoryStart(from)
+		c.warnHistoryIncomplete(from)
 	}
 	if len(runs.Items) == 0 {
 		c.stderrUnlessQuiet("no runs since then\n")
@@ -102,7 +102,7 @@ func (c *cli) logsSince(ctx context.Context, cl *client.Client, job string, f lo
 	return nil
 }
 
-func (c *cli) logs(ctx context.Context, cl *client.Client, name string, f logFlags) error {
+func (c *cli) showOrFollowLogs(ctx context.Context, cl *client.Client, name string, f logFlags) error {
 	ctx, cancel := c.followContext(ctx)
 	defer cancel()
 	run, err := c.findRun(ctx, cl, name, f.follow)
@@ -134,7 +134,7 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 		c.stderrUnlessQuiet("run %s is %s and has no machines\n", printable(run.ID), run.State)
 		return nil
 	case f.raw && len(machines) > 1:
-		return rawNeedsOneMachineError(machines)
+		return rawFlagManyMachinesError(machines)
 	}
 	printer := newRunFollower(c, cl, run.ID, nil)
 	printer.raw, printer.tail = f.raw, f.tail
@@ -171,7 +171,7 @@ const (
 	reasonNotRestored = "not in the restored backup"
 )
 
-// outputDropReason returns why a run's output is gone, or "" if it isn't.
+// outputDropReason returns why a run's output is no longer stored, or "" if it is still there.
 func outputDropReason(run *api.Run) string {
 	switch {
 	case run.OutputNotRestored:
@@ -183,7 +183,7 @@ func outputDropReason(run *api.Run) string {
 	}
 }
 
-// printOutputDropReason prints why a run's output is gone, if it is.
+// printOutputDropReason prints why a run's output is no longer stored. It prints nothing if the output is still there.
 func (c *cli) printOutputDropReason(run *api.Run) {
 	if run.OutputDropped {
 		c.stderr("the output of run %s was %s; its results are kept: spctl runs machines %s\n",
@@ -202,7 +202,7 @@ func isFailedMachine(m *api.Machine) bool {
 	return ok && s.Final() && s != saltpeter.OK && !s.IsSkipped()
 }
 
-func rawNeedsOneMachineError(machines []api.Machine) error {
+func rawFlagManyMachinesError(machines []api.Machine) error {
 	return usageErrorf("--raw needs a single machine, but the run has %d machines", len(machines)).
 		WithHint("name one with -m, as %s", shellQuote(machines[0].Machine))
 }

@@ -24,7 +24,7 @@ func (c *cli) machinesCommand() *cobra.Command {
 		Long: "List the known machines, or those with TEXT in their names, each with its newest run. " +
 			"--failing ranks the machines on which runs failed; flags that filter runs work only with it. " +
 			"A machine failed ALONE if at least 90% of the run's other machines succeeded.",
-		Args: rangeArgs(0, "TEXT"),
+		Args: argsInRange(0, "TEXT"),
 	}
 	cmd.RunE = c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 		if failing {

@@ -106,7 +106,7 @@ func (s *maintenanceScopeFlags) parse(cmd *cobra.Command) (scope, name string, e
 	return scope, name, nil
 }
 
-// describeScope returns a scope and its names as text for messages, such as "group db".
+// describeScope describes what a maintenance window covers, such as "group db" or "everything".
 func describeScope(scope, name string) string {
 	if scope == "all" {
 		return "everything"
@@ -150,7 +150,7 @@ func (c *cli) maintenanceOnCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.maintenanceOn(cmd, scopeKind, name, plan, f.yes)
+			return c.beginMaintenance(cmd, scopeKind, name, plan, f.yes)
 		},
 	}
 	scopes.register(c, cmd)
@@ -205,7 +205,7 @@ func (c *cli) parseMaintenancePlan(f maintenanceOnFlags) (client.Plan, error) {
 	return plan, nil
 }
 
-func (c *cli) maintenanceOn(cmd *cobra.Command, scope, name string, plan client.Plan, yes bool) error {
+func (c *cli) beginMaintenance(cmd *cobra.Command, scope, name string, plan client.Plan, yes bool) error {
 	if scope == "all" && !yes {
 		if err := c.confirm(cmd.Context(), "Keep all jobs from starting?"); err != nil {
 			return err
@@ -216,11 +216,11 @@ func (c *cli) maintenanceOn(cmd *cobra.Command, scope, name string, plan client.
 		if scope == "job" {
 			err = withJobHint(ctx, cl, name, err)
 		}
-		return printResponse(c, resp, err, func(m *api.Maintenance) { c.showMaintenanceOn(scope, name, m) })
+		return printResponse(c, resp, err, func(m *api.Maintenance) { c.showMaintenanceBegun(scope, name, m) })
 	})
 }
 
-func (c *cli) showMaintenanceOn(scope, name string, m *api.Maintenance) {
+func (c *cli) showMaintenanceBegun(scope, name string, m *api.Maintenance) {
 	state, reason := "ON", ""
 	if m.Planned {
 		state = "PLANNED"
@@ -282,7 +282,7 @@ func (c *cli) maintenanceOffCommand() *cobra.Command {
 			return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
 				resp, err := cl.MaintenanceOff(ctx, scopeKind, name)
 				return printResponse(c, resp, err, func(l *api.Lifted) {
-					c.showMaintenanceOff(scopeKind, name, l)
+					c.showMaintenanceEnded(scopeKind, name, l)
 					c.printRemainingMaintenance(ctx, cl, scopeKind, l.Active)
 				})
 			})
@@ -292,7 +292,7 @@ func (c *cli) maintenanceOffCommand() *cobra.Command {
 	return cmd
 }
 
-func (c *cli) showMaintenanceOff(scope, name string, ended *api.Lifted) {
+func (c *cli) showMaintenanceEnded(scope, name string, ended *api.Lifted) {
 	text := "Maintenance OFF for %s\n"
 	switch {
 	case ended.Lifted == 0 && len(ended.Active) > 0:
@@ -303,8 +303,8 @@ func (c *cli) showMaintenanceOff(scope, name string, ended *api.Lifted) {
 	c.stdoutUnlessQuiet(text, describeScope(scope, name))
 }
 
-// printRemainingMaintenance prints the maintenance windows that still apply after one has ended. Normally it prints the
-// given windows. If scope is "all", it fetches and prints the windows of every scope instead.
+// printRemainingMaintenance prints the maintenance windows that still apply after the user has ended one. If the ended
+// window had the scope "all", it fetches the full list instead of using the given one.
 func (c *cli) printRemainingMaintenance(ctx context.Context, cl *client.Client, scope string, remaining []api.Window) {
 	if scope == "all" {
 		if all, err := cl.Maintenance(ctx); err == nil { // ignore errors, because the window has already ended

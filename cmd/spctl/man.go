@@ -19,17 +19,18 @@ import (
 //
 //	go run -tags man ./cmd/spctl DIR
 func init() {
-	spctl := (&cli{format: "table", color: "auto"}).root()
+	spctl := (&cli{format: "table", color: "auto"}).rootCommand()
 	dir := os.Args[1]
-	err := errors.Join(writePages(spctl, "1", dir+"/man1"), writePages(nodeCommand(), "8", dir+"/man8"))
+	err := errors.Join(writeManPages(spctl, "1", dir+"/man1"), writeManPages(nodeManPageCommand(), "8", dir+"/man8"))
 	if err != nil {
 		log.Fatal(err)
 	}
 	os.Exit(0)
 }
 
-// nodeCommand returns a command that describes the saltpeter program for its man page. It has flags but no subcommands.
-func nodeCommand() *cobra.Command {
+// nodeManPageCommand returns a cobra command from which the man page of the saltpeter daemon is generated. It has the
+// daemon's flags and no subcommands.
+func nodeManPageCommand() *cobra.Command {
 	flags := pflag.NewFlagSet("saltpeter", pflag.ContinueOnError)
 	config.AddFlags(flags)
 	cmd := &cobra.Command{
@@ -44,7 +45,7 @@ func nodeCommand() *cobra.Command {
 	return cmd
 }
 
-func writePages(cmd *cobra.Command, section, dir string) error {
+func writeManPages(cmd *cobra.Command, section, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}

@@ -131,5 +131,5 @@ func (c *cli) testChannel(ctx context.Context, cl *client.Client, args []string)
 		}
 	}
 	err = printResponse(c, resp, err, func(*api.ChannelTested) { c.printTable(t) })
-	return exitUnless(err, allSent, exitFailed)
+	return errorOrExitCode(err, allSent, exitFailed)
 }

@@ -59,8 +59,8 @@ func (c *cli) encodeRaw(raw json.RawMessage) (string, error) {
 	return b.String(), nil
 }
 
-// useBlockStyle resets the JSON styling of n and its children, so that they are encoded as ordinary block YAML. Empty
-// lists and maps keep the flow style.
+// useBlockStyle makes a YAML node that was parsed from JSON, and its children, encode as indented YAML. Empty lists and
+// maps stay [] and {}.
 func useBlockStyle(n *yaml.Node) {
 	n.Style = 0
 	if len(n.Content) == 0 && n.Kind != yaml.ScalarNode {
@@ -99,7 +99,7 @@ func (c *cli) printSecret(text string) error {
 	info, err := f.Stat() // fails if f is nil, that is, if the output is not a file
 	regular := err == nil && info.Mode().IsRegular()
 	if regular {
-		c.makePrivate(f, info)
+		c.makeFileOwnerOnly(f, info)
 	}
 	c.stdout("%s", text)
 	if c.outErr != nil || !regular {
@@ -111,7 +111,7 @@ func (c *cli) printSecret(text string) error {
 	return nil
 }
 
-func (c *cli) makePrivate(f *os.File, info os.FileInfo) {
+func (c *cli) makeFileOwnerOnly(f *os.File, info os.FileInfo) {
 	if info.Mode().Perm()&0o077 == 0 {
 		return
 	}

@@ -55,7 +55,7 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 	if slices.ContainsFunc(problems, func(p saltpeter.Problem) bool { return p.Level == config.LevelError }) {
 		return c.showInvalidConfig(problems, nil)
 	}
-	req := api.ConfigPush{Files: filesToSend(files), From: opts.from, DryRun: true}
+	req := api.ConfigPush{Files: toAPIConfigFiles(files), From: opts.from, DryRun: true}
 	preview, err := c.sendConfigPush(ctx, req)
 	if err != nil {
 		return err
@@ -100,7 +100,7 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 	})
 }
 
-func filesToSend(files []config.File) []api.ConfigFile {
+func toAPIConfigFiles(files []config.File) []api.ConfigFile {
 	sent := make([]api.ConfigFile, len(files))
 	for i, f := range files {
 		sent[i].Name = f.Name
@@ -113,7 +113,7 @@ func filesToSend(files []config.File) []api.ConfigFile {
 	return sent
 }
 
-// showInvalidConfig prints the problems of files that can't be activated, and returns an error that exits with
+// showInvalidConfig prints why configuration files can't be activated. The returned error makes spctl exit with
 // exitInvalidConfig. resp is the node's response, or nil if no node was asked.
 func (c *cli) showInvalidConfig(problems []saltpeter.Problem, resp *api.ConfigPushed) error {
 	var err error
@@ -125,7 +125,7 @@ func (c *cli) showInvalidConfig(problems []saltpeter.Problem, resp *api.ConfigPu
 	} else {
 		c.stdout("%snothing was changed: the files have errors\n", config.Format(problems))
 	}
-	return exitUnless(err, false, exitInvalidConfig)
+	return errorOrExitCode(err, false, exitInvalidConfig)
 }
 
 // confirmDestructiveChanges asks for confirmation on a terminal if a configuration change removes jobs or deletes
@@ -147,8 +147,8 @@ func (c *cli) confirmDestructiveChanges(ctx context.Context, changes *api.Config
 // maxChangesShown is how many configuration changes are listed.
 const maxChangesShown = 100
 
-// showConfigChanges prints the changes to the active configuration, one line per job. If changedKeysByJob has an entry
-// for a job, the line also lists those keys.
+// showConfigChanges prints the changes to the active configuration, one line per job. Each line also lists the job's
+// changed keys, if changedKeysByJob has them.
 func (c *cli) showConfigChanges(title string, changes *api.ConfigChanges, changedKeysByJob map[string][]string) {
 	if changes.Empty() {
 		c.stdoutUnlessQuiet("%s: none\n", title)

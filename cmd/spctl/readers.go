@@ -7,7 +7,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// feedReaderLagLine describes how far a destination of the change feed, such as a search server, lags behind.
+// feedReaderLagLine describes how many events have yet to be delivered to a consumer of the cluster's events, such as a
+// search server.
 func (c *cli) feedReaderLagLine(r *api.Reader) string {
 	if r.Behind == 0 {
 		return r.Name + " · up to date"

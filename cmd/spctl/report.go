@@ -89,9 +89,10 @@ func (c *cli) printPeriodReport(ctx context.Context, cl *client.Client, group, s
 	return c.showReport(&report)
 }
 
-// fetchNonOKRuns returns the matching runs that are not ok. There may be a million successful runs, so it only has the
-// node count those, and stores the count and the start of the history in p. With an older node that can't count, it
-// returns all matching runs.
+// fetchNonOKRuns returns the runs that match query and did not succeed. Successful runs are only counted, because there
+// may be a million of them. It stores that count in p, along with the time when the history begins.
+//
+// If the node's version is too old to count runs, it returns all matching runs.
 func (p *periodReport) fetchNonOKRuns(
 	ctx context.Context, cl *client.Client, query url.Values,
 ) (client.List[api.Run], error) {
@@ -130,7 +131,7 @@ func (c *cli) showReport(report *periodReport) error {
 	}
 	c.stdoutUnlessQuiet("%s: %s ok, %d failed, %d still running; %s did not run when due\n", period,
 		units.Count(report.OK, "run"), len(report.Failed), len(report.Running),
-		units.Count(len(skippedJobs(report.Skips)), "job"))
+		units.Count(len(jobsWithSkippedStarts(report.Skips)), "job"))
 	if report.HistoryFrom != 0 {
 		c.stdoutUnlessQuiet("The history begins at %s; older runs may be missing\n", c.formatTime(report.HistoryFrom))
 	}
@@ -152,13 +153,13 @@ func (c *cli) showReport(report *periodReport) error {
 		c.stdoutUnlessQuiet("\nDid not run\n")
 		c.showAllSkips(report.Skips)
 	}
-	if job := firstProblemJob(report); job != "" {
+	if job := firstFailedOrSkippedJob(report); job != "" {
 		c.stderrUnlessQuiet("\nwhy, and what to do: spctl why %s\n", shellQuote(job))
 	}
 	return nil
 }
 
-func skippedJobs(skips []api.JobSkip) map[string]bool {
+func jobsWithSkippedStarts(skips []api.JobSkip) map[string]bool {
 	jobs := map[string]bool{}
 	for i := range skips {
 		jobs[skips[i].Job] = true
@@ -166,7 +167,7 @@ func skippedJobs(skips []api.JobSkip) map[string]bool {
 	return jobs
 }
 
-func firstProblemJob(report *periodReport) string {
+func firstFailedOrSkippedJob(report *periodReport) string {
 	switch {
 	case len(report.Failed) > 0 && report.Failed[0].Cause != saltpeter.CauseExec:
 		return report.Failed[0].Job

@@ -23,7 +23,7 @@ func (c *cli) parentCommand(name, short string, subcommands ...*cobra.Command) *
 
 // withClient calls f with the API client and a context that expires after the request timeout.
 func (c *cli) withClient(ctx context.Context, f func(ctx context.Context, cl *client.Client) error) error {
-	cl, err := c.connect()
+	cl, err := c.apiClient()
 	if err != nil {
 		return err
 	}
@@ -32,7 +32,7 @@ func (c *cli) withClient(ctx context.Context, f func(ctx context.Context, cl *cl
 	return f(ctx, cl)
 }
 
-// clientRunE turns f into a cobra RunE function that calls f through withClient.
+// clientRunE adapts f to cobra's RunE signature. It gives f the API client and a context with the request timeout.
 func (c *cli) clientRunE(
 	f func(ctx context.Context, cl *client.Client, args []string) error,
 ) func(*cobra.Command, []string) error {
@@ -43,7 +43,7 @@ func (c *cli) clientRunE(
 	}
 }
 
-// printResponse prints a node's response: as received for JSON and YAML output, and otherwise by calling showText. If
+// printResponse prints a node's response. JSON and YAML are printed as received, and text is printed by showText. If
 // err is not nil, it prints nothing and returns err.
 func printResponse[T any](c *cli, resp client.Answer[T], err error, showText func(*T)) error {
 	switch {
@@ -72,10 +72,10 @@ func printList[T any](c *cli, list client.List[T], err error, emptyMessage strin
 	return c.outErr
 }
 
-// exitUnless returns the error that a command ends with: err if that is not nil, otherwise nil if ok is true, and
-// otherwise the given exit code.
-func exitUnless(err error, ok bool, code silentExitError) error {
-	if err == nil && !ok {
+// errorOrExitCode returns err if it is not nil. Otherwise it returns nil if the command succeeded, and the given exit
+// code if it did not.
+func errorOrExitCode(err error, succeeded bool, code silentExitError) error {
+	if err == nil && !succeeded {
 		return code
 	}
 	return err

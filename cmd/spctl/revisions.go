@@ -45,10 +45,11 @@ func (c *cli) showReloadResult(resp client.Answer[api.Reloaded], err error) erro
 			c.stderr("%s\n", c.colorize(yellow, "! "+printable(localFilesWarning(reloaded))))
 		}
 	})
-	return exitUnless(err, resp.Value.InForce, exitInvalidConfig)
+	return errorOrExitCode(err, resp.Value.InForce, exitInvalidConfig)
 }
 
-// localFilesWarning returns the warning that the responding node's own files differ from the active configuration.
+// localFilesWarning returns a warning that the configuration files on the responding node differ from the active
+// configuration.
 func localFilesWarning(reloaded *api.Reloaded) string {
 	if !reloaded.Here.Valid {
 		return fmt.Sprintf("the files of %s, the node you asked, have errors; run there: spctl config check",

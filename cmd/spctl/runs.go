@@ -26,7 +26,7 @@ func (c *cli) runsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "runs [JOB]",
 		Short: "List runs, newest first; show one and its machines",
-		Args:  rangeArgs(0, "JOB"),
+		Args:  argsInRange(0, "JOB"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 && f.job != "" {
 				return usageErrorf("the job is given twice").WithHint("usage: %s", cmd.UseLine())
@@ -98,7 +98,7 @@ func (c *cli) runsTable(runs []api.Run) *table {
 	for i := range runs {
 		r := &runs[i]
 		t.addRow(r.ID, c.relativeTime(r.Claimed), r.Actor, c.formatElapsed(r.Claimed, r.Ended), c.runResultCell(r),
-			c.runNote(r), r.Group, c.formatTime(r.Claimed), c.formatTime(r.Ended), r.Cause, r.Origin)
+			c.runNotesText(r), r.Group, c.formatTime(r.Claimed), c.formatTime(r.Ended), r.Cause, r.Origin)
 	}
 	return t
 }
@@ -115,18 +115,18 @@ func (c *cli) machineRunsTable(runs []api.Run) *table {
 	for i := range runs {
 		r, m := &runs[i], cmp.Or(runs[i].Machine, &api.Machine{}) // a later page may come from an older node
 		t.addRow(r.ID, c.relativeTime(r.Claimed), r.Actor, c.formatElapsed(r.Claimed, r.Ended), c.runResultCell(r),
-			c.runNote(r), machineStateCell(m), formatOptional(m.Code, "%d"), c.formatElapsed(m.Started, m.Ended),
+			c.runNotesText(r), machineStateCell(m), formatOptional(m.Code, "%d"), c.formatElapsed(m.Started, m.Ended),
 			r.Group, c.formatTime(r.Claimed), c.formatTime(r.Ended), r.Cause, r.Origin)
 	}
 	return t
 }
 
-func (c *cli) runNote(r *api.Run) string {
+func (c *cli) runNotesText(r *api.Run) string {
 	return joinNonEmpty(" · ", r.Command, r.Note, cmp.Or(r.Text, failureCountsLine(r)), c.retryLine(r))
 }
 
-// failureCountsLine summarizes the unusual failures in a failed run, such as "1 killed, 2 lost". Machines that merely
-// exited with a nonzero code are not counted.
+// failureCountsLine counts a failed run's machines by kind of failure, such as "1 killed, 2 lost". It omits ordinary
+// failures, where the command exited with a nonzero code.
 func failureCountsLine(r *api.Run) string {
 	if r.State != saltpeter.RunFailed.String() {
 		return ""
@@ -300,8 +300,8 @@ func machineNotes(m *api.Machine) string {
 	return strings.Join(parts, " · ")
 }
 
-// withRunHint adds a hint to the error that a run was not found. If runID refers to a job, the hint names the job's
-// newest run; otherwise it lists similar job names. Other errors are returned unchanged.
+// withRunHint adds a hint to a "run not found" error, and returns other errors unchanged. If a job can be identified
+// from runID, the hint names that job's newest run. Otherwise it lists similar job names.
 func withRunHint(ctx context.Context, cl *client.Client, runID string, err error) error {
 	apiErr, ok := errors.AsType[*saltpeter.Error](err)
 	if !ok || apiErr.Code != saltpeter.CodeNotFound {

@@ -39,18 +39,18 @@ func sanitizeLine(line string) string {
 	}
 	colored := false
 	line = escapeSequence.ReplaceAllStringFunc(line, func(s string) string {
-		if !colorSequence.MatchString(s) || concealsText(s[2:len(s)-1]) {
+		if !colorSequence.MatchString(s) || hasConcealAttribute(s[2:len(s)-1]) {
 			return ""
 		}
 		colored = true
 		return s
 	})
 	if strings.ContainsAny(line, "\r\b") {
-		line = applyOverwrites(escapeSequence.ReplaceAllString(line, ""))
+		line = applyCursorMoves(escapeSequence.ReplaceAllString(line, ""))
 		colored = false
 	}
 	line = strings.Map(func(r rune) rune {
-		if isVisibleText(r) || (r == '\x1b' && colored) {
+		if isSafeToPrint(r) || (r == '\x1b' && colored) {
 			return r
 		}
 		return -1
@@ -61,9 +61,9 @@ func sanitizeLine(line string) string {
 	return line
 }
 
-// concealsText reports whether a terminal color sequence makes text invisible, which parameter 8 does. An 8 inside a
-// color value, as in 38;5;8, does not count.
-func concealsText(paramList string) bool {
+// hasConcealAttribute reports whether the parameters of an ANSI style sequence include 8, which makes text invisible.
+// An 8 that is part of a color, as in 38;5;8, does not count.
+func hasConcealAttribute(paramList string) bool {
 	params := strings.Split(paramList, ";")
 	for i, param := range params {
 		params[i] = strings.TrimLeft(param, "0")
@@ -85,9 +85,9 @@ func concealsText(paramList string) bool {
 	return false
 }
 
-// isVisibleText reports whether r is safe to print as text: a printable character, a tab, a space of any width, or a
-// zero-width joiner or non-joiner.
-func isVisibleText(r rune) bool {
+// isSafeToPrint reports whether r is a printable character, a tab, a space of any width, or a zero-width joiner or
+// non-joiner.
+func isSafeToPrint(r rune) bool {
 	return r == '\t' || unicode.IsPrint(r) || r == '\u200c' || r == '\u200d' || unicode.Is(unicode.Zs, r)
 }
 
@@ -100,9 +100,9 @@ func isPlainASCII(line string) bool {
 	return true
 }
 
-// applyOverwrites returns the text that stays visible after the carriage returns and backspaces in line take effect.
-// Progress bars use them to overwrite earlier text.
-func applyOverwrites(line string) string {
+// applyCursorMoves applies the carriage returns and backspaces in a line as a terminal would, and returns the text that
+// stays visible. Progress bars use these characters to overwrite earlier text.
+func applyCursorMoves(line string) string {
 	var cells []rune
 	cursor := 0
 	for _, r := range line {

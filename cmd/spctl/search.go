@@ -68,7 +68,7 @@ func (c *cli) searchCommand() *cobra.Command {
 				return err
 			}
 			query.Set("lines", strconv.Itoa(lines))
-			cl, err := c.connect()
+			cl, err := c.apiClient()
 			if err != nil {
 				return err
 			}
@@ -82,7 +82,7 @@ func (c *cli) searchCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.finishSearch(ctx, cl, &f, end, found, "no output matches")
+			return c.reportSearchOutcome(ctx, cl, &f, end, found, "no output matches")
 		},
 	}
 	c.addSearchFlags(cmd, &f, "how many runs; 0 for all")
@@ -113,9 +113,9 @@ func formatOutcome(l *api.FoundLine) string {
 	return l.State
 }
 
-// finishSearch prints what a search left out, such as older runs or deleted output. It returns the error that
+// reportSearchOutcome prints what a search left out, such as older runs or deleted output. It returns the error that
 // determines the exit code.
-func (c *cli) finishSearch(
+func (c *cli) reportSearchOutcome(
 	ctx context.Context, cl *client.Client, f *searchFlags, end api.SearchEnd, found bool, emptyMessage string,
 ) error {
 	if end.NextCursor != "" {
@@ -123,7 +123,7 @@ func (c *cli) finishSearch(
 	}
 	c.printMissingOutput(end.Missing)
 	if f.since != "" || !found {
-		c.warnAboutSearchHistory(end)
+		c.warnIfSearchPredatesHistory(end)
 	}
 	switch {
 	case end.Unreadable > 0:
@@ -164,10 +164,10 @@ func (c *cli) printMissingOutput(missing api.MissingOutput) {
 	}
 }
 
-// warnAboutSearchHistory prints a warning if the searched period begins before the stored history does.
-func (c *cli) warnAboutSearchHistory(end api.SearchEnd) {
+// warnIfSearchPredatesHistory prints a warning if the searched period begins before the oldest stored runs.
+func (c *cli) warnIfSearchPredatesHistory(end api.SearchEnd) {
 	if end.HistoryFrom != 0 {
-		c.warnAboutHistoryStart(end.HistoryFrom)
+		c.warnHistoryIncomplete(end.HistoryFrom)
 	}
 	if end.ShorterJobs > 0 {
 		c.stderr("older runs may be missing for %s with more runs or skips than are kept\n",
@@ -183,7 +183,7 @@ func (c *cli) messagesCommand() *cobra.Command {
 		Long: "Group the last lines of machines that failed, or with TEXT all lines that contain it. Numbers, ids, " +
 			"addresses, times and the machine's own name are ignored. The message with the most runs is first. The " +
 			"exit code is 3 if there is none.",
-		Args: rangeArgs(0, "TEXT"),
+		Args: argsInRange(0, "TEXT"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			query, err := c.searchQuery(&f, firstArgOr(args, ""))
 			if err != nil {
@@ -194,7 +194,7 @@ func (c *cli) messagesCommand() *cobra.Command {
 			if err := printResponse(c, messages, err, c.showMessages); err != nil {
 				return err
 			}
-			return c.finishSearch(ctx, cl, &f, messages.Value.SearchEnd, len(messages.Value.Items) > 0, "no messages")
+			return c.reportSearchOutcome(ctx, cl, &f, messages.Value.SearchEnd, len(messages.Value.Items) > 0, "no messages")
 		}),
 	}
 	c.addSearchFlags(cmd, &f, "how many messages; 0 for all")
@@ -219,7 +219,7 @@ func (c *cli) showMessages(all *api.Messages) {
 	if more := all.Messages - len(all.Items); more > 0 {
 		c.stderrUnlessQuiet("%s not shown: raise --limit\n", units.Count(more, "message"))
 	}
-	if lines := all.Ungrouped - all.UngroupedMissing; lines > 0 { // finishSearch reports the others
+	if lines := all.Ungrouped - all.UngroupedMissing; lines > 0 { // reportSearchOutcome reports the others
 		c.stderrUnlessQuiet("%s not grouped: too many different messages, or the output is missing\n",
 			units.Count(lines, "line"))
 	}

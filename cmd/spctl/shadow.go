@@ -43,7 +43,7 @@ func (c *cli) shadowReportCommand() *cobra.Command {
 			"Elasticsearch or OpenSearch. If the URL has a user, put the password in SPCTL_SEARCH_PASSWORD.",
 		Args: exactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			cl, err := c.connect()
+			cl, err := c.apiClient()
 			if err != nil {
 				return err
 			}
@@ -61,7 +61,8 @@ func (c *cli) shadowReportCommand() *cobra.Command {
 	return cmd
 }
 
-// shadowComparison compares the scheduled times of all jobs with the starts that the Python Saltpeter made.
+// shadowComparison is the result of spctl shadow report. It compares when each job was due with when the Python
+// Saltpeter, the scheduler being replaced, started it.
 type shadowComparison struct {
 	Since   string               `json:"since"`
 	Jobs    []jobStartComparison `json:"jobs"`
@@ -107,8 +108,8 @@ func (c *cli) runShadowReport(ctx context.Context, cl *client.Client, opts *shad
 	return nil
 }
 
-// readPythonRecords reads what the Python Saltpeter recorded about its runs, from its job logs or from a search server.
-// Reading can take longer than the timeout for a node's response.
+// readPythonRecords reads the run history of the Python Saltpeter, this program's predecessor, from its job logs or
+// from a search server. This may take longer than the usual request timeout.
 func (c *cli) readPythonRecords(ctx context.Context, opts *shadowReportOptions) (*shadow.Records, error) {
 	if opts.logs != "" {
 		return shadow.ReadLogs(opts.logs, opts.from)
@@ -164,7 +165,7 @@ func (c *cli) compareStarts(
 			result:   result,
 		})
 	}
-	comparison.Unknown = append(comparison.Unknown, due.unknownJobs(records)...)
+	comparison.Unknown = append(comparison.Unknown, due.jobsOnlyInPython(records)...)
 	if comparison.due == 0 {
 		return nil, saltpeter.Errorf(saltpeter.CodeConflict,
 			"this cluster has recorded no start in shadow mode since %s", c.formatTime(api.TimeOf(opts.from))).
@@ -249,8 +250,8 @@ func (c *cli) showShadowFindings(comparison *shadowComparison) {
 	}
 }
 
-// shadowStatusLine returns the status line for shadow mode, in which another scheduler starts the jobs. The line names
-// any job groups that this cluster has taken over.
+// shadowStatusLine returns the status line for shadow mode, in which another scheduler starts the jobs. The line lists
+// any job groups that this cluster already starts itself.
 func shadowStatusLine(s *api.Shadow) string {
 	if len(s.TakenOver) == 0 {
 		return "shadow: another scheduler starts the jobs; to compare: spctl shadow report"

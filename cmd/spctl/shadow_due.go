@@ -15,18 +15,20 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// dueTimes records when each job was due, and which scheduler was responsible for each start.
-type dueTimes struct {
+// jobDueTimes records when each job was due, and which scheduler was responsible for each start.
+type jobDueTimes struct {
 	names           []string // all job names, sorted
 	byJob           map[string][]shadow.Tick
 	comparableAfter map[string]int64 // Unix time by job; until then, the job had a different schedule
 }
 
-// fetchDueTimes returns when jobs were due from the given time onward, based on this cluster's skips and runs. It also
-// modifies records, deleting the entries that this cluster wrote itself or that can't be compared.
+// fetchDueTimes returns the times at which jobs were due, derived from this cluster's runs and skipped starts. It
+// covers the period that begins at the given time.
+//
+// It also deletes two kinds of entries from records: those that this cluster wrote, and those that can't be compared.
 func fetchDueTimes(
 	ctx context.Context, cl *client.Client, since time.Time, records *shadow.Records,
-) (*dueTimes, error) {
+) (*jobDueTimes, error) {
 	jobs, err := cl.Jobs(ctx, nil, 0)
 	if err != nil {
 		return nil, err
@@ -40,7 +42,7 @@ func fetchDueTimes(
 	if err != nil {
 		return nil, err
 	}
-	times := &dueTimes{byJob: map[string][]shadow.Tick{}, comparableAfter: map[string]int64{}}
+	times := &jobDueTimes{byJob: map[string][]shadow.Tick{}, comparableAfter: map[string]int64{}}
 	schedules := map[string]*cronexpr.Schedule{}
 	for i := range jobs.Items {
 		j := &jobs.Items[i]
@@ -49,7 +51,7 @@ func fetchDueTimes(
 	}
 	for i := range skips.Items {
 		s := &skips.Items[i]
-		times.addSkipSeries(s, schedules[s.Job], since.Unix())
+		times.addSkippedStarts(s, schedules[s.Job], since.Unix())
 	}
 	claimedAt := map[string]api.Time{}
 	for i := range runs.Items {
@@ -96,10 +98,10 @@ func compileSchedule(s *api.Schedule) *cronexpr.Schedule {
 	return schedule
 }
 
-// addSkipSeries adds the scheduled times covered by a series of consecutive skips, ignoring those before sinceUnix. A
-// series stores only its first and last time, so the rest are computed from the job's schedule. If the schedule no
-// longer matches the series, the job is left out of the comparison until the series ends.
-func (d *dueTimes) addSkipSeries(s *api.JobSkip, schedule *cronexpr.Schedule, sinceUnix int64) {
+// addSkippedStarts adds the due times of consecutive skipped starts, except those before sinceUnix. s holds only the
+// first and the last time, so the others are computed from the schedule. If the schedule no longer matches s, the job
+// is compared only after s ends.
+func (d *jobDueTimes) addSkippedStarts(s *api.JobSkip, schedule *cronexpr.Schedule, sinceUnix int64) {
 	first := s.First.Time().Unix()
 	last := s.Last.Time().Unix()
 	if schedule == nil || !schedule.Due(first) || !schedule.Due(last) {
@@ -115,8 +117,8 @@ func (d *dueTimes) addSkipSeries(s *api.JobSkip, schedule *cronexpr.Schedule, si
 	}
 }
 
-// unknownJobs returns the jobs that the Python Saltpeter started but this cluster does not have.
-func (d *dueTimes) unknownJobs(records *shadow.Records) (names []string) {
+// jobsOnlyInPython returns the jobs that the Python Saltpeter started but this cluster does not have.
+func (d *jobDueTimes) jobsOnlyInPython(records *shadow.Records) (names []string) {
 	for _, name := range slices.Sorted(maps.Keys(records.Jobs)) {
 		if _, known := slices.BinarySearch(d.names, name); !known && len(records.Jobs[name]) > 0 {
 			names = append(names, name)

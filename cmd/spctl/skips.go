@@ -14,7 +14,7 @@ func (c *cli) skipsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "skips [JOB]",
 		Short: "List skipped runs of one job or all jobs, with their reasons",
-		Args:  rangeArgs(0, "JOB"),
+		Args:  argsInRange(0, "JOB"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			if len(args) == 0 || since+until+group != "" {
 				return c.listSkips(ctx, cl, args, group, since, until)
@@ -30,8 +30,8 @@ func (c *cli) skipsCommand() *cobra.Command {
 	return c.completeFirstArg(cmd, (*cli).jobNames)
 }
 
-// listSkips prints the skipped runs of a job group in a period. If a job is given in jobs[0], it prints only that job's
-// skipped runs.
+// listSkips prints the starts that were skipped in a period. A non-empty group limits the list to that job group, and
+// jobs[0], if present, to that job.
 func (c *cli) listSkips(ctx context.Context, cl *client.Client, jobs []string, group, since, until string) error {
 	from, to, err := c.parsePeriod(since, until)
 	if err != nil {

@@ -44,7 +44,7 @@ func (c *cli) snapshotSaveCommand() *cobra.Command {
 			"If FILE is -, the backup goes to standard output: " +
 			"spctl snapshot save - | ssh nas 'cat > saltpeter.backup'",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			cl, err := c.connect()
+			cl, err := c.apiClient()
 			if err != nil {
 				return err
 			}
@@ -142,7 +142,7 @@ func (c *cli) snapshotRestoreCommand() *cobra.Command {
 			if err != nil {
 				return backupReadError(args[0], err)
 			}
-			cl, err := c.connect()
+			cl, err := c.apiClient()
 			if err != nil {
 				return err
 			}
@@ -219,8 +219,8 @@ func sendBackup(
 	return cl.RestoreSnapshot(ctx, f, dryRun, foreign)
 }
 
-// confirmByTyping makes the user type expectedText to confirm an action that can't be undone. The prompt includes a
-// description of the text. Without a terminal, it returns an error.
+// confirmByTyping makes the user type expectedText to confirm an action that can't be undone. The prompt is "Type
+// <description> to continue". Without a terminal, it returns an error.
 func (c *cli) confirmByTyping(ctx context.Context, description, expectedText string) error {
 	if !c.stdinTTY {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "this needs confirmation").
@@ -235,8 +235,8 @@ func (c *cli) confirmByTyping(ctx context.Context, description, expectedText str
 	return err
 }
 
-// readLine returns the next line that the user types, without surrounding space. After Ctrl-C it returns at once,
-// leaving behind the pending read, which can't be canceled.
+// readLine returns the next line that the user types, without surrounding space. On Ctrl-C it returns at once. The read
+// itself can't be canceled and stays blocked in the background.
 func (c *cli) readLine(ctx context.Context) (string, error) {
 	return runInterruptibly(ctx, func() (string, error) {
 		line, _ := bufio.NewReader(c.in).ReadString('\n') // on an error, use the text read so far

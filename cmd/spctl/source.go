@@ -18,7 +18,7 @@ func (c *cli) configSourceCommand() *cobra.Command {
 		Use:   "source",
 		Short: "Show the active configuration's revision and where it came from",
 		Args:  c.rejectUnknownCommand,
-		RunE:  c.clientRunE(c.configSource),
+		RunE:  c.clientRunE(c.runConfigSource),
 	}
 	var dryRun, yes bool
 	filesCmd := &cobra.Command{
@@ -29,7 +29,7 @@ func (c *cli) configSourceCommand() *cobra.Command {
 			"The changes are shown first. If the files have errors, the pushed configuration stays active and the " +
 			"exit code is 8.",
 		Args: exactArgs(),
-		RunE: func(cmd *cobra.Command, _ []string) error { return c.switchToNodeFiles(cmd.Context(), dryRun, yes) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return c.switchToLocalConfig(cmd.Context(), dryRun, yes) },
 	}
 	filesCmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would change")
 	filesCmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask before jobs are removed")
@@ -37,7 +37,7 @@ func (c *cli) configSourceCommand() *cobra.Command {
 	return cmd
 }
 
-func (c *cli) configSource(ctx context.Context, cl *client.Client, _ []string) error {
+func (c *cli) runConfigSource(ctx context.Context, cl *client.Client, _ []string) error {
 	resp, err := cl.ConfigSource(ctx)
 	return printResponse(c, resp, err, c.showConfigSource)
 }
@@ -67,10 +67,10 @@ func (c *cli) showConfigSource(s *api.ConfigSource) {
 	}
 }
 
-// switchToNodeFiles switches from a pushed configuration back to the nodes' own files. It does a dry run first, so that
-// the user sees the changes and can confirm removals.
-func (c *cli) switchToNodeFiles(ctx context.Context, dryRun, yes bool) error {
-	preview, err := c.requestSwitchToNodeFiles(ctx, 0, true)
+// switchToLocalConfig makes the cluster use the configuration files on its nodes again, instead of a configuration
+// pushed with spctl. It does a dry run first, so that the user sees the changes and can confirm removals.
+func (c *cli) switchToLocalConfig(ctx context.Context, dryRun, yes bool) error {
+	preview, err := c.requestSwitchToLocalConfig(ctx, 0, true)
 	if err != nil {
 		return err
 	}
@@ -90,19 +90,19 @@ func (c *cli) switchToNodeFiles(ctx context.Context, dryRun, yes bool) error {
 		}
 	}
 	if invalid || dryRun {
-		return c.showFilesUnchanged(preview, invalid)
+		return c.showConfigNotSwitched(preview, invalid)
 	}
 	if !yes && reloaded.Changes != nil {
 		if err := c.confirmDestructiveChanges(ctx, reloaded.Changes); err != nil {
 			return err
 		}
 	}
-	return c.showReloadResult(c.requestSwitchToNodeFiles(ctx, reloaded.Revision, false))
+	return c.showReloadResult(c.requestSwitchToLocalConfig(ctx, reloaded.Revision, false))
 }
 
-// showFilesUnchanged prints the result of spctl config source files when nothing was changed, either because of
-// --dry-run or because the files are invalid.
-func (c *cli) showFilesUnchanged(preview client.Answer[api.Reloaded], invalid bool) error {
+// showConfigNotSwitched prints that "spctl config source files" changed nothing, either because of --dry-run or because
+// the files are invalid.
+func (c *cli) showConfigNotSwitched(preview client.Answer[api.Reloaded], invalid bool) error {
 	err := printResponse(c, preview, nil, func(reloaded *api.Reloaded) {
 		text := "nothing was changed"
 		if invalid {
@@ -110,10 +110,10 @@ func (c *cli) showFilesUnchanged(preview client.Answer[api.Reloaded], invalid bo
 		}
 		c.stdout("%s%s\n", config.Format(reloaded.Problems), text)
 	})
-	return exitUnless(err, !invalid, exitInvalidConfig)
+	return errorOrExitCode(err, !invalid, exitInvalidConfig)
 }
 
-func (c *cli) requestSwitchToNodeFiles(
+func (c *cli) requestSwitchToLocalConfig(
 	ctx context.Context, from uint64, dryRun bool,
 ) (client.Answer[api.Reloaded], error) {
 	return callWithTimeout(ctx, c, func(ctx context.Context, cl *client.Client) (client.Answer[api.Reloaded], error) {
@@ -128,8 +128,8 @@ func (c *cli) sendConfigPush(ctx context.Context, p api.ConfigPush) (client.Answ
 		})
 }
 
-// callWithTimeout makes one request with its own timeout, so that time spent at a prompt between requests does not
-// count.
+// callWithTimeout makes one API request with a fresh timeout. Time that the user spent at an earlier prompt therefore
+// does not count against it.
 func callWithTimeout[T any](
 	ctx context.Context, c *cli, call func(context.Context, *client.Client) (client.Answer[T], error),
 ) (resp client.Answer[T], err error) {

@@ -127,7 +127,7 @@ func (c *cli) confirmStart(ctx context.Context, req client.Start) error {
 	if !c.stdinTTY || !c.stdoutTTY {
 		return nil
 	}
-	cl, err := c.connect()
+	cl, err := c.apiClient()
 	if err != nil {
 		return err
 	}
@@ -138,8 +138,8 @@ func (c *cli) confirmStart(ctx context.Context, req client.Start) error {
 	return c.confirm(ctx, fmt.Sprintf("Start %s on %d machines?", printable(req.Job), n))
 }
 
-// countTargets returns how many machines req would run on. It gives up quickly and returns 0, because the run can be
-// started without the count.
+// countTargets returns how many machines the requested run would use. It returns 0 after an error or a short timeout,
+// because the run can be started without the count.
 func countTargets(ctx context.Context, cl *client.Client, req client.Start) int {
 	if len(req.Machines) > 0 {
 		return len(req.Machines)
@@ -157,7 +157,7 @@ func countTargets(ctx context.Context, cl *client.Client, req client.Start) int 
 }
 
 func (c *cli) startRun(ctx context.Context, req client.Start, follow bool) error {
-	cl, err := c.connect()
+	cl, err := c.apiClient()
 	if err != nil {
 		return err
 	}
@@ -179,7 +179,7 @@ func (c *cli) startRun(ctx context.Context, req client.Start, follow bool) error
 	if !follow {
 		return c.printStartedRun(resp)
 	}
-	return c.followStart(ctx, cl, &resp.Value)
+	return c.followStartedRun(ctx, cl, &resp.Value)
 }
 
 // retryCommandLine returns the spctl command line that repeats req with the same idempotency key.
@@ -200,8 +200,8 @@ func retryCommandLine(req client.Start) string {
 	return line
 }
 
-// followStart prints a run's progress until it finishes. If the run is not ok, spctl exits with exitFailed.
-func (c *cli) followStart(ctx context.Context, cl *client.Client, started *api.Run) error {
+// followStartedRun prints a run's progress until it finishes. If the run does not succeed, spctl exits with exitFailed.
+func (c *cli) followStartedRun(ctx context.Context, cl *client.Client, started *api.Run) error {
 	ctx, cancel := c.followContext(ctx)
 	defer cancel()
 	if !c.wantsJSONOrYAML() {
@@ -218,7 +218,7 @@ func (c *cli) followStart(ctx context.Context, cl *client.Client, started *api.R
 	} else {
 		c.printRunResult(&run.Value)
 	}
-	return exitUnless(nil, run.Value.State == saltpeter.RunOK.String(), exitFailed)
+	return errorOrExitCode(nil, run.Value.State == saltpeter.RunOK.String(), exitFailed)
 }
 
 // followAttempts follows a run and all its retries. It returns the last attempt, which decides the result.
@@ -234,7 +234,7 @@ func (c *cli) followAttempts(ctx context.Context, cl *client.Client, id string) 
 			run, err = c.awaitRetry(ctx, cl, run)
 		}
 		if err != nil {
-			return run, c.noteRunContinues(id, err)
+			return run, c.warnIfRunContinues(id, err)
 		}
 		if run.Value.Retry == nil || run.Value.Retry.Next == "" {
 			return run, nil
@@ -260,9 +260,9 @@ func (c *cli) awaitRetry(
 	return run, nil
 }
 
-// noteRunContinues tells the user that the run is still going, if err shows that spctl stopped following it because of
-// an interrupt or a timeout. It returns err unchanged.
-func (c *cli) noteRunContinues(run string, err error) error {
+// warnIfRunContinues tells the user that the run goes on although spctl has stopped following it. It does so only if
+// err is an interrupt or a timeout, and it returns err unchanged.
+func (c *cli) warnIfRunContinues(run string, err error) error {
 	timedOut := errors.Is(err, context.DeadlineExceeded) || saltpeter.CodeOf(err) == saltpeter.CodeTimeout
 	stoppedEarly := timedOut || errors.Is(err, context.Canceled)
 	if stoppedEarly && !c.wantsJSONOrYAML() {

@@ -20,17 +20,17 @@ func (c *cli) statusCommand() *cobra.Command {
 			"broken, the files have errors, no leader is known or no Salt master works. One node being down doesn't " +
 			"count: use spctl cluster health for that.",
 		Args: exactArgs(),
-		RunE: c.clientRunE(c.status),
+		RunE: c.clientRunE(c.runStatus),
 	}
 }
 
-func (c *cli) status(ctx context.Context, cl *client.Client, _ []string) error {
+func (c *cli) runStatus(ctx context.Context, cl *client.Client, _ []string) error {
 	resp, err := cl.Status(ctx)
 	err = printResponse(c, resp, err, c.showStatus)
 	s := &resp.Value
 	certOK := s.Certificate == nil || s.Certificate.Level != api.LevelFail
 	healthy := len(s.Faults) == 0 && s.Cluster.Leader != "" && s.Config.Valid && s.Launcher.Problem == "" && certOK
-	return exitUnless(err, healthy, exitFailed)
+	return errorOrExitCode(err, healthy, exitFailed)
 }
 
 func (c *cli) showStatus(s *api.Status) {
@@ -95,8 +95,8 @@ func (c *cli) showMembers(s *api.Status) {
 	c.printTable(t)
 }
 
-// observedRoleCell returns a cluster member's role, as far as the responding node knows it without contacting the
-// member. The cell is empty if the role is unknown.
+// observedRoleCell returns a table cell with a cluster member's role, or an empty cell if the role is unknown. It shows
+// what the responding node believes; the member itself is not asked.
 func observedRoleCell(s *api.Status, m *api.Member) cell {
 	switch {
 	case m.ID == s.Node.ID:
@@ -126,7 +126,7 @@ func (c *cli) showStatusWarnings(s *api.Status) {
 	// Skip this warning while the node is still joining, because the cluster may have a leader and be running without
 	// it.
 	if s.Stale && s.Forming == "" {
-		add(red, "%s", c.staleWarning())
+		add(red, "%s", c.staleResponseWarning())
 	}
 	addAll := func(color string, texts []string) {
 		for _, text := range texts {
@@ -210,8 +210,8 @@ func (c *cli) showStatusWarnings(s *api.Status) {
 	}
 }
 
-// maintenanceLines returns one line per maintenance window. It lists at most maxMachineWindowsShown windows that cover
-// machines, and summarizes the rest of those in one line.
+// maintenanceLines returns one line per maintenance window. Windows for machines are limited to maxMachineWindowsShown,
+// and a last line counts those left out.
 func (c *cli) maintenanceLines(windows []api.Window) []string {
 	var lines []string
 	machines := 0

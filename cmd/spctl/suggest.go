@@ -35,8 +35,8 @@ func allJobNames(ctx context.Context, cl *client.Client) []string {
 	return collectNames(jobs.Items, err, func(j *api.Job) string { return j.Name })
 }
 
-// withMachineHint adds similar machine names to a not-found error if one of the named machines is not in the run. It
-// returns other errors unchanged.
+// withMachineHint adds similar machine names to a not-found error. It returns err unchanged if it is another kind of
+// error, or if all the named machines are in the run.
 func withMachineHint(ctx context.Context, cl *client.Client, run string, names []string, err error) error {
 	apiErr, ok := errors.AsType[*saltpeter.Error](err)
 	if !ok || apiErr.Code != saltpeter.CodeNotFound || len(names) == 0 {

@@ -65,7 +65,7 @@ func targetTable(t *api.JobTargets) *table {
 		if t.Pinged {
 			row = append(row, machineUpCell(m.Up))
 		}
-		out.addRow(append(row, targetNote(t, m))...)
+		out.addRow(append(row, machineNoteCell(t, m))...)
 	}
 	return out
 }
@@ -81,14 +81,15 @@ func machineUpCell(up *bool) cell {
 	}
 }
 
-func targetNote(t *api.JobTargets, m *api.MatchedMachine) cell {
+func machineNoteCell(t *api.JobTargets, m *api.MatchedMachine) cell {
 	if m.Known {
 		return cell{m.Maintenance, yellow}
 	}
 	return cell{unknownMachineText(t.Launcher), red}
 }
 
-// unknownMachineText explains why the given launcher does not know a machine.
+// unknownMachineText explains why a machine is unknown. The reason depends on the launcher, that is, on whether
+// commands run through Salt or locally.
 func unknownMachineText(launcher string) string {
 	if launcher == saltpeter.LauncherSalt {
 		return "unknown: no master has accepted a key"
@@ -96,7 +97,8 @@ func unknownMachineText(launcher string) string {
 	return "unknown: not in local_minions"
 }
 
-// targetSummary returns one line with the number of matched machines and how a run would use them.
+// targetSummary returns one line that counts the machines matched by a job's targets. It also states how many of them a
+// run uses, and how many at a time.
 func targetSummary(t *api.JobTargets) string {
 	up, maintenance := 0, 0
 	for i := range t.Machines {

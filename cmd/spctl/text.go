@@ -198,8 +198,8 @@ func (t *table) columnWidths() []int {
 	return widths
 }
 
-// widenColumnsForRow returns the column widths for a row with unusually long cells, meaning cells wider than
-// naturalWidths. The result is a copy of sharedWidths in which those cells fit. It is nil if the row has no such cell.
+// widenColumnsForRow returns a copy of sharedWidths, widened to fit the row's oversized cells. A cell is oversized if
+// it is wider than its column's entry in naturalWidths. It returns nil if the row has no such cell.
 func widenColumnsForRow(sharedWidths, naturalWidths []int, row []cell) (rowWidths []int) {
 	for i, item := range row {
 		if width := text.StringWidth(item.text); width > naturalWidths[i] {

@@ -27,7 +27,7 @@ func (c *cli) versionCommand() *cobra.Command {
 		Short: "Show the versions of spctl and of the node",
 		Args:  exactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			cl, err := c.connect()
+			cl, err := c.apiClient()
 			if err != nil {
 				return err
 			}

@@ -70,9 +70,10 @@ func (c *cli) parseTimeFlag(flag, text string, zone *time.Location) (units.TimeS
 	return m, nil
 }
 
-// parsePeriod converts the values of --since and --until to RFC 3339 timestamps. Each value is a past time, or a
-// duration that counts back from now. An empty value stays empty. A time of day means its latest occurrence, so 22:00
-// until 06:00 is last night.
+// parsePeriod converts the values of --since and --until to RFC 3339 timestamps. Each value is a past time or a
+// duration before now, and an empty value stays empty.
+//
+// A time of day means its latest occurrence, so "--since 22:00 --until 06:00" is last night.
 func (c *cli) parsePeriod(since, until string) (from, to string, err error) {
 	end := c.now()
 	if until != "" {

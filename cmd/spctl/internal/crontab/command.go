@@ -12,9 +12,9 @@ import (
 // defaultShells are the SHELL values that need no conversion, because Saltpeter uses that shell anyway.
 var defaultShells = []string{"", "/bin/sh", "/usr/bin/sh", "sh"}
 
-// convertCommand converts the command part of a crontab line and stores the result in e. It rewrites cron's % and SHELL
-// features as plain shell syntax. It reports whether the line can become a job.
-func (r *crontabParser) convertCommand(e *entry, text string) bool {
+// convertCommand stores the command part of a crontab line in e, and reports whether the line can become a job. Cron's
+// % (standard input) and the SHELL variable are rewritten as plain shell syntax.
+func (r *crontabParser) convertCommand(e *cronEntry, text string) bool {
 	command, input, hasInput := cutStdin(text)
 	parsed, err := syntax.NewParser(syntax.Variant(syntax.LangBash)).Parse(strings.NewReader(command), "")
 	switch {
@@ -55,8 +55,8 @@ func (r *crontabParser) convertCommand(e *entry, text string) bool {
 	return true
 }
 
-// cutStdin splits text at its first unescaped %, as cron does. The part after it is the command's standard input, in
-// which each further unescaped % is a newline.
+// cutStdin splits a crontab command into the command proper and its standard input. As in cron, the first unescaped %
+// separates the two, and each further one becomes a newline.
 func cutStdin(text string) (command, input string, hasInput bool) {
 	var commandBuf, inputBuf strings.Builder
 	current := &commandBuf
@@ -78,8 +78,8 @@ func cutStdin(text string) (command, input string, hasInput bool) {
 	return strings.TrimRight(commandBuf.String(), " \t"), inputBuf.String(), hasInput
 }
 
-// withHeredoc returns a shell script that passes input to command as a here-document. It puts braces around a compound
-// command, unless parsedCommand is nil.
+// withHeredoc returns a shell script that runs a command with the given input as a here-document. If parsedCommand is a
+// compound command, the command is wrapped in braces. parsedCommand may be nil.
 func withHeredoc(command string, parsedCommand *syntax.File, input string) string {
 	delimiter := "INPUT"
 	for strings.Contains("\n"+input+"\n", "\n"+delimiter+"\n") {
@@ -94,8 +94,8 @@ func withHeredoc(command string, parsedCommand *syntax.File, input string) strin
 	return command + " <<'" + delimiter + "'\n" + input + delimiter + "\n"
 }
 
-// isSimpleCommand reports whether script is a single simple command, so that an appended redirection applies to all of
-// it.
+// isSimpleCommand reports whether a shell script is just one program call, without pipes or lists. Only then does an
+// appended redirection apply to the whole script.
 func isSimpleCommand(script *syntax.File) bool {
 	if len(script.Stmts) != 1 || len(script.Last) > 0 {
 		return false

@@ -72,8 +72,8 @@ func (n Note) String() string {
 	return fmt.Sprintf("%s:%d: %s", n.Source, n.Line, n.Text)
 }
 
-// entry is a parsed crontab line that cron would run.
-type entry struct {
+// cronEntry is a parsed crontab line that cron would run.
+type cronEntry struct {
 	source          *Source
 	line            int
 	comment         []string
@@ -98,7 +98,7 @@ type crontabParser struct {
 	zone           string
 	env            []Variable
 	comment        []string
-	entries        []entry
+	entries        []cronEntry
 	notes          []Note
 	reportedMailTo []string // MAILTO values that already have a note
 }
@@ -106,10 +106,10 @@ type crontabParser struct {
 // Convert converts crontabs to jobs. Identical lines on several machines become one job. The notes are sorted by source
 // and line.
 func Convert(sources []Source, opts Options) (jobs []Job, notes []Note) {
-	var entries []entry
+	var entries []cronEntry
 	for i := range sources {
 		r := crontabParser{src: &sources[i], opts: opts, zone: normalizeZone(cmp.Or(opts.Zone, sources[i].Zone))}
-		r.read()
+		r.parseFile()
 		entries = append(entries, r.entries...)
 		notes = append(notes, r.notes...)
 	}
@@ -121,25 +121,25 @@ func Convert(sources []Source, opts Options) (jobs []Job, notes []Note) {
 	return jobs, notes
 }
 
-// read parses the crontab. If cron would ignore the file, all entries and notes are discarded. One note with the reason
-// replaces them, provided that the file had jobs.
-func (r *crontabParser) read() {
+// parseFile parses the crontab into r.entries and r.notes. If cron would ignore the file, it discards both. It then
+// adds one note with the reason, unless the file had no jobs.
+func (r *crontabParser) parseFile() {
 	if r.src.IsDir {
 		r.addNote(0, true, "is a directory: name it to import what is in it")
 		return
 	}
-	r.readText()
-	if reason := r.ignoreReason(); reason != "" {
+	r.parseLines()
+	if reason := r.whyCronIgnoresFile(); reason != "" {
 		jobCount := len(r.entries)
 		r.entries, r.notes = nil, nil
 		if jobCount > 0 {
-			r.addNote(0, true, "%s ignores this file: %s%s", r.cronName(), reason, r.cronFlavorHint())
+			r.addNote(0, true, "%s ignores this file: %s%s", r.cronFlavorName(), reason, r.cronFlavorHint())
 		}
 	}
 }
 
-// readText parses the crontab's lines into r.entries and r.notes.
-func (r *crontabParser) readText() {
+// parseLines parses the crontab's lines into r.entries and r.notes.
+func (r *crontabParser) parseLines() {
 	text := strings.TrimPrefix(string(r.src.Text), "\ufeff")
 	if !utf8.ValidString(text) {
 		r.addNote(0, true, "is not UTF-8 text: convert it first (iconv -f latin1 -t utf-8)")
@@ -199,14 +199,14 @@ func (r *crontabParser) readComment(body string) {
 func (r *crontabParser) readEntry(line int, body string) {
 	sched, rest, err := r.cutSchedule(body)
 	if err != nil {
-		r.addNote(line, true, "%v%s", err, templateHint(body))
+		r.addNote(line, true, "%v%s", err, unfilledPlaceholderHint(body))
 		return
 	}
 	if strings.Contains(body[:len(body)-len(rest)], "~") {
 		r.addNote(line, false,
 			"has a random time (~): it is always %s now; splay spreads the starts of several machines", sched.expr)
 	}
-	e := entry{
+	e := cronEntry{
 		source:   r.src,
 		line:     line,
 		comment:  r.comment,
@@ -240,8 +240,9 @@ func (r *crontabParser) readEntry(line int, body string) {
 	r.entries = append(r.entries, e)
 }
 
-// templateHint returns a suffix for an error message if body has an unfilled template placeholder, and "" otherwise.
-func templateHint(body string) string {
+// unfilledPlaceholderHint returns a suffix for an error message if the line contains a template placeholder, such as {{
+// name }}. Otherwise it returns "".
+func unfilledPlaceholderHint(body string) string {
 	if strings.Contains(body, "{{") || strings.Contains(body, "{%") || strings.Contains(body, "<%") {
 		return ": a template's placeholder was not filled in"
 	}
@@ -260,8 +261,8 @@ func cutWord(text string) (word, rest string, found bool) {
 // flagsPattern matches the flags that cronie and OpenBSD's cron accept before a command.
 var flagsPattern = regexp.MustCompile(`^-[nqs]+(?:[ \t]+|$)`)
 
-// cutCommandFlags removes flags such as -n from the front of a command and adds a note about them. It returns false if
-// the line has flags but was written for Debian's cron, where such a line never worked.
+// cutCommandFlags removes cronie's flags, such as -n, from the front of a command and adds a note about them. It
+// returns false if a crontab for Debian's cron has such flags, because the line never worked there.
 func (r *crontabParser) cutCommandFlags(line int, rest string) (command string, ok bool) {
 	letters := ""
 	for match := flagsPattern.FindString(rest); match != ""; match = flagsPattern.FindString(rest) {

@@ -15,8 +15,8 @@ type Host struct {
 	LimitedUsers []string
 }
 
-// mayLimitUser reports whether an entry in /etc/security/limits.conf may apply to the given user.
-func (h *Host) mayLimitUser(user string) bool {
+// mayHaveResourceLimits reports whether an entry in /etc/security/limits.conf may apply to the given user.
+func (h *Host) mayHaveResourceLimits(user string) bool {
 	return slices.ContainsFunc(h.LimitedUsers, func(domain string) bool {
 		if domain == user {
 			return true
@@ -27,7 +27,7 @@ func (h *Host) mayLimitUser(user string) bool {
 
 // pamNotes returns notes about the environment variables and resource limits that cron applied through PAM. The
 // converted jobs don't get them.
-func pamNotes(entries []entry) (notes []Note) {
+func pamNotes(entries []cronEntry) (notes []Note) {
 	variables := map[string]bool{}
 	users := map[string]bool{}
 	for i := range entries {
@@ -41,14 +41,14 @@ func pamNotes(entries []entry) (notes []Note) {
 				variables[name] = true
 			}
 		}
-		if host.mayLimitUser(e.user) {
+		if host.mayHaveResourceLimits(e.user) {
 			users[e.user] = true
 		}
 	}
 	if len(variables) > 0 {
 		notes = append(notes, Note{
 			Text: "cron also gave its jobs the variables in /etc/environment and /etc/default/locale" +
-				formatNames(variables) + ": add those that a job needs to its env",
+				formatNamesInParens(variables) + ": add those that a job needs to its env",
 		})
 	}
 	if len(users) > 0 {
@@ -56,13 +56,13 @@ func pamNotes(entries []entry) (notes []Note) {
 			Text: fmt.Sprintf(
 				"cron applied the limits in /etc/security/limits.conf%s, and sp_wrapper doesn't: to keep them, "+
 					"leave out user, and write command: runuser -u %s -- sh -c '…'",
-				formatNames(users), slices.Sorted(maps.Keys(users))[0]),
+				formatNamesInParens(users), slices.Sorted(maps.Keys(users))[0]),
 		})
 	}
 	return notes
 }
 
-// formatNames returns the sorted names in parentheses, with a leading space.
-func formatNames(names map[string]bool) string {
+// formatNamesInParens returns the sorted names in parentheses, with a leading space.
+func formatNamesInParens(names map[string]bool) string {
 	return " (" + strings.Join(slices.Sorted(maps.Keys(names)), ", ") + ")"
 }

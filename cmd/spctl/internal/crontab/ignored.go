@@ -29,9 +29,9 @@ func InCronDir(file string) bool {
 
 var debianFileNamePattern = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)
 
-// ignoreReason returns the reason why cron would ignore the file. It returns "" if cron would read it, or if the file
-// is not in one of cron's directories.
-func (r *crontabParser) ignoreReason() string {
+// whyCronIgnoresFile returns the reason why cron would ignore the crontab file. It returns "" if cron would read the
+// file, or if the file is outside cron's directories.
+func (r *crontabParser) whyCronIgnoresFile() string {
 	dir, name := path.Split(r.src.Path)
 	isDebian := r.flavor == Debian
 	switch {
@@ -39,7 +39,7 @@ func (r *crontabParser) ignoreReason() string {
 		return ""
 	case isDebian && r.hasUserColumn && path.Clean(dir) != "/etc" && !debianFileNamePattern.MatchString(name):
 		return "its name has characters other than letters, digits, _ and -"
-	case r.isBackupName(name):
+	case r.isHiddenOrBackupFile(name):
 		return "its name looks like a backup copy"
 	case isDebian && len(r.src.Text) > 0 && r.src.Text[len(r.src.Text)-1] != '\n':
 		return "its last line has no newline"
@@ -47,8 +47,8 @@ func (r *crontabParser) ignoreReason() string {
 	return r.insecureFileReason()
 }
 
-// isBackupName reports whether cron treats a file with this name as a hidden file or a backup copy.
-func (r *crontabParser) isBackupName(name string) bool {
+// isHiddenOrBackupFile reports whether cron treats a file with this name as a hidden file or a backup copy.
+func (r *crontabParser) isHiddenOrBackupFile(name string) bool {
 	if name[0] == '.' || name[0] == '#' || strings.HasSuffix(name, "~") {
 		return true
 	}
@@ -83,8 +83,9 @@ func (r *crontabParser) insecureFileReason() string {
 	return ""
 }
 
-// detectCronFlavor determines which cron implementation the crontab was written for. It checks the options, then the
-// crontab's machine, then looks for syntax that only cronie and OpenBSD support. It falls back to Options.Guess.
+// detectCronFlavor determines which cron implementation the crontab was written for. It uses the first of these that
+// gives an answer: Options.Cron, the cron installed on the crontab's machine, syntax that only cronie and OpenBSD
+// support, and Options.Guess.
 func (r *crontabParser) detectCronFlavor(lines []string) {
 	r.flavor = r.opts.Cron
 	r.flavorCertain = true
@@ -121,8 +122,8 @@ func usesCronieSyntax(line string) bool {
 
 const debianHint = " (if this crontab is from Debian or Ubuntu: --cron debian)"
 
-// cronFlavorHint returns a message suffix that explains how to select the other cron implementation. It returns "" if
-// the implementation is known for certain.
+// cronFlavorHint returns advice, to be appended to a message, on choosing between Debian's cron and cronie with --cron.
+// It returns "" if the crontab's implementation is known for certain.
 func (r *crontabParser) cronFlavorHint() string {
 	switch {
 	case r.flavorCertain:
@@ -133,7 +134,7 @@ func (r *crontabParser) cronFlavorHint() string {
 	return debianHint
 }
 
-func (r *crontabParser) cronName() string {
+func (r *crontabParser) cronFlavorName() string {
 	if r.flavor == Debian {
 		return "Debian's cron"
 	}

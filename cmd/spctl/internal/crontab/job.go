@@ -29,7 +29,7 @@ type Job struct {
 
 // mergeEntries converts crontab entries to jobs. Identical entries on several machines become one job. The jobs' names
 // avoid those in reservedNames.
-func mergeEntries(entries []entry, reservedNames []string) (jobs []Job, notes []Note) {
+func mergeEntries(entries []cronEntry, reservedNames []string) (jobs []Job, notes []Note) {
 	index := map[string]int{}
 	names := usedJobNames{}
 	for _, name := range reservedNames {
@@ -62,9 +62,9 @@ func mergeEntries(entries []entry, reservedNames []string) (jobs []Job, notes []
 	return jobs, notes
 }
 
-func (e *entry) position() string { return fmt.Sprintf("%s:%d", e.source.Name, e.line) }
+func (e *cronEntry) position() string { return fmt.Sprintf("%s:%d", e.source.Name, e.line) }
 
-func (e *entry) toJob() Job {
+func (e *cronEntry) toJob() Job {
 	j := Job{
 		File:            outputFileName(e.source),
 		Comment:         e.comment,

@@ -36,7 +36,7 @@ type usedJobNames map[string]bool
 
 // reserveNameFor derives an unused job name from a shell command, adds the name to the set and returns it.
 func (n usedJobNames) reserveNameFor(command string) string {
-	parts := commandNameParts(command)
+	parts := jobNameWordsFromCommand(command)
 	name := "job"
 	if len(parts) > 0 {
 		name = parts[0]
@@ -61,8 +61,9 @@ func ReserveUniqueName(usedNames map[string]bool, baseName string) string {
 	return name
 }
 
-// commandNameParts returns the words of command that can be used in a job name, with the most descriptive word first.
-func commandNameParts(command string) (parts []string) {
+// jobNameWordsFromCommand returns the words of a shell command that are suitable for a job name, most descriptive
+// first.
+func jobNameWordsFromCommand(command string) (parts []string) {
 	script, err := syntax.NewParser(syntax.Variant(syntax.LangBash)).Parse(strings.NewReader(command), "")
 	if err != nil {
 		return nil
@@ -72,16 +73,16 @@ func commandNameParts(command string) (parts []string) {
 			return false
 		}
 		if call, ok := node.(*syntax.CallExpr); ok && len(parts) == 0 {
-			parts = callNameParts(call)
+			parts = jobNameWordsFromCall(call)
 		}
 		return len(parts) == 0
 	})
 	return parts
 }
 
-// callNameParts returns the words of one simple shell command that can be used in a job name. It returns nil for one of
-// the setupCommands, such as cd.
-func callNameParts(call *syntax.CallExpr) (parts []string) {
+// jobNameWordsFromCall returns the words of one program call that are suitable for a job name. It returns nil for setup
+// commands such as cd.
+func jobNameWordsFromCall(call *syntax.CallExpr) (parts []string) {
 	var args []string
 	for _, w := range call.Args {
 		args = append(args, literalText(w))

@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// resolveRandomTimes replaces each random time (~) in a crontab line's schedule with a fixed one. Cronie and OpenBSD
-// pick a new value whenever they read the crontab. This function instead seeds the choice with the line's text, so that
-// identical lines on several machines still become one job.
+// resolveRandomTimes replaces each random time (~) in a crontab line with a fixed one. The choice is seeded with the
+// line's text, so that identical lines on several machines still become one job. Cronie and OpenBSD's cron, by
+// contrast, choose anew whenever they read the crontab.
 func resolveRandomTimes(body string) string {
 	h := fnv.New64a()
 	h.Write([]byte(body)) //nolint:errcheck // writing to a hash never fails
@@ -24,14 +24,14 @@ func resolveRandomTimes(body string) string {
 		if !found {
 			return body
 		}
-		fields[i] = spec.resolveRandom(fields[i], rng)
+		fields[i] = spec.resolveRandomRanges(fields[i], rng)
 	}
 	return strings.Join(fields, " ") + " " + rest
 }
 
-// resolveRandom replaces each random item (~) in field with a value drawn from rng. It leaves invalid items unchanged,
-// so that parsing the field rejects them later.
-func (f timeFieldSpec) resolveRandom(field string, rng *rand.Rand) string {
+// resolveRandomRanges replaces each random range in a cron field, such as 0~30, with a value drawn from rng. It leaves
+// invalid ranges unchanged, for the parser to reject later.
+func (f timeFieldSpec) resolveRandomRanges(field string, rng *rand.Rand) string {
 	items := strings.Split(strings.ToLower(field), ",")
 	for i, item := range items {
 		span, step, hasStep := strings.Cut(item, "/")

@@ -86,8 +86,8 @@ func cutSchedule(body string) (s schedule, rest string, err error) {
 	return s, rest, nil
 }
 
-// setDayMatch sets how the day of month and the day of week are combined. As under cron, a day must match both fields
-// if one of them begins with a star. Otherwise it may match either.
+// setDayMatch decides whether a day must match both the day-of-month and the day-of-week field, or just one. As under
+// cron, it must match both if either field begins with a star.
 func (s *schedule) setDayMatch(body string, fields [5]string) {
 	if fields[2] == "*" || fields[4] == "*" {
 		return
@@ -116,7 +116,8 @@ func (f timeFieldSpec) translate(field string) (string, error) {
 	return f.formatValueSet(set), nil
 }
 
-// isSupported reports whether Saltpeter can parse field. If it can, the field means the same as under cron.
+// isSupported reports whether Saltpeter's schedule parser accepts the cron field. An accepted field has the same
+// meaning as under cron.
 func (f timeFieldSpec) isSupported(field string) bool {
 	fields := []string{"*", "*", "*", "*", "*"}
 	fields[slices.Index(timeFieldSpecs[:], f)] = field

@@ -96,8 +96,8 @@ func guessUserColumn(afterSchedule string) userColumnGuess {
 	return columnUnknown
 }
 
-// defaultUser returns the user for lines that have no user column. That is Options.User if it is set, and otherwise the
-// file name of a crontab in a spool directory.
+// defaultUser returns the user for lines that have no user column. It is Options.User, if set. Otherwise, a crontab in
+// cron's spool directory belongs to the user that the file is named after.
 func (r *crontabParser) defaultUser() string {
 	dir, file := path.Split(r.src.Path)
 	if !r.hasUserColumn && r.opts.User == "" && slices.Contains(spoolDirs, path.Clean(dir)) {

@@ -72,13 +72,10 @@ func (r *crontabParser) setVariable(line int, name, value string) {
 	}
 }
 
-// setZone applies a CRON_TZ assignment to the lines below it. Debian's cron ignores CRON_TZ, so the assignment is
-// dropped in two cases:
+// setZone applies a CRON_TZ assignment to the lines below it.
 //
-//   - The crontab is known to be Debian's.
-//   - The crontab is guessed to be Debian's, and Options.Zone is set.
-//
-// A guess alone is not enough, because the crontab's author intended CRON_TZ to apply.
+// Debian's cron ignores CRON_TZ, so the assignment is dropped for a Debian crontab. If Debian is only a guess, it is
+// dropped only when Options.Zone is set, because the crontab's author meant CRON_TZ to apply.
 func (r *crontabParser) setZone(line int, value string) {
 	if r.flavor == Debian && (r.flavorCertain || r.opts.Zone != "") {
 		r.addNote(line, false,
@@ -97,8 +94,8 @@ func (r *crontabParser) setZone(line int, value string) {
 	}
 }
 
-// normalizeZone returns the value of a job's timezone key for a zone name. It returns "" for UTC and its aliases,
-// because UTC is the default.
+// normalizeZone returns "" for UTC and its aliases, because UTC is a job's default time zone. It returns other names
+// unchanged.
 func normalizeZone(name string) string {
 	utcNames := []string{"UTC", "Etc/UTC", "Etc/UCT", "Etc/Zulu", "Etc/Universal", "UCT", "Zulu", "Universal"}
 	if slices.Contains(utcNames, name) {

@@ -17,7 +17,7 @@ func EncodeYAML(jobs []Job) ([]byte, error) {
 			out.WriteByte('\n')
 		}
 		key := stringNode(jobs[i].Name)
-		key.HeadComment = jobs[i].headComment()
+		key.HeadComment = jobs[i].yamlComment()
 		enc := yaml.NewEncoder(&out)
 		enc.SetIndent(2)
 		document := &yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{key, jobs[i].yamlNode()}}
@@ -31,9 +31,9 @@ func EncodeYAML(jobs []Job) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// headComment returns the comment to write above the job. It has the job's source position, followed by the comments
-// above the original line.
-func (j *Job) headComment() string {
+// yamlComment returns the comment to write above the converted job. It names the crontab line that the job came from,
+// and repeats the comments above that line.
+func (j *Job) yamlComment() string {
 	from := j.Origins[0]
 	if n := len(j.Origins) - 1; n > 0 {
 		from += fmt.Sprintf(" and %d more", n)

@@ -16,9 +16,10 @@ import (
 // directly.
 var shellFunctions = []string{"cmd.run", "cmd.run_all", "cmd.shell", "cmd.run_stdout", "cmd.run_stderr", "cmd.retcode"}
 
-// buildCommand returns the job's command, with its user, working directory and environment. A simple call of a shell
-// function becomes the shell command itself. Other functions run through salt-call, or salt-run on a master.
-func (e *entry) buildCommand() (command, user, cwd string, env []crontab.Variable, err error) {
+// buildCommand returns the job's shell command, user, working directory and environment. A simple call of a Salt
+// function such as cmd.run yields the command that it runs. Any other function is called through salt-call, or through
+// salt-run on a master.
+func (e *scheduleEntry) buildCommand() (command, user, cwd string, env []crontab.Variable, err error) {
 	function, ok := e.fields["function"].(string)
 	if !ok || function == "" {
 		return "", "", "", nil, errors.New("has no function, or several")

@@ -33,7 +33,7 @@ var unsupportedKeyNotes = map[string]string{
 
 // convertEntry converts a Salt schedule entry to jobs, one for each schedule that it needs. It adds notes about
 // anything that it can't convert.
-func (c *converter) convertEntry(e *entry) {
+func (c *converter) convertEntry(e *scheduleEntry) {
 	if enabled, ok := e.fields["enabled"].(bool); ok && !enabled {
 		c.addNote(e, true, "is disabled")
 		return

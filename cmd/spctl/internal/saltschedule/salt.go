@@ -38,8 +38,8 @@ type Options struct {
 	ReservedNames []string  // job names that are already in use
 }
 
-// entry is one job in a Salt schedule, with the machines that run it.
-type entry struct {
+// scheduleEntry is one job in a Salt schedule, with the machines that run it.
+type scheduleEntry struct {
 	src     *Source
 	name    string
 	targets []string
@@ -60,7 +60,7 @@ func Convert(sources []Source, opts Options) ([]crontab.Job, []crontab.Note) {
 	for _, name := range opts.ReservedNames {
 		c.usedNames[name] = true
 	}
-	var entries []*entry
+	var entries []*scheduleEntry
 	for i := range sources {
 		entries = append(entries, c.readSource(&sources[i])...)
 	}
@@ -70,14 +70,14 @@ func Convert(sources []Source, opts Options) ([]crontab.Job, []crontab.Note) {
 	return c.jobs, c.notes
 }
 
-func (c *converter) addNote(e *entry, skipped bool, format string, args ...any) {
+func (c *converter) addNote(e *scheduleEntry, skipped bool, format string, args ...any) {
 	c.notes = append(c.notes, crontab.Note{
 		Source: e.src.Name, Skipped: skipped, Text: e.name + ": " + fmt.Sprintf(format, args...),
 	})
 }
 
 // readSource parses src and returns its schedule entries. It adds a note for each part that it skips.
-func (c *converter) readSource(src *Source) (entries []*entry) {
+func (c *converter) readSource(src *Source) (entries []*scheduleEntry) {
 	noteSkipped := func(format string, args ...any) {
 		c.notes = append(c.notes, crontab.Note{Source: src.Name, Skipped: true, Text: fmt.Sprintf(format, args...)})
 	}
@@ -121,8 +121,8 @@ func (c *converter) readSource(src *Source) (entries []*entry) {
 	return entries
 }
 
-// findSchedule returns the Salt schedule in a YAML map. That is the value of the map's "schedule" key, or the map
-// itself if it contains jobs. It returns false if there is neither.
+// findSchedule returns the Salt schedule in a YAML map: the value of its "schedule" key, or else the map itself if it
+// contains jobs. It returns false if there is no schedule.
 func findSchedule(m map[string]any) (map[string]any, bool) {
 	if inner, ok := m["schedule"].(map[string]any); ok {
 		return inner, true
@@ -165,18 +165,18 @@ func parseScheduleListResponse(v any) (map[string]any, bool) {
 
 // scheduleEntries returns the entries of a schedule, sorted by name. It omits Salt's internal jobs, whose names begin
 // with "__".
-func scheduleEntries(src *Source, targets string, schedule map[string]any) (entries []*entry) {
+func scheduleEntries(src *Source, targets string, schedule map[string]any) (entries []*scheduleEntry) {
 	for _, name := range slices.Sorted(maps.Keys(schedule)) {
 		if fields, ok := schedule[name].(map[string]any); ok && !strings.HasPrefix(name, "__") {
-			entries = append(entries, &entry{src: src, name: name, targets: []string{targets}, fields: fields})
+			entries = append(entries, &scheduleEntry{src: src, name: name, targets: []string{targets}, fields: fields})
 		}
 	}
 	return entries
 }
 
 // mergeEntries combines identical entries of several machines into one entry that targets all of them.
-func mergeEntries(entries []*entry) (merged []*entry) {
-	index := make(map[string]*entry)
+func mergeEntries(entries []*scheduleEntry) (merged []*scheduleEntry) {
+	index := make(map[string]*scheduleEntry)
 	for _, e := range entries {
 		encoded, err := json.Marshal(e.fields)
 		if err != nil { // the entry has a map with non-string keys

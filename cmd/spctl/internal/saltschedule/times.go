@@ -23,7 +23,7 @@ type jobSchedule struct {
 }
 
 // schedulesFor converts the times of a Salt entry to job schedules. A list of times may need several schedules.
-func (c *converter) schedulesFor(e *entry) ([]jobSchedule, error) {
+func (c *converter) schedulesFor(e *scheduleEntry) ([]jobSchedule, error) {
 	if e.fields["cron"] != nil || e.fields["when"] != nil || e.fields["once"] != nil {
 		for _, key := range []string{"range", "skip_during_range"} {
 			if e.fields[key] != nil {
@@ -73,7 +73,7 @@ func validateSchedules(timings []jobSchedule) error {
 
 // scheduleFromInterval converts an interval to a schedule. If no schedule has exactly that interval, it uses the
 // nearest one and adds a note.
-func (c *converter) scheduleFromInterval(e *entry, interval time.Duration) (jobSchedule, error) {
+func (c *converter) scheduleFromInterval(e *scheduleEntry, interval time.Duration) (jobSchedule, error) {
 	hours, allDay, err := c.allowedHours(e)
 	if err != nil {
 		return jobSchedule{}, err
@@ -97,9 +97,9 @@ func (c *converter) scheduleFromInterval(e *entry, interval time.Duration) (jobS
 	t := jobSchedule{interval: nearest}
 	switch {
 	case nearest < time.Minute:
-		t.expr = fmt.Sprintf("%s * %s * * *", formatStep(int(nearest/time.Second)), hour)
+		t.expr = fmt.Sprintf("%s * %s * * *", formatCronStep(int(nearest/time.Second)), hour)
 	case nearest < time.Hour:
-		t.expr = fmt.Sprintf("%s %s * * *", formatStep(int(nearest/time.Minute)), hour)
+		t.expr = fmt.Sprintf("%s %s * * *", formatCronStep(int(nearest/time.Minute)), hour)
 	default:
 		n := int(nearest / time.Hour)
 		hours = slices.DeleteFunc(hours, func(h int) bool { return h%n != 0 })
@@ -107,7 +107,7 @@ func (c *converter) scheduleFromInterval(e *entry, interval time.Duration) (jobS
 			return t, errors.New("its range has no hour at which it would run")
 		}
 		if allDay {
-			t.expr = "0 " + formatStep(n) + " * * *"
+			t.expr = "0 " + formatCronStep(n) + " * * *"
 		} else {
 			t.expr = "0 " + formatRanges(hours) + " * * *"
 		}
@@ -115,8 +115,8 @@ func (c *converter) scheduleFromInterval(e *entry, interval time.Duration) (jobS
 	return t, nil
 }
 
-// nearestRegularInterval returns the interval closest to the given one that a cron schedule can repeat evenly. Such an
-// interval divides a minute, an hour or a day.
+// nearestRegularInterval rounds an interval to the nearest one that a cron expression can represent: one that evenly
+// divides a minute, an hour or a day.
 func nearestRegularInterval(interval time.Duration) (best time.Duration) {
 	bestDistance := math.Inf(1)
 	for _, unit := range []struct {
@@ -134,7 +134,7 @@ func nearestRegularInterval(interval time.Duration) (best time.Duration) {
 	return best
 }
 
-func formatStep(n int) string {
+func formatCronStep(n int) string {
 	if n == 1 {
 		return "*"
 	}
@@ -161,7 +161,7 @@ func formatRanges(list []int) string {
 
 // allowedHours returns the whole hours of the day in which an entry may run, according to its "range" and
 // "skip_during_range" keys.
-func (c *converter) allowedHours(e *entry) (hours []int, allDay bool, err error) {
+func (c *converter) allowedHours(e *scheduleEntry) (hours []int, allDay bool, err error) {
 	allowed := [24]bool{}
 	for h := range allowed {
 		allowed[h] = true
@@ -279,7 +279,7 @@ func parseWeekdayTime(text string) (day int, at time.Duration, err error) {
 var timeOfDayPattern = regexp.MustCompile(`(?i)^(\d{1,2})(?::(\d{2}))?(?::00)?(am|pm)?$`)
 
 // parseTimeOfDay parses a time such as 17:00 or 5pm and returns its offset from midnight. It rejects a bare number,
-// because YAML 1.1 turns some unquoted times, such as 17:00, into a count of minutes or seconds.
+// because that may be an unquoted time such as 17:00 that YAML 1.1 read as a base-60 integer.
 func parseTimeOfDay(text string) (time.Duration, bool) {
 	match := timeOfDayPattern.FindStringSubmatch(strings.ReplaceAll(text, " ", ""))
 	if match == nil || (match[2] == "" && match[3] == "") {
@@ -335,9 +335,9 @@ const (
 	maxDefaultSplay = 10 * time.Minute
 )
 
-// splay returns the period over which the job's starts are spread. It uses the entry's "splay" key if there is one.
-// Otherwise a minion's job with a long interval gets a default, and any other job gets 0.
-func (e *entry) splay(t jobSchedule) time.Duration {
+// splay returns the period over which the job's starts are spread, from the Salt entry's "splay" key. Without that key
+// it returns 0, except that a minion's job with a long interval gets a default.
+func (e *scheduleEntry) splay(t jobSchedule) time.Duration {
 	v := e.fields["splay"]
 	if span, ok := v.(map[string]any); ok {
 		v = span["end"]

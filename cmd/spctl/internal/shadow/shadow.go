@@ -20,14 +20,15 @@ const (
 	NoTargets                       // the run reached no machine
 )
 
-// Entry is one event that the Python Saltpeter logged for a job.
+// Entry is one event that the Python Saltpeter, this program's predecessor, logged for a job.
 type Entry struct {
 	Kind EntryKind
 	Run  string // run ID, "<job>_<unix seconds>"; runs that start in the same second share it
 	At   time.Time
 }
 
-// Records holds the Python Saltpeter's entries by job name. Each job's entries are sorted by time.
+// Records holds the log entries of the Python Saltpeter, this program's predecessor, by job name. Each job's entries
+// are sorted by time.
 type Records struct {
 	Jobs        map[string][]Entry
 	First, Last time.Time // times of the earliest and latest entry of any job
@@ -73,7 +74,7 @@ const (
 	OwnerNone                     // the job was paused or under maintenance, or this cluster was down
 )
 
-// Tick is a time at which a job was scheduled, with the scheduler that was responsible for starting it.
+// Tick is one scheduled start of a job: its time, and the scheduler that was responsible for it.
 type Tick struct {
 	At    int64 // Unix seconds
 	Owner Owner
@@ -175,8 +176,8 @@ func Compare(job string, dueTicks []Tick, entries []Entry, opts Options) Result 
 	return result
 }
 
-// assignEntriesToTicks attributes each logged run, and each start skipped for overlap, to the latest scheduled time at
-// or before it.
+// assignEntriesToTicks attaches each logged run to the latest tick (scheduled start) at or before it. It does the same
+// for starts that were skipped because the job was still running.
 func assignEntriesToTicks(ticks []tickWithRuns, entries []Entry) {
 	var lastRun *pythonRun
 	for _, e := range entries {
@@ -200,8 +201,8 @@ func assignEntriesToTicks(ticks []tickWithRuns, entries []Entry) {
 	}
 }
 
-// reassignLateRuns handles runs that started so late that the job was already due again. If a tick has several runs and
-// the previous tick has none, the first run is moved to the previous tick.
+// reassignLateRuns corrects the tick (scheduled start) of runs that began only after the job was due again. If a tick
+// has several runs and the previous tick has none, the first run moves to the previous tick.
 func reassignLateRuns(ticks []tickWithRuns) {
 	for i := 1; i < len(ticks); i++ {
 		tick, previous := &ticks[i], &ticks[i-1]
@@ -213,8 +214,8 @@ func reassignLateRuns(ticks []tickWithRuns) {
 	}
 }
 
-// addFinding adds a finding to the result. If the same problem was already found at this scheduled time or the previous
-// one, it extends the existing finding instead.
+// addFinding records a problem in the result. If the same problem was found at the same or the preceding scheduled
+// start, the two are merged into one finding.
 func (r *Result) addFinding(f Finding) {
 	for i := range r.Findings {
 		previous := &r.Findings[len(r.Findings)-1-i]
@@ -232,7 +233,8 @@ func (r *Result) addFinding(f Finding) {
 	r.Findings = append(r.Findings, f)
 }
 
-// evaluateTick updates the counters and findings for one tick.
+// evaluateTick checks whether one scheduled start was made, missed, late or duplicated, and updates the counters and
+// findings.
 func (r *Result) evaluateTick(job string, tickIndex int, tick *tickWithRuns, opts *Options) {
 	report := func(what string, late time.Duration) {
 		dueAt := tick.dueTime().UTC()
@@ -296,8 +298,8 @@ func (r *Result) MaxDelay() (longest time.Duration) {
 	return longest
 }
 
-// DeleteFunc removes the entries for which shouldDrop returns true. Callers use it for entries that can't be compared,
-// and for entries that this cluster wrote to the same logs or indices.
+// DeleteFunc removes the entries for which shouldDrop returns true. It serves to remove entries that can't be compared,
+// and those that this cluster wrote to the Python Saltpeter's logs or indices.
 func (r *Records) DeleteFunc(shouldDrop func(job string, e *Entry) bool) {
 	for job, entries := range r.Jobs {
 		r.Jobs[job] = slices.DeleteFunc(entries, func(e Entry) bool { return shouldDrop(job, &e) })
