@@ -12,38 +12,38 @@ import (
 // addressMovesKey is the key under which the address book is saved in Raft's stable store.
 const addressMovesKey = "Moves"
 
-// addressMove is a member's new address that this node has confirmed. It overrides the address in the Raft
-// configuration.
-type addressMove struct {
-	// From is the member's configured address when the move was confirmed. The move expires once the Raft configuration
-	// has a different address.
+// memberAddressOverride is a member's new address, which this node has confirmed. It takes precedence over the address
+// in the Raft configuration.
+type memberAddressOverride struct {
+	// From is the member's configured address when the new address was confirmed. The override expires once the Raft
+	// configuration has a different address.
 	From string
 	To   string
 }
 
-// addressBook resolves the current address of each member. That is the address in the Raft configuration, unless the
-// member has moved to a confirmed new one (see address_change.go). Moves are saved in Raft's stable store, because a
+// addressBook resolves the current address of each member. This is the address in the Raft configuration, unless a
+// confirmed address change overrides it (see address_change.go). Overrides are saved in Raft's stable store, because a
 // restart must not revoke a confirmation.
 type addressBook struct {
 	stable raft.StableStore
 	// configuredAddr returns a member's address in the Raft configuration, or "" for a non-member.
 	configuredAddr func(id string) string
 
-	mu    sync.Mutex // guards moves
-	moves map[string]addressMove
+	mu        sync.Mutex // guards overrides
+	overrides map[string]memberAddressOverride
 }
 
-// load reads the saved moves from the stable store.
+// load reads the saved address overrides from the stable store.
 func (b *addressBook) load() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.moves = map[string]addressMove{}
+	b.overrides = map[string]memberAddressOverride{}
 	data, err := b.stable.Get([]byte(addressMovesKey))
 	if isNotFound(err) {
 		return nil
 	}
 	if err == nil {
-		err = json.Unmarshal(data, &b.moves)
+		err = json.Unmarshal(data, &b.overrides)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: read moved addresses: %w", ErrStore, err)
@@ -55,38 +55,38 @@ func (b *addressBook) load() error {
 func (b *addressBook) resolve(id, configuredAddr string) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if m, ok := b.moves[id]; ok && m.From == configuredAddr {
+	if m, ok := b.overrides[id]; ok && m.From == configuredAddr {
 		return m.To
 	}
 	return configuredAddr
 }
 
-// recordMove saves addr as the new address of member id, replacing any earlier move. If addr is the member's configured
-// address, it only deletes the earlier move.
-func (b *addressBook) recordMove(id, addr string) error {
+// saveAddressOverride saves a new address for a member, replacing any earlier override. If the Raft configuration
+// already has that address, it only deletes the earlier override.
+func (b *addressBook) saveAddressOverride(id, addr string) error {
 	from := b.configuredAddr(id)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	next := maps.Clone(b.moves)
+	next := maps.Clone(b.overrides)
 	delete(next, id)
 	if from != addr {
-		next[id] = addressMove{From: from, To: addr}
+		next[id] = memberAddressOverride{From: from, To: addr}
 	}
 	return b.saveLocked(next)
 }
 
-// pruneExpiredMoves deletes each move whose member has a different address in the Raft configuration than when the move
-// was recorded.
-func (b *addressBook) pruneExpiredMoves() error {
+// pruneExpiredOverrides deletes the address overrides that are obsolete, because the member's address in the Raft
+// configuration has changed since the override was saved.
+func (b *addressBook) pruneExpiredOverrides() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	next := maps.Clone(b.moves)
-	maps.DeleteFunc(next, func(id string, m addressMove) bool { return b.configuredAddr(id) != m.From })
+	next := maps.Clone(b.overrides)
+	maps.DeleteFunc(next, func(id string, m memberAddressOverride) bool { return b.configuredAddr(id) != m.From })
 	return b.saveLocked(next)
 }
 
-func (b *addressBook) saveLocked(next map[string]addressMove) error {
-	if maps.Equal(next, b.moves) {
+func (b *addressBook) saveLocked(next map[string]memberAddressOverride) error {
+	if maps.Equal(next, b.overrides) {
 		return nil
 	}
 	data, err := json.Marshal(next)
@@ -96,7 +96,7 @@ func (b *addressBook) saveLocked(next map[string]addressMove) error {
 	if err != nil {
 		return fmt.Errorf("save changed node address: %w", err)
 	}
-	b.moves = next
+	b.overrides = next
 	return nil
 }
 
@@ -110,7 +110,7 @@ func (p addressProvider) ServerAddr(id raft.ServerID) (raft.ServerAddress, error
 	}
 	// Until ready is set, Raft is still starting and does not contact other nodes.
 	if p.n.transport.gate.ready.Load() {
-		if addr := p.n.configuredAddr(string(id)); addr != "" {
+		if addr := p.n.addrInRaftConfig(string(id)); addr != "" {
 			return raft.ServerAddress(p.n.addressBook.resolve(string(id), addr)), nil
 		}
 	}

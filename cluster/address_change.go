@@ -87,8 +87,8 @@ func (s *ownAddressState) setRaftBlockedReason(reason string) bool {
 	return changed
 }
 
-// configuredAddr returns the address of member id in the Raft configuration, or "" if id is not a member.
-func (n *Node) configuredAddr(id string) string {
+// addrInRaftConfig returns the address of member id in the Raft configuration, or "" if id is not a member.
+func (n *Node) addrInRaftConfig(id string) string {
 	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
 		if string(s.ID) == id {
 			return string(s.Address)
@@ -100,12 +100,12 @@ func (n *Node) configuredAddr(id string) string {
 // isOwnAddressConfirmed reports whether this node advertises either its address in the Raft configuration or a
 // confirmed new one. A node that is not in the configuration, or has no other voters to ask, counts as confirmed.
 func (n *Node) isOwnAddressConfirmed() bool {
-	addr := n.configuredAddr(n.cfg.ID)
+	addr := n.addrInRaftConfig(n.cfg.ID)
 	return addr == "" || len(n.otherVoters()) == 0 || n.addressBook.resolve(n.cfg.ID, addr) == n.cfg.Advertise
 }
 
-// blockRaftIfMoved blocks Raft traffic at startup if this node is at a new address that is not confirmed yet.
-func (n *Node) blockRaftIfMoved() {
+// blockRaftIfAddressChanged blocks Raft traffic at startup if this node is at a new address that is not confirmed yet.
+func (n *Node) blockRaftIfAddressChanged() {
 	if !n.isOwnAddressConfirmed() {
 		n.addrState.setRaftBlockedReason(n.describeAddressChange("the others are being asked"))
 	}
@@ -113,14 +113,14 @@ func (n *Node) blockRaftIfMoved() {
 
 func (n *Node) describeAddressChange(detail string) string {
 	return fmt.Sprintf("this node was at %s and is at %s now: it has moved, or its data directory is a copy; %s",
-		n.configuredAddr(n.cfg.ID), n.cfg.Advertise, detail)
+		n.addrInRaftConfig(n.cfg.ID), n.cfg.Advertise, detail)
 }
 
 // watchOwnAddress checks this node's address with the other voters: once at startup, and then periodically while Raft
 // traffic is blocked or no leader is known.
 func (n *Node) watchOwnAddress(ctx context.Context) {
 	for {
-		if err := n.addressBook.pruneExpiredMoves(); err != nil {
+		if err := n.addressBook.pruneExpiredOverrides(); err != nil {
 			n.log.Warn("address book", "err", err)
 		}
 		n.checkOwnAddress(ctx)
@@ -135,22 +135,23 @@ func (n *Node) watchOwnAddress(ctx context.Context) {
 	}
 }
 
-// Insist tries to get this node's new address confirmed by fewer voters than usual. Call it when an operator has
-// declared that no other node uses this node's ID. It returns why Raft traffic is still blocked, or "" on success.
+// Insist forces an address change: it retries the confirmation of this node's new address, and requires fewer voters
+// than usual. Call it only when an operator has declared that no other node uses this node's ID. It returns "" on
+// success, and otherwise the reason why Raft traffic is still blocked.
 func (n *Node) Insist(ctx context.Context) (reason string) {
 	n.addrState.forced.Store(true)
 	n.checkOwnAddress(ctx)
 	return n.addrState.raftBlockedReason()
 }
 
-// addressPoll holds the responses of the other voters to a check of this node's address.
-type addressPoll struct {
+// addressApprovalPoll holds the other voters' answers to the question of whether they accept this node's address.
+type addressApprovalPoll struct {
 	responses map[string]JoinResponse // by voter ID
 	voters    int                     // number of voters, including this node
 }
 
 // countApprovals returns the number of voters that have confirmed this node's address or are willing to.
-func (p addressPoll) countApprovals() int {
+func (p addressApprovalPoll) countApprovals() int {
 	count := 0
 	for _, resp := range p.responses {
 		if resp.Place != "" {
@@ -161,14 +162,15 @@ func (p addressPoll) countApprovals() int {
 }
 
 // allApprove reports whether all of the given members have approved this node's address.
-func (p addressPoll) allApprove(others []Member) bool {
+func (p addressApprovalPoll) allApprove(others []Member) bool {
 	return !slices.ContainsFunc(others, func(m Member) bool { return p.responses[m.ID].Place == "" })
 }
 
-// requiredApprovals returns how many other voters must approve a new address. Normally, the remaining voters must be
-// too few to form a majority with a node at the old address. If an operator forces the move, a majority that includes
-// this node is enough.
-func (p addressPoll) requiredApprovals(forced bool) int {
+// requiredApprovals returns how many other voters must approve this node's new address.
+//
+// Normally, so many must approve that a process still at the old address can't form a majority with the rest. If an
+// operator forces the change, a simple majority including this node is enough.
+func (p addressApprovalPoll) requiredApprovals(forced bool) int {
 	quorum := p.voters/2 + 1
 	if forced {
 		return quorum - 1
@@ -176,9 +178,9 @@ func (p addressPoll) requiredApprovals(forced bool) int {
 	return p.voters - quorum + 1
 }
 
-// rejectionReason returns a voter's reason for considering this node's data directory a copy or outdated, or "" if no
-// voter does. If several do, the voter with the lowest ID is used.
-func (p addressPoll) rejectionReason() string {
+// rejectionReason returns why a voter considers this node's data directory a duplicate or out of date, or "" if no
+// voter does. If several voters object, the one with the lowest ID is quoted.
+func (p addressApprovalPoll) rejectionReason() string {
 	for _, id := range slices.Sorted(maps.Keys(p.responses)) {
 		switch resp := p.responses[id]; resp.Outcome {
 		case Copied:
@@ -190,10 +192,10 @@ func (p addressPoll) rejectionReason() string {
 	return ""
 }
 
-// findUnderreplicatedCommit detects that some data directories are older copies. It returns the highest commit index
-// that a voter reported, and whether fewer than a majority of the voters have that entry. Voters that did not respond
-// are assumed to have it.
-func (p addressPoll) findUnderreplicatedCommit(ownLastIndex uint64) (commitIndex uint64, missing bool) {
+// findUnderreplicatedCommit returns the highest commit index that any voter reported, and whether that entry is missing
+// from too many logs to form a majority. If it is, some data directories must be older copies. Voters that did not
+// respond are assumed to have the entry.
+func (p addressApprovalPoll) findUnderreplicatedCommit(ownLastIndex uint64) (commitIndex uint64, missing bool) {
 	for _, resp := range p.responses {
 		commitIndex = max(commitIndex, resp.Commit)
 	}
@@ -218,7 +220,7 @@ func (n *Node) checkOwnAddress(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
-	if len(n.otherVoters()) == 0 || n.configuredAddr(n.cfg.ID) == "" {
+	if len(n.otherVoters()) == 0 || n.addrInRaftConfig(n.cfg.ID) == "" {
 		n.addrState.setRaftBlockedReason("")
 		return
 	}
@@ -227,7 +229,7 @@ func (n *Node) checkOwnAddress(ctx context.Context) {
 	poll := n.pollVotersAboutAddress(ctx, false)
 	for _, resp := range poll.responses {
 		switch {
-		case resp.Place == AddressKnown && resp.At == n.configuredAddr(n.cfg.ID):
+		case resp.Place == AddressKnown && resp.At == n.addrInRaftConfig(n.cfg.ID):
 			// The voter reached this process at the configured address, and only one process can respond there.
 			confirmed = true
 		case resp.Instance == "" && n.addrState.reached.Load():
@@ -257,7 +259,7 @@ func (n *Node) checkOwnAddress(ctx context.Context) {
 
 // unconfirmedAddressReason explains why the voters' responses do not confirm this node's new address. It returns "" if
 // they do.
-func (n *Node) unconfirmedAddressReason(poll addressPoll) string {
+func (n *Node) unconfirmedAddressReason(poll addressApprovalPoll) string {
 	if commitIndex, missing := poll.findUnderreplicatedCommit(n.raft.LastIndex()); missing &&
 		!n.addrState.forced.Load() {
 		return n.describeAddressChange(fmt.Sprintf("entry %d is missing on too many of the nodes that answer: "+
@@ -295,7 +297,7 @@ func (n *Node) confirmOwnAddress(ctx context.Context, alreadyConfirmed bool) (re
 	if !alreadyConfirmed && poll.countApprovals() < poll.requiredApprovals(n.addrState.forced.Load()) {
 		return n.unconfirmedAddressReason(poll)
 	}
-	if err := n.addressBook.recordMove(n.cfg.ID, n.cfg.Advertise); err != nil {
+	if err := n.addressBook.saveAddressOverride(n.cfg.ID, n.cfg.Advertise); err != nil {
 		return err.Error()
 	}
 	return ""
@@ -303,16 +305,16 @@ func (n *Node) confirmOwnAddress(ctx context.Context, alreadyConfirmed bool) (re
 
 // pollVotersAboutAddress asks all other voters to check this node's address. It tries their known addresses and those
 // from Config.Elsewhere. If confirm is true, the voters also save this node's new address.
-func (n *Node) pollVotersAboutAddress(ctx context.Context, confirm bool) addressPoll {
+func (n *Node) pollVotersAboutAddress(ctx context.Context, confirm bool) addressApprovalPoll {
 	// Get these addresses first, so that slow DNS lookups don't use up the timeout for the queries.
 	var extraAddrs []string
 	if n.cfg.Elsewhere != nil {
 		extraAddrs = n.cfg.Elsewhere()
 	}
-	ctx, cancel := context.WithTimeout(ctx, 3*n.identifyTimeout())
+	ctx, cancel := context.WithTimeout(ctx, 3*n.identifyNodeTimeout())
 	defer cancel()
 	others := n.otherVoters()
-	poll := addressPoll{responses: map[string]JoinResponse{}, voters: len(others) + 1}
+	poll := addressApprovalPoll{responses: map[string]JoinResponse{}, voters: len(others) + 1}
 	var group sync.WaitGroup
 	var mu sync.Mutex // guards poll.responses
 	query := func(id, addr string) {
@@ -357,8 +359,8 @@ func (n *Node) pollVotersAboutAddress(ctx context.Context, confirm bool) address
 	return poll
 }
 
-// identifyTimeout returns how long to wait for a node to identify itself.
-func (n *Node) identifyTimeout() time.Duration {
+// identifyNodeTimeout returns how long to wait for a node to identify itself.
+func (n *Node) identifyNodeTimeout() time.Duration {
 	return electionTimeoutsToIdentify * n.cfg.Timings.Election
 }
 

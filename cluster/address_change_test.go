@@ -242,7 +242,7 @@ func TestCheckJoinRequestAcceptsConfirmedAddress(t *testing.T) {
 		if resp := leader.checkJoinRequest(req); resp.Outcome != Refused {
 			t.Errorf("before: %+v", resp)
 		}
-		if err := leader.addressBook.recordMove("c", "x:8890"); err != nil {
+		if err := leader.addressBook.saveAddressOverride("c", "x:8890"); err != nil {
 			t.Fatal(err)
 		}
 		if resp := leader.checkJoinRequest(req); resp.Outcome != Admitted {
@@ -262,7 +262,7 @@ func TestAddressBookPersistsMoves(t *testing.T) {
 		}
 		return b
 	}
-	if err := open().recordMove("b", "b:2"); err != nil {
+	if err := open().saveAddressOverride("b", "b:2"); err != nil {
 		t.Fatal(err)
 	}
 	if got := open().resolve("b", configured); got != "b:2" {
@@ -272,7 +272,7 @@ func TestAddressBookPersistsMoves(t *testing.T) {
 	if got := open().resolve("b", configured); got != "b:3" {
 		t.Errorf("after a change of the configuration b is at %s", got)
 	}
-	if b := open(); b.pruneExpiredMoves() != nil || len(open().moves) != 0 {
-		t.Errorf("moves that are over stay: %v", open().moves)
+	if b := open(); b.pruneExpiredOverrides() != nil || len(open().overrides) != 0 {
+		t.Errorf("moves that are over stay: %v", open().overrides)
 	}
 }

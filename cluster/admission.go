@@ -96,7 +96,7 @@ const joinTimeout = 10 * time.Second
 func (n *Node) RequestJoin(ctx context.Context, addr string) (JoinResponse, error) {
 	resp, err := n.sendJoinRequest(ctx, "", addr, JoinRequest{})
 	if err == nil {
-		n.saveMembershipHint(resp)
+		n.saveLeaderMemberListHint(resp)
 	}
 	return resp, err
 }
@@ -110,16 +110,16 @@ func (n *Node) Who(ctx context.Context, addr string) (JoinResponse, error) {
 // the same data directory.
 func (n *Node) Instance() string { return n.addrState.instance }
 
-// Outdated asks all other members whether this node's log was once longer than it is now. If so, the data directory is
-// an older copy, and this node would vote without entries that it has acknowledged. Call Outdated before Run, while
-// Raft does not yet contact other nodes.
+// Outdated checks whether this node's data directory is an older copy, by asking the other members whether its log was
+// once longer. Such a node would vote without entries that it has acknowledged. Call Outdated before Run, while Raft is
+// not yet contacting other nodes.
 //
-// The results come from the first member, leader or not, that reports the problem. originalAddr is the address of the
-// process that runs on the newer directory, or "" if none is known. If no member reports the problem before ctx ends,
-// both results are empty, because a node that may be healthy must not be locked out.
+// The first member that reports the problem supplies the results. originalAddr is the address of the process that runs
+// on the newer directory, if known. If no member reports it before ctx ends, both results are empty, because a node
+// that may be healthy must not be locked out.
 //
-// If this node's address has changed, Outdated does nothing. The log is then checked while the new address is being
-// confirmed (see address_change.go).
+// The check is skipped if this node's address has changed. It is then part of confirming the new address (see
+// address_change.go).
 func (n *Node) Outdated(ctx context.Context) (reason, originalAddr string) {
 	if !n.isOwnAddressConfirmed() {
 		return "", ""
@@ -219,7 +219,7 @@ func (n *Node) serveJoinConn(ctx context.Context, conn net.Conn, id string) erro
 	}
 	var encoded []byte
 	if req.Returns {
-		encoded, err = json.Marshal(n.handleJoinQuery(ctx, req))
+		encoded, err = json.Marshal(n.handleMembershipQuery(ctx, req))
 	} else {
 		encoded, err = n.forwardJoinToLeader(ctx, f)
 	}
@@ -228,10 +228,10 @@ func (n *Node) serveJoinConn(ctx context.Context, conn net.Conn, id string) erro
 	return err
 }
 
-// handleJoinQuery responds to a JoinRequest that is only a query (see JoinRequest.Returns). It checks whether the
-// sender's log has lost entries, and checks the sender's address if req.Where is true.
-func (n *Node) handleJoinQuery(ctx context.Context, req JoinRequest) JoinResponse {
-	resp := n.withOwnIdentity(JoinResponse{Outcome: Admitted})
+// handleMembershipQuery answers a read-only JoinRequest, which never changes the membership. It checks whether the
+// sender's log has lost entries. If the request's Where flag is set, it also checks the sender's address.
+func (n *Node) handleMembershipQuery(ctx context.Context, req JoinRequest) JoinResponse {
+	resp := n.addOwnIdentityToResponse(JoinResponse{Outcome: Admitted})
 	if req.ClusterID != n.cfg.ClusterID || req.ClusterID == "" {
 		return resp
 	}
@@ -248,13 +248,13 @@ func (n *Node) handleJoinQuery(ctx context.Context, req JoinRequest) JoinRespons
 		resp.Outcome = Outdated
 		resp.Reason = fmt.Sprintf("its log ends at entry %d, and %s knows that it had entry %d",
 			req.LastIndex, n.cfg.Name, knownIndex)
-		resp.At = n.findOriginalNodeAddr(ctx, req)
+		resp.At = n.findDuplicateNodeAddr(ctx, req)
 	}
 	return resp
 }
 
-// withOwnIdentity returns resp after filling in the fields that describe this node.
-func (n *Node) withOwnIdentity(resp JoinResponse) JoinResponse {
+// addOwnIdentityToResponse returns resp after filling in the fields that describe this node.
+func (n *Node) addOwnIdentityToResponse(resp JoinResponse) JoinResponse {
 	resp.ClusterID = n.cfg.ClusterID
 	resp.ID = n.cfg.ID
 	resp.Name = n.cfg.Name
@@ -268,7 +268,7 @@ func (n *Node) withOwnIdentity(resp JoinResponse) JoinResponse {
 // If no leader responds, the outcome is RetryLater.
 func (n *Node) forwardJoinToLeader(ctx context.Context, f *frame) ([]byte, error) {
 	retryLater := func(reason string) ([]byte, error) {
-		return json.Marshal(n.withOwnIdentity(JoinResponse{Outcome: RetryLater, Reason: reason}))
+		return json.Marshal(n.addOwnIdentityToResponse(JoinResponse{Outcome: RetryLater, Reason: reason}))
 	}
 	if n.cfg.Idle {
 		return retryLater(n.cfg.Name + " ran alone and can't admit nodes")

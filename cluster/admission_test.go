@@ -338,12 +338,12 @@ func TestMembershipHintIgnoresStaleResponses(t *testing.T) {
 		otherCluster := current
 		otherCluster.ClusterID = "other"
 		for _, resp := range []JoinResponse{stale, otherCluster} {
-			n.saveMembershipHint(resp)
+			n.saveLeaderMemberListHint(resp)
 			if n.acceptsPeer("z") {
 				t.Errorf("%+v was believed", resp)
 			}
 		}
-		n.saveMembershipHint(current)
+		n.saveLeaderMemberListHint(current)
 		if !n.acceptsPeer("z") || n.acceptsPeer("y") {
 			t.Error("what a leader of the present says is not believed, or more than it says")
 		}

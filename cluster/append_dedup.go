@@ -13,10 +13,10 @@ import (
 // sent anyway, in case the follower missed something.
 const maxRedundantAppendDelay = 250 * time.Millisecond
 
-// appendDeduper delays AppendEntries requests that contain nothing new for the follower. Raft resends the commit index
-// every commitTimeout so that followers learn of commits quickly, and these requests would be most of an idle cluster's
-// work. When a new entry is stored, it is added to the delayed request, which is then sent at once.
-type appendDeduper struct {
+// redundantAppendDelayer delays AppendEntries requests that contain nothing new for the follower. Raft resends the
+// commit index every commitTimeout so that followers learn of commits quickly, and these requests would be most of an
+// idle cluster's work. When a new entry is stored, it is added to the delayed request, which is then sent at once.
+type redundantAppendDelayer struct {
 	store *checksumStore
 	gate  *downFollowerGate
 	// transferring reports whether a leadership transfer is in progress. Requests must not be delayed then, because the
@@ -24,23 +24,23 @@ type appendDeduper struct {
 	transferring func() bool
 
 	mu    sync.Mutex // guards acked
-	acked map[raft.ServerID]followerPosition
+	acked map[raft.ServerID]followerLogPosition
 }
 
-// followerPosition is the term, last index and commit index that a follower has received from the leader.
-type followerPosition struct{ term, last, commit uint64 }
+// followerLogPosition is the term, last index and commit index that a follower has received from the leader.
+type followerLogPosition struct{ term, last, commit uint64 }
 
-func followerPositionAfter(args *raft.AppendEntriesRequest) followerPosition {
-	return followerPosition{args.Term, args.PrevLogEntry + uint64(len(args.Entries)), args.LeaderCommitIndex}
+func followerLogPositionAfter(args *raft.AppendEntriesRequest) followerLogPosition {
+	return followerLogPosition{args.Term, args.PrevLogEntry + uint64(len(args.Entries)), args.LeaderCommitIndex}
 }
 
 // recordResult records the follower's log position after an accepted request. After any other request it forgets the
 // position, because an unreachable follower may have restarted.
-func (d *appendDeduper) recordResult(id raft.ServerID, args *raft.AppendEntriesRequest, accepted bool) {
+func (d *redundantAppendDelayer) recordResult(id raft.ServerID, args *raft.AppendEntriesRequest, accepted bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if accepted {
-		d.acked[id] = followerPositionAfter(args)
+		d.acked[id] = followerLogPositionAfter(args)
 		return
 	}
 	delete(d.acked, id)
@@ -52,16 +52,16 @@ func (d *appendDeduper) recordResult(id raft.ServerID, args *raft.AppendEntriesR
 //   - It repeats the position that the follower has already acknowledged.
 //   - All entries that precede it are committed.
 //   - No leadership transfer is in progress.
-func (d *appendDeduper) mustSendNow(id raft.ServerID, args *raft.AppendEntriesRequest) bool {
+func (d *redundantAppendDelayer) mustSendNow(id raft.ServerID, args *raft.AppendEntriesRequest) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.transferring() || len(args.Entries) > 0 || args.LeaderCommitIndex < args.PrevLogEntry ||
-		d.acked[id] != followerPositionAfter(args)
+		d.acked[id] != followerLogPositionAfter(args)
 }
 
 // waitForEntries waits up to maxRedundantAppendDelay for entries that the follower does not have yet, and adds them to
 // the request. It returns an error if this node is closing or is no longer the follower's leader.
-func (d *appendDeduper) waitForEntries(id raft.ServerID, args *raft.AppendEntriesRequest) error {
+func (d *redundantAppendDelayer) waitForEntries(id raft.ServerID, args *raft.AppendEntriesRequest) error {
 	timer := time.NewTimer(maxRedundantAppendDelay)
 	defer timer.Stop()
 	for keepWaiting := true; keepWaiting; {
@@ -92,7 +92,7 @@ func (d *appendDeduper) waitForEntries(id raft.ServerID, args *raft.AppendEntrie
 
 // cachedEntriesAfter returns the cached log entries that follow args.PrevLogEntry. It returns only entries of the
 // request's term, which no other leader can have written.
-func (d *appendDeduper) cachedEntriesAfter(args *raft.AppendEntriesRequest) (entries []*raft.Log) {
+func (d *redundantAppendDelayer) cachedEntriesAfter(args *raft.AppendEntriesRequest) (entries []*raft.Log) {
 	for index := args.PrevLogEntry + 1; len(entries) < maxAppendEntries; index++ {
 		log := new(raft.Log)
 		if !d.store.cache.get(index, log) || log.Term != args.Term {
@@ -115,8 +115,8 @@ func (h *heartbeatAcks) record(id raft.ServerID, sentAt time.Time) {
 	h.sentAt[id] = sentAt
 }
 
-// lastMajorityAckTime returns when this leader last had contact with a majority of the voters. Contact with a voter
-// dates from the sending of the last heartbeat that the voter acknowledged. The result is meaningless on a follower.
+// lastMajorityAckTime returns when this leader last had contact with a majority of the voters. For each voter, it uses
+// the send time of the last acknowledged heartbeat. The result is meaningless on a follower.
 func (n *Node) lastMajorityAckTime() time.Time {
 	now := time.Now()
 	n.transport.heartbeats.mu.Lock()

@@ -103,14 +103,14 @@ func BenchmarkCall(b *testing.B) {
 					if err != nil {
 						return
 					}
-					if _, err := readPreface(conn); err == nil {
-						serveLink(ctx, conn, time.Minute,
+					if _, err := readConnectionHeader(conn); err == nil {
+						servePeerLink(ctx, conn, time.Minute,
 							func(context.Context, *frame) ([]byte, error) { return nil, nil })
 					}
 					conn.Close()
 				})
 				var dialer net.Dialer
-				p := &nodePort{
+				p := &peerPortMux{
 					selfID:   "b",
 					timings:  Timings{}.withDefaults(),
 					conns:    map[*trackedConn]bool{},
@@ -121,7 +121,7 @@ func BenchmarkCall(b *testing.B) {
 					},
 				}
 				defer p.close()
-				l := newLink(Member{ID: "a", Addr: listener.Addr().String()}, p)
+				l := newPeerLink(Member{ID: "a", Addr: listener.Addr().String()}, p)
 				group.Go(func() { l.run(ctx) })
 				payload := make([]byte, size)
 				b.SetBytes(int64(size))

@@ -17,12 +17,12 @@ const (
 	maxRetryDelay = 200 * time.Millisecond
 )
 
-type leaderWaitKey struct{}
+type leaderWaitContextKey struct{}
 
 // WithLeaderWait returns a context that limits how long Call and Barrier wait for a leader to be available. Once a
 // leader has accepted the request, they wait for its response until ctx ends.
 func WithLeaderWait(ctx context.Context, maxWait time.Duration) context.Context {
-	return context.WithValue(ctx, leaderWaitKey{}, maxWait)
+	return context.WithValue(ctx, leaderWaitContextKey{}, maxWait)
 }
 
 // Call sends a request to the leader's Handler, directly if this node is the leader, and otherwise in one network hop.
@@ -88,7 +88,7 @@ func (n *Node) Ask(ctx context.Context, id string, prio Priority, kind byte, pay
 // gives up when ctx ends, the node closes, or the limit from WithLeaderWait expires.
 func (n *Node) retryUntilHandled(ctx context.Context, attempt func(context.Context) error) error {
 	var waitExpired <-chan time.Time
-	if maxWait, ok := ctx.Value(leaderWaitKey{}).(time.Duration); ok {
+	if maxWait, ok := ctx.Value(leaderWaitContextKey{}).(time.Duration); ok {
 		waitExpired = time.After(maxWait)
 	}
 	for delay := minRetryDelay; ; delay = min(delay*2, maxRetryDelay) {
@@ -102,26 +102,27 @@ func (n *Node) retryUntilHandled(ctx context.Context, attempt func(context.Conte
 		case <-n.closing:
 			return ErrClosed
 		case <-ctx.Done():
-			return fmt.Errorf("%w, gave up: %w", asNotLeader(err), ctx.Err())
+			return fmt.Errorf("%w, gave up: %w", wrapAsNotLeader(err), ctx.Err())
 		case <-waitExpired:
-			return asNotLeader(err)
+			return wrapAsNotLeader(err)
 		case <-changed:
 		case <-time.After(delay):
 		}
 	}
 }
 
-// asNotLeader wraps err in ErrNotLeader, which is how callers recognize a request that was not handled.
-func asNotLeader(err error) error {
+// wrapAsNotLeader wraps err in ErrNotLeader, which is how callers recognize a request that was not handled.
+func wrapAsNotLeader(err error) error {
 	if errors.Is(err, ErrNotLeader) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", ErrNotLeader, err)
 }
 
-// callLeader makes one attempt to send a request frame to the leader, and returns the response payload. Both callbacks
-// are optional. If this node is the leader, handleLocally is called instead of handleFrame. If another node is, encode
-// is called to fill in a missing payload.
+// callLeader makes one attempt to send a request frame to the leader, and returns the response payload.
+//
+// Both callbacks may be nil. The handleLocally callback replaces handleFrame when this node is the leader. The encode
+// callback supplies a missing payload when the leader is another node.
 func (n *Node) callLeader(
 	ctx context.Context, f *frame, encode func() ([]byte, error), handleLocally func(context.Context) error,
 ) ([]byte, error) {
@@ -158,7 +159,7 @@ func (n *Node) handleFrame(ctx context.Context, f *frame) ([]byte, error) {
 		return binary.BigEndian.AppendUint64(payload, n.raft.LastIndex()), nil
 	case framePeerCall:
 		if n.cfg.PeerHandler == nil {
-			return nil, &handlerError{Text: fmt.Sprintf("no handler for questions of kind %d", f.kind)}
+			return nil, &remoteHandlerError{Text: fmt.Sprintf("no handler for questions of kind %d", f.kind)}
 		}
 		return n.cfg.PeerHandler(ctx, f.kind, f.payload)
 	case frameJoin:
@@ -178,20 +179,20 @@ func (n *Node) runHandler(ctx context.Context, kind byte, req any) (any, error) 
 		return nil, n.notLeaderErr()
 	}
 	if n.cfg.Handler == nil {
-		return nil, &handlerError{Text: fmt.Sprintf("no handler for requests of kind %d", kind)}
+		return nil, &remoteHandlerError{Text: fmt.Sprintf("no handler for requests of kind %d", kind)}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(lead.ctx, cancel)()
 	resp, err := n.cfg.Handler(ctx, kind, req)
 	if err != nil && (errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)) {
-		err = wrapUnknown(err)
+		err = wrapAsUnknownOutcome(err)
 	}
 	return resp, err
 }
 
-// Barrier waits until this node's state machine has caught up, so that a following read is linearizable. Caught up
-// means that it has applied every entry whose commit any node had acknowledged before the call.
+// Barrier waits until this node's state machine has caught up, so that a following read is linearizable. When it
+// returns, this node has applied every entry that any node had acknowledged as committed before the call.
 //
 // Barrier commits one entry through the leader, and returns its index. The entry may also carry other waiting
 // proposals. If there is no leader, Barrier waits for one until ctx ends.
@@ -286,23 +287,23 @@ func (n *Node) requestBarrier(ctx context.Context) (uint64, error) {
 		return 0, err
 	}
 	if len(resp) != 8 {
-		return 0, wrapUnknown(fmt.Errorf("%w: barrier of %d bytes", errMalformedFrame, len(resp)))
+		return 0, wrapAsUnknownOutcome(fmt.Errorf("%w: barrier of %d bytes", errMalformedFrame, len(resp)))
 	}
 	return binary.BigEndian.Uint64(resp), nil
 }
 
-// linkPool holds this node's links, which are its long-lived connections to other nodes. It creates them on demand.
-type linkPool struct {
-	port *nodePort
+// peerLinkPool holds this node's links, which are its long-lived connections to other nodes. It creates them on demand.
+type peerLinkPool struct {
+	port *peerPortMux
 	// spawn runs a function in a goroutine that Node.Run owns. It returns false if the node is not running.
 	spawn func(func(context.Context)) bool
 
 	mu    sync.Mutex // guards links
-	links map[string]*link
+	links map[string]*peerLink
 }
 
 // roundTrip sends a request to peer and waits for the response.
-func (p *linkPool) roundTrip(ctx context.Context, peer Member, f *frame) ([]byte, error) {
+func (p *peerLinkPool) roundTrip(ctx context.Context, peer Member, f *frame) ([]byte, error) {
 	l, err := p.getOrDial(peer)
 	if err != nil {
 		return nil, err
@@ -311,13 +312,13 @@ func (p *linkPool) roundTrip(ctx context.Context, peer Member, f *frame) ([]byte
 }
 
 // getOrDial returns the link to peer, creating one if necessary. The link may still be connecting.
-func (p *linkPool) getOrDial(peer Member) (*link, error) {
+func (p *peerLinkPool) getOrDial(peer Member) (*peerLink, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if l := p.links[peer.ID]; l != nil && l.usable() && l.peer.Addr == peer.Addr {
 		return l, nil
 	}
-	l := newLink(peer, p.port)
+	l := newPeerLink(peer, p.port)
 	if !p.spawn(l.run) {
 		return nil, ErrClosed
 	}
@@ -325,9 +326,9 @@ func (p *linkPool) getOrDial(peer Member) (*link, error) {
 	return l, nil
 }
 
-// retireAllExcept starts closing the links to all nodes except keepID. Otherwise, calls to a disconnected former leader
-// would wait for that node to come back.
-func (p *linkPool) retireAllExcept(keepID string) {
+// drainAllLinksExcept starts closing the links to all nodes except keepID. Otherwise, calls to a disconnected former
+// leader would wait for that node to come back.
+func (p *peerLinkPool) drainAllLinksExcept(keepID string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for peer, l := range p.links {

@@ -157,7 +157,7 @@ func TestAskReachesGivenNode(t *testing.T) {
 			if !errors.Is(err, ErrTooLarge) {
 				t.Errorf("%s asked too much: %v", from, err)
 			}
-			var remoteErr *handlerError
+			var remoteErr *remoteHandlerError
 			for _, to := range tc.ids {
 				_, err := tc.nodes[from].Ask(ctxCanceledAfter(5*time.Second), to, Low, kindFail, nil)
 				if to != from && !errors.As(err, &remoteErr) {

@@ -29,9 +29,9 @@ type checksumStore struct {
 	log       raft.LogStore
 	stable    raft.StableStore
 	onFailure func(error)
-	calls     callMonitor
+	calls     stuckCallMonitor
 	cache     *logCache
-	appended  *notifier // notified when entries are stored
+	appended  *changeNotifier // notified when entries are stored
 
 	mu      sync.Mutex // guards failErr
 	failErr error
@@ -39,7 +39,7 @@ type checksumStore struct {
 
 func newChecksumStore(log raft.LogStore, stable raft.StableStore, onFailure func(error)) *checksumStore {
 	return &checksumStore{
-		log: log, stable: stable, onFailure: onFailure, cache: newLogCache(maxCacheBytes), appended: newNotifier(),
+		log: log, stable: stable, onFailure: onFailure, cache: newLogCache(maxCacheBytes), appended: newChangeNotifier(),
 	}
 }
 
@@ -301,9 +301,10 @@ func (s *checksumStore) verifyStoredTerm(lastIndex uint64) error {
 	return err
 }
 
-// bootstrap writes the first log entry, which is identical on all nodes of the cluster. It is used instead of
-// raft.BootstrapCluster. That function does nothing if the node was killed between writing its term and its first
-// entry, so the node would wait forever.
+// bootstrap writes the first log entry, which is identical on all nodes of the cluster.
+//
+// It replaces raft.BootstrapCluster, which is not crash-safe. If a node is killed between writing its term and its
+// first entry, BootstrapCluster does nothing on the next start, and the node waits forever.
 func (s *checksumStore) bootstrap(conf raft.Configuration) error {
 	_, err := s.GetUint64([]byte(currentTermKey))
 	if isNotFound(err) {

@@ -125,7 +125,7 @@ type Timings struct {
 	Lease time.Duration
 	// RPC is the timeout for one exchange between nodes. The default is 5 s.
 	RPC time.Duration
-	// Handshake is the timeout for a connection's TLS handshake and preface. The default is 5 s.
+	// Handshake is the timeout for a connection's TLS handshake and header. The default is 5 s.
 	Handshake time.Duration
 	// Linger is how long an entry waits for more commands while another entry is in flight. The default is 1 ms.
 	Linger time.Duration

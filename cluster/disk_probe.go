@@ -12,7 +12,7 @@ import (
 // writes.
 type diskProbe struct {
 	dir   string
-	calls callMonitor
+	calls stuckCallMonitor
 }
 
 // start checks the disk in the background, unless the previous check is still running.

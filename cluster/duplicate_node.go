@@ -5,11 +5,13 @@ import (
 	"fmt"
 )
 
-// checkMemberAddress finds out whether the sender of req is at its known address, has moved, or is a copy, and writes
-// the result to resp. To do so, it asks which process responds at the known address and at the advertised one. If the
-// sender has really moved and req.Settle is true, it saves the new address.
+// checkMemberAddress determines whether the request's sender is at its known address, has moved, or is a duplicate of a
+// running member. It writes the answer to resp. The check dials both the known and the advertised address, to see which
+// process responds.
+//
+// If the sender has moved and asks for confirmation (req.Settle), its new address is saved.
 func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *JoinResponse) {
-	configuredAddr := n.configuredAddr(req.ID)
+	configuredAddr := n.addrInRaftConfig(req.ID)
 	if configuredAddr == "" {
 		return
 	}
@@ -32,7 +34,7 @@ func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Jo
 		resp.Place = AddressKnown
 		// Both addresses lead to the same process, so the new one is an alias of the old one.
 		if reachedAtNewAddr {
-			n.confirmAddressMove(req, resp)
+			n.acceptMemberAddressChange(req, resp)
 		}
 	case responded && (!atKnownAddr.Silent || req.Addr != configuredAddr):
 		resp.Outcome = Copied
@@ -43,29 +45,29 @@ func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Jo
 		resp.Reason = fmt.Sprintf("%s does not reach it at %s", n.cfg.Name, req.Addr)
 	case req.Settle:
 		resp.Place = AddressConfirmed
-		n.confirmAddressMove(req, resp)
+		n.acceptMemberAddressChange(req, resp)
 	default:
 		resp.Place = AddressFree
 	}
 }
 
-// findOriginalNodeAddr returns the address of another process that runs with the same ID as the sender of req, or "" if
-// there is none. It uses a short timeout, because the address may belong to the sender itself, which does not accept
-// connections yet.
-func (n *Node) findOriginalNodeAddr(ctx context.Context, req JoinRequest) string {
+// findDuplicateNodeAddr returns the address of a second process that has the same node ID as the request's sender, or
+// "" if there is none. The probe has a short timeout, because it may be dialing the sender itself, which does not
+// accept connections yet.
+func (n *Node) findDuplicateNodeAddr(ctx context.Context, req JoinRequest) string {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Timings.Election)
 	defer cancel()
-	addr := n.addressBook.resolve(req.ID, n.configuredAddr(req.ID))
+	addr := n.addressBook.resolve(req.ID, n.addrInRaftConfig(req.ID))
 	if peer, responded := n.identifyNode(ctx, req.ID, addr); !responded || peer.Instance == req.Instance {
 		return ""
 	}
 	return addr
 }
 
-// confirmAddressMove saves the new address of the sender of req, and this node uses that address from now on. A failure
-// is reported in resp.
-func (n *Node) confirmAddressMove(req JoinRequest, resp *JoinResponse) {
-	if err := n.addressBook.recordMove(req.ID, req.Addr); err != nil {
+// acceptMemberAddressChange saves the new address of the member that sent the request, and uses it from now on. If
+// saving fails, the error is written to resp.
+func (n *Node) acceptMemberAddressChange(req JoinRequest, resp *JoinResponse) {
+	if err := n.addressBook.saveAddressOverride(req.ID, req.Addr); err != nil {
 		resp.Place, resp.Reason = "", err.Error()
 		return
 	}
@@ -75,7 +77,7 @@ func (n *Node) confirmAddressMove(req JoinRequest, resp *JoinResponse) {
 // identifyNode returns the identity of the node at addr, and reports whether it responded. If wantID is not empty, only
 // the node with that ID can respond.
 func (n *Node) identifyNode(ctx context.Context, wantID, addr string) (resp JoinResponse, responded bool) {
-	ctx, cancel := context.WithTimeout(ctx, n.identifyTimeout())
+	ctx, cancel := context.WithTimeout(ctx, n.identifyNodeTimeout())
 	defer cancel()
 	resp, err := n.sendJoinRequest(ctx, wantID, addr, JoinRequest{Returns: true})
 	return resp, err == nil

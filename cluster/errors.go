@@ -42,15 +42,15 @@ func (e *NotLeaderError) Error() string {
 // Is makes errors.Is(err, ErrNotLeader) true.
 func (e *NotLeaderError) Is(target error) bool { return target == ErrNotLeader }
 
-// handlerError is an error that a handler returned on another node. Only its text is transmitted. Callers can recognize
-// just four remote errors, which are sent differently: ErrUnknown, ErrNotLeader, ErrClosed and ErrTooLarge. To make any
-// other error recognizable, a handler must encode it in the response payload.
-type handlerError struct{ Text string }
+// remoteHandlerError is an error that a handler returned on another node. Only its text is transmitted, so errors.Is
+// can't identify it. The exceptions are ErrUnknown, ErrNotLeader, ErrClosed and ErrTooLarge, which are sent separately.
+// A handler must encode any other error that callers need to identify in its response payload.
+type remoteHandlerError struct{ Text string }
 
-func (e *handlerError) Error() string { return e.Text }
+func (e *remoteHandlerError) Error() string { return e.Text }
 
-// wrapUnknown wraps cause in ErrUnknown, unless it already wraps ErrUnknown.
-func wrapUnknown(cause error) error {
+// wrapAsUnknownOutcome wraps cause in ErrUnknown, unless it already wraps ErrUnknown.
+func wrapAsUnknownOutcome(cause error) error {
 	if errors.Is(cause, ErrUnknown) {
 		return cause
 	}

@@ -67,7 +67,7 @@ func TestWatchdogToleratesFullQueue(t *testing.T) {
 		release()
 		burst.Wait()
 		time.Sleep(time.Minute)
-		if err := n.failure(); err != nil {
+		if err := n.fatalError(); err != nil {
 			t.Errorf("a healthy idle leader ended itself: %v", err)
 		}
 	})
@@ -107,7 +107,7 @@ func TestWatchdogToleratesLongApply(t *testing.T) {
 		n.fsm.mu.Unlock()
 		close(gate)
 		time.Sleep(time.Minute)
-		if err := n.failure(); err != nil {
+		if err := n.fatalError(); err != nil {
 			t.Errorf("node failed: %v", err)
 		}
 	})
@@ -123,7 +123,7 @@ func TestWatchdogToleratesSlowDisk(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := n.failure(); err != nil {
+		if err := n.fatalError(); err != nil {
 			t.Fatalf("node failed: %v", err)
 		}
 	})

@@ -188,7 +188,7 @@ func truncateErrorText(text string) string { return text[:min(len(text), 4096)] 
 // decodeResponse is the inverse of encodeResponse.
 func decodeResponse(payload []byte) ([]byte, error) {
 	if len(payload) == 0 {
-		return nil, wrapUnknown(fmt.Errorf("%w: empty answer", errMalformedFrame))
+		return nil, wrapAsUnknownOutcome(fmt.Errorf("%w: empty answer", errMalformedFrame))
 	}
 	body := payload[1:]
 	switch payload[0] {
@@ -202,7 +202,7 @@ func decodeResponse(payload []byte) ([]byte, error) {
 	case statusTooLarge:
 		return nil, fmt.Errorf("%w (reported by the leader): %s", ErrTooLarge, body)
 	case statusHandlerError:
-		return nil, &handlerError{Text: string(body)}
+		return nil, &remoteHandlerError{Text: string(body)}
 	default:
 		return nil, fmt.Errorf("%w (reported by the leader): %s", ErrUnknown, body)
 	}

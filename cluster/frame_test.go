@@ -39,13 +39,13 @@ func TestResponseRoundTrip(t *testing.T) {
 		err  error
 		want error
 	}{
-		"unknown":    {wrapUnknown(io.EOF), ErrUnknown},
+		"unknown":    {wrapAsUnknownOutcome(io.EOF), ErrUnknown},
 		"not leader": {&NotLeaderError{}, ErrNotLeader},
 		"bare":       {ErrNotLeader, ErrNotLeader},
 		"closed":     {ErrClosed, ErrClosed},
 		"too large":  {ErrTooLarge, ErrTooLarge},
 		// An error that is both must stay ErrUnknown, because ErrNotLeader would promise that nothing happened.
-		"unknown not leader": {wrapUnknown(&NotLeaderError{}), ErrUnknown},
+		"unknown not leader": {wrapAsUnknownOutcome(&NotLeaderError{}), ErrUnknown},
 	}
 	for name, tt := range errs {
 		if _, err := decodeResponse(encodeResponse(nil, tt.err)); !errors.Is(err, tt.want) {
@@ -78,9 +78,9 @@ func FuzzReadFrame(f *testing.F) {
 }
 
 func FuzzPreface(f *testing.F) {
-	f.Add(preface{kind: 'R', clusterID: "c", fromID: "a", toID: "b"}.encode())
+	f.Add(connectionHeader{kind: 'R', clusterID: "c", fromID: "a", toID: "b"}.encode())
 	f.Fuzz(func(t *testing.T, data []byte) {
-		got, err := readPreface(bytes.NewReader(data))
+		got, err := readConnectionHeader(bytes.NewReader(data))
 		if err == nil && !bytes.HasPrefix(data, got.encode()) {
 			t.Fatalf("%x came back as %x", data, got.encode())
 		}

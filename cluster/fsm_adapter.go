@@ -20,8 +20,9 @@ type AppliedIndexer interface {
 	AppliedIndex() uint64
 }
 
-// ProgressReporter is an optional interface for a state machine whose entries can take so long to apply that the
-// watchdog would assume a hang. The Worked method returns a counter that increases while an entry is making progress.
+// ProgressReporter is an optional interface for a state machine that can take a long time to apply one entry. It keeps
+// the watchdog from mistaking slow work for a hang. The Worked method returns a counter that increases as long as the
+// work makes progress.
 type ProgressReporter interface {
 	Worked() uint64
 }
@@ -37,7 +38,7 @@ type SnapshotSizer interface {
 type fsmAdapter struct {
 	inner              raft.FSM
 	onFailure          func(error)
-	calls              callMonitor
+	calls              stuckCallMonitor
 	bytesSinceSnapshot atomic.Int64
 
 	// applyMu guards stateIndex and raftIndex. It is held while an entry is applied, which can take long.
@@ -50,7 +51,7 @@ type fsmAdapter struct {
 	// lastCommandIndex is the index of the last applied entry that contained commands.
 	lastCommandIndex atomic.Uint64
 
-	advanced *notifier // notified when applied increases
+	advanced *changeNotifier // notified when applied increases
 
 	mu             sync.Mutex // guards the fields below
 	lastAppendedAt time.Time  // when a leader appended the last applied entry
@@ -66,7 +67,7 @@ type applyResult struct {
 }
 
 func newFSMAdapter(inner raft.FSM, onFailure func(error)) *fsmAdapter {
-	return &fsmAdapter{inner: inner, onFailure: onFailure, advanced: newNotifier()}
+	return &fsmAdapter{inner: inner, onFailure: onFailure, advanced: newChangeNotifier()}
 }
 
 // Apply implements raft.FSM.
@@ -88,7 +89,7 @@ func (a *fsmAdapter) applyLocked(log *raft.Log) applyResult {
 	if err := a.haltCause(); err != nil {
 		return applyResult{term: log.Term, err: err}
 	}
-	results, err := a.applyCheckingResults(log)
+	results, err := a.applyAndCheckResultCount(log)
 	if err != nil {
 		err = fmt.Errorf("%w: entry %d: %w", ErrHalted, log.Index, err)
 		a.halt(err)
@@ -103,9 +104,9 @@ func (a *fsmAdapter) applyLocked(log *raft.Log) applyResult {
 	return applyResult{term: log.Term, results: results}
 }
 
-// applyCheckingResults passes an entry to the state machine and checks that there is one result per command. Otherwise
-// a proposer could receive the result of another command.
-func (a *fsmAdapter) applyCheckingResults(log *raft.Log) ([]any, error) {
+// applyAndCheckResultCount passes an entry to the state machine and checks that there is one result per command.
+// Otherwise a proposer could receive the result of another command.
+func (a *fsmAdapter) applyAndCheckResultCount(log *raft.Log) ([]any, error) {
 	switch results := a.inner.Apply(log).(type) {
 	case error:
 		return nil, results
@@ -161,8 +162,8 @@ func (a *fsmAdapter) Restore(r io.ReadCloser) error {
 	return nil
 }
 
-// madeProgress reports whether the state machine's progress counter (see ProgressReporter) has changed since the
-// previous check. The counter's value is kept in *lastWorked between checks.
+// madeProgress reports whether the state machine's progress counter (see ProgressReporter) differs from *lastWorked,
+// and stores the current value there for the next check.
 func (a *fsmAdapter) madeProgress(lastWorked *uint64) bool {
 	worker, ok := a.inner.(ProgressReporter)
 	if !ok {

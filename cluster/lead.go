@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// leadership is one period in which this node serves as the leader. The period starts once the newly elected node has
-// committed a barrier entry.
+// leadership is one period in which this node serves as the leader. It starts once the newly elected node has committed
+// a barrier entry.
 type leadership struct {
 	ctx  context.Context // canceled when the leadership ends
 	term uint64
@@ -40,13 +40,13 @@ func (n *Node) leadershipLoop(ctx context.Context) error {
 		}
 		leadCtx, cancel := context.WithCancel(ctx)
 		stop = cancel
-		group.Go(func() { n.lead(leadCtx) })
+		group.Go(func() { n.runLeaderTerm(leadCtx) })
 	}
 }
 
-// lead commits a barrier entry and then runs the leader's work until ctx ends. Until the barrier is committed, this
-// node may not have applied all entries of earlier leaders, and may not even be the leader.
-func (n *Node) lead(ctx context.Context) {
+// runLeaderTerm commits a barrier entry and then runs the leader's work until ctx ends. Until the barrier is committed,
+// this node may not have applied all entries of earlier leaders, and may not even be the leader.
+func (n *Node) runLeaderTerm(ctx context.Context) {
 	start := time.Now()
 	barrier, err := n.proposeBarrier(ctx)
 	if err == nil {
@@ -59,8 +59,8 @@ func (n *Node) lead(ctx context.Context) {
 	n.transferLeadershipOrFail(ctx, err)
 }
 
-// serveAsLeader enables Config.Handler, reconciles the membership, and runs Config.Lead. It returns nil only if ctx has
-// ended.
+// serveAsLeader does the leader's work for one term. It starts accepting requests for Config.Handler, keeps the Raft
+// membership up to date, and calls Config.Lead. It returns nil only if ctx has ended.
 func (n *Node) serveAsLeader(ctx context.Context, term uint64) error {
 	n.leading.Store(&leadership{ctx: ctx, term: term})
 	n.metrics.leading.Set(1)
@@ -95,22 +95,22 @@ func (n *Node) transferLeadershipOrFail(ctx context.Context, cause error) {
 	}
 }
 
-// notifier wakes all goroutines that wait for a change.
-type notifier struct {
+// changeNotifier wakes all goroutines that wait for a change.
+type changeNotifier struct {
 	mu sync.Mutex // guards ch
 	ch chan struct{}
 }
 
-func newNotifier() *notifier { return &notifier{ch: make(chan struct{})} }
+func newChangeNotifier() *changeNotifier { return &changeNotifier{ch: make(chan struct{})} }
 
 // changed returns a channel that is closed at the next notify.
-func (n *notifier) changed() <-chan struct{} {
+func (n *changeNotifier) changed() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.ch
 }
 
-func (n *notifier) notify() {
+func (n *changeNotifier) notify() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	close(n.ch)
@@ -141,7 +141,7 @@ func (n *Node) watchLeader(ctx context.Context) {
 		}
 		if id != "" && string(id) != lastLeader {
 			lastLeader = string(id)
-			n.links.retireAllExcept(lastLeader)
+			n.links.drainAllLinksExcept(lastLeader)
 			n.log.Info("leader is known", "leader", lastLeader, "addr", string(addr), "term", n.raft.CurrentTerm())
 		}
 		n.leaderChange.notify()

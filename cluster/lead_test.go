@@ -144,7 +144,7 @@ func TestLeadErrorTransfersLeadership(t *testing.T) {
 			t.Skip("a was never elected")
 		}
 		tc.mustPropose(tc.waitForLeader("a"), "served")
-		if err := tc.nodes["a"].failure(); err != nil {
+		if err := tc.nodes["a"].fatalError(); err != nil {
 			t.Fatalf("a failed: %v", err)
 		}
 	})

@@ -25,12 +25,12 @@ const (
 // errNotSent is wrapped by the error of every request that never left this node.
 var errNotSent = errors.New("not sent")
 
-// link is the client side of a long-lived connection to another node, shared by all requests to that node. Requests are
-// written in batches in priority order, and responses may arrive in any order. The run method owns the link's
+// peerLink is the client side of a long-lived connection to another node, shared by all requests to that node. Requests
+// are written in batches in priority order, and responses may arrive in any order. The run method owns the link's
 // goroutines.
-type link struct {
+type peerLink struct {
 	peer    Member
-	port    *nodePort
+	port    *peerPortMux
 	queue   *sendQueue
 	slots   [numPriorities]chan struct{}
 	done    chan struct{}      // closed when the link has ended
@@ -52,8 +52,8 @@ type pendingCall struct {
 	err   error
 }
 
-func newLink(peer Member, p *nodePort) *link {
-	l := &link{peer: peer, port: p, queue: newSendQueue(), calls: map[uint64]*pendingCall{}, done: make(chan struct{})}
+func newPeerLink(peer Member, p *peerPortMux) *peerLink {
+	l := &peerLink{peer: peer, port: p, queue: newSendQueue(), calls: map[uint64]*pendingCall{}, done: make(chan struct{})}
 	l.retired, l.retire = context.WithCancel(context.Background())
 	for prio := range l.slots {
 		l.slots[prio] = make(chan struct{}, maxOpenRequests[prio])
@@ -62,7 +62,7 @@ func newLink(peer Member, p *nodePort) *link {
 }
 
 // usable reports whether the link accepts new calls.
-func (l *link) usable() bool {
+func (l *peerLink) usable() bool {
 	select {
 	case <-l.done:
 		return false
@@ -73,7 +73,7 @@ func (l *link) usable() bool {
 
 // roundTrip sends one request and waits for its response. An error that wraps errNotSent means that the other node
 // never received the request.
-func (l *link) roundTrip(ctx context.Context, typ frameType, prio Priority, kind byte, payload []byte) ([]byte, error) {
+func (l *peerLink) roundTrip(ctx context.Context, typ frameType, prio Priority, kind byte, payload []byte) ([]byte, error) {
 	select {
 	case l.slots[prio] <- struct{}{}:
 	case <-l.done:
@@ -83,7 +83,7 @@ func (l *link) roundTrip(ctx context.Context, typ frameType, prio Priority, kind
 	}
 	call := &pendingCall{prio: prio, done: make(chan struct{})}
 	id := l.lastID.Add(1)
-	if err := l.register(id, call); err != nil {
+	if err := l.registerCall(id, call); err != nil {
 		<-l.slots[prio]
 		return nil, err
 	}
@@ -92,15 +92,15 @@ func (l *link) roundTrip(ctx context.Context, typ frameType, prio Priority, kind
 	case <-call.done:
 		return call.resp, call.err
 	case <-ctx.Done():
-		return l.abandon(ctx, id, call)
+		return l.abandonCall(ctx, id, call)
 	}
 }
 
-// abandon cancels a call whose context has ended. A request that was already sent keeps counting toward maxOpenRequests
-// until its response arrives, because the server still considers it open.
-func (l *link) abandon(ctx context.Context, id uint64, call *pendingCall) ([]byte, error) {
+// abandonCall cancels a call whose context has ended. A request that was already sent keeps counting toward
+// maxOpenRequests until its response arrives, because the server still considers it open.
+func (l *peerLink) abandonCall(ctx context.Context, id uint64, call *pendingCall) ([]byte, error) {
 	if call.state.CompareAndSwap(stateQueued, stateAbandoned) {
-		if l.unregister(id) != nil {
+		if l.unregisterCall(id) != nil {
 			<-l.slots[call.prio]
 		}
 		return nil, fmt.Errorf("%w: %w", errNotSent, ctx.Err())
@@ -111,10 +111,10 @@ func (l *link) abandon(ctx context.Context, id uint64, call *pendingCall) ([]byt
 	default:
 	}
 	l.queue.push(&frame{typ: frameCancel, prio: High, id: id})
-	return nil, wrapUnknown(ctx.Err())
+	return nil, wrapAsUnknownOutcome(ctx.Err())
 }
 
-func (l *link) register(id uint64, call *pendingCall) error {
+func (l *peerLink) registerCall(id uint64, call *pendingCall) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closeErr != nil {
@@ -124,8 +124,8 @@ func (l *link) register(id uint64, call *pendingCall) error {
 	return nil
 }
 
-// unregister removes a pending call and returns it. It returns nil if the call was already removed.
-func (l *link) unregister(id uint64) *pendingCall {
+// unregisterCall removes a pending call and returns it. It returns nil if the call was already removed.
+func (l *peerLink) unregisterCall(id uint64) *pendingCall {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	call := l.calls[id]
@@ -133,13 +133,13 @@ func (l *link) unregister(id uint64) *pendingCall {
 	return call
 }
 
-func (l *link) isIdle() bool {
+func (l *peerLink) isIdle() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.calls) == 0
 }
 
-func (l *link) err() error {
+func (l *peerLink) err() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.closeErr
@@ -147,7 +147,7 @@ func (l *link) err() error {
 
 // run connects to the peer and exchanges frames until the connection breaks, ctx ends or l.retire is called. It then
 // fails all pending calls, with ErrUnknown if they were sent and errNotSent otherwise.
-func (l *link) run(ctx context.Context) {
+func (l *peerLink) run(ctx context.Context) {
 	err := l.runConn(ctx)
 	l.mu.Lock()
 	l.closeErr = err
@@ -159,13 +159,13 @@ func (l *link) run(ctx context.Context) {
 		if call.state.CompareAndSwap(stateQueued, stateAbandoned) {
 			call.err = fmt.Errorf("%w: link to %s: %w", errNotSent, l.peer.ID, err)
 		} else {
-			call.err = wrapUnknown(fmt.Errorf("link to %s: %w", l.peer.ID, err))
+			call.err = wrapAsUnknownOutcome(fmt.Errorf("link to %s: %w", l.peer.ID, err))
 		}
 		close(call.done)
 	}
 }
 
-func (l *link) runConn(ctx context.Context) error {
+func (l *peerLink) runConn(ctx context.Context) error {
 	conn, err := l.dial(ctx)
 	if err != nil {
 		return err
@@ -183,8 +183,9 @@ func (l *link) runConn(ctx context.Context) error {
 	return l.readLoop(conn)
 }
 
-// dial connects to the peer. Calling l.retire aborts the attempt, so that the waiting calls can go to the new leader.
-func (l *link) dial(ctx context.Context) (net.Conn, error) {
+// dial connects to the peer. The attempt is aborted if the link is retired, so that waiting calls can go to the new
+// leader.
+func (l *peerLink) dial(ctx context.Context) (net.Conn, error) {
 	ctx, stop := context.WithTimeout(ctx, l.port.timings.RPC)
 	defer stop()
 	defer context.AfterFunc(l.retired, stop)()
@@ -193,7 +194,7 @@ func (l *link) dial(ctx context.Context) (net.Conn, error) {
 
 // readLoop delivers responses to the pending calls. It fails if no frame, not even a ping, arrives within the RPC
 // timeout.
-func (l *link) readLoop(conn net.Conn) error {
+func (l *peerLink) readLoop(conn net.Conn) error {
 	r := bufio.NewReaderSize(conn, readBufferSize)
 	for {
 		if err := conn.SetReadDeadline(time.Now().Add(l.port.timings.RPC)); err != nil {
@@ -206,7 +207,7 @@ func (l *link) readLoop(conn net.Conn) error {
 		if f.typ != frameResponse {
 			continue
 		}
-		if call := l.unregister(f.id); call != nil {
+		if call := l.unregisterCall(f.id); call != nil {
 			<-l.slots[call.prio]
 			call.resp, call.err = decodeResponse(f.payload)
 			close(call.done)
@@ -214,9 +215,9 @@ func (l *link) readLoop(conn net.Conn) error {
 	}
 }
 
-// waitDrained waits until the link can be closed. That is when l.retire has been called, and then either all pending
-// calls have finished or drainTimeout has passed. It returns early if ctx ends.
-func (l *link) waitDrained(ctx context.Context) {
+// waitDrained blocks until the link has been retired (closed to new calls) and its pending calls have finished. It
+// waits at most drainTimeout for those calls, and returns early if ctx ends.
+func (l *peerLink) waitDrained(ctx context.Context) {
 	select {
 	case <-l.retired.Done():
 	case <-ctx.Done():

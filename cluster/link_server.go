@@ -12,10 +12,10 @@ import (
 // frameHandler handles one request frame on the server side of a link, and returns the response payload.
 type frameHandler func(ctx context.Context, f *frame) ([]byte, error)
 
-// linkServer is the server side of one link between nodes. It has a reader, a writer, and one goroutine for each open
-// request, so that requests don't block each other. serveLink owns these goroutines, and maxOpenRequests limits their
-// number.
-type linkServer struct {
+// peerLinkServer is the server side of one link between nodes. It has a reader, a writer, and one goroutine for each
+// open request, so that requests don't block each other. servePeerLink owns these goroutines, and maxOpenRequests
+// limits their number.
+type peerLinkServer struct {
 	conn        net.Conn
 	queue       *sendQueue
 	handler     frameHandler
@@ -26,10 +26,10 @@ type linkServer struct {
 	openRequests [numPriorities]int
 }
 
-// serveLink handles requests from conn until the connection breaks or ctx ends, and then waits for the running
+// servePeerLink handles requests from conn until the connection breaks or ctx ends, and then waits for the running
 // handlers.
-func serveLink(ctx context.Context, conn net.Conn, idleTimeout time.Duration, handler frameHandler) error {
-	s := &linkServer{
+func servePeerLink(ctx context.Context, conn net.Conn, idleTimeout time.Duration, handler frameHandler) error {
+	s := &peerLinkServer{
 		conn:        conn,
 		queue:       newSendQueue(),
 		handler:     handler,
@@ -45,7 +45,7 @@ func serveLink(ctx context.Context, conn net.Conn, idleTimeout time.Duration, ha
 	return s.readLoop(ctx, &group)
 }
 
-func (s *linkServer) readLoop(ctx context.Context, group *sync.WaitGroup) error {
+func (s *peerLinkServer) readLoop(ctx context.Context, group *sync.WaitGroup) error {
 	r := bufio.NewReaderSize(s.conn, readBufferSize)
 	for {
 		if err := s.conn.SetReadDeadline(time.Now().Add(s.idleTimeout)); err != nil {
@@ -74,7 +74,7 @@ func (s *linkServer) readLoop(ctx context.Context, group *sync.WaitGroup) error 
 
 // registerRequest records an open request and returns its context. It fails if the peer reuses the ID of an open
 // request or exceeds maxOpenRequests. The failure closes the connection, so a peer can't use unlimited memory.
-func (s *linkServer) registerRequest(ctx context.Context, f *frame) (context.Context, error) {
+func (s *peerLinkServer) registerRequest(ctx context.Context, f *frame) (context.Context, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, duplicate := s.cancels[f.id]; duplicate || s.openRequests[f.prio] >= maxOpenRequests[f.prio] {
@@ -87,7 +87,7 @@ func (s *linkServer) registerRequest(ctx context.Context, f *frame) (context.Con
 	return ctx, nil
 }
 
-func (s *linkServer) cancelRequest(id uint64) {
+func (s *peerLinkServer) cancelRequest(id uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if cancel, ok := s.cancels[id]; ok {
@@ -95,7 +95,7 @@ func (s *linkServer) cancelRequest(id uint64) {
 	}
 }
 
-func (s *linkServer) handleRequest(ctx context.Context, f *frame) {
+func (s *peerLinkServer) handleRequest(ctx context.Context, f *frame) {
 	resp, err := s.handler(ctx, f)
 	s.mu.Lock()
 	s.cancels[f.id]()

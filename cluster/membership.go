@@ -38,22 +38,22 @@ func (n *Node) Members() []Member {
 	return members
 }
 
-// membershipHint is the member list that a leader sent in response to this node's join request. It may be newer than
-// this node's Raft configuration.
-type membershipHint struct {
+// leaderMemberListHint is the member list that a leader sent in response to this node's join request. It may be newer
+// than this node's Raft configuration.
+type leaderMemberListHint struct {
 	members []string
 	// index is the leader's last log index at that time. The hint expires once this node has applied that entry.
 	index uint64
 }
 
-// saveMembershipHint saves the member list from a successful join response. It ignores a response whose term is older
-// than that of this node's last entry. Such a response can come from a node that was left out when the cluster was
-// recovered.
-func (n *Node) saveMembershipHint(resp JoinResponse) {
+// saveLeaderMemberListHint saves the member list from a successful join response. It ignores a response from a term
+// before this node's last log entry. Such a response can come from a node that was excluded by disaster recovery (see
+// Recover).
+func (n *Node) saveLeaderMemberListHint(resp JoinResponse) {
 	if resp.Outcome != Admitted || resp.ClusterID != n.cfg.ClusterID || resp.Term < n.lastLogTerm() {
 		return
 	}
-	n.membershipHint.Store(&membershipHint{members: resp.Members, index: resp.Index})
+	n.membershipHint.Store(&leaderMemberListHint{members: resp.Members, index: resp.Index})
 }
 
 func (n *Node) lastLogTerm() uint64 {
@@ -185,16 +185,15 @@ func (n *Node) Status() Status {
 		Members:      n.Members(),
 		Silent:       n.addrState.raftBlockedReason(),
 		AsOf:         n.fsmAdapter.lastAppendTime(),
-		Err:          n.failure(),
+		Err:          n.fatalError(),
 	}
 }
 
 // LeaderContact returns the time since this node last had contact with a leader that had a majority. The second result
 // is false if there has been no such contact since Open.
 //
-// On a follower, the age is measured from the last accepted heartbeat. On the leader, it is measured from the sending
-// of the last entry that a majority stored. While there is nothing to commit, the leader uses the last heartbeat that a
-// majority acknowledged instead.
+// A follower measures from the last heartbeat that it accepted. The leader measures from when it sent the last entry
+// that a majority stored. An idle leader uses the last heartbeat that a majority acknowledged.
 func (n *Node) LeaderContact() (age time.Duration, known bool) { return n.contact.age() }
 
 // LeaderID returns the ID of the current leader as far as this node knows, or "" if it knows of none.

@@ -55,7 +55,7 @@ func (n *Node) wrapMembershipErr(err error) error {
 		errors.Is(err, raft.ErrEnqueueTimeout) {
 		return n.notLeaderErr()
 	}
-	return wrapUnknown(fmt.Errorf("change members: %w", err))
+	return wrapAsUnknownOutcome(fmt.Errorf("change members: %w", err))
 }
 
 // reconcileMembersLoop runs on the leader. It writes changed addresses to the Raft configuration, and promotes
@@ -82,7 +82,7 @@ func (n *Node) reconcileMember(ctx context.Context, m Member) error {
 	if m.Self {
 		wantAddr = n.cfg.Advertise
 	}
-	if wantAddr != n.configuredAddr(m.ID) {
+	if wantAddr != n.addrInRaftConfig(m.ID) {
 		return n.updateMemberAddress(ctx, m, wantAddr)
 	}
 	if m.Self || m.Voter {
@@ -99,12 +99,13 @@ func (n *Node) reconcileMember(ctx context.Context, m Member) error {
 	})
 }
 
-// updateMemberAddress sets m's address in the Raft configuration to addr. The configuration may still list addr for
-// another member that has also moved. That member's address is first replaced with a placeholder, its ID, until its own
-// update.
+// updateMemberAddress changes a member's address in the Raft configuration.
+//
+// The configuration may still list that address for a second member, which has moved too. In that case, the second
+// member's address is first set to a placeholder (its ID), until its own update.
 func (n *Node) updateMemberAddress(ctx context.Context, m Member, addr string) error {
 	for _, other := range n.Members() {
-		if other.ID != m.ID && n.configuredAddr(other.ID) == addr {
+		if other.ID != m.ID && n.addrInRaftConfig(other.ID) == addr {
 			otherAddr := other.Addr
 			if other.Self {
 				otherAddr = n.cfg.Advertise
@@ -112,20 +113,20 @@ func (n *Node) updateMemberAddress(ctx context.Context, m Member, addr string) e
 			if otherAddr == addr {
 				return fmt.Errorf("%s and %s are both at %s", n.displayName(m.ID), n.displayName(other.ID), addr)
 			}
-			if err := n.setConfiguredAddr(ctx, other, other.ID); err != nil {
+			if err := n.setAddrInRaftConfig(ctx, other, other.ID); err != nil {
 				return err
 			}
-			if err := n.addressBook.recordMove(other.ID, otherAddr); err != nil {
+			if err := n.addressBook.saveAddressOverride(other.ID, otherAddr); err != nil {
 				return err
 			}
 		}
 	}
-	return n.setConfiguredAddr(ctx, m, addr)
+	return n.setAddrInRaftConfig(ctx, m, addr)
 }
 
-// setConfiguredAddr changes only m's address in the Raft configuration. It uses AddNonvoter, which does not demote an
+// setAddrInRaftConfig changes only m's address in the Raft configuration. It uses AddNonvoter, which does not demote an
 // existing voter.
-func (n *Node) setConfiguredAddr(ctx context.Context, m Member, addr string) error {
+func (n *Node) setAddrInRaftConfig(ctx context.Context, m Member, addr string) error {
 	return n.applyMemberChange(ctx, m, func() raft.Future {
 		return n.raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(addr), 0, n.cfg.Timings.RPC)
 	})
@@ -139,19 +140,20 @@ func (n *Node) applyMemberChange(ctx context.Context, m Member, change func() ra
 		return err
 	}
 	defer unlock()
-	if n.configuredAddr(m.ID) == "" { // removed in the meantime
+	if n.addrInRaftConfig(m.ID) == "" { // removed in the meantime
 		return nil
 	}
 	if err := change().Error(); err != nil {
 		return n.wrapMembershipErr(err)
 	}
-	n.log.Info("member updated", "node", m.ID, "addr", n.configuredAddr(m.ID), "voter", m.Voter)
+	n.log.Info("member updated", "node", m.ID, "addr", n.addrInRaftConfig(m.ID), "voter", m.Voter)
 	return nil
 }
 
-// isLeaderOf reports whether this node is the leader in the given term, and the node with the given ID is a member.
-func (n *Node) isLeaderOf(id string, term uint64) bool {
-	return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && n.configuredAddr(id) != ""
+// isLeaderOfMemberInTerm reports whether this node is the leader in the given term, and the node with the given ID is a
+// member.
+func (n *Node) isLeaderOfMemberInTerm(id string, term uint64) bool {
+	return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && n.addrInRaftConfig(id) != ""
 }
 
 // Alive contacts every member, and returns a map from member ID to whether the member responded. The timeout is one

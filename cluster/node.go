@@ -38,7 +38,7 @@ type Node struct {
 	store      *checksumStore
 	disk       io.Closer  // nil with Config.Memory
 	probe      *diskProbe // nil with Config.Memory
-	port       *nodePort
+	port       *peerPortMux
 	transport  *transport
 	raft       *raft.Raft
 	contact    leaderContactTracker
@@ -51,9 +51,9 @@ type Node struct {
 
 	proposer       *proposer
 	barriers       *barrierBatcher
-	links          *linkPool
-	leaderChange   *notifier
-	membershipHint atomic.Pointer[membershipHint] // nil if there is none
+	links          *peerLinkPool
+	leaderChange   *changeNotifier
+	membershipHint atomic.Pointer[leaderMemberListHint] // nil if there is none
 
 	leading        atomic.Pointer[leadership]
 	transferring   atomic.Bool
@@ -84,7 +84,7 @@ func Open(cfg Config) (*Node, error) {
 	n := &Node{
 		cfg:            cfg,
 		log:            cfg.Logger.With("component", "cluster"),
-		leaderChange:   newNotifier(),
+		leaderChange:   newChangeNotifier(),
 		membershipLock: make(chan struct{}, 1),
 		closing:        make(chan struct{}),
 		failed:         make(chan struct{}),
@@ -116,11 +116,11 @@ func (n *Node) open() error {
 		return err
 	}
 	n.addressBook.stable = n.store
-	n.addressBook.configuredAddr = n.configuredAddr
+	n.addressBook.configuredAddr = n.addrInRaftConfig
 	if err := n.addressBook.load(); err != nil {
 		return err
 	}
-	n.openPort(raftLog)
+	n.openPeerPortMux(raftLog)
 	return n.startRaft(conf, snapshots, raftLog)
 }
 
@@ -162,15 +162,15 @@ func (n *Node) openStores(raftLog *raftLogger) (*gaplessSnapshotStore, error) {
 	return snapshots, snapshots.verify()
 }
 
-func (n *Node) openPort(raftLog *raftLogger) {
-	n.port = &nodePort{
+func (n *Node) openPeerPortMux(raftLog *raftLogger) {
+	n.port = &peerPortMux{
 		selfID: n.cfg.ID, clusterID: n.cfg.ClusterID, advertise: n.cfg.Advertise,
 		listener: n.cfg.Listener, dial: n.cfg.Dial, tls: n.cfg.TLS, timings: n.cfg.Timings,
 		members: n.Members, acceptsPeer: n.acceptsPeer, addrState: &n.addrState, log: n.log, metrics: n.metrics,
 		raftConns: make(chan net.Conn), closed: make(chan struct{}), conns: map[*trackedConn]bool{},
 	}
 	n.port.serveLink = func(ctx context.Context, conn net.Conn, peer string) {
-		err := serveLink(ctx, conn, 2*n.cfg.Timings.RPC, n.handleFrame)
+		err := servePeerLink(ctx, conn, 2*n.cfg.Timings.RPC, n.handleFrame)
 		n.log.Debug("link ended", "node", peer, "err", err)
 	}
 	n.port.serveJoin = func(ctx context.Context, conn net.Conn, peer string) {
@@ -178,15 +178,15 @@ func (n *Node) openPort(raftLog *raftLogger) {
 			n.log.Debug("failed to answer join request", "node", peer, "err", err)
 		}
 	}
-	n.links = &linkPool{port: n.port, spawn: n.spawn, links: map[string]*link{}}
+	n.links = &peerLinkPool{port: n.port, spawn: n.goIfRunning, links: map[string]*peerLink{}}
 	gate := &downFollowerGate{
-		isLeaderOf: n.isLeaderOf,
+		isLeaderOf: n.isLeaderOfMemberInTerm,
 		changed:    n.leaderChange.changed,
 		closing:    n.closing,
 		down:       map[raft.ServerID]chan struct{}{},
 	}
-	deduper := &appendDeduper{
-		store: n.store, gate: gate, transferring: n.transferring.Load, acked: map[raft.ServerID]followerPosition{},
+	deduper := &redundantAppendDelayer{
+		store: n.store, gate: gate, transferring: n.transferring.Load, acked: map[raft.ServerID]followerLogPosition{},
 	}
 	networkTransport := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:  raftStreamLayer{n.port},
@@ -228,9 +228,9 @@ func (n *Node) startRaft(conf raft.Configuration, snapshots *gaplessSnapshotStor
 	// Only the snapshot has been applied so far, because no messages arrive before Run.
 	n.replayFrom = n.raft.AppliedIndex() + 1
 	n.transport.gate.ready.Store(true)
-	n.blockRaftIfMoved()
+	n.blockRaftIfAddressChanged()
 	n.warnIfPeersDiffer(conf)
-	return n.failure()
+	return n.fatalError()
 }
 
 // newRaft creates the Raft instance. If the stores are empty and Config.Wait is not set, it first bootstraps them with
@@ -257,15 +257,15 @@ func (n *Node) fail(err error) {
 	}
 }
 
-// failure returns the error that made the node fail, or nil.
-func (n *Node) failure() error {
+// fatalError returns the error that made the node fail, or nil.
+func (n *Node) fatalError() error {
 	n.runMu.Lock()
 	defer n.runMu.Unlock()
 	return n.failErr
 }
 
-// spawn runs f in a goroutine that Run waits for. If the node is not running, it returns false without calling f.
-func (n *Node) spawn(f func(context.Context)) bool {
+// goIfRunning runs f in a goroutine that Run waits for. If the node is not running, it returns false without calling f.
+func (n *Node) goIfRunning(f func(context.Context)) bool {
 	n.runMu.Lock()
 	defer n.runMu.Unlock()
 	if n.runCtx == nil || n.runCtx.Err() != nil {
@@ -291,33 +291,33 @@ func (n *Node) Run(ctx context.Context) error {
 	leadCtx, stopLead := context.WithCancel(runCtx)
 	defer stopLead()
 	leadDone := make(chan struct{})
-	n.spawn(func(context.Context) { defer close(leadDone); n.failIfErr(n.leadershipLoop(leadCtx)) })
-	n.spawn(func(ctx context.Context) { n.failIfErr(n.port.run(ctx)) })
-	n.spawn(func(ctx context.Context) { n.failIfErr(n.watchdog(ctx)) })
-	n.spawn(n.proposer.run)
-	n.spawn(func(context.Context) { n.proposer.deliverResults() })
-	n.spawn(func(ctx context.Context) { n.barriers.run(ctx, n.cfg.Timings.RPC) })
+	n.goIfRunning(func(context.Context) { defer close(leadDone); n.failIfErr(n.leadershipLoop(leadCtx)) })
+	n.goIfRunning(func(ctx context.Context) { n.failIfErr(n.port.run(ctx)) })
+	n.goIfRunning(func(ctx context.Context) { n.failIfErr(n.watchdog(ctx)) })
+	n.goIfRunning(n.proposer.run)
+	n.goIfRunning(func(context.Context) { n.proposer.deliverResults() })
+	n.goIfRunning(func(ctx context.Context) { n.barriers.run(ctx, n.cfg.Timings.RPC) })
 	if len(n.otherVoters()) > 0 {
 		n.fsmAdapter.setRestoredIndex(n.replayFrom - 1)
-		n.spawn(n.replayCommitted)
+		n.goIfRunning(n.replayCommittedEntries)
 	}
-	n.spawn(n.watchLeader)
-	n.spawn(n.snapshotLoop)
-	n.spawn(n.watchOwnAddress)
+	n.goIfRunning(n.watchLeader)
+	n.goIfRunning(n.snapshotLoop)
+	n.goIfRunning(n.watchOwnAddress)
 
 	select {
 	case <-ctx.Done():
 	case <-n.closing:
 	case <-n.failed:
-		n.log.Error("node failed", "err", n.failure())
+		n.log.Error("node failed", "err", n.fatalError())
 	}
 	n.markClosing()
-	if n.failure() == nil {
+	if n.fatalError() == nil {
 		stopLead()
 		<-leadDone
 		n.transferOnShutdown(runCtx)
 	}
-	if n.failure() != nil {
+	if n.fatalError() != nil {
 		// Raft keeps sending heartbeats until Close, which may be delayed by anything else that is blocked on the disk.
 		// Close the connections now, so that the other nodes elect a new leader.
 		_ = n.port.close()
@@ -326,7 +326,7 @@ func (n *Node) Run(ctx context.Context) error {
 	cancel()
 	n.runMu.Unlock()
 	n.waitWithShutdownTimeout(n.running.Wait)
-	return n.failure()
+	return n.fatalError()
 }
 
 // markRunning marks the node as running. It fails if the node is closed or Run was already called.
@@ -358,7 +358,7 @@ func (n *Node) markClosing() { n.closeOnce.Do(func() { close(n.closing) }) }
 // transferOnShutdown transfers leadership during a graceful shutdown, so that the cluster does not have to wait for an
 // election.
 func (n *Node) transferOnShutdown(ctx context.Context) {
-	if n.raft.State() != raft.Leader || n.failure() != nil {
+	if n.raft.State() != raft.Leader || n.fatalError() != nil {
 		return
 	}
 	if err := n.TransferLeadership(ctx); err != nil && !errors.Is(err, ErrNotLeader) && len(n.otherVoters()) > 0 {
@@ -373,7 +373,7 @@ func (n *Node) waitWithShutdownTimeout(wait func()) bool {
 	done := make(chan struct{})
 	go func() { wait(); close(done) }()
 	timeout := shutdownTimeout
-	if n.failure() != nil {
+	if n.fatalError() != nil {
 		timeout = failedShutdownTimeout
 	}
 	select {

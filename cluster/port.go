@@ -18,8 +18,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// The kinds of connection between nodes. The kind is the first byte of the preface, which is the first message inside
-// TLS.
+// The kinds of connection between nodes. The kind is the first byte of the connection header, which is the first
+// message inside TLS.
 const (
 	connKindRaft = 'R'
 	connKindLink = 'F'
@@ -36,10 +36,10 @@ var errNotRunning = errors.New("the node does not run yet")
 // errConnRejected is wrapped by the errors that explain why an incoming connection was rejected.
 var errConnRejected = errors.New("connection refused")
 
-// nodePort accepts and dials the TCP connections between nodes. Raft traffic, links and join requests share one port.
-// All use mutual TLS, and the first byte sent inside TLS distinguishes them. Non-members may connect only to send a
+// peerPortMux accepts and dials all TCP connections between nodes. Raft traffic, request links and join requests share
+// one port, and the first byte after the mutual TLS handshake tells them apart. Non-members may connect only to send a
 // join request (see Node.acceptsPeer).
-type nodePort struct {
+type peerPortMux struct {
 	selfID, clusterID string
 	advertise         string
 	listener          net.Listener
@@ -66,10 +66,10 @@ type nodePort struct {
 	conns map[*trackedConn]bool
 }
 
-// trackedConn is a connection that is closed when its nodePort is closed.
+// trackedConn is a connection that is closed when its peerPortMux is closed.
 type trackedConn struct {
 	net.Conn
-	port      *nodePort
+	port      *peerPortMux
 	closeOnce sync.Once
 	release   func() // releases the connection's slot; may be nil
 }
@@ -87,9 +87,9 @@ func (c *trackedConn) Close() error {
 	return err
 }
 
-// track registers conn so that closing the port also closes it. If the port is already closed, track closes conn and
-// returns ErrClosed.
-func (p *nodePort) track(conn net.Conn, release func()) (*trackedConn, error) {
+// trackConn registers conn so that closing the port also closes it. If the port is already closed, track closes conn
+// and returns ErrClosed.
+func (p *peerPortMux) trackConn(conn net.Conn, release func()) (*trackedConn, error) {
 	c := &trackedConn{Conn: conn, port: p, release: release}
 	p.mu.Lock()
 	closed := p.conns == nil
@@ -104,7 +104,7 @@ func (p *nodePort) track(conn net.Conn, release func()) (*trackedConn, error) {
 }
 
 // run accepts connections until ctx ends.
-func (p *nodePort) run(ctx context.Context) error {
+func (p *peerPortMux) run(ctx context.Context) error {
 	p.running.Store(true)
 	stop := context.AfterFunc(ctx, func() { p.listener.Close() })
 	defer stop()
@@ -152,7 +152,7 @@ func trySend(c chan struct{}) bool {
 	}
 }
 
-func (p *nodePort) reject(conn net.Conn, reason string, err error) {
+func (p *peerPortMux) reject(conn net.Conn, reason string, err error) {
 	p.metrics.rejectedConns.WithLabelValues(reason).Inc()
 	p.log.Debug("connection on the node port refused", "remote", conn.RemoteAddr().String(), "err", err)
 	conn.Close()
@@ -160,9 +160,9 @@ func (p *nodePort) reject(conn net.Conn, reason string, err error) {
 
 // handleConn performs the handshake on an accepted connection. It then passes a Raft connection to Raft, or serves a
 // link or join connection until it ends.
-func (p *nodePort) handleConn(ctx context.Context, raw net.Conn, release, releaseHandshake func()) {
+func (p *peerPortMux) handleConn(ctx context.Context, raw net.Conn, release, releaseHandshake func()) {
 	p.metrics.conns.Inc()
-	tracked, err := p.track(raw, func() { release(); p.metrics.conns.Dec() })
+	tracked, err := p.trackConn(raw, func() { release(); p.metrics.conns.Dec() })
 	if err != nil { // track has closed the connection and released its slot
 		releaseHandshake()
 		return
@@ -189,8 +189,8 @@ func (p *nodePort) handleConn(ctx context.Context, raw net.Conn, release, releas
 	conn.Close()
 }
 
-// serverHandshake authenticates an accepted connection and reads its preface, within the handshake timeout.
-func (p *nodePort) serverHandshake(
+// serverHandshake authenticates an accepted connection and reads its header, within the handshake timeout.
+func (p *peerPortMux) serverHandshake(
 	ctx context.Context, tracked *trackedConn,
 ) (conn net.Conn, kind byte, peer string, err error) {
 	if err := tracked.SetDeadline(time.Now().Add(p.timings.Handshake)); err != nil {
@@ -208,22 +208,22 @@ func (p *nodePort) serverHandshake(
 		}
 		conn = tlsConn
 	}
-	hello, err := readPreface(conn)
+	hello, err := readConnectionHeader(conn)
 	if err != nil {
 		return nil, 0, "", err
 	}
-	if err := p.checkPreface(hello, certID); err != nil {
+	if err := p.checkConnectionHeader(hello, certID); err != nil {
 		return nil, 0, "", err
 	}
 	return conn, hello.kind, hello.fromID, conn.SetDeadline(time.Time{})
 }
 
-// checkPreface validates the first message of an accepted connection. It rejects a caller that meant to dial a
+// checkConnectionHeader validates the first message of an accepted connection. It rejects a caller that meant to dial a
 // different node, or that claims an ID other than certID. Non-members and nodes of other clusters may open only join
 // connections.
 //
-// If a member has dialed this node by its ID, checkPreface also records that this node has been reached.
-func (p *nodePort) checkPreface(hello preface, certID string) error {
+// If a member has dialed this node by its ID, checkConnectionHeader also records that this node has been reached.
+func (p *peerPortMux) checkConnectionHeader(hello connectionHeader, certID string) error {
 	switch {
 	case hello.kind != connKindRaft && hello.kind != connKindLink && hello.kind != connKindJoin:
 		return fmt.Errorf("%w: unknown connection type %q", errConnRejected, hello.kind)
@@ -253,12 +253,12 @@ func (p *nodePort) checkPreface(hello preface, certID string) error {
 
 // connect opens a connection of the given kind to the node at addr. wantID is that node's ID, or "" if only the address
 // is known.
-func (p *nodePort) connect(ctx context.Context, kind byte, wantID, addr string) (net.Conn, error) {
+func (p *peerPortMux) connect(ctx context.Context, kind byte, wantID, addr string) (net.Conn, error) {
 	raw, err := p.dial(ctx, addr)
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
 	}
-	tracked, err := p.track(raw, nil)
+	tracked, err := p.trackConn(raw, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -270,7 +270,7 @@ func (p *nodePort) connect(ctx context.Context, kind byte, wantID, addr string) 
 	return conn, nil
 }
 
-func (p *nodePort) clientHandshake(
+func (p *peerPortMux) clientHandshake(
 	ctx context.Context, tracked *trackedConn, kind byte, wantID string,
 ) (net.Conn, error) {
 	if err := tracked.SetDeadline(time.Now().Add(p.timings.Handshake)); err != nil {
@@ -286,7 +286,7 @@ func (p *nodePort) clientHandshake(
 		}
 		conn = tlsConn
 	}
-	hello := preface{kind: kind, clusterID: p.clusterID, fromID: p.selfID, toID: wantID}
+	hello := connectionHeader{kind: kind, clusterID: p.clusterID, fromID: p.selfID, toID: wantID}
 	if _, err := conn.Write(hello.encode()); err != nil {
 		return nil, fmt.Errorf("write preface: %w", err)
 	}
@@ -296,13 +296,14 @@ func (p *nodePort) clientHandshake(
 	return conn, conn.SetDeadline(time.Time{})
 }
 
-// preface is the first message on a connection. The dialing node sends it.
-type preface struct {
+// connectionHeader is the first message on a connection between nodes. The dialing node sends it to state the kind of
+// connection, its cluster, and both node IDs.
+type connectionHeader struct {
 	kind                    byte
 	clusterID, fromID, toID string // toID is empty if the dialing node knows only the address
 }
 
-func (p preface) encode() []byte {
+func (p connectionHeader) encode() []byte {
 	out := []byte{p.kind, prefaceVersion}
 	for _, s := range []string{p.clusterID, p.fromID, p.toID} {
 		s = s[:min(len(s), 255)]
@@ -311,23 +312,23 @@ func (p preface) encode() []byte {
 	return out
 }
 
-func readPreface(r io.Reader) (preface, error) {
+func readConnectionHeader(r io.Reader) (connectionHeader, error) {
 	var head [2]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return preface{}, fmt.Errorf("%w: read preface: %w", errConnRejected, err)
+		return connectionHeader{}, fmt.Errorf("%w: read preface: %w", errConnRejected, err)
 	}
 	if head[1] != prefaceVersion {
-		return preface{}, fmt.Errorf("%w: preface version %d (known: %d)", errConnRejected, head[1], prefaceVersion)
+		return connectionHeader{}, fmt.Errorf("%w: preface version %d (known: %d)", errConnRejected, head[1], prefaceVersion)
 	}
-	hello := preface{kind: head[0]}
+	hello := connectionHeader{kind: head[0]}
 	for _, field := range []*string{&hello.clusterID, &hello.fromID, &hello.toID} {
 		var size [1]byte
 		if _, err := io.ReadFull(r, size[:]); err != nil {
-			return preface{}, fmt.Errorf("%w: read preface: %w", errConnRejected, err)
+			return connectionHeader{}, fmt.Errorf("%w: read preface: %w", errConnRejected, err)
 		}
 		text := make([]byte, size[0])
 		if _, err := io.ReadFull(r, text); err != nil {
-			return preface{}, fmt.Errorf("%w: read preface: %w", errConnRejected, err)
+			return connectionHeader{}, fmt.Errorf("%w: read preface: %w", errConnRejected, err)
 		}
 		*field = string(text)
 	}
@@ -335,7 +336,7 @@ func readPreface(r io.Reader) (preface, error) {
 }
 
 // close closes the listener and all accepted and dialed connections.
-func (p *nodePort) close() error {
+func (p *peerPortMux) close() error {
 	p.closeOnce.Do(func() { close(p.closed) })
 	err := p.listener.Close()
 	if errors.Is(err, net.ErrClosed) {
@@ -351,8 +352,8 @@ func (p *nodePort) close() error {
 	return err
 }
 
-// raftStreamLayer adapts a nodePort to raft.StreamLayer.
-type raftStreamLayer struct{ *nodePort }
+// raftStreamLayer adapts a peerPortMux to raft.StreamLayer.
+type raftStreamLayer struct{ *peerPortMux }
 
 // Accept implements net.Listener.
 func (l raftStreamLayer) Accept() (net.Conn, error) {
@@ -365,7 +366,7 @@ func (l raftStreamLayer) Accept() (net.Conn, error) {
 }
 
 // Close implements net.Listener.
-func (l raftStreamLayer) Close() error { return l.nodePort.close() }
+func (l raftStreamLayer) Close() error { return l.peerPortMux.close() }
 
 // Addr implements net.Listener. It returns this node's advertised address.
 func (l raftStreamLayer) Addr() net.Addr { return nodeAddr(l.advertise) }

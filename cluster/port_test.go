@@ -32,23 +32,23 @@ func TestPortAcceptsOnlyMembers(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Each case connects from host x to node a.
-	good := preface{kind: connKindLink, clusterID: "test", fromID: "b", toID: "a"}
+	good := connectionHeader{kind: connKindLink, clusterID: "test", fromID: "b", toID: "a"}
 	tests := map[string]struct {
 		certID       string
-		modify       func(preface) preface
+		modify       func(connectionHeader) connectionHeader
 		wantAccepted bool
 	}{
-		"a member":                  {"b", func(p preface) preface { return p }, true},
-		"a member that knows no id": {"b", func(p preface) preface { p.toID = ""; return p }, true},
-		"no member":                 {"x", func(p preface) preface { p.fromID = "x"; return p }, false},
-		"no member, for Raft": {"x", func(p preface) preface {
+		"a member":                  {"b", func(p connectionHeader) connectionHeader { return p }, true},
+		"a member that knows no id": {"b", func(p connectionHeader) connectionHeader { p.toID = ""; return p }, true},
+		"no member":                 {"x", func(p connectionHeader) connectionHeader { p.fromID = "x"; return p }, false},
+		"no member, for Raft": {"x", func(p connectionHeader) connectionHeader {
 			p.fromID, p.kind = "x", connKindRaft
 			return p
 		}, false},
-		"another's id":       {"c", func(p preface) preface { return p }, false},
-		"another cluster":    {"b", func(p preface) preface { p.clusterID = "other"; return p }, false},
-		"another node meant": {"b", func(p preface) preface { p.toID = "c"; return p }, false},
-		"another protocol":   {"b", func(p preface) preface { p.kind = 'G'; return p }, false},
+		"another's id":       {"c", func(p connectionHeader) connectionHeader { return p }, false},
+		"another cluster":    {"b", func(p connectionHeader) connectionHeader { p.clusterID = "other"; return p }, false},
+		"another node meant": {"b", func(p connectionHeader) connectionHeader { p.toID = "c"; return p }, false},
+		"another protocol":   {"b", func(p connectionHeader) connectionHeader { p.kind = 'G'; return p }, false},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -97,7 +97,7 @@ func TestPortRejectsOtherKeysAndPlainText(t *testing.T) {
 		tc.startAll()
 		defer tc.stopAll()
 		tc.waitForLeader()
-		hello := preface{kind: connKindRaft, clusterID: "test", fromID: "b", toID: "a"}.encode()
+		hello := connectionHeader{kind: connKindRaft, clusterID: "test", fromID: "b", toID: "a"}.encode()
 		foreign, err := other.NodeTLS("b")
 		if err != nil {
 			t.Fatal(err)
@@ -179,7 +179,7 @@ func TestPortLimitsConnections(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer conn.Close()
-			conn.Write(preface{kind: connKindLink, clusterID: "test", fromID: leader}.encode())
+			conn.Write(connectionHeader{kind: connKindLink, clusterID: "test", fromID: leader}.encode())
 			synctest.Wait()
 			tc.nodes[id].port.mu.Lock()
 			open := len(tc.nodes[id].port.conns)
@@ -213,13 +213,13 @@ func TestHandleConnOnClosedPort(t *testing.T) {
 }
 
 func TestPrefaceRoundTrip(t *testing.T) {
-	for _, hello := range []preface{{kind: 'R'}, {kind: 'F', clusterID: "c", fromID: "f", toID: "t"}} {
-		got, err := readPreface(bytes.NewReader(hello.encode()))
+	for _, hello := range []connectionHeader{{kind: 'R'}, {kind: 'F', clusterID: "c", fromID: "f", toID: "t"}} {
+		got, err := readConnectionHeader(bytes.NewReader(hello.encode()))
 		if err != nil || got != hello {
 			t.Errorf("%+v came back as %+v, %v", hello, got, err)
 		}
 	}
-	_, err := readPreface(bytes.NewReader([]byte{'R', prefaceVersion + 1, 0, 0, 0}))
+	_, err := readConnectionHeader(bytes.NewReader([]byte{'R', prefaceVersion + 1, 0, 0, 0}))
 	if !errors.Is(err, errConnRejected) {
 		t.Errorf("unknown version: %v", err)
 	}
@@ -241,7 +241,7 @@ func assertFloodIsDisconnected(t *testing.T, numIDs uint64, maxRead int) {
 	client, server := net.Pipe()
 	serveErr := make(chan error, 1)
 	go func() {
-		serveErr <- serveLink(t.Context(), server, time.Minute, func(ctx context.Context, _ *frame) ([]byte, error) {
+		serveErr <- servePeerLink(t.Context(), server, time.Minute, func(ctx context.Context, _ *frame) ([]byte, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		})

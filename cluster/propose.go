@@ -122,6 +122,6 @@ func (p *proposal) wait(ctx context.Context) (commitResult, error) {
 	case <-p.done: // the result arrived just as ctx ended
 		return p.result, p.err
 	default:
-		return commitResult{}, wrapUnknown(ctx.Err())
+		return commitResult{}, wrapAsUnknownOutcome(ctx.Err())
 	}
 }

@@ -80,8 +80,9 @@ func (p *proposer) enqueue(item *proposal) error {
 	return nil
 }
 
-// tryAddEmptyProposal queues an empty proposal for the watchdog without blocking. It returns nil if the proposer is
-// closed or the queue is full. With a full queue, other entries will be committed anyway.
+// tryAddEmptyProposal queues an empty proposal, with which the watchdog tests that commits still work. It never blocks,
+// and returns nil if the proposer is closed or the queue is full. A full queue needs no test, because other entries
+// will be committed.
 func (p *proposer) tryAddEmptyProposal() *proposal {
 	item := &proposal{prio: High, done: make(chan struct{})}
 	if !p.capacity[High].TryAcquire(item.queueCost()) || p.enqueue(item) != nil {
@@ -91,7 +92,7 @@ func (p *proposer) tryAddEmptyProposal() *proposal {
 }
 
 // hasUncommitted reports whether any proposal is queued or in flight.
-func (p *proposer) hasUncommitted() bool { return p.inFlight.Load() > 0 || p.hasQueued() }
+func (p *proposer) hasUncommitted() bool { return p.inFlight.Load() > 0 || p.hasQueuedProposals() }
 
 // run passes entries to Raft until ctx ends. It then rejects all queued and future proposals.
 func (p *proposer) run(ctx context.Context) {
@@ -108,24 +109,24 @@ func (p *proposer) run(ctx context.Context) {
 		case <-timer:
 			timer, overdue = nil, true
 		}
-		// sendEntry can block in Raft, and select doesn't prefer ctx.Done, so ctx may have ended by now.
-		for ctx.Err() == nil && p.shouldSendEntry(overdue) {
-			p.sendEntry()
+		// submitBatchToRaft can block in Raft, and select doesn't prefer ctx.Done, so ctx may have ended by now.
+		for ctx.Err() == nil && p.shouldSubmitBatch(overdue) {
+			p.submitBatchToRaft()
 			timer, overdue = nil, false
 		}
-		if timer == nil && !overdue && p.hasQueued() {
-			timer = time.After(p.lingerTime())
+		if timer == nil && !overdue && p.hasQueuedProposals() {
+			timer = time.After(p.batchLingerTime())
 		}
 	}
 }
 
-// shouldSendEntry reports whether to pass the queued proposals to Raft now, as one entry. Nothing is sent while
-// maxEntriesInFlight entries are in flight. Otherwise an entry is sent when it is full or overdue.
+// shouldSubmitBatch reports whether to submit the queued proposals to Raft now, as one log entry. A batch is submitted
+// when it is full or overdue, unless maxEntriesInFlight entries are already in flight.
 //
-// If no entry is in flight, reaching the previous entry's number of proposals is also enough. Callers that propose in a
-// loop all come back at about the same time.
-func (p *proposer) shouldSendEntry(overdue bool) bool {
-	if !p.hasQueued() {
+// With nothing in flight, a batch is also submitted once it is as large as the previous one. Callers that propose in a
+// loop return at about the same time, so no more proposals are likely.
+func (p *proposer) shouldSubmitBatch(overdue bool) bool {
+	if !p.hasQueuedProposals() {
 		return false
 	}
 	p.mu.Lock()
@@ -142,10 +143,11 @@ func (p *proposer) shouldSendEntry(overdue bool) bool {
 	}
 }
 
-// lingerTime returns how long an entry waits for more proposals. While another entry is in flight, the wait is about as
-// long as a disk sync, because a second small entry slows down all callers. Otherwise the wait is just long enough for
-// the previous entry's callers to propose again.
-func (p *proposer) lingerTime() time.Duration {
+// batchLingerTime returns how long to wait for more proposals before submitting a batch as one log entry.
+//
+// While another entry is in flight, the wait is about one disk sync, because a second small entry would slow down all
+// callers. Otherwise it is just long enough for the previous batch's callers to propose again.
+func (p *proposer) batchLingerTime() time.Duration {
 	if p.inFlight.Load() == 0 {
 		return p.node.cfg.Timings.Linger / 5
 	}
@@ -160,15 +162,15 @@ func (p *proposer) queueLenLocked() int {
 	return n
 }
 
-// hasQueued reports whether any proposal is queued.
-func (p *proposer) hasQueued() bool {
+// hasQueuedProposals reports whether any proposal is queued.
+func (p *proposer) hasQueuedProposals() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.queueLenLocked() > 0
 }
 
-// sendEntry builds one entry from the queued proposals and passes it to Raft.
-func (p *proposer) sendEntry() {
+// submitBatchToRaft builds one entry from the queued proposals and passes it to Raft.
+func (p *proposer) submitBatchToRaft() {
 	items, size := p.dequeueBatch()
 	if len(items) == 0 {
 		return
@@ -181,7 +183,7 @@ func (p *proposer) sendEntry() {
 	}
 	pending := &pendingEntry{items: items, proposedAt: time.Now(), size: len(data)}
 	p.inFlight.Add(1)
-	if err := p.node.failure(); err != nil {
+	if err := p.node.fatalError(); err != nil {
 		pending.future = rejectedFuture{err}
 	} else {
 		pending.future = p.node.raft.Apply(data, 0)
@@ -242,8 +244,8 @@ func (p *proposer) close() {
 	}
 }
 
-// deliverResults waits for each entry in order and delivers the results to its proposals. It returns once run has
-// returned and Raft has completed all entries.
+// deliverResults waits for Raft to complete each log entry, in order, and passes the results to the proposals in that
+// entry. It returns after proposer.run has exited and all entries are complete.
 func (p *proposer) deliverResults() {
 	for pending := range p.pending {
 		result, err := p.awaitEntry(pending)
@@ -273,18 +275,18 @@ func (p *proposer) awaitEntry(pending *pendingEntry) (commitResult, error) {
 		case errors.Is(err, ErrClosed), errors.Is(err, raft.ErrEnqueueTimeout):
 			return commitResult{}, err
 		default:
-			return commitResult{}, wrapUnknown(err)
+			return commitResult{}, wrapAsUnknownOutcome(err)
 		}
 	}
-	if err := p.node.failure(); err != nil { // a failed node must not acknowledge anything
-		return commitResult{}, wrapUnknown(err)
+	if err := p.node.fatalError(); err != nil { // a failed node must not acknowledge anything
+		return commitResult{}, wrapAsUnknownOutcome(err)
 	}
 	response, ok := pending.future.Response().(applyResult)
 	if !ok {
-		return commitResult{}, wrapUnknown(fmt.Errorf("unexpected response %T", pending.future.Response()))
+		return commitResult{}, wrapAsUnknownOutcome(fmt.Errorf("unexpected response %T", pending.future.Response()))
 	}
 	if response.err != nil {
-		return commitResult{}, wrapUnknown(response.err)
+		return commitResult{}, wrapAsUnknownOutcome(response.err)
 	}
 	p.committed.Add(1)
 	p.node.contact.record(pending.proposedAt)

@@ -18,9 +18,9 @@ import (
 // committedIndexKey is the key in Raft's stable store for the index of an entry that is known to be committed.
 const committedIndexKey = "Committed"
 
-// provenCommitIndex returns the highest log index that is certainly committed, or 0 if there is none. The result is at
-// most lastIndex, and no entry below firstIndex is read.
-func (s *checksumStore) provenCommitIndex(firstIndex, lastIndex uint64) uint64 {
+// highestKnownCommittedIndex returns the highest log index that this store alone proves to be committed, or 0 if there
+// is none. It examines only the entries from firstIndex to lastIndex.
+func (s *checksumStore) highestKnownCommittedIndex(firstIndex, lastIndex uint64) uint64 {
 	saved, err := s.GetUint64([]byte(committedIndexKey))
 	if err != nil || saved > lastIndex { // no index was saved, or the log was truncated
 		saved = 0
@@ -45,17 +45,17 @@ func (s *checksumStore) provenCommitIndex(firstIndex, lastIndex uint64) uint64 {
 	return saved
 }
 
-// replayCommitted applies, at startup, the log entries that are certainly committed. A cluster's only voter does not
-// need this, because it becomes the leader immediately.
-func (n *Node) replayCommitted(ctx context.Context) {
-	commitIndex := n.store.provenCommitIndex(n.replayFrom, n.raft.LastIndex())
-	for index := n.replayFrom; index <= commitIndex && ctx.Err() == nil && n.failure() == nil; index++ {
+// replayCommittedEntries applies, at startup, the log entries that are certainly committed. A cluster's only voter does
+// not need this, because it becomes the leader immediately.
+func (n *Node) replayCommittedEntries(ctx context.Context) {
+	commitIndex := n.store.highestKnownCommittedIndex(n.replayFrom, n.raft.LastIndex())
+	for index := n.replayFrom; index <= commitIndex && ctx.Err() == nil && n.fatalError() == nil; index++ {
 		var log raft.Log
 		if err := n.store.readLog(index, &log); err != nil {
 			return
 		}
 		if log.Type == raft.LogCommand {
-			n.fsmAdapter.replay(&log)
+			n.fsmAdapter.applyIfNotYetApplied(&log)
 		}
 	}
 	var log raft.Log
@@ -64,8 +64,8 @@ func (n *Node) replayCommitted(ctx context.Context) {
 	}
 }
 
-// replay applies an entry, unless it was already applied.
-func (a *fsmAdapter) replay(log *raft.Log) {
+// applyIfNotYetApplied applies an entry, unless it was already applied.
+func (a *fsmAdapter) applyIfNotYetApplied(log *raft.Log) {
 	defer a.calls.begin()()
 	a.applyMu.Lock()
 	defer a.applyMu.Unlock()
@@ -102,14 +102,14 @@ type commitIndexSaver struct {
 	lastSeen, saved uint64
 }
 
-// saveIfIdle saves the applied index once it has stopped changing between two calls, or immediately if the node is
-// stopping. It does nothing unless commands were applied since the last save. It is called every Timings.Tick.
+// saveIfIdle saves the applied index if it is unchanged since the previous call, or if the node is stopping. It skips
+// the write if no commands were applied since the last save. It is called every Timings.Tick.
 func (s *commitIndexSaver) saveIfIdle(n *Node, stopping bool) {
 	applied := n.fsmAdapter.appliedIndex()
 	lastCommand := n.fsmAdapter.lastCommandIndex.Load()
 	idle := applied == s.lastSeen || stopping
 	s.lastSeen = applied
-	if !idle || lastCommand <= s.saved || n.failure() != nil {
+	if !idle || lastCommand <= s.saved || n.fatalError() != nil {
 		return
 	}
 	err := n.store.runInOwnGoroutine(func() error { return n.store.SetUint64([]byte(committedIndexKey), applied) })

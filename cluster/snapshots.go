@@ -13,9 +13,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// gaplessSnapshotStore is a snapshot store that, while Raft starts, hides snapshots that end before the log begins.
-// Raft falls back to an older snapshot if the newest can't be loaded, even if the log was compacted up to the newest.
-// The entries between the two snapshots would be lost unnoticed.
+// gaplessSnapshotStore is a snapshot store that keeps Raft from starting with a snapshot that leaves a gap before the
+// first log entry. It hides such snapshots during startup.
+//
+// If the newest snapshot can't be loaded, Raft falls back to an older one, even if the log entries between the two were
+// compacted. Those entries would be lost unnoticed.
 type gaplessSnapshotStore struct {
 	raft.SnapshotStore
 	first, last uint64 // the log's last contiguous range; last is 0 if the log is empty
@@ -36,7 +38,7 @@ func openSnapshots(dir string, log hclog.Logger) (*gaplessSnapshotStore, error) 
 	return &gaplessSnapshotStore{SnapshotStore: store, newest: newest}, nil
 }
 
-// loadLogRange verifies the log and the term in s, and records the range of entries that the log holds.
+// loadLogRange verifies the given store's log and its stored term, and remembers the log's first and last index.
 func (u *gaplessSnapshotStore) loadLogRange(s *checksumStore) (err error) {
 	if u.first, u.last, err = s.verifyLog(); err != nil {
 		return err
@@ -59,8 +61,8 @@ func (u *gaplessSnapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	return usable, nil
 }
 
-// isUsable reports whether the snapshot and the log together hold all entries. If the snapshot extends beyond the end
-// of the log, it must also be the newest snapshot.
+// isUsable reports whether restoring the snapshot and replaying the log would leave no entry missing. A snapshot that
+// is ahead of the whole log is usable only if it is the newest one.
 func (u *gaplessSnapshotStore) isUsable(meta *raft.SnapshotMeta) bool {
 	if u.last == 0 || meta.Index > u.last {
 		return u.newest == "" || meta.ID == u.newest

@@ -16,13 +16,13 @@ import (
 //     also updated when a vote is granted and when a leader steps down, however long that leader was paused.
 //   - It blocks replication to a node that is down until the node responds again (see downFollowerGate).
 //   - It requests no votes until another node has connected to this one (see address_change.go).
-//   - It delays redundant AppendEntries requests (see appendDeduper).
+//   - It delays redundant AppendEntries requests (see redundantAppendDelayer).
 type transport struct {
 	*raft.NetworkTransport
 	contact    *leaderContactTracker
 	gate       *downFollowerGate
 	addrState  *ownAddressState
-	deduper    *appendDeduper
+	deduper    *redundantAppendDelayer
 	heartbeats heartbeatAcks
 	roundTrips rttTracker
 }

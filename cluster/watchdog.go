@@ -12,14 +12,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// callMonitor counts running and finished calls, so that the watchdog can detect calls that hang.
-type callMonitor struct {
+// stuckCallMonitor counts running and finished calls, so that the watchdog can detect calls that hang.
+type stuckCallMonitor struct {
 	finished atomic.Uint64
 	active   atomic.Int64
 }
 
 // begin records the start of a call, and returns a function that records its end.
-func (m *callMonitor) begin() func() {
+func (m *stuckCallMonitor) begin() func() {
 	m.active.Add(1)
 	return func() {
 		m.finished.Add(1)
@@ -27,9 +27,9 @@ func (m *callMonitor) begin() func() {
 	}
 }
 
-// isStuck reports whether a call is running and none has finished since the previous check. The number of finished
-// calls is kept in *lastFinished between checks.
-func (m *callMonitor) isStuck(lastFinished *uint64) bool {
+// isStuck reports whether a call is running and no call has finished since the previous check. It stores the count of
+// finished calls in *lastFinished for the next check.
+func (m *stuckCallMonitor) isStuck(lastFinished *uint64) bool {
 	finished := m.finished.Load()
 	same := finished == *lastFinished
 	*lastFinished = finished

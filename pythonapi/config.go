@@ -28,7 +28,7 @@ type maintenanceStatus struct {
 	Machines []string `json:"machines"`
 }
 
-func (s *service) getConfig(r *http.Request, _ *server.PageRequest) (any, error) {
+func (s *legacyAPIService) getConfig(r *http.Request, _ *server.PageRequest) (any, error) {
 	view, err := s.Node.Read(r.Context(), true)
 	if err != nil {
 		return nil, err
@@ -36,7 +36,7 @@ func (s *service) getConfig(r *http.Request, _ *server.PageRequest) (any, error)
 	return s.buildConfig(view), nil
 }
 
-func (s *service) buildConfig(view summary.View) configResponse {
+func (s *legacyAPIService) buildConfig(view summary.View) configResponse {
 	config := configResponse{
 		Crons:       map[string]map[string]any{},
 		Settings:    maskedSettings(view.Settings()),
@@ -46,7 +46,7 @@ func (s *service) buildConfig(view summary.View) configResponse {
 		config.Serial = float64(rev.Millis) / 1000
 	}
 	view.Jobs("", func(j saltpeter.JobStatus) bool {
-		config.Crons[j.Job.Name] = legacyJob(j.Job)
+		config.Crons[j.Job.Name] = jobInLegacyFormat(j.Job)
 		return true
 	})
 	now := s.Now().UnixMilli()
@@ -67,10 +67,10 @@ func (s *service) buildConfig(view summary.View) configResponse {
 	return config
 }
 
-// legacyJob returns a job's definition as it is written, plus the defaults that the Python Saltpeter filled in. The
-// command and group are always strings, because any other type leaves the old UI's job list empty. The seven schedule
-// fields are always present, because the old UI shows them however the schedule was written.
-func legacyJob(j *saltpeter.Job) map[string]any {
+// jobInLegacyFormat returns a job's definition as it is written, plus the defaults that the Python Saltpeter filled in.
+// The command and group are always strings, because any other type leaves the old UI's job list empty. The seven
+// schedule fields are always present, because the old UI shows them however the schedule was written.
+func jobInLegacyFormat(j *saltpeter.Job) map[string]any {
 	out := map[string]any{}
 	if json.Unmarshal(j.Written, &out) != nil || out == nil {
 		out = map[string]any{}
@@ -102,7 +102,8 @@ func legacyJob(j *saltpeter.Job) map[string]any {
 	return out
 }
 
-// maskedSettings returns saltpeter_config as it is written, with its secrets masked.
+// maskedSettings returns the saltpeter_config section of the configuration as the user wrote it, but with secrets
+// masked.
 func maskedSettings(s *saltpeter.Settings) map[string]any {
 	out := map[string]any{}
 	if json.Unmarshal(s.Written, &out) != nil || out == nil {

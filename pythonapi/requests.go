@@ -12,7 +12,7 @@ import (
 
 // handleRequest performs one request from the browser. A rejection is sent as an error message, which the old UI shows
 // only in the browser's console.
-func (c *connection) handleRequest(ctx context.Context, req request) error {
+func (c *browserConn) handleRequest(ctx context.Context, req browserRequest) error {
 	var err error
 	switch {
 	case req.Run != "":
@@ -37,7 +37,7 @@ func (c *connection) handleRequest(ctx context.Context, req request) error {
 	c.isVersion31 = c.isVersion31 || isString
 	for _, job := range names {
 		if c.subscriptions[job] == nil && len(c.subscriptions) < maxSubscriptions {
-			c.subscriptions[job] = &subscription{connection: c, job: job}
+			c.subscriptions[job] = &jobOutputSubscription{browserConn: c, job: job}
 		}
 	}
 	names, _ = parseJobNames(req.Unsubscribe)
@@ -71,9 +71,9 @@ func forbiddenError() error {
 		WithHint("a token with the role operator may do this")
 }
 
-// killRuns kills the unfinished runs of a job. A non-empty runID selects one run, and non-nil machines selects machines
-// within the runs.
-func (s *service) killRuns(
+// killRuns kills the unfinished runs of a job. If runID is not empty, only that run is killed. If the machine list is
+// not nil, the command is killed only on those machines.
+func (s *legacyAPIService) killRuns(
 	ctx context.Context, pageReq *server.PageRequest, job, runID string, machines []string,
 ) error {
 	if !pageReq.May(server.NeedKill) {

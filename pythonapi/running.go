@@ -20,15 +20,15 @@ type activeRun struct {
 	Stop     bool     `json:"stop_signal"`
 }
 
-// objectEntry is one key and value of an orderedObject.
-type objectEntry struct {
+// orderedObjectEntry is one key and value of an orderedObject.
+type orderedObjectEntry struct {
 	key   string
 	value any
 }
 
 // orderedObject is a JSON object that keeps its keys in order. The order matters because the old UI shows only the
 // first of a job's runs.
-type orderedObject []objectEntry
+type orderedObject []orderedObjectEntry
 
 // MarshalJSON encodes the entries in order.
 func (o orderedObject) MarshalJSON() ([]byte, error) {
@@ -54,7 +54,7 @@ func (o orderedObject) MarshalJSON() ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-func (s *service) getRunning(r *http.Request, _ *server.PageRequest) (any, error) {
+func (s *legacyAPIService) getActiveRuns(r *http.Request, _ *server.PageRequest) (any, error) {
 	view, err := s.Node.Read(r.Context(), true)
 	if err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func (s *service) getRunning(r *http.Request, _ *server.PageRequest) (any, error
 func listActiveRuns(view summary.View) orderedObject {
 	out := orderedObject{}
 	view.Unfinished(func(r *saltpeter.Run) bool {
-		out = append(out, objectEntry{r.ID, newActiveRun(r, unfinishedMachines(view, r))})
+		out = append(out, orderedObjectEntry{r.ID, newActiveRun(r, unfinishedMachines(view, r))})
 		return true
 	})
 	slices.Reverse(out)
@@ -89,8 +89,8 @@ func unfinishedMachines(view summary.View, r *saltpeter.Run) []string {
 	return names
 }
 
-// lastRun holds the start time and result that the old UI shows for a job in its list.
-type lastRun struct {
+// lastRunSummary holds the start time and result that the old UI shows for a job in its list.
+type lastRunSummary struct {
 	Run string `json:"last_run"`
 	OK  bool   `json:"result_ok"`
 }
@@ -101,15 +101,15 @@ type statusSnapshot struct {
 	index     uint64
 	createdAt time.Time
 	running   orderedObject
-	lastRuns  map[string]lastRun
+	lastRuns  map[string]lastRunSummary
 }
 
 // statusCacheTTL is how long all connections reuse a statusSnapshot.
 const statusCacheTTL = time.Second
 
-// cachedStatus returns the shared status. It may be older than view, unless requireCurrent is set. It is never older
-// than a status that was returned earlier.
-func (s *service) cachedStatus(view summary.View, requireCurrent bool) *statusSnapshot {
+// cachedStatus returns the status snapshot that all connections share. The snapshot may lag behind the given view,
+// unless requireCurrent is true. It is never older than a snapshot returned earlier.
+func (s *legacyAPIService) cachedStatus(view summary.View, requireCurrent bool) *statusSnapshot {
 	s.statusMu.Lock()
 	defer s.statusMu.Unlock()
 	if cached := s.status; cached != nil {
@@ -121,12 +121,12 @@ func (s *service) cachedStatus(view summary.View, requireCurrent bool) *statusSn
 		}
 	}
 	fresh := &statusSnapshot{
-		index: view.Index(), createdAt: time.Now(), running: listActiveRuns(view), lastRuns: map[string]lastRun{},
+		index: view.Index(), createdAt: time.Now(), running: listActiveRuns(view), lastRuns: map[string]lastRunSummary{},
 	}
 	view.Jobs("", func(j saltpeter.JobStatus) bool {
 		if j.LastRun != nil {
 			ok := j.LastEnd == nil || j.LastEnd.State == saltpeter.RunOK
-			fresh.lastRuns[j.Job.Name] = lastRun{formatTime(j.LastRun.ClaimedMillis), ok}
+			fresh.lastRuns[j.Job.Name] = lastRunSummary{formatTime(j.LastRun.ClaimedMillis), ok}
 		}
 		return true
 	})
@@ -135,7 +135,7 @@ func (s *service) cachedStatus(view summary.View, requireCurrent bool) *statusSn
 }
 
 // postKill kills all unfinished runs of a job.
-func (s *service) postKill(r *http.Request, pageReq *server.PageRequest) (any, error) {
+func (s *legacyAPIService) postKill(r *http.Request, pageReq *server.PageRequest) (any, error) {
 	var body struct{ Job string }
 	if err := json.NewDecoder(http.MaxBytesReader(nil, r.Body, 64<<10)).Decode(&body); err != nil || body.Job == "" {
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "the body names no job").WithHint(`send {"job": "NAME"}`)

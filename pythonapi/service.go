@@ -34,7 +34,7 @@ type Config struct {
 	Now     func() time.Time
 }
 
-type service struct {
+type legacyAPIService struct {
 	Config
 
 	statusMu sync.Mutex
@@ -43,15 +43,15 @@ type service struct {
 
 // Mount adds the routes of the Python Saltpeter to cfg.Server.
 func Mount(cfg Config) {
-	s := &service{Config: cfg}
+	s := &legacyAPIService{Config: cfg}
 	s.Log = cmp.Or(s.Log, slog.New(slog.DiscardHandler))
 	if s.Now == nil {
 		s.Now = time.Now
 	}
-	for path, rt := range map[string]route{
+	for path, rt := range map[string]httpRoute{
 		"/version":  {server.NeedRead, http.MethodGet, s.getVersion},
 		"/config":   {server.NeedRead, http.MethodGet, s.getConfig},
-		"/running":  {server.NeedRead, http.MethodGet, s.getRunning},
+		"/running":  {server.NeedRead, http.MethodGet, s.getActiveRuns},
 		"/timeline": {server.NeedRead, http.MethodGet, s.getTimeline},
 		"/status":   {server.NeedRead, http.MethodGet, s.getStatus},
 		"/kill":     {server.NeedKill, http.MethodPost, s.postKill},
@@ -63,14 +63,14 @@ func Mount(cfg Config) {
 	})
 }
 
-// route describes one HTTP route. Its handle function returns the value to send as JSON.
-type route struct {
+// httpRoute describes one HTTP route. Its handle function returns the value to send as JSON.
+type httpRoute struct {
 	need   server.Need
 	method string
 	handle func(r *http.Request, pageReq *server.PageRequest) (any, error)
 }
 
-func (s *service) handler(origin server.Origin, rt route) http.Handler {
+func (s *legacyAPIService) handler(origin server.Origin, rt httpRoute) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
 		// The Python Saltpeter sent this header too. The wildcard does not let other sites use a user's cookie.
@@ -86,7 +86,7 @@ func (s *service) handler(origin server.Origin, rt route) http.Handler {
 			http.Redirect(w, r, "/ui/timeline", http.StatusSeeOther)
 			return
 		}
-		response, err := s.callRoute(w, r, origin, rt)
+		response, err := s.callRouteHandler(w, r, origin, rt)
 		if err != nil {
 			s.sendError(w, err)
 			return
@@ -98,7 +98,7 @@ func (s *service) handler(origin server.Origin, rt route) http.Handler {
 	})
 }
 
-func (s *service) callRoute(w http.ResponseWriter, r *http.Request, origin server.Origin, rt route) (any, error) {
+func (s *legacyAPIService) callRouteHandler(w http.ResponseWriter, r *http.Request, origin server.Origin, rt httpRoute) (any, error) {
 	if r.Method != rt.method && (r.Method != http.MethodHead || rt.method != http.MethodGet) {
 		w.Header().Set("Allow", rt.method)
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s requires the method %s", r.URL.Path, rt.method)
@@ -111,7 +111,7 @@ func (s *service) callRoute(w http.ResponseWriter, r *http.Request, origin serve
 }
 
 // sendError sends err in the Python Saltpeter's format, with the HTTP status that the API uses for it.
-func (s *service) sendError(w http.ResponseWriter, err error) {
+func (s *legacyAPIService) sendError(w http.ResponseWriter, err error) {
 	problem := api.NewProblem(err)
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(problem.Status)
@@ -124,11 +124,11 @@ func (s *service) sendError(w http.ResponseWriter, err error) {
 	}
 }
 
-func (s *service) getVersion(*http.Request, *server.PageRequest) (any, error) {
+func (s *legacyAPIService) getVersion(*http.Request, *server.PageRequest) (any, error) {
 	return map[string]string{"version": s.Version, "last_build": s.Built.UTC().Format(time.DateOnly)}, nil
 }
 
-func (s *service) getTimeline(*http.Request, *server.PageRequest) (any, error) {
+func (s *legacyAPIService) getTimeline(*http.Request, *server.PageRequest) (any, error) {
 	return struct{}{}, nil
 }
 

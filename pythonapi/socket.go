@@ -26,21 +26,21 @@ const (
 	maxSubscriptions  = 100                    // jobs per connection
 )
 
-// connection is one WebSocket connection to /ws.
-type connection struct {
-	*service
+// browserConn is one WebSocket connection to /ws.
+type browserConn struct {
+	*legacyAPIService
 	ws               *websocket.Conn
 	pageReq          *server.PageRequest
-	requests         chan request
-	subscriptions    map[string]*subscription
-	sentConfigSerial float64 // configSerial of the last config message
+	requests         chan browserRequest
+	subscriptions    map[string]*jobOutputSubscription
+	sentConfigSerial float64 // configVersionNumber of the last config message
 	isVersion31      bool    // the browser subscribed like version 3.1 of the old UI
 	sentStatus       *statusSnapshot
 	statusStale      bool // the cached status is older than the state
 }
 
-// request is a message from the browser. Missing keys are left empty, and unreadable ones are ignored.
-type request struct {
+// browserRequest is a message from the browser. Missing keys are left empty, and unreadable ones are ignored.
+type browserRequest struct {
 	Subscribe   json.RawMessage `json:"subscribe"`
 	Unsubscribe json.RawMessage `json:"unsubscribe"`
 	Run         string          `json:"run"`
@@ -54,9 +54,9 @@ type request struct {
 
 // serveWebSocket serves /ws. It accepts pages from the same host name on any port, because the old UI's example nginx
 // configuration forwards the host without its port.
-func (s *service) serveWebSocket(w http.ResponseWriter, r *http.Request, origin server.Origin) {
+func (s *legacyAPIService) serveWebSocket(w http.ResponseWriter, r *http.Request, origin server.Origin) {
 	pageReq, err := s.Server.AuthorizePage(w, r, origin, server.NeedRead)
-	if err == nil && !isSameHost(r) {
+	if err == nil && !isOriginSameHost(r) {
 		err = saltpeter.Errorf(saltpeter.CodeForbidden, "a page of another host may not connect here")
 	}
 	if err != nil {
@@ -69,7 +69,7 @@ func (s *service) serveWebSocket(w http.ResponseWriter, r *http.Request, origin 
 		return
 	}
 	defer release()
-	// The library's origin check is skipped, because isSameHost has already checked the origin.
+	// The library's origin check is skipped, because isOriginSameHost has already checked the origin.
 	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true})
 	if err != nil {
 		s.Log.Debug("no websocket", "err", err)
@@ -79,15 +79,15 @@ func (s *service) serveWebSocket(w http.ResponseWriter, r *http.Request, origin 
 	ws.SetReadLimit(maxRequestBytes)
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	c := &connection{
-		service: s, ws: ws, pageReq: pageReq, requests: make(chan request), subscriptions: map[string]*subscription{},
+	c := &browserConn{
+		legacyAPIService: s, ws: ws, pageReq: pageReq, requests: make(chan browserRequest), subscriptions: map[string]*jobOutputSubscription{},
 	}
 	go func() { defer cancel(); c.readRequests(ctx) }()
 	s.Log.Debug("websocket ended", "why", c.serve(ctx))
 	_ = ws.Close(websocket.StatusGoingAway, "") //nolint:errcheck // the connection is ending anyway
 }
 
-func isSameHost(r *http.Request) bool {
+func isOriginSameHost(r *http.Request) bool {
 	origin := r.Header.Get("Origin")
 	if origin == "" {
 		return true // not a browser
@@ -101,20 +101,20 @@ func isSameHost(r *http.Request) bool {
 }
 
 // readRequests forwards the browser's messages to c.requests until the connection ends. It skips invalid JSON.
-func (c *connection) readRequests(ctx context.Context) {
+func (c *browserConn) readRequests(ctx context.Context) {
 	for {
 		_, text, err := c.ws.Read(ctx)
 		if err != nil {
 			return
 		}
-		var req request
+		var req browserRequest
 		if json.Unmarshal(text, &req) != nil {
 			// One key of the wrong type must not invalidate the subscription keys.
 			var fields map[string]json.RawMessage
 			if json.Unmarshal(text, &fields) != nil {
 				continue
 			}
-			req = request{Subscribe: fields["subscribe"], Unsubscribe: fields["unsubscribe"]}
+			req = browserRequest{Subscribe: fields["subscribe"], Unsubscribe: fields["unsubscribe"]}
 		}
 		select {
 		case c.requests <- req:
@@ -126,7 +126,7 @@ func (c *connection) readRequests(ctx context.Context) {
 
 // serve sends all messages to the browser until the connection ends, and returns the reason. The configuration is sent
 // first, because the old UI reloads its page if a status arrives before it.
-func (c *connection) serve(ctx context.Context) error {
+func (c *browserConn) serve(ctx context.Context) error {
 	for {
 		changed := c.Node.Changed()
 		if err := c.sendUpdates(ctx); err != nil {
@@ -142,7 +142,7 @@ var errConnectionDone = errors.New("the connection is closing")
 
 // waitForWork waits for minUpdateInterval, and then until there is something to send. If a request from the browser
 // arrives first, it handles that request and returns.
-func (c *connection) waitForWork(ctx context.Context, changed <-chan struct{}) error {
+func (c *browserConn) waitForWork(ctx context.Context, changed <-chan struct{}) error {
 	pause := time.After(minUpdateInterval)
 	keepAlive := time.After(keepAliveInterval)
 	var changedAfterPause <-chan struct{} // nil until the pause is over
@@ -169,7 +169,7 @@ func (c *connection) waitForWork(ctx context.Context, changed <-chan struct{}) e
 }
 
 // hasPendingUpdates reports whether there is more to send even if the state does not change again.
-func (c *connection) hasPendingUpdates() bool {
+func (c *browserConn) hasPendingUpdates() bool {
 	if c.statusStale {
 		return true
 	}
@@ -182,7 +182,7 @@ func (c *connection) hasPendingUpdates() bool {
 }
 
 // sendUpdates sends all changes to the configuration, the status and the subscribed jobs.
-func (c *connection) sendUpdates(ctx context.Context) error {
+func (c *browserConn) sendUpdates(ctx context.Context) error {
 	if c.pageReq.TokenInvalidated() {
 		return errConnectionDone // the user's token is no longer valid
 	}
@@ -190,7 +190,7 @@ func (c *connection) sendUpdates(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if serial := c.configSerial(view); serial != c.sentConfigSerial {
+	if serial := c.configVersionNumber(view); serial != c.sentConfigSerial {
 		cfg := c.buildConfig(view)
 		if err := c.send(ctx, map[string]any{"type": "config", "config": cfg, "sp_version": c.Version}); err != nil {
 			return err
@@ -221,8 +221,8 @@ func (c *connection) sendUpdates(ctx context.Context) error {
 	return nil
 }
 
-// configSerial returns a number that changes whenever the content of the config message changes.
-func (c *connection) configSerial(view summary.View) float64 {
+// configVersionNumber returns a number that changes whenever the content of the config message changes.
+func (c *browserConn) configVersionNumber(view summary.View) float64 {
 	serial := 1.0
 	if rev := view.Revision(); rev != nil {
 		serial += float64(rev.Number)
@@ -237,18 +237,18 @@ func (c *connection) configSerial(view summary.View) float64 {
 	return serial
 }
 
-// sendStatus sends a status message. If first is not nil, that run is listed first, even if status no longer contains
-// it.
-func (c *connection) sendStatus(ctx context.Context, status *statusSnapshot, first *objectEntry) error {
+// sendStatus sends a status message, which lists the active runs. A non-nil "first" argument is put at the top of the
+// list, even if that run is no longer active.
+func (c *browserConn) sendStatus(ctx context.Context, status *statusSnapshot, first *orderedObjectEntry) error {
 	running := status.running
 	if first != nil {
-		others := slices.DeleteFunc(slices.Clone(running), func(e objectEntry) bool { return e.key == first.key })
+		others := slices.DeleteFunc(slices.Clone(running), func(e orderedObjectEntry) bool { return e.key == first.key })
 		running = slices.Insert(others, 0, *first)
 	}
 	return c.send(ctx, map[string]any{"type": "status", "running": running, "last_state": status.lastRuns})
 }
 
-func (c *connection) send(ctx context.Context, message any) error {
+func (c *browserConn) send(ctx context.Context, message any) error {
 	text, err := json.Marshal(message)
 	if err != nil {
 		return err

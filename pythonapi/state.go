@@ -40,7 +40,7 @@ type machineResult struct {
 	Heartbeat string `json:"last_heartbeat"`
 }
 
-func (s *service) getStatus(r *http.Request, _ *server.PageRequest) (any, error) {
+func (s *legacyAPIService) getStatus(r *http.Request, _ *server.PageRequest) (any, error) {
 	view, err := s.Node.Read(r.Context(), true)
 	if err != nil {
 		return nil, err
@@ -50,7 +50,7 @@ func (s *service) getStatus(r *http.Request, _ *server.PageRequest) (any, error)
 	view.Jobs("", func(j saltpeter.JobStatus) bool {
 		state := s.buildJobState(view, &j)
 		if j.LastRun != nil {
-			s.addOutput(r.Context(), view, j.LastRun.Num, state.Results, &budget)
+			s.addOutputToResults(r.Context(), view, j.LastRun.Num, state.Results, &budget)
 		}
 		states[j.Job.Name] = state
 		return r.Context().Err() == nil
@@ -59,7 +59,7 @@ func (s *service) getStatus(r *http.Request, _ *server.PageRequest) (any, error)
 }
 
 // buildJobState returns the state of a job, without the machines' output.
-func (s *service) buildJobState(view summary.View, j *saltpeter.JobStatus) jobState {
+func (s *legacyAPIService) buildJobState(view summary.View, j *saltpeter.JobStatus) jobState {
 	out := jobState{Group: j.Job.Group, Targets: []string{}, Results: map[string]machineResult{}}
 	if next, due := cronexpr.Of(&j.Job.Schedule).Next(s.Now()); due && j.Paused == nil {
 		out.Next = formatTime(next.UnixMilli())
@@ -90,9 +90,9 @@ func newMachineResult(run *saltpeter.Run, t *saltpeter.Target) machineResult {
 	return r
 }
 
-// addOutput adds the output of the run's machines to their results, and subtracts its size from budget. Output that
-// exceeds the budget is truncated.
-func (s *service) addOutput(
+// addOutputToResults fills in each machine's output in the given results. The budget argument is the number of bytes
+// still allowed, and is reduced by the bytes added. Output beyond the budget is truncated.
+func (s *legacyAPIService) addOutputToResults(
 	ctx context.Context, view summary.View, run uint64, results map[string]machineResult, budget *int,
 ) {
 	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
@@ -117,7 +117,7 @@ func (s *service) addOutput(
 
 // readOutput returns up to limit bytes from the start of a machine's stored output. complete is false if the limit or
 // an error cut it short.
-func (s *service) readOutput(ctx context.Context, ref saltpeter.TargetRef, limit int) (text string, complete bool) {
+func (s *legacyAPIService) readOutput(ctx context.Context, ref saltpeter.TargetRef, limit int) (text string, complete bool) {
 	output, err := s.Node.Output(ctx, ref)
 	if err != nil {
 		return "[its output can't be read now]\n", true

@@ -18,25 +18,27 @@ const (
 	maxBytesPerTurn = 1 << 20
 )
 
-// subscription sends the output and details of a job's newest run to one connection.
+// jobOutputSubscription streams the output and details of a job's newest run to one browser.
 //
-// The old UI clears a machine's output only when a status lists the machine in a run and the previous status did not.
-// It also ignores chunks that start before the end of the output it already has. So every run, even a finished one, is
-// sent in this order: a status with all its machines, the output from the beginning, and the details. The UI may
-// already know the subscription's first run, so that run is preceded by a status without machines.
-type subscription struct {
-	*connection
+// Every run, even a finished one, is sent in this order: a status message listing all its machines, the output from the
+// beginning, and the details. The subscription's first run is preceded by a status with no machines, because the UI may
+// already know that run.
+//
+// The old UI requires this order. It clears a machine's output only when the machine newly appears in a status, and it
+// ignores chunks that overlap the output it already has.
+type jobOutputSubscription struct {
+	*browserConn
 	job         string
-	polled      bool       // sendUpdates has run before, so the UI can't have shown a new run yet
-	runNum      uint64     // the run that is being sent
-	sentDetails detailsKey // identifies the details that were sent last
-	positions   map[uint32]outputPosition
+	polled      bool              // sendUpdates has run before, so the UI can't have shown a new run yet
+	runNum      uint64            // the run that is being sent
+	sentDetails jobDetailsVersion // identifies the details that were sent last
+	positions   map[uint32]sentOutputOffset
 	hasMore     bool // some output did not fit into the last turn
 }
 
-// detailsKey holds the values that a details message depends on. They are replaced rather than modified when they
-// change, so comparing two keys detects every change.
-type detailsKey struct {
+// jobDetailsVersion identifies the content of a job details message, so that an unchanged message is not sent again.
+// The values that it points to are replaced, never modified, so comparing with == detects every change.
+type jobDetailsVersion struct {
 	run         *saltpeter.Run
 	paused      *saltpeter.Window
 	skipped     uint64
@@ -44,34 +46,34 @@ type detailsKey struct {
 	valid       bool
 }
 
-// outputPosition records how much of a machine's output has been sent, both in bytes and in the UTF-16 code units that
-// the old UI counts.
-type outputPosition struct{ bytes, units int64 }
+// sentOutputOffset records how much of a machine's output has been sent, both in bytes and in the UTF-16 code units
+// that the old UI counts.
+type sentOutputOffset struct{ bytes, units int64 }
 
-func (s *subscription) sendUpdates(ctx context.Context, view summary.View) error {
+func (s *jobOutputSubscription) sendUpdates(ctx context.Context, view summary.View) error {
 	defer func() { s.polled = true }()
 	j, found := view.Job(s.job)
 	if !found || j.LastRun == nil {
-		return s.sendDetails(ctx, view, &j, found)
+		return s.sendJobDetailsIfChanged(ctx, view, &j, found)
 	}
 	if r := j.LastRun; r.Num != s.runNum {
 		if r.Counts.Total() == 0 && !r.State.Final() {
 			return nil // the run's machines are not known yet
 		}
-		if err := s.announceRun(ctx, view, r); err != nil {
+		if err := s.sendStatusForNewRun(ctx, view, r); err != nil {
 			return err
 		}
 	}
 	if err := s.sendOutput(ctx, view); err != nil {
 		return err
 	}
-	return s.sendDetails(ctx, view, &j, true)
+	return s.sendJobDetailsIfChanged(ctx, view, &j, true)
 }
 
-func (s *subscription) announceRun(ctx context.Context, view summary.View, r *saltpeter.Run) error {
+func (s *jobOutputSubscription) sendStatusForNewRun(ctx context.Context, view summary.View, r *saltpeter.Run) error {
 	s.runNum = r.Num
-	s.sentDetails = detailsKey{}
-	s.positions = map[uint32]outputPosition{}
+	s.sentDetails = jobDetailsVersion{}
+	s.positions = map[uint32]sentOutputOffset{}
 	allMachines := []string{}
 	view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
 		allMachines = append(allMachines, t.Machine)
@@ -83,7 +85,7 @@ func (s *subscription) announceRun(ctx context.Context, view summary.View, r *sa
 		machineLists = machineLists[1:]
 	}
 	for _, machines := range machineLists {
-		if err := s.sendStatus(ctx, current, &objectEntry{r.ID, newActiveRun(r, machines)}); err != nil {
+		if err := s.sendStatus(ctx, current, &orderedObjectEntry{r.ID, newActiveRun(r, machines)}); err != nil {
 			return err
 		}
 	}
@@ -91,8 +93,9 @@ func (s *subscription) announceRun(ctx context.Context, view summary.View, r *sa
 	return nil
 }
 
-// sendOutput sends the output that the run's machines have produced since the last turn.
-func (s *subscription) sendOutput(ctx context.Context, view summary.View) (err error) {
+// sendOutput sends the output that the run's machines have produced since the previous call, up to about
+// maxBytesPerTurn.
+func (s *jobOutputSubscription) sendOutput(ctx context.Context, view summary.View) (err error) {
 	budget := maxBytesPerTurn
 	s.hasMore = false
 	view.TargetsOf(s.runNum, 0, func(t saltpeter.Target) bool {
@@ -103,7 +106,7 @@ func (s *subscription) sendOutput(ctx context.Context, view summary.View) (err e
 				return false
 			}
 			var n int
-			if n, err = s.sendChunk(ctx, &t); n == 0 {
+			if n, err = s.sendNextOutputChunk(ctx, &t); n == 0 {
 				break
 			}
 			budget -= n
@@ -113,9 +116,9 @@ func (s *subscription) sendOutput(ctx context.Context, view summary.View) (err e
 	return err
 }
 
-// sendChunk sends the next chunk of a machine's output, and returns its length in bytes. It returns 0 if no output can
-// be read now.
-func (s *subscription) sendChunk(ctx context.Context, t *saltpeter.Target) (int, error) {
+// sendNextOutputChunk sends the next chunk of a machine's output, and returns its length in bytes. It returns 0 if no
+// output can be read now.
+func (s *jobOutputSubscription) sendNextOutputChunk(ctx context.Context, t *saltpeter.Target) (int, error) {
 	output, err := s.Node.Output(ctx, t.Ref)
 	if err != nil {
 		return 0, nil //nolint:nilerr // the output is on a node that is unreachable now
@@ -134,7 +137,7 @@ func (s *subscription) sendChunk(ctx context.Context, t *saltpeter.Target) (int,
 		return 0, nil
 	}
 	end := pos.bytes + int64(len(buf))
-	text, units := toUTF16Text(api.Marked(buf, pos.bytes, output.Gaps(), t.State.Final() && end >= output.Size()))
+	text, units := textWithUTF16Length(api.Marked(buf, pos.bytes, output.Gaps(), t.State.Final() && end >= output.Size()))
 	err = s.send(ctx, map[string]any{
 		"type":         "output_chunk",
 		"cron":         s.job,
@@ -144,7 +147,7 @@ func (s *subscription) sendChunk(ctx context.Context, t *saltpeter.Target) (int,
 		"total_length": pos.units + units,
 		"is_complete":  false,
 	})
-	s.positions[t.Ref.Target] = outputPosition{end, pos.units + units}
+	s.positions[t.Ref.Target] = sentOutputOffset{end, pos.units + units}
 	return len(buf), err
 }
 
@@ -161,15 +164,16 @@ func trimPartialRune(p []byte) []byte {
 	return p
 }
 
-// toUTF16Text converts p to valid text, and returns it with its length in UTF-16 code units, as JavaScript counts.
-func toUTF16Text(p []byte) (text string, units int64) {
+// textWithUTF16Length converts p to valid text, and returns it with its length in UTF-16 code units, as JavaScript
+// counts.
+func textWithUTF16Length(p []byte) (text string, units int64) {
 	runes := []rune(string(p)) // each invalid byte becomes U+FFFD
 	return string(runes), int64(len(utf16.Encode(runes)))
 }
 
-// sendDetails sends the state of the job and its machines, if it has changed.
-func (s *subscription) sendDetails(ctx context.Context, view summary.View, j *saltpeter.JobStatus, found bool) error {
-	key := detailsKey{run: j.LastRun, paused: j.Paused, skipped: j.Skipped, valid: true}
+// sendJobDetailsIfChanged sends the state of the job and its machines, if it has changed.
+func (s *jobOutputSubscription) sendJobDetailsIfChanged(ctx context.Context, view summary.View, j *saltpeter.JobStatus, found bool) error {
+	key := jobDetailsVersion{run: j.LastRun, paused: j.Paused, skipped: j.Skipped, valid: true}
 	if s.isVersion31 {
 		for _, pos := range s.positions {
 			key.outputBytes += pos.bytes
@@ -186,7 +190,7 @@ func (s *subscription) sendDetails(ctx context.Context, view summary.View, j *sa
 	}
 	budget := maxBytesPerTurn // version 3.1 expects the complete output in this message
 	if j.LastRun != nil {
-		s.addOutput(ctx, view, j.LastRun.Num, state.Results, &budget)
+		s.addOutputToResults(ctx, view, j.LastRun.Num, state.Results, &budget)
 	}
 	return s.send(ctx, map[string]any{s.job: state})
 }

@@ -31,7 +31,7 @@ type timelineEvent struct {
 }
 
 // sendTimeline sends the events of the requested period from the replicated history, in chronological order.
-func (c *connection) sendTimeline(ctx context.Context, req *timelineRequest) error {
+func (c *browserConn) sendTimeline(ctx context.Context, req *timelineRequest) error {
 	from := c.parseTime(req.Start, -time.Hour)
 	to := c.parseTime(req.End, 0)
 	view, err := c.Node.Read(ctx, true)
@@ -59,7 +59,7 @@ func (c *connection) sendTimeline(ctx context.Context, req *timelineRequest) err
 }
 
 // parseTime parses a time from the old UI into Unix milliseconds. For invalid text, it returns now plus defaultOffset.
-func (c *connection) parseTime(text string, defaultOffset time.Duration) int64 {
+func (c *browserConn) parseTime(text string, defaultOffset time.Duration) int64 {
 	now := c.Now()
 	if ago, ok := strings.CutPrefix(text, "now"); ok {
 		d, err := units.ParseDuration(strings.TrimPrefix(ago, "-"))

@@ -26,8 +26,8 @@ func newModelWithJobs(n int, configure func(*saltpeter.Job)) *model {
 // the proposal.
 func BenchmarkPlan(b *testing.B) {
 	m := newModelWithJobs(10_000, func(*saltpeter.Job) {})
-	p := newPlanner()
-	p.sync(modelView{m}, func(job string, err error) { b.Fatal(err) })
+	p := newTickPlanner()
+	p.syncJobsFromView(modelView{m}, func(job string, err error) { b.Fatal(err) })
 	now := timeAfterTick(1_767_225_600, 0)
 	for b.Loop() {
 		now = now.Add(time.Minute)
@@ -40,8 +40,8 @@ func BenchmarkPlan(b *testing.B) {
 // BenchmarkPlanIdle measures one wakeup of a planner with 10,000 jobs, none of which is due.
 func BenchmarkPlanIdle(b *testing.B) {
 	m := newModelWithJobs(10_000, func(j *saltpeter.Job) { j.Schedule.Hour = "23" })
-	p := newPlanner()
-	p.sync(modelView{m}, func(job string, err error) { b.Fatal(err) })
+	p := newTickPlanner()
+	p.syncJobsFromView(modelView{m}, func(job string, err error) { b.Fatal(err) })
 	now := timeAfterTick(1_767_225_600, 0)
 	for b.Loop() {
 		if len(p.planDueClaims(now, true)) > 0 {
@@ -53,12 +53,12 @@ func BenchmarkPlanIdle(b *testing.B) {
 // BenchmarkSync measures syncing 10,000 jobs of which one has changed. The result includes the model's overhead.
 func BenchmarkSync(b *testing.B) {
 	m := newModelWithJobs(10_000, func(*saltpeter.Job) {})
-	p := newPlanner()
+	p := newTickPlanner()
 	onBadSchedule := func(job string, err error) { b.Fatal(err) }
-	p.sync(modelView{m}, onBadSchedule)
+	p.syncJobsFromView(modelView{m}, onBadSchedule)
 	for b.Loop() {
 		m.jobs["job-05000"].mark++
-		p.sync(modelView{m}, onBadSchedule)
+		p.syncJobsFromView(modelView{m}, onBadSchedule)
 	}
 }
 
@@ -73,7 +73,7 @@ func BenchmarkTakeover(b *testing.B) {
 		n++
 	})
 	for b.Loop() {
-		newPlanner().sync(modelView{m}, func(job string, err error) { b.Fatal(err) })
+		newTickPlanner().syncJobsFromView(modelView{m}, func(job string, err error) { b.Fatal(err) })
 	}
 }
 
@@ -81,8 +81,8 @@ func BenchmarkTakeover(b *testing.B) {
 func BenchmarkMissed(b *testing.B) {
 	m := newModelWithJobs(1, func(j *saltpeter.Job) { j.Schedule.Sec = "*" })
 	for b.Loop() {
-		p := newPlanner()
-		p.sync(modelView{m}, func(job string, err error) { b.Fatal(err) })
+		p := newTickPlanner()
+		p.syncJobsFromView(modelView{m}, func(job string, err error) { b.Fatal(err) })
 		if c := p.planDueClaims(timeAfterTick(1_767_225_600+3660, 0), true); c[0].Count != 3600 {
 			b.Fatalf("%d missed", c[0].Count)
 		}
@@ -92,7 +92,7 @@ func BenchmarkMissed(b *testing.B) {
 // BenchmarkContact measures one heartbeat while 20,000 targets are watched.
 func BenchmarkContact(b *testing.B) {
 	tracker, refs := newTrackerWithTargets(20_000)
-	clock := newRunningClock()
+	clock := newActiveTimeClock()
 	i := 0
 	for b.Loop() {
 		tracker.recordContact(refs[i%len(refs)], clock.now())
@@ -116,7 +116,7 @@ func BenchmarkSweepIdle(b *testing.B) {
 		for i := range len(refs) / 20 { // each target sends a heartbeat every 5 s
 			tracker.recordContact(refs[(i*20+int(now/silenceSweepInterval))%len(refs)], now)
 		}
-		if result := tracker.sweep(modelView{m}, now); len(result.ends) > 0 {
+		if result := tracker.checkDueTargets(modelView{m}, now); len(result.ends) > 0 {
 			b.Fatal("somebody was lost")
 		}
 	}
@@ -126,8 +126,8 @@ func BenchmarkSweepIdle(b *testing.B) {
 // wrapper. Such a response arrives every 15 s.
 func BenchmarkStillRunning(b *testing.B) {
 	tracker, refs := newTrackerWithTargets(10_000)
-	direct := &directRun{
-		leader: &leadership{clock: newRunningClock(), silence: tracker},
+	direct := &wrapperlessLaunch{
+		leader: &leadership{clock: newActiveTimeClock(), silence: tracker},
 		launch: &saltpeter.Launch{Run: 1, Machines: machineNames(len(refs))},
 	}
 	unfinished := make([]saltpeter.Target, len(refs))
@@ -136,8 +136,8 @@ func BenchmarkStillRunning(b *testing.B) {
 		unfinished[i] = saltpeter.Target{Ref: ref, Machine: direct.launch.Machines[i], State: saltpeter.Granted}
 	}
 	for b.Loop() {
-		direct.recordContact(direct.launch.Machines)
-		if n := len(direct.startedReports(unfinished, direct.launch.Machines)); n != len(refs) {
+		direct.recordMachinesAlive(direct.launch.Machines)
+		if n := len(direct.reportsForNewlyStarted(unfinished, direct.launch.Machines)); n != len(refs) {
 			b.Fatalf("%d are told as started", n)
 		}
 	}
@@ -150,7 +150,7 @@ func newTrackerWithTargets(n int) (*silenceTracker, []saltpeter.TargetRef) {
 		targets[i], refs[i] = uint32(i), saltpeter.TargetRef{Run: 1, Target: uint32(i)}
 	}
 	batch := &watchedBatch{launch: 1}
-	tracker.watch(batch, 1, targets, machineNames(n), 0)
+	tracker.watchTargets(batch, 1, targets, machineNames(n), 0)
 	return tracker, refs
 }
 
@@ -158,14 +158,14 @@ func newTrackerWithTargets(n int) (*silenceTracker, []saltpeter.TargetRef) {
 func BenchmarkStep(b *testing.B) {
 	r, _ := newGrantedRunDriver(b, 10_000)
 	for b.Loop() {
-		if next, err := r.step(b.Context()); next != stepIdle || err != nil {
+		if next, err := r.performNextStep(b.Context()); next != stepIdle || err != nil {
 			b.Fatal(next, err)
 		}
 	}
 }
 
 // newGrantedRunDriver returns the driver of a run with n granted targets, and a counter of its target lookups.
-func newGrantedRunDriver(t testing.TB, n int) (r *runDriver, lookups *int) {
+func newGrantedRunDriver(t testing.TB, n int) (r *runController, lookups *int) {
 	m := newModel(time.Now)
 	m.quiet = true
 	m.term = 1
@@ -185,7 +185,7 @@ func newGrantedRunDriver(t testing.TB, n int) (r *runDriver, lookups *int) {
 	}
 	m.setTargetState(num, "*", saltpeter.Granted)
 	s := New(Options{State: func(uint64) ReplicatedState { return countingState{state, lookups} }})
-	return newRunDriver(newLeadership(s, 1), num), lookups
+	return newRunController(newLeadership(s, 1), num), lookups
 }
 
 type countingState struct {

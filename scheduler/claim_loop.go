@@ -14,22 +14,23 @@ const (
 	replanDelay = 10 * time.Millisecond
 )
 
-// configRequest asks the claim loop to activate a configuration, and carries the channel for the result.
-type configRequest struct {
+// applyConfigRequest asks the claim loop to activate a configuration, and carries the channel for the result.
+type applyConfigRequest struct {
 	candidate PendingConfig
 	done      chan error // capacity 1
 }
 
-// claimLoop turns scheduled times (ticks) into runs by claiming them when they are due. Between claims, it activates
-// new configurations. Only its own goroutine uses the planner and the pending configurations.
-type claimLoop struct {
+// tickClaimLoop creates a job run for each scheduled time (tick) that is due, by committing a claim for that tick.
+// Between claims, it activates new configurations. Only the loop's goroutine uses the planner and the pending
+// configurations.
+type tickClaimLoop struct {
 	leader         *leadership
-	planner        *planner
+	planner        *tickPlanner
 	wallClock      *clockMonitor
 	jobsChanged    chan struct{} // signals that jobs or high-water marks changed; capacity 1
-	configRequests chan configRequest
+	configRequests chan applyConfigRequest
 	done           chan struct{} // closed when the loop exits
-	pendingConfigs []configRequest
+	pendingConfigs []applyConfigRequest
 
 	// lastPrefetchSecond is the Unix second in which upcoming ticks were last sent to the prefetcher.
 	lastPrefetchSecond int64
@@ -37,24 +38,24 @@ type claimLoop struct {
 	latestMark int64
 	// nextRetryMillis is the time when the next retry is due, as of the last iteration, or 0 if there is none.
 	nextRetryMillis int64
-	// lastMarkCheck is when resetFutureMarks last compared this node's clock with the other nodes. It is zero if no
-	// high-water mark is in the future.
+	// lastMarkCheck is when rewindFutureHighWaterMarks last compared this node's clock with the other nodes. It is zero
+	// if no high-water mark is in the future.
 	lastMarkCheck time.Time
 
 	mu         sync.Mutex // guards lastStatus
 	lastStatus Status     // as of the last iteration
 }
 
-func newClaimLoop(l *leadership, p *planner) *claimLoop {
-	return &claimLoop{
+func newTickClaimLoop(l *leadership, p *tickPlanner) *tickClaimLoop {
+	return &tickClaimLoop{
 		leader: l, planner: p, wallClock: newClockMonitor(l.options, l.log),
-		jobsChanged: make(chan struct{}, 1), configRequests: make(chan configRequest), done: make(chan struct{}),
+		jobsChanged: make(chan struct{}, 1), configRequests: make(chan applyConfigRequest), done: make(chan struct{}),
 	}
 }
 
 // submitConfig passes a configuration to the loop, and waits for the result of activating it.
-func (c *claimLoop) submitConfig(ctx context.Context, candidate PendingConfig) error {
-	request := configRequest{candidate: candidate, done: make(chan error, 1)}
+func (c *tickClaimLoop) submitConfig(ctx context.Context, candidate PendingConfig) error {
+	request := applyConfigRequest{candidate: candidate, done: make(chan error, 1)}
 	select {
 	case c.configRequests <- request:
 	case <-c.done:
@@ -71,7 +72,7 @@ func (c *claimLoop) submitConfig(ctx context.Context, candidate PendingConfig) e
 }
 
 // run claims ticks until ctx is done or an error occurs.
-func (c *claimLoop) run(ctx context.Context) error {
+func (c *tickClaimLoop) run(ctx context.Context) error {
 	defer c.close()
 	c.syncJobs()
 	timer := time.NewTimer(0)
@@ -95,7 +96,7 @@ func (c *claimLoop) run(ctx context.Context) error {
 }
 
 // close marks the loop as done, and fails the pending configuration requests with ErrNotLeading.
-func (c *claimLoop) close() {
+func (c *tickClaimLoop) close() {
 	close(c.done)
 	for _, request := range c.pendingConfigs {
 		request.done <- ErrNotLeading
@@ -103,7 +104,7 @@ func (c *claimLoop) close() {
 }
 
 // runOnce does all work that is due now, and returns how long to sleep before the next iteration.
-func (c *claimLoop) runOnce(ctx context.Context) (time.Duration, error) {
+func (c *tickClaimLoop) runOnce(ctx context.Context) (time.Duration, error) {
 	now, jumped, err := c.wallClock.trustedNow(ctx)
 	if ctx.Err() != nil {
 		return 0, nil //nolint:nilerr // losing the leadership is not an error
@@ -114,7 +115,7 @@ func (c *claimLoop) runOnce(ctx context.Context) (time.Duration, error) {
 	if jumped {
 		c.syncJobs()
 	}
-	if err := c.resetFutureMarks(ctx, now); err != nil {
+	if err := c.rewindFutureHighWaterMarks(ctx, now); err != nil {
 		return 0, err
 	}
 	replan, err := c.claimDueTicks(ctx, now)
@@ -140,9 +141,9 @@ func (c *claimLoop) runOnce(ctx context.Context) (time.Duration, error) {
 	return c.nextSleepDuration(), nil
 }
 
-// claimDueTicks proposes claims for all ticks that are due by the given time. It reports whether a claim was rejected
-// and must be planned again.
-func (c *claimLoop) claimDueTicks(ctx context.Context, now time.Time) (replan bool, err error) {
+// claimDueTicks proposes a claim (a request to run or skip) for every scheduled time that is due. It reports whether
+// any claim was rejected and must be planned again.
+func (c *tickClaimLoop) claimDueTicks(ctx context.Context, now time.Time) (replan bool, err error) {
 	for ctx.Err() == nil {
 		view := c.leader.state.View()
 		claims := c.planner.planDueClaims(now, c.leader.launcherFor(view.Settings()) != nil)
@@ -156,7 +157,7 @@ func (c *claimLoop) claimDueTicks(ctx context.Context, now time.Time) (replan bo
 		if len(results) != len(claims) {
 			return false, fmt.Errorf("claim %d scheduled times: %d answers", len(claims), len(results))
 		}
-		if c.planner.applyResults(c.leader.state.View(), claims, results, c.logBadSchedule) {
+		if c.planner.applyClaimResults(c.leader.state.View(), claims, results, c.logBadSchedule) {
 			return true, nil
 		}
 	}
@@ -165,7 +166,7 @@ func (c *claimLoop) claimDueTicks(ctx context.Context, now time.Time) (replan bo
 
 // startDueRetries proposes the retries of failed runs that are due by the given time, and reports whether there were
 // any.
-func (c *claimLoop) startDueRetries(ctx context.Context, now time.Time) (retried bool, err error) {
+func (c *tickClaimLoop) startDueRetries(ctx context.Context, now time.Time) (retried bool, err error) {
 	due, next := c.leader.state.View().Retries(now.UnixMilli(), maxClaimsPerPlan)
 	c.nextRetryMillis = next
 	if len(due) == 0 {
@@ -177,9 +178,9 @@ func (c *claimLoop) startDueRetries(ctx context.Context, now time.Time) (retried
 	return true, nil
 }
 
-// applyPendingConfigs activates the pending configurations, and reports whether there were any. All ticks up to the
-// given time must already have been run or skipped.
-func (c *claimLoop) applyPendingConfigs(ctx context.Context, now time.Time) (applied bool) {
+// applyPendingConfigs activates the pending configurations, and reports whether there were any. The caller must first
+// have run or skipped every scheduled time (tick) up to the given time.
+func (c *tickClaimLoop) applyPendingConfigs(ctx context.Context, now time.Time) (applied bool) {
 	if len(c.pendingConfigs) == 0 {
 		return false
 	}
@@ -193,10 +194,10 @@ func (c *claimLoop) applyPendingConfigs(ctx context.Context, now time.Time) (app
 
 // nextSleepDuration returns the time until the next tick or retry, but at most maxClaimLoopSleep. It also updates the
 // loop's status.
-func (c *claimLoop) nextSleepDuration() time.Duration {
+func (c *tickClaimLoop) nextSleepDuration() time.Duration {
 	wait := maxClaimLoopSleep
 	now := c.wallClock.wall()
-	tick, job, ok := c.planner.nextDue()
+	tick, job, ok := c.planner.nextDueTick()
 	if ok {
 		wait = min(wait, time.Unix(tick, 0).Sub(now))
 	}
@@ -209,29 +210,30 @@ func (c *claimLoop) nextSleepDuration() time.Duration {
 	return max(wait, 0)
 }
 
-func (c *claimLoop) fillStatus(status *Status) {
+func (c *tickClaimLoop) fillStatus(status *Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	status.Jobs = c.lastStatus.Jobs
 	status.NextTick = c.lastStatus.NextTick
 	status.NextJob = c.lastStatus.NextJob
-	status.Alarm = c.wallClock.alarmText()
+	status.Alarm = c.wallClock.schedulingPausedReason()
 }
 
 // syncJobs updates the planner from all active jobs in the replicated state.
-func (c *claimLoop) syncJobs() {
-	c.latestMark = c.planner.sync(c.leader.state.View(), c.logBadSchedule)
+func (c *tickClaimLoop) syncJobs() {
+	c.latestMark = c.planner.syncJobsFromView(c.leader.state.View(), c.logBadSchedule)
 }
 
 // logBadSchedule logs that an active job's schedule can't be compiled. Configurations are validated before they are
 // activated, so this indicates a difference between two versions of Saltpeter.
-func (c *claimLoop) logBadSchedule(job string, err error) {
+func (c *tickClaimLoop) logBadSchedule(job string, err error) {
 	c.leader.log.Error("compile schedule", "job", job, "err", err)
 }
 
-// resetFutureMarks lets jobs run again after a wrong clock has marked future ticks as already handled. It moves the
-// jobs' high-water marks back to the current time, but only if a majority of nodes agrees with this node's clock.
-func (c *claimLoop) resetFutureMarks(ctx context.Context, now time.Time) error {
+// rewindFutureHighWaterMarks lets jobs run again after a wrong clock has marked future scheduled times as handled. It
+// moves each job's high-water mark (the last handled time) back to the present, but only if a majority of nodes agrees
+// with this node's clock.
+func (c *tickClaimLoop) rewindFutureHighWaterMarks(ctx context.Context, now time.Time) error {
 	firstCheck := c.lastMarkCheck.IsZero()
 	switch {
 	case !time.Unix(c.latestMark, 0).After(now.Add(maxHighWaterMarkLead)):
@@ -241,7 +243,7 @@ func (c *claimLoop) resetFutureMarks(ctx context.Context, now time.Time) error {
 		return nil
 	}
 	c.lastMarkCheck = time.Now()
-	offset, alone, err := c.wallClock.compareWithMajority(ctx)
+	offset, alone, err := c.wallClock.offsetFromMajorityClock(ctx)
 	switch {
 	case err != nil:
 		c.leader.log.Error("high-water marks are in the future, and no majority agrees on the time", "err", err)

@@ -28,7 +28,7 @@ const (
 	maxLeaderSkew = 5 * time.Second
 )
 
-// clockMonitor reads the wall clock and detects jumps. Only alarmText is safe for concurrent use.
+// clockMonitor reads the wall clock and detects jumps. Only schedulingPausedReason is safe for concurrent use.
 type clockMonitor struct {
 	wall        func() time.Time
 	clocks      Clocks
@@ -77,8 +77,8 @@ func (c *clockMonitor) trustedNow(ctx context.Context) (now time.Time, jumped bo
 	return reading.wall, false, nil
 }
 
-// clockRecoveryState holds the state of one wait for the wall clock to be trusted again after a jump.
-type clockRecoveryState struct {
+// clockJumpRecoveryState holds the state of one wait for the wall clock to be trusted again after a jump.
+type clockJumpRecoveryState struct {
 	lastJump    time.Time // when the wall clock last jumped
 	skewedSince time.Time // when the clock began to disagree with the majority; zero if it doesn't
 	lastLogged  time.Time // when the alarm was last logged
@@ -93,7 +93,7 @@ func (c *clockMonitor) waitUntilTrusted(ctx context.Context, previous clockReadi
 	c.log.Warn("wall clock jumped: scheduling is paused until a majority agrees on the time",
 		"by", previous.driftSince(c.lastTrusted))
 	defer c.alarm.Store(nil)
-	check := clockRecoveryState{lastJump: time.Now()}
+	check := clockJumpRecoveryState{lastJump: time.Now()}
 	for {
 		trusted, err := c.checkSkew(ctx, &check)
 		if ctx.Err() != nil {
@@ -111,7 +111,7 @@ func (c *clockMonitor) waitUntilTrusted(ctx context.Context, previous clockReadi
 			return nil
 		}
 		if jumped {
-			check = clockRecoveryState{lastJump: time.Now(), lastLogged: check.lastLogged}
+			check = clockJumpRecoveryState{lastJump: time.Now(), lastLogged: check.lastLogged}
 		}
 		previous = next
 		sleep.For(ctx, clockRecheckInterval)
@@ -120,20 +120,20 @@ func (c *clockMonitor) waitUntilTrusted(ctx context.Context, previous clockReadi
 
 // checkSkew compares the wall clock with the other nodes once, and reports whether it can be trusted. It returns
 // [ErrClockSkew] if the clocks have disagreed for clockSettleDelay.
-func (c *clockMonitor) checkSkew(ctx context.Context, check *clockRecoveryState) (trusted bool, err error) {
-	offset, alone, err := c.compareWithMajority(ctx)
+func (c *clockMonitor) checkSkew(ctx context.Context, check *clockJumpRecoveryState) (trusted bool, err error) {
+	offset, alone, err := c.offsetFromMajorityClock(ctx)
 	switch {
 	case err != nil:
 		check.skewedSince = time.Time{}
-		c.raiseClockAlarm(check, "the clock jumped, and nothing starts: "+err.Error())
+		c.reportSchedulingPaused(check, "the clock jumped, and nothing starts: "+err.Error())
 		return false, nil //nolint:nilerr // without agreement the leader stays, and says so
 	case alone:
-		c.raiseClockAlarm(check, "this node is alone and waits until its clock is steady")
+		c.reportSchedulingPaused(check, "this node is alone and waits until its clock is steady")
 		return time.Since(check.lastJump) >= clockSettleDelay, nil
 	case offset.Abs() <= maxSkewAfterJump:
 		return true, nil
 	}
-	c.raiseClockAlarm(check, fmt.Sprintf("wall clock is %s apart from that of a majority", offset))
+	c.reportSchedulingPaused(check, fmt.Sprintf("wall clock is %s apart from that of a majority", offset))
 	if check.skewedSince.IsZero() {
 		check.skewedSince = time.Now()
 	}
@@ -143,17 +143,17 @@ func (c *clockMonitor) checkSkew(ctx context.Context, check *clockRecoveryState)
 	return false, nil
 }
 
-// compareWithMajority returns how far this node's wall clock is ahead of a majority of nodes. It calls [Clocks.Agreed]
-// with a timeout.
-func (c *clockMonitor) compareWithMajority(ctx context.Context) (offset time.Duration, alone bool, err error) {
+// offsetFromMajorityClock returns how far this node's wall clock is ahead of a majority of nodes. It calls
+// [Clocks.Agreed] with a timeout.
+func (c *clockMonitor) offsetFromMajorityClock(ctx context.Context) (offset time.Duration, alone bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, clockSettleDelay/2)
 	defer cancel()
 	return c.clocks.Agreed(ctx)
 }
 
-// raiseClockAlarm records for the status display why scheduling is paused. It logs the reason at most once per
+// reportSchedulingPaused records for the status display why scheduling is paused. It logs the reason at most once per
 // alarmLogInterval.
-func (c *clockMonitor) raiseClockAlarm(check *clockRecoveryState, reason string) {
+func (c *clockMonitor) reportSchedulingPaused(check *clockJumpRecoveryState, reason string) {
 	c.alarm.Store(&reason)
 	if check.lastLogged.IsZero() || time.Since(check.lastLogged) >= alarmLogInterval {
 		check.lastLogged = time.Now()
@@ -161,8 +161,8 @@ func (c *clockMonitor) raiseClockAlarm(check *clockRecoveryState, reason string)
 	}
 }
 
-// alarmText returns the reason why scheduling is paused, or "" if the wall clock is trusted.
-func (c *clockMonitor) alarmText() string {
+// schedulingPausedReason returns the reason why scheduling is paused, or "" if the wall clock is trusted.
+func (c *clockMonitor) schedulingPausedReason() string {
 	if reason := c.alarm.Load(); reason != nil {
 		return *reason
 	}

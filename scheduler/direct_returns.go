@@ -17,18 +17,18 @@ const (
 	maxUpdatesPerReport = 4
 )
 
-// pollResults polls the launcher for the machines' results and records them in the replicated state. For overdue
-// targets, it records an assumed result. It returns when no more results are expected.
-func (d *directRun) pollResults(ctx context.Context) {
+// pollResults polls the launcher for the machines' results and records them in the replicated state, until no more are
+// expected. A target whose result is overdue gets a fallback outcome.
+func (w *wrapperlessLaunch) pollResults(ctx context.Context) {
 	interval, stopAt := minResultPollInterval, never
 	for {
 		sleep.For(ctx, interval)
 		if ctx.Err() != nil {
 			return
 		}
-		unconfirmed := d.targetsAwaitingResult(func(t *saltpeter.Target) bool { return !t.State.Final() || t.Presumed })
-		unfinished := d.unfinishedTargets()
-		now := d.leader.clock.now()
+		unconfirmed := w.targetsAwaitingResult(func(t *saltpeter.Target) bool { return !t.State.Final() || t.Presumed })
+		unfinished := w.unfinishedTargets()
+		now := w.leader.clock.now()
 		switch {
 		case len(unconfirmed) == 0:
 			return
@@ -40,19 +40,19 @@ func (d *directRun) pollResults(ctx context.Context) {
 		case now >= stopAt:
 			return
 		}
-		d.recordArrivedResults(ctx, unconfirmed)
-		d.endOverdueTargets(ctx, unfinished, now)
+		w.fetchAndRecordResults(ctx, unconfirmed)
+		w.endOverdueTargets(ctx, unfinished, now)
 	}
 }
 
-// recordArrivedResults fetches the results that have arrived for the given targets, and records them in the replicated
+// fetchAndRecordResults fetches the results that have arrived for the given targets, and records them in the replicated
 // state.
-func (d *directRun) recordArrivedResults(ctx context.Context, unconfirmed []saltpeter.Target) {
-	launcher, err := d.launcher()
+func (w *wrapperlessLaunch) fetchAndRecordResults(ctx context.Context, unconfirmed []saltpeter.Target) {
+	launcher, err := w.launcher()
 	if err != nil {
 		return
 	}
-	returns, err := launcher.Returned(ctx, d.narrowLaunchTo(unconfirmed), d.job)
+	returns, err := launcher.Returned(ctx, w.narrowLaunchTo(unconfirmed), w.job)
 	if err != nil {
 		return // the next poll tries again
 	}
@@ -63,29 +63,29 @@ func (d *directRun) recordArrivedResults(ctx context.Context, unconfirmed []salt
 	var reports []saltpeter.Report
 	for _, t := range unconfirmed {
 		if ret := byMachine[t.Machine]; ret != nil {
-			reports = append(reports, d.reportsFromResult(&t, ret)...)
+			reports = append(reports, w.reportsFromResult(&t, ret)...)
 		}
 	}
-	d.proposeReports(ctx, reports)
+	w.proposeReports(ctx, reports)
 }
 
 // reportsFromResult splits a machine's result into reports, omitting the updates that are already in the replicated
 // state. The same result always produces the same sequence numbers, so a new leader can continue where the previous
 // leader stopped.
-func (d *directRun) reportsFromResult(t *saltpeter.Target, ret *saltpeter.DirectResult) (reports []saltpeter.Report) {
+func (w *wrapperlessLaunch) reportsFromResult(t *saltpeter.Target, ret *saltpeter.DirectResult) (reports []saltpeter.Report) {
 	if ret.Declined {
 		declined := saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: ret.Text}
 		if ret.Unmatched {
 			declined.Cause = saltpeter.EndUnmatched
 		}
-		return []saltpeter.Report{d.newReport(t.Ref.Target, declined)}
+		return []saltpeter.Report{w.newReport(t.Ref.Target, declined)}
 	}
-	updates := updatesFromResult(ret, d.job.OutputLimit)
+	updates := updatesFromResult(ret, w.job.OutputLimit)
 	for len(updates) > 0 && updates[0].Seq < t.NextSeq {
 		updates = updates[1:]
 	}
 	for group := range slices.Chunk(updates, maxUpdatesPerReport) {
-		reports = append(reports, d.newReport(t.Ref.Target, group...))
+		reports = append(reports, w.newReport(t.Ref.Target, group...))
 	}
 	return reports
 }
@@ -115,59 +115,59 @@ func updatesFromResult(ret *saltpeter.DirectResult, outputLimit int64) (updates 
 	return append(updates, end)
 }
 
-// endOverdueTargets proposes assumed results for overdue targets, and stops the commands of targets that are being
-// killed.
-func (d *directRun) endOverdueTargets(ctx context.Context, unfinished []saltpeter.Target, now time.Duration) {
+// endOverdueTargets gives up waiting for results that are overdue after a kill or timeout, and proposes fallback
+// outcomes instead. It also asks machines with a pending kill request to stop the command.
+func (w *wrapperlessLaunch) endOverdueTargets(ctx context.Context, unfinished []saltpeter.Target, now time.Duration) {
 	var ends []saltpeter.TargetEnd
 	var soft, hard []string
 	for i := range unfinished {
 		target := &unfinished[i]
-		kill := d.kills[target.Machine]
+		kill := w.kills[target.Machine]
 		if kill == nil && target.Killing {
-			kill = &killProgress{noticedAt: now, softStopAt: never}
-			d.kills[target.Machine] = kill
+			kill = &killAttemptState{noticedAt: now, softStopAt: never}
+			w.kills[target.Machine] = kill
 		}
 		if kill != nil {
 			if kill.softStopAt == never {
 				soft = append(soft, target.Machine)
-			} else if !kill.hardStopSent && now >= kill.softStopAt+d.job.KillGrace {
+			} else if !kill.hardStopSent && now >= kill.softStopAt+w.job.KillGrace {
 				hard = append(hard, target.Machine)
 			}
 		}
-		if end := d.assumedResultIfOverdue(target, now); end != nil && now >= d.nextForceAt[target.Machine] {
-			d.nextForceAt[target.Machine] = now + outcomeRetryDelay
+		if end := w.fallbackOutcomeIfOverdue(target, now); end != nil && now >= w.nextForceAt[target.Machine] {
+			w.nextForceAt[target.Machine] = now + outcomeRetryDelay
 			ends = append(ends, *end)
 		}
 	}
-	if d.stopCommand(ctx, soft, false) {
+	if w.stopCommand(ctx, soft, false) {
 		for _, machine := range soft {
-			d.kills[machine].softStopAt = now
+			w.kills[machine].softStopAt = now
 		}
 	}
-	if d.stopCommand(ctx, hard, true) {
+	if w.stopCommand(ctx, hard, true) {
 		for _, machine := range hard {
-			d.kills[machine].hardStopSent = true
+			w.kills[machine].hardStopSent = true
 		}
 	}
-	d.proposeEnds(ends)
+	w.proposeEnds(ends)
 }
 
-// assumedResultIfOverdue returns the result to assume for a target that was killed or timed out at least
-// assumeResultDelay ago. It returns nil for any other target.
-func (d *directRun) assumedResultIfOverdue(t *saltpeter.Target, now time.Duration) *saltpeter.TargetEnd {
+// fallbackOutcomeIfOverdue returns the outcome to record for a target whose result is still missing assumeResultDelay
+// after a kill or timeout. It returns nil for any other target.
+func (w *wrapperlessLaunch) fallbackOutcomeIfOverdue(t *saltpeter.Target, now time.Duration) *saltpeter.TargetEnd {
 	end := &saltpeter.TargetEnd{Target: t.Ref.Target, From: t.State}
-	kill := d.kills[t.Machine]
+	kill := w.kills[t.Machine]
 	switch {
 	case kill != nil && now >= kill.noticedAt+assumeResultDelay:
 		end.State = saltpeter.Killed
 		end.Text = fmt.Sprintf("killed; no result from %s within %s, the command may still run there",
 			t.Machine, assumeResultDelay)
-	case t.State == saltpeter.Started && d.job.Timeout > 0 &&
-		now >= d.lastPublishedAt()+d.job.Timeout+assumeResultDelay:
+	case t.State == saltpeter.Started && w.job.Timeout > 0 &&
+		now >= w.lastPublishedAt()+w.job.Timeout+assumeResultDelay:
 		end.State = saltpeter.TimedOut
 		end.Text = fmt.Sprintf(
 			"no result from %s within %s after the timeout of %s, the command may still run there",
-			t.Machine, assumeResultDelay, d.job.Timeout)
+			t.Machine, assumeResultDelay, w.job.Timeout)
 	default:
 		return nil
 	}
@@ -176,18 +176,18 @@ func (d *directRun) assumedResultIfOverdue(t *saltpeter.Target, now time.Duratio
 
 // stopCommand asks the machines to stop the command, and reports whether the request was sent. Only the machines'
 // results show whether the command actually stopped.
-func (d *directRun) stopCommand(ctx context.Context, machines []string, hard bool) bool {
+func (w *wrapperlessLaunch) stopCommand(ctx context.Context, machines []string, hard bool) bool {
 	if len(machines) == 0 {
 		return false
 	}
-	launcher, err := d.launcher()
+	launcher, err := w.launcher()
 	if err == nil {
 		ctx, cancel := context.WithTimeout(ctx, maxResultPollInterval)
 		defer cancel()
-		err = launcher.Stop(ctx, d.launch, machines, hard)
+		err = launcher.Stop(ctx, w.launch, machines, hard)
 	}
 	if err != nil && ctx.Err() == nil {
-		d.leader.log.Warn("failed to stop command", "run", d.launch.RunID, "launch", d.launch.ID.String(), "err", err)
+		w.leader.log.Warn("failed to stop command", "run", w.launch.RunID, "launch", w.launch.ID.String(), "err", err)
 	}
 	return err == nil
 }

@@ -8,17 +8,17 @@
 //     claims that are due and the next time to wake up.
 //   - The claim loop sleeps until that time and proposes the claims together. It activates new configurations between
 //     claims, and claims nothing while the wall clock is not trusted.
-//   - A run driver advances one unfinished run whenever the replicated state changes. It resolves and records the
+//   - A run controller advances one unfinished run whenever the replicated state changes. It resolves and records the
 //     targets, then launches and publishes each batch. Runs inherited from an earlier leader take the same steps, so
 //     there is no separate recovery path.
 //
 // # Goroutines
 //
 // [Scheduler.Lead] owns all goroutines and returns only after they have exited. Only the claim loop's goroutine uses
-// the planner. Each unfinished run has a goroutine for its driver, and another while a launch is being published. A
-// launch that Salt executes without sp_wrapper has up to three goroutines of its own (see directRun), which record its
-// results and may outlive the run. One goroutine advances the running clock and checks the silence deadlines, and each
-// ping has its own goroutine.
+// the planner. Each unfinished run has a goroutine for its controller, and another while a launch is being published. A
+// launch that Salt executes without sp_wrapper has up to three goroutines of its own (see wrapperlessLaunch), which
+// record its results and may outlive the run. One goroutine advances the activeTimeClock and checks the silence
+// deadlines, and each ping has its own goroutine.
 //
 // # Invariants
 //

@@ -12,26 +12,27 @@ import (
 // errNoLauncher is used in place of a launcher's error when no launcher is configured.
 var errNoLauncher = errors.New("no launcher is set up: see launcher in saltpeter_config")
 
-// driverPool runs a goroutine, called a driver, for each run that the leader must advance. It finds runs in the
-// replicated state, so it treats runs inherited from an earlier leader like any other.
-type driverPool struct {
+// runControllerPool manages one runController goroutine for each job run that the leader must advance. It finds the
+// runs in the replicated state, so runs started by an earlier leader need no special handling.
+type runControllerPool struct {
 	leader  *leadership
-	pending *inbox[uint64] // numbers of changed runs that have no driver
+	pending *inbox[uint64] // numbers of changed runs that have no controller
 
-	mu      sync.Mutex // guards drivers
-	drivers map[uint64]*runDriver
+	mu          sync.Mutex // guards controllers
+	controllers map[uint64]*runController
 }
 
-func newDriverPool(l *leadership) *driverPool {
-	return &driverPool{leader: l, pending: newInbox[uint64](), drivers: make(map[uint64]*runDriver)}
+func newRunControllerPool(l *leadership) *runControllerPool {
+	return &runControllerPool{leader: l, pending: newInbox[uint64](), controllers: make(map[uint64]*runController)}
 }
 
-// driveRuns starts a driver for each run that needs one, until ctx is done. It then waits for the drivers to exit.
-func (p *driverPool) driveRuns(ctx context.Context) {
+// superviseControllers starts a controller for each run that needs one, until ctx is done. It then waits for the
+// controllers to exit.
+func (p *runControllerPool) superviseControllers(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	start := func(run *saltpeter.Run) bool {
-		p.startOrWakeDriver(ctx, &wg, run.Num)
+		p.startOrWakeController(ctx, &wg, run.Num)
 		return true
 	}
 	p.leader.state.View().Unfinished(start)
@@ -39,75 +40,75 @@ func (p *driverPool) driveRuns(ctx context.Context) {
 	p.pending.consume(ctx, func(runs []uint64) {
 		view := p.leader.state.View()
 		for _, num := range runs {
-			if run, ok := view.Run(num); ok && needsDriver(run) {
+			if run, ok := view.Run(num); ok && needsRunController(run) {
 				start(run)
 			}
 		}
 	})
 }
 
-// needsDriver reports whether the leader must keep advancing or watching a run. That is the case if the run is
-// unfinished, or if one of its targets reconnected and may go silent again.
-func needsDriver(run *saltpeter.Run) bool { return !run.State.Final() || run.Backs > 0 }
+// needsRunController reports whether the leader still has work to do for a job run. This is true for an unfinished run,
+// and for a run with a machine that has reconnected and may go silent again.
+func needsRunController(run *saltpeter.Run) bool { return !run.State.Final() || run.Backs > 0 }
 
-// startOrWakeDriver starts the goroutine that advances a run, or wakes that goroutine if it exists.
-func (p *driverPool) startOrWakeDriver(ctx context.Context, wg *sync.WaitGroup, num uint64) {
+// startOrWakeController starts the goroutine that advances a run, or wakes that goroutine if it exists.
+func (p *runControllerPool) startOrWakeController(ctx context.Context, wg *sync.WaitGroup, runNum uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.drivers[num] != nil {
-		sleep.Wake(p.drivers[num].ends.wake)
+	if p.controllers[runNum] != nil {
+		sleep.Wake(p.controllers[runNum].ends.wake)
 		return
 	}
-	driver := newRunDriver(p.leader, num)
-	p.drivers[num] = driver
+	controller := newRunController(p.leader, runNum)
+	p.controllers[runNum] = controller
 	wg.Go(func() {
-		defer p.remove(driver)
-		driver.drive(ctx)
+		defer p.remove(controller)
+		controller.advanceUntilDone(ctx)
 	})
 }
 
-// remove unregisters a driver that has exited. If its run changed while the driver was exiting, the run is checked
-// again, because a target may have reconnected.
-func (p *driverPool) remove(driver *runDriver) {
+// remove unregisters a controller that has exited. If the run changed during the exit, the run is queued for another
+// check, because one of its machines may have reconnected.
+func (p *runControllerPool) remove(controller *runController) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.drivers, driver.num)
+	delete(p.controllers, controller.num)
 	select {
-	case <-driver.ends.wake:
-		p.pending.add([]uint64{driver.num})
+	case <-controller.ends.wake:
+		p.pending.add([]uint64{controller.num})
 	default:
 	}
 }
 
-// notifyChanged wakes the drivers of the given runs, and queues the runs that have no driver.
-func (p *driverPool) notifyChanged(runs []uint64) {
+// notifyRunsChanged wakes the controllers of the given runs, and queues the runs that have no controller.
+func (p *runControllerPool) notifyRunsChanged(runs []uint64) {
 	if len(runs) == 0 {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, num := range runs {
-		if driver := p.drivers[num]; driver != nil {
-			sleep.Wake(driver.ends.wake)
+		if controller := p.controllers[num]; controller != nil {
+			sleep.Wake(controller.ends.wake)
 		} else {
 			p.pending.add([]uint64{num})
 		}
 	}
 }
 
-// proposeEnds passes target outcomes to the run's driver, which proposes them. It does nothing if the run has no
-// driver.
-func (p *driverPool) proposeEnds(run uint64, ends []saltpeter.TargetEnd) {
+// queueTargetOutcomes hands the final outcomes of targets to their run's controller, which proposes them to the Raft
+// log. It does nothing if the run has no controller.
+func (p *runControllerPool) queueTargetOutcomes(run uint64, outcomes []saltpeter.TargetEnd) {
 	p.mu.Lock()
-	driver := p.drivers[run]
+	controller := p.controllers[run]
 	p.mu.Unlock()
-	if driver != nil {
-		driver.ends.add(ends)
+	if controller != nil {
+		controller.ends.add(outcomes)
 	}
 }
 
-func (p *driverPool) count() int {
+func (p *runControllerPool) count() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return len(p.drivers)
+	return len(p.controllers)
 }

@@ -27,8 +27,8 @@ func truncate(text string, maxBytes int) string {
 // truncatedErrorText returns err's message, shortened so that it can be stored in the replicated state.
 func truncatedErrorText(err error) string { return truncate(err.Error(), maxLauncherErrorBytes) }
 
-// noMatchText returns the explanation for a run whose job matched no machines.
-func noMatchText(run *saltpeter.Run, job *saltpeter.Job) string {
+// noMachinesMatchedMessage returns the explanation for a run whose job matched no machines.
+func noMachinesMatchedMessage(run *saltpeter.Run, job *saltpeter.Job) string {
 	expression := truncate(strings.Join(job.Targets, ","), maxQuotedExpressionBytes)
 	if len(run.Machines) > 0 {
 		requested := truncate(strings.Join(run.Machines, ","), maxQuotedExpressionBytes)

@@ -10,13 +10,13 @@ import (
 // After any sequence of pushes, moves and removals, items store their correct index and come out in order.
 func TestHeap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var h heap[*plannedJob]
-		var members []*plannedJob
+		var h heap[*jobScheduleState]
+		var members []*jobScheduleState
 		for i, op := range rapid.SliceOf(rapid.IntRange(0, 9)).Draw(t, "ops") {
 			key := rapid.Int64Range(0, 20).Draw(t, "order")
 			switch {
 			case op < 5 || len(members) == 0:
-				x := &plannedJob{nextTick: key, rank: i, heapIndex: -1}
+				x := &jobScheduleState{nextTick: key, rank: i, heapIndex: -1}
 				h.push(x)
 				members = append(members, x)
 			case op < 7:
@@ -38,7 +38,7 @@ func TestHeap(t *testing.T) {
 		if len(h.items) != len(members) {
 			t.Fatalf("%d items, want %d", len(h.items), len(members))
 		}
-		var last *plannedJob
+		var last *jobScheduleState
 		for x, ok := h.peek(); ok; x, ok = h.peek() {
 			if last != nil && x.less(last) {
 				t.Fatalf("%+v came after %+v", x, last)

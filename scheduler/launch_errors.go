@@ -6,11 +6,11 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// upMachinesWithoutWrapper returns, for each launch, the machines that answered a ping after receiving the launch but
-// whose wrapper has made no contact.
+// upMachinesWithoutWrapper returns the machines that received a launch and then answered a ping, but whose wrapper has
+// not connected. They are grouped by launch.
 //
-// It calls selectTargets with t.mu held and examines only those targets, because holding the lock blocks every
-// connecting wrapper.
+// Only the targets returned by the selectTargets callback are examined, to keep the time under t.mu short: the lock
+// blocks every connecting wrapper. The callback runs with t.mu held.
 func (t *silenceTracker) upMachinesWithoutWrapper(
 	selectTargets func() []*watchedTarget,
 ) map[saltpeter.LaunchID][]string {
@@ -21,7 +21,7 @@ func (t *silenceTracker) upMachinesWithoutWrapper(
 		batch := target.batch
 		ping := &target.machine.ping
 		upSincePublish := ping.answered && target.reachedAt != never && target.reachedAt <= ping.startedAt
-		if upSincePublish && !target.reported && target.failReason == "" && !batch.direct {
+		if upSincePublish && !target.reported && target.failReason == "" && !batch.wrapperless {
 			unreported[batch.launch] = append(unreported[batch.launch], target.machine.name)
 		}
 	}

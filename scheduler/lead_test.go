@@ -322,7 +322,7 @@ func TestManualRunUsesRequestedMachines(t *testing.T) {
 func TestNoMatchTextTruncatesLongList(t *testing.T) {
 	job := newTestJob("j")
 	job.TargetType, job.Targets = "list", machineNames(1000)
-	text := noMatchText(&saltpeter.Run{}, job)
+	text := noMachinesMatchedMessage(&saltpeter.Run{}, job)
 	if len(text) > maxQuotedExpressionBytes+50 ||
 		!strings.HasPrefix(text, `no machine matches list "m00000,m00001,`) || !strings.HasSuffix(text, `…"`) {
 		t.Error(text)
@@ -509,7 +509,7 @@ func TestTargetSubsetIsShuffled(t *testing.T) {
 func TestStepDoesNotRescanTargets(t *testing.T) {
 	r, lookups := newGrantedRunDriver(t, 10)
 	for i := range 5 {
-		if next, err := r.step(t.Context()); next != stepIdle || err != nil || *lookups > 10 {
+		if next, err := r.performNextStep(t.Context()); next != stepIdle || err != nil || *lookups > 10 {
 			t.Fatalf("step %d: %d, %v, %d machines looked up", i, next, err, *lookups)
 		}
 	}

@@ -11,21 +11,21 @@ import (
 // leadership holds all of the scheduler's state for one term as leader. Nothing in it outlives the term, so a clock
 // reading or heartbeat from an earlier term can't be mistaken for a current one.
 type leadership struct {
-	options *Options
-	term    uint64
-	state   ReplicatedState
-	log     *slog.Logger
-	clock   *runningClock
-	silence *silenceTracker
-	reboots *rebootDetector
-	drivers *driverPool
-	loop    *claimLoop
+	options     *Options
+	term        uint64
+	state       ReplicatedState
+	log         *slog.Logger
+	clock       *activeTimeClock
+	silence     *silenceTracker
+	reboots     *rebootDetector
+	controllers *runControllerPool
+	loop        *tickClaimLoop
 
 	localResolves chan struct{} // semaphore for queries to a launcher that resolves targets on this host
-	prefetcher    *prefetcher
+	prefetcher    *targetPrefetcher
 	newStandbys   *inbox[string] // machines on which a standby wrapper has just connected
 
-	directRuns sync.WaitGroup // tracks directRun goroutines, which may outlive their run's driver
+	wrapperlessLaunches sync.WaitGroup // tracks wrapperlessLaunch goroutines, which may outlive their run's controller
 }
 
 func newLeadership(s *Scheduler, term uint64) *leadership {
@@ -34,15 +34,15 @@ func newLeadership(s *Scheduler, term uint64) *leadership {
 		term:    term,
 		state:   s.options.State(term),
 		log:     s.options.Logger.With("component", "scheduler", "term", term),
-		clock:   newRunningClock(),
+		clock:   newActiveTimeClock(),
 		silence: newSilenceTracker(),
 	}
-	l.drivers = newDriverPool(l)
-	l.prefetcher = newPrefetcher(l)
+	l.controllers = newRunControllerPool(l)
+	l.prefetcher = newTargetPrefetcher(l)
 	l.newStandbys = newInbox[string]()
 	l.localResolves = make(chan struct{}, maxLocalResolves)
 	l.reboots = newRebootDetector(l)
-	l.loop = newClaimLoop(l, newPlanner())
+	l.loop = newTickClaimLoop(l, newTickPlanner())
 	return l
 }
 
@@ -51,15 +51,15 @@ func (l *leadership) lead(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var wg sync.WaitGroup
-	wg.Go(func() { l.drivers.driveRuns(ctx) })
-	wg.Go(func() { l.watchSilence(ctx) })
+	wg.Go(func() { l.controllers.superviseControllers(ctx) })
+	wg.Go(func() { l.monitorSilentTargets(ctx) })
 	wg.Go(func() { l.reboots.run(ctx) })
 	wg.Go(func() { l.prefetcher.run(ctx) })
-	wg.Go(func() { l.dispatchToNewStandbys(ctx) })
+	wg.Go(func() { l.sendLaunchesToNewStandbys(ctx) })
 	err := l.loop.run(ctx)
 	cancel()
 	wg.Wait()
-	l.directRuns.Wait()
+	l.wrapperlessLaunches.Wait()
 	return err
 }
 

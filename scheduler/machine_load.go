@@ -13,9 +13,9 @@ const (
 	launchReorderTolerance = time.Second
 )
 
-// targetsOnBusyMachines returns the indexes of a batch's targets whose machines have received the launch, but are still
-// starting wrappers for slightly older or equally old launches. A machine that is already starting newer launches has
-// missed this one, and does not count as busy.
+// targetsOnBusyMachines returns the indexes of the batch's targets whose machine has received the launch but is still
+// working through a backlog. A machine has a backlog if it is starting wrappers for launches that are no newer than
+// this one, and only slightly older. A machine that is starting newer launches has missed this one instead.
 func (t *silenceTracker) targetsOnBusyMachines(batch *watchedBatch, now time.Duration) map[uint32]bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -43,9 +43,10 @@ const (
 	maxThrottledBatchSize = 16
 )
 
-// tryAdmitBatch reports whether a batch may be published now without overloading its machines, and if so marks its
-// targets as admitted. A small batch is admitted only if at least one of its machines can accept another launch.
-func (t *silenceTracker) tryAdmitBatch(batch *watchedBatch, now, timeout time.Duration) bool {
+// tryReserveMachineCapacity reports whether a batch can be launched now without overloading its machines. If so, it
+// counts the launch against each machine's limit of pending launches. It refuses only a small batch whose machines are
+// all at that limit.
+func (t *silenceTracker) tryReserveMachineCapacity(batch *watchedBatch, now, timeout time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	hasCapacity := func(target *watchedTarget) bool { return target.machine.canAcceptLaunch(now, timeout) }
@@ -74,12 +75,12 @@ func (m *watchedMachine) canAcceptLaunch(now, timeout time.Duration) bool {
 	return true
 }
 
-// isAwaitingWrapper reports whether the launch was admitted to the target's machine and the wrapper is still expected
-// to connect.
+// isAwaitingWrapper reports whether the target's launch has been released to its machine, and the wrapper is still
+// expected to connect.
 //
-// The timeout is extended while other wrappers that were admitted at about the same time keep connecting, because the
-// machine is then just busy. If wrappers that were admitted much later connect, this launch has probably failed and
-// must not hold up the others.
+// The timeout is extended while wrappers from launches of about the same age keep connecting, because the machine is
+// then just busy. Wrappers from much later launches don't extend it: this launch has then probably failed, and must not
+// hold up the others.
 func (w *watchedTarget) isAwaitingWrapper(now, timeout time.Duration) bool {
 	if w.admittedAt == never || w.reported || w.failReason != "" {
 		return false

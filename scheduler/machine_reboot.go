@@ -57,8 +57,9 @@ func newRebootDetector(l *leadership) *rebootDetector {
 	}
 }
 
-// recordBootID records the boot ID of a newly connected wrapper. It reports whether another, silent wrapper already has
-// permission to run the same launch on that machine. If so, the new connection is not a sign of life for the target.
+// recordBootID records the boot ID that a newly connected wrapper reported. It returns true if the machine already has
+// a silent wrapper with permission to run the same launch. In that case, the new connection does not show that the
+// command is still running.
 func (r *rebootDetector) recordBootID(info *saltpeter.WrapperInfo) (isSuspectLaunch bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -100,7 +101,7 @@ func (r *rebootDetector) run(ctx context.Context) {
 		if !view.EndsRestarted() {
 			continue
 		}
-		ends := r.updateSuspects(view, r.leader.clock.now())
+		ends := r.findRebootedTargets(view, r.leader.clock.now())
 		for run, runEnds := range ends {
 			if err := r.leader.state.EndTargets(ctx, run, runEnds); err != nil && ctx.Err() == nil {
 				r.leader.log.Warn("can't record yet that a command ended when its machine restarted",
@@ -111,16 +112,16 @@ func (r *rebootDetector) run(ctx context.Context) {
 		case probing <- struct{}{}:
 			probes.Go(func() {
 				defer func() { <-probing }()
-				r.probeBootIDs(ctx, view, r.takeDueProbes(r.leader.clock.now()))
+				r.probeBootIDs(ctx, view, r.takeTargetsDueForProbe(r.leader.clock.now()))
 			})
 		default:
 		}
 	}
 }
 
-// updateSuspects refreshes the set of suspects. It returns the outcomes for the targets whose machines have rebooted,
-// keyed by run.
-func (r *rebootDetector) updateSuspects(view View, now time.Duration) map[uint64][]saltpeter.TargetEnd {
+// findRebootedTargets refreshes the set of silent targets whose machine may have rebooted. For those whose boot ID has
+// changed, it returns a Failed outcome, keyed by run number.
+func (r *rebootDetector) findRebootedTargets(view View, now time.Duration) map[uint64][]saltpeter.TargetEnd {
 	silent := make(map[saltpeter.TargetRef]saltpeter.Target)
 	consider := func(t saltpeter.Target) {
 		mayBeRunning := t.State == saltpeter.Granted || t.State == saltpeter.Started || t.State == saltpeter.Lost
@@ -173,8 +174,8 @@ func (r *rebootDetector) updateSuspects(view View, now time.Duration) map[uint64
 	return ends
 }
 
-// takeDueProbes returns the targets whose machines should be probed now, and records the time of the probe.
-func (r *rebootDetector) takeDueProbes(now time.Duration) (targets []saltpeter.Target) {
+// takeTargetsDueForProbe returns the targets whose machines should be probed now, and records the time of the probe.
+func (r *rebootDetector) takeTargetsDueForProbe(now time.Duration) (targets []saltpeter.Target) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, suspect := range r.suspects {

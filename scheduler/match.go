@@ -22,26 +22,28 @@ const (
 	maxLocalResolves = 2
 )
 
-// matchMachines returns the machines that the run's job matches. A scheduled run uses the prefetched result if
-// possible, so that it does not wait for the launcher. If the launcher is not responding, it falls back to the machines
-// of the job's last run, provided that some of them have a standby wrapper.
-func (r *runDriver) matchMachines(
+// matchMachines returns the machines that match the target expression of the run's job. A scheduled run uses the
+// prefetched list if possible, to avoid waiting for the launcher.
+//
+// If the launcher is not responding, the machines of the job's last run are used instead. At least one of them must
+// have a standby (pre-started) wrapper.
+func (r *runController) matchMachines(
 	ctx context.Context, settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job, needUp bool,
 ) ([]saltpeter.ResolvedMachine, error) {
 	if run.Tick == 0 || len(run.Machines) > 0 {
-		return r.leader.resolveWithLauncher(ctx, settings, job, run.Machines, needUp)
+		return r.leader.resolveMachinesViaLauncher(ctx, settings, job, run.Machines, needUp)
 	}
 	matched, ok, unresponsive := r.leader.prefetcher.cachedTargets(job)
-	if ok && (!needUp || r.allHaveStandby(settings, job, matched)) {
-		return normalizeMachines(matched, false), nil
+	if ok && (!needUp || r.allHaveStandbyWrapper(settings, job, matched)) {
+		return dedupeResolvedMachines(matched, false), nil
 	}
-	if last := r.lastRunMachines(settings, run, job); unresponsive && len(last) > 0 {
+	if last := r.fallbackMachinesFromLastRun(settings, run, job); unresponsive && len(last) > 0 {
 		r.leader.log.Debug("the launcher is silent: targets are those of the last run",
 			"run", run.ID, "machines", len(last))
 		return last, nil
 	}
-	matched, err := r.leader.resolveWithLauncher(ctx, settings, job, nil, needUp)
-	if last := r.lastRunMachines(settings, run, job); err != nil && !isPermanentError(err) && len(last) > 0 {
+	matched, err := r.leader.resolveMachinesViaLauncher(ctx, settings, job, nil, needUp)
+	if last := r.fallbackMachinesFromLastRun(settings, run, job); err != nil && !isPermanentError(err) && len(last) > 0 {
 		r.leader.log.Warn("targets can't be matched: using those of the last run",
 			"run", run.ID, "machines", len(last), "err", err)
 		return last, nil
@@ -49,21 +51,22 @@ func (r *runDriver) matchMachines(
 	return matched, err
 }
 
-// allHaveStandby reports whether every matched machine has a standby wrapper for job, which proves that the machines
-// are up. It returns false if the machines must check their own grains or pillar.
-func (r *runDriver) allHaveStandby(
+// allHaveStandbyWrapper reports whether every matched machine has a standby (pre-started) wrapper for the job, which
+// proves that all of them are up. It returns false if the job targets Salt grains or pillar data that each machine must
+// check for itself.
+func (r *runController) allHaveStandbyWrapper(
 	settings *saltpeter.Settings, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
 ) bool {
-	prestarter, wrapperPath := r.leader.prestarterFor(settings, job)
+	prestarter, wrapperPath := r.leader.standbyLauncherFor(settings, job)
 	lacksStandby := func(m saltpeter.ResolvedMachine) bool {
 		return !r.leader.options.Waiters.Waits(m.Machine, wrapperPath)
 	}
 	return wrapperPath != "" && !prestarter.Judged(job) && !slices.ContainsFunc(matched, lacksStandby)
 }
 
-// recentRunWithSameDefinition returns the job's last finished run as a hint of which machines the job matches. It
-// returns nil if that run used another job definition than the given run, or is more than maxFallbackAge older.
-func recentRunWithSameDefinition(view View, run *saltpeter.Run) *saltpeter.Run {
+// recentRunWithSameJobSpec returns the last finished run of the same job, as a hint of which machines the job matches.
+// It returns nil if the job's definition differs between the two runs, or if they are more than maxFallbackAge apart.
+func recentRunWithSameJobSpec(view View, run *saltpeter.Run) *saltpeter.Run {
 	status, ok := view.Job(run.Job)
 	last := status.LastEnd
 	if !ok || last == nil || last.Digest != run.Digest ||
@@ -73,15 +76,15 @@ func recentRunWithSameDefinition(view View, run *saltpeter.Run) *saltpeter.Run {
 	return last
 }
 
-// lastRunMachines returns the machines of the job's last run, for use when the launcher is unavailable. It returns nil
-// unless at least one of them has a standby wrapper. The list lacks newly added machines, so it is used only for
-// maxFallbackAge.
-func (r *runDriver) lastRunMachines(
+// fallbackMachinesFromLastRun returns the machines of the job's last run, for use while the launcher is unavailable. It
+// returns nil if none of them has a standby (pre-started) wrapper. It also returns nil if the last run is older than
+// maxFallbackAge, because the list lacks machines added since.
+func (r *runController) fallbackMachinesFromLastRun(
 	settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job,
 ) []saltpeter.ResolvedMachine {
 	view := r.leader.state.View()
-	last := recentRunWithSameDefinition(view, run)
-	_, wrapperPath := r.leader.prestarterFor(settings, job)
+	last := recentRunWithSameJobSpec(view, run)
+	_, wrapperPath := r.leader.standbyLauncherFor(settings, job)
 	if wrapperPath == "" || last == nil || len(last.Machines) > 0 || job.NumberOfTargets > 0 {
 		return nil
 	}
@@ -100,9 +103,9 @@ func (r *runDriver) lastRunMachines(
 	return matched
 }
 
-// resolveWithLauncher asks the launcher once which machines a job matches. It uses a timeout, so that a hanging query
-// leaves time for a retry.
-func (l *leadership) resolveWithLauncher(
+// resolveMachinesViaLauncher asks the launcher once which machines a job matches. It uses a timeout, so that a hanging
+// query leaves time for a retry.
+func (l *leadership) resolveMachinesViaLauncher(
 	ctx context.Context, settings *saltpeter.Settings, job *saltpeter.Job, subset []string, needUp bool,
 ) ([]saltpeter.ResolvedMachine, error) {
 	launcher := l.launcherFor(settings)
@@ -130,12 +133,12 @@ func (l *leadership) resolveWithLauncher(
 	if err != nil {
 		return nil, err
 	}
-	return normalizeMachines(matched, needUp), nil
+	return dedupeResolvedMachines(matched, needUp), nil
 }
 
-// normalizeMachines removes duplicates, because a machine can appear in a run only once. Unless needUp is set, it also
-// marks all machines as up.
-func normalizeMachines(matched []saltpeter.ResolvedMachine, needUp bool) []saltpeter.ResolvedMachine {
+// dedupeResolvedMachines removes duplicate machines, because a machine can appear in a run only once. If needUp is
+// false, liveness doesn't matter, and every machine is marked as up.
+func dedupeResolvedMachines(matched []saltpeter.ResolvedMachine, needUp bool) []saltpeter.ResolvedMachine {
 	seen := make(map[string]bool, len(matched))
 	unique := make([]saltpeter.ResolvedMachine, 0, len(matched))
 	for _, m := range matched {

@@ -24,8 +24,8 @@ const (
 	maxSkippedTicksPerPlan = 1_000_000
 )
 
-// plannedJob is the planner's state for one active job.
-type plannedJob struct {
+// jobScheduleState is the planner's state for one active job.
+type jobScheduleState struct {
 	name         string
 	digest       saltpeter.Digest
 	schedule     *cronexpr.Schedule
@@ -38,37 +38,37 @@ type plannedJob struct {
 	heapIndex    int
 }
 
-func (j *plannedJob) less(other *plannedJob) bool {
+func (j *jobScheduleState) less(other *jobScheduleState) bool {
 	return j.nextTick < other.nextTick || (j.nextTick == other.nextTick && j.rank < other.rank)
 }
 
-func (j *plannedJob) indexPtr() *int { return &j.heapIndex }
+func (j *jobScheduleState) indexPtr() *int { return &j.heapIndex }
 
-// advanceToNextTick marks the job's next tick as handled and computes the tick after it. It returns false if there is
-// none.
-func (j *plannedJob) advanceToNextTick() (ok bool) {
+// advanceToNextTick marks the job's next scheduled time (tick) as handled, and computes the following one. It returns
+// false if the schedule has no further times.
+func (j *jobScheduleState) advanceToNextTick() (ok bool) {
 	j.mark = j.nextTick
 	j.nextTick, ok = j.schedule.NextUnix(j.mark)
 	return ok
 }
 
-// planner computes which scheduled times (ticks) are due. It reads no clock, starts no goroutines and changes only its
-// own state. It treats a tick as handled as soon as it plans a claim for it, and applyResults corrects this if the
-// claim is rejected.
+// tickPlanner computes which scheduled times (ticks) are due. It reads no clock, starts no goroutines and changes only
+// its own state. Its cost depends on the number of due ticks, not on the number of jobs.
 //
-// The cost of a plan depends only on the number of ticks that are due, not on the total number of jobs.
-type planner struct {
-	jobs       map[string]*plannedJob
-	heap       heap[*plannedJob]
+// A tick counts as handled as soon as a claim for it is planned. If the claim is rejected, applyClaimResults undoes
+// this.
+type tickPlanner struct {
+	jobs       map[string]*jobScheduleState
+	heap       heap[*jobScheduleState]
 	nextRank   int
 	generation uint64
 }
 
-func newPlanner() *planner { return &planner{jobs: make(map[string]*plannedJob)} }
+func newTickPlanner() *tickPlanner { return &tickPlanner{jobs: make(map[string]*jobScheduleState)} }
 
-// sync updates the planner from the active jobs in view, and returns the latest high-water mark of any job. An
-// unchanged job costs only a comparison.
-func (p *planner) sync(view View, onBadSchedule func(job string, err error)) (latest int64) {
+// syncJobsFromView updates the planner from the active jobs in the given view. It returns the latest scheduled time
+// that any job has handled (its high-water mark). An unchanged job costs only a comparison.
+func (p *tickPlanner) syncJobsFromView(view View, onBadSchedule func(job string, err error)) (latest int64) {
 	p.generation++
 	view.Jobs("", func(status saltpeter.JobStatus) bool {
 		latest = max(latest, status.Mark)
@@ -85,7 +85,7 @@ func (p *planner) sync(view View, onBadSchedule func(job string, err error)) (la
 
 // reloadJob refreshes the planner's copy of one job from the replicated state. It enqueues the job again even if
 // nothing has changed.
-func (p *planner) reloadJob(view View, name string, onBadSchedule func(job string, err error)) {
+func (p *tickPlanner) reloadJob(view View, name string, onBadSchedule func(job string, err error)) {
 	if status, ok := view.Job(name); ok {
 		p.setJob(status, onBadSchedule)
 	} else if j := p.jobs[name]; j != nil {
@@ -93,9 +93,9 @@ func (p *planner) reloadJob(view View, name string, onBadSchedule func(job strin
 	}
 }
 
-// loadJobIfChanged refreshes the planner's copy of a job, unless the job's definition and high-water mark are
-// unchanged.
-func (p *planner) loadJobIfChanged(status saltpeter.JobStatus, onBadSchedule func(job string, err error)) {
+// loadJobIfChanged refreshes the planner's copy of a job if the job's definition or its last handled scheduled time
+// (high-water mark) has changed.
+func (p *tickPlanner) loadJobIfChanged(status saltpeter.JobStatus, onBadSchedule func(job string, err error)) {
 	if j := p.jobs[status.Job.Name]; j != nil && j.digest == status.Digest && j.mark == status.Mark {
 		j.generation = p.generation
 		return
@@ -103,10 +103,10 @@ func (p *planner) loadJobIfChanged(status saltpeter.JobStatus, onBadSchedule fun
 	p.setJob(status, onBadSchedule)
 }
 
-func (p *planner) setJob(status saltpeter.JobStatus, onBadSchedule func(job string, err error)) {
+func (p *tickPlanner) setJob(status saltpeter.JobStatus, onBadSchedule func(job string, err error)) {
 	j := p.jobs[status.Job.Name]
 	if j == nil {
-		j = &plannedJob{name: status.Job.Name, rank: p.nextRank, heapIndex: -1}
+		j = &jobScheduleState{name: status.Job.Name, rank: p.nextRank, heapIndex: -1}
 		p.nextRank++
 		p.jobs[j.name] = j
 	}
@@ -120,11 +120,12 @@ func (p *planner) setJob(status saltpeter.JobStatus, onBadSchedule func(job stri
 	j.digest = status.Digest
 	j.mark = status.Mark
 	j.misfireGrace = status.Job.MisfireGrace
-	p.enqueue(j)
+	p.queueJobByNextTick(j)
 }
 
-// enqueue positions j in the heap by its first tick after the high-water mark. It removes j if there is no such tick.
-func (p *planner) enqueue(j *plannedJob) {
+// queueJobByNextTick inserts or moves the job in the heap, ordered by its next unhandled scheduled time. A job with no
+// such time is removed from the heap.
+func (p *tickPlanner) queueJobByNextTick(j *jobScheduleState) {
 	next, hasNext := j.schedule.NextUnix(j.mark)
 	if hasNext {
 		j.nextTick = next
@@ -134,14 +135,14 @@ func (p *planner) enqueue(j *plannedJob) {
 	}
 }
 
-func (p *planner) removeJob(name string, j *plannedJob) {
+func (p *tickPlanner) removeJob(name string, j *jobScheduleState) {
 	p.heap.remove(j)
 	delete(p.jobs, name)
 }
 
-// nextDue returns the earliest undecided tick of any job, and the name of a job that is due then. The tick may be in
-// the past.
-func (p *planner) nextDue() (tick int64, job string, ok bool) {
+// nextDueTick returns the earliest scheduled time (tick) that has not been run or skipped, and the name of a job that
+// is due then. The time may be in the past.
+func (p *tickPlanner) nextDueTick() (tick int64, job string, ok bool) {
 	j, ok := p.heap.peek()
 	if !ok {
 		return 0, "", false
@@ -149,10 +150,10 @@ func (p *planner) nextDue() (tick int64, job string, ok bool) {
 	return j.nextTick, j.name, true
 }
 
-// upcomingTicks returns the ticks to prepare for: the next tick of each job that is due by horizonUnix. It returns each
-// job at most once per prefetchIntervalSeconds, and does not visit jobs that are due later. Both arguments are in Unix
+// upcomingTicks returns the next scheduled time of each job that is due by horizonUnix, for prefetching. A job is
+// returned at most once per prefetchIntervalSeconds, and later jobs are not even visited. Both arguments are in Unix
 // seconds.
-func (p *planner) upcomingTicks(nowUnix, horizonUnix int64) (ticks []*upcomingTick) {
+func (p *tickPlanner) upcomingTicks(nowUnix, horizonUnix int64) (ticks []*upcomingTick) {
 	var visit func(i int)
 	visit = func(i int) {
 		if i >= len(p.heap.items) || p.heap.items[i].nextTick > horizonUnix {
@@ -169,22 +170,22 @@ func (p *planner) upcomingTicks(nowUnix, horizonUnix int64) (ticks []*upcomingTi
 	return ticks
 }
 
-// planDueClaims returns the claims for the ticks that are due by the given time. Without a launcher, the claims skip
-// the ticks.
-func (p *planner) planDueClaims(now time.Time, hasLauncher bool) []saltpeter.Claim {
+// planDueClaims returns a claim (a request to run or skip) for the scheduled times that are due. If hasLauncher is
+// false, nothing can run, so all claims are skips.
+func (p *tickPlanner) planDueClaims(now time.Time, hasLauncher bool) []saltpeter.Claim {
 	if !hasLauncher {
-		return p.plan(now, saltpeter.SkipNoLauncher)
+		return p.planClaims(now, saltpeter.SkipNoLauncher)
 	}
-	return p.plan(now, 0)
+	return p.planClaims(now, 0)
 }
 
-// plan returns up to maxClaimsPerPlan claims for the ticks that are due by the given time, in tick order. If skipReason
-// is not 0, the claims skip the ticks instead of creating runs.
+// planClaims returns up to maxClaimsPerPlan claims for the scheduled times (ticks) that are due, oldest first. A claim
+// creates a run, or skips its ticks if skipReason is not 0.
 //
-// After a claim that skips consecutive ticks, planning for that job pauses until applyResults has seen the result. The
-// claim may be rejected, because a leader with a wrong clock may already have claimed its first tick. A later claim
-// would then move the job's high-water mark past ticks that were never run or skipped.
-func (p *planner) plan(now time.Time, skipReason saltpeter.SkipReason) []saltpeter.Claim {
+// After a claim that skips a range of ticks, the job gets no more claims until applyClaimResults has seen the result.
+// The skip is rejected if a leader with a wrong clock has already claimed its first tick. A later claim would then mark
+// the rest of the range as handled, although it was never run or skipped.
+func (p *tickPlanner) planClaims(now time.Time, skipReason saltpeter.SkipReason) []saltpeter.Claim {
 	var claims []saltpeter.Claim
 	skipped := 0
 	for len(claims) < maxClaimsPerPlan && skipped < maxSkippedTicksPerPlan {
@@ -198,10 +199,10 @@ func (p *planner) plan(now time.Time, skipReason saltpeter.SkipReason) []saltpet
 		switch {
 		case j.nextTick <= cutoff:
 			claim.Skip = saltpeter.SkipMissed
-			j.extendSkipClaim(&claim, cutoff, maxSkippedTicksPerPlan-skipped)
+			j.addSkippedTicksToClaim(&claim, cutoff, maxSkippedTicksPerPlan-skipped)
 		case skipReason != 0:
 			claim.Skip = skipReason
-			j.extendSkipClaim(&claim, now.Unix(), maxSkippedTicksPerPlan-skipped)
+			j.addSkippedTicksToClaim(&claim, now.Unix(), maxSkippedTicksPerPlan-skipped)
 		default:
 			claim.Cause = saltpeter.CauseTick
 			if now.Sub(time.Unix(j.nextTick, 0)) > onTimeTolerance {
@@ -220,9 +221,9 @@ func (p *planner) plan(now time.Time, skipReason saltpeter.SkipReason) []saltpet
 	return claims
 }
 
-// missedTickCutoff returns the Unix second up to which the job's ticks count as missed at the given time. A tick is
-// missed once it is as old as misfire_grace, but never while it is within onTimeTolerance.
-func (j *plannedJob) missedTickCutoff(now time.Time) int64 {
+// missedTickCutoff returns the latest scheduled time, in Unix seconds, that is too old to run. A scheduled time is too
+// old once its age reaches the job's misfire_grace setting and also exceeds onTimeTolerance.
+func (j *jobScheduleState) missedTickCutoff(now time.Time) int64 {
 	if j.misfireGrace <= onTimeTolerance {
 		return ceilUnix(now.Add(-onTimeTolerance)) - 1
 	}
@@ -237,9 +238,9 @@ func ceilUnix(t time.Time) int64 {
 	return t.Unix()
 }
 
-// extendSkipClaim makes a claim skip the job's ticks up to and including the time lastUnix. The claim covers at most
-// maxTicks ticks.
-func (j *plannedJob) extendSkipClaim(claim *saltpeter.Claim, lastUnix int64, maxTicks int) {
+// addSkippedTicksToClaim extends a claim so that it skips the job's scheduled times (ticks) up to and including
+// lastUnix. It stops early once the claim covers maxTicks ticks.
+func (j *jobScheduleState) addSkippedTicksToClaim(claim *saltpeter.Claim, lastUnix int64, maxTicks int) {
 	hasNext := true
 	for hasNext && j.nextTick <= lastUnix && claim.Count < uint64(maxTicks) {
 		claim.Last = j.nextTick
@@ -248,9 +249,10 @@ func (j *plannedJob) extendSkipClaim(claim *saltpeter.Claim, lastUnix int64, max
 	}
 }
 
-// applyResults corrects the planner with the results of claims, and reports whether a claim was rejected and must be
-// planned again. It does not start the new runs; the scheduler learns of them through [Scheduler.Changed].
-func (p *planner) applyResults(
+// applyClaimResults updates the planner after its claims were accepted or rejected. It reports whether any claim was
+// rejected and must be planned again. New runs are not started here; the scheduler learns of them through
+// [Scheduler.Changed].
+func (p *tickPlanner) applyClaimResults(
 	view View, claims []saltpeter.Claim, results []saltpeter.ClaimResult, onBadSchedule func(job string, err error),
 ) (replan bool) {
 	for i, result := range results {

@@ -14,9 +14,9 @@ import (
 func timeAfterTick(tick int64, millis int64) time.Time { return time.Unix(tick, millis*1e6) }
 
 // newSyncedPlanner returns a planner that has loaded the model's jobs.
-func newSyncedPlanner(t testing.TB, m *model) *planner {
-	p := newPlanner()
-	p.sync(modelView{m}, failOnBadSchedule(t))
+func newSyncedPlanner(t testing.TB, m *model) *tickPlanner {
+	p := newTickPlanner()
+	p.syncJobsFromView(modelView{m}, failOnBadSchedule(t))
 	return p
 }
 
@@ -96,7 +96,7 @@ func TestPlanOrder(t *testing.T) {
 }
 
 // acceptClaims simulates the state machine accepting all claims, and passes the results to the planner.
-func acceptClaims(t *testing.T, p *planner, m *model, claims []saltpeter.Claim) {
+func acceptClaims(t *testing.T, p *tickPlanner, m *model, claims []saltpeter.Claim) {
 	t.Helper()
 	results := make([]saltpeter.ClaimResult, len(claims))
 	for i, c := range claims {
@@ -106,7 +106,7 @@ func acceptClaims(t *testing.T, p *planner, m *model, claims []saltpeter.Claim) 
 		}
 		m.jobs[c.Job].mark = max(c.Tick, c.Last)
 	}
-	if p.applyResults(modelView{m}, claims, results, failOnBadSchedule(t)) {
+	if p.applyClaimResults(modelView{m}, claims, results, failOnBadSchedule(t)) {
 		t.Fatal("what was taken is to be planned again")
 	}
 }
@@ -167,7 +167,7 @@ func TestSyncTouchesOnlyChanges(t *testing.T) {
 		j.Schedule.Sec = fmt.Sprint(i % 10)
 		m.putJob(j, 1000)
 	}
-	p := newPlanner()
+	p := newTickPlanner()
 	compiled := func() int {
 		distinct := map[*cronexpr.Schedule]bool{}
 		for _, j := range p.jobs {
@@ -175,7 +175,7 @@ func TestSyncTouchesOnlyChanges(t *testing.T) {
 		}
 		return len(distinct)
 	}
-	p.sync(modelView{m}, failOnBadSchedule(t))
+	p.syncJobsFromView(modelView{m}, failOnBadSchedule(t))
 	if n := compiled(); n != 10 {
 		t.Fatalf("compiled %d schedules of 10 texts", n)
 	}
@@ -184,7 +184,7 @@ func TestSyncTouchesOnlyChanges(t *testing.T) {
 	m.putJob(changed, 1005)
 	delete(m.jobs, "j6")
 	m.jobs["j7"].mark = 5000
-	if latest := p.sync(modelView{m}, failOnBadSchedule(t)); latest != 5000 || compiled() != 11 || len(p.jobs) != 99 {
+	if latest := p.syncJobsFromView(modelView{m}, failOnBadSchedule(t)); latest != 5000 || compiled() != 11 || len(p.jobs) != 99 {
 		t.Errorf("latest mark %d, compiled %d, jobs %d", latest, compiled(), len(p.jobs))
 	}
 	got := []int64{p.jobs["j4"].nextTick, p.jobs["j5"].nextTick, p.jobs["j7"].nextTick}
@@ -207,8 +207,8 @@ func TestPlanIgnoresJobsWithoutTicks(t *testing.T) {
 	m.putJob(invalid, 1_767_225_600)
 	m.putJob(newTestJob("good"), 1_767_225_600)
 	var reported []string
-	p := newPlanner()
-	p.sync(modelView{m}, func(job string, err error) { reported = append(reported, job) })
+	p := newTickPlanner()
+	p.syncJobsFromView(modelView{m}, func(job string, err error) { reported = append(reported, job) })
 	if claims := p.planDueClaims(timeAfterTick(1_767_225_660, 0), true); len(claims) != 1 || claims[0].Job != "good" {
 		t.Errorf("claims %+v", claims)
 	}
@@ -218,7 +218,7 @@ func TestPlanIgnoresJobsWithoutTicks(t *testing.T) {
 	m.jobs["good"].mark = 1_767_225_660
 	repaired := newTestJob("bad")
 	m.putJob(repaired, 1_767_225_600)
-	p.sync(modelView{m}, failOnBadSchedule(t))
+	p.syncJobsFromView(modelView{m}, failOnBadSchedule(t))
 	if claims := p.planDueClaims(timeAfterTick(1_767_225_660, 0), true); len(claims) != 1 || claims[0].Job != "bad" {
 		t.Errorf("claims after the repair %+v", claims)
 	}
@@ -251,10 +251,10 @@ func TestApplyResultsReloadsRejectedJobs(t *testing.T) {
 			want = 1200
 		}
 		results := []saltpeter.ClaimResult{{Outcome: outcome}, {Outcome: outcome}}
-		if !p.applyResults(modelView{m}, claims, results, failOnBadSchedule(t)) {
+		if !p.applyClaimResults(modelView{m}, claims, results, failOnBadSchedule(t)) {
 			t.Errorf("%d: not to be planned again", outcome)
 		}
-		if next, _, ok := p.nextDue(); !ok || next != want {
+		if next, _, ok := p.nextDueTick(); !ok || next != want {
 			t.Errorf("%d: next %d, want %d", outcome, next, want)
 		}
 	}
@@ -263,8 +263,8 @@ func TestApplyResultsReloadsRejectedJobs(t *testing.T) {
 	p := newSyncedPlanner(t, m)
 	claims := p.planDueClaims(timeAfterTick(1200, 0), true)
 	delete(m.jobs, "j")
-	p.applyResults(modelView{m}, claims, []saltpeter.ClaimResult{{Outcome: saltpeter.ClaimStale}}, failOnBadSchedule(t))
-	if _, _, ok := p.nextDue(); ok || len(p.jobs) > 0 {
+	p.applyClaimResults(modelView{m}, claims, []saltpeter.ClaimResult{{Outcome: saltpeter.ClaimStale}}, failOnBadSchedule(t))
+	if _, _, ok := p.nextDueTick(); ok || len(p.jobs) > 0 {
 		t.Error("a job that is gone is still planned")
 	}
 }
@@ -280,7 +280,7 @@ func TestApplyResultsContinuesPartlyDecidedSkip(t *testing.T) {
 		t.Fatalf("claims %+v", claims)
 	}
 	m.jobs["j"].mark = claims[0].Tick
-	p.applyResults(modelView{m}, claims, []saltpeter.ClaimResult{{Outcome: saltpeter.ClaimRun, Run: 7}},
+	p.applyClaimResults(modelView{m}, claims, []saltpeter.ClaimResult{{Outcome: saltpeter.ClaimRun, Run: 7}},
 		failOnBadSchedule(t))
 	rest := p.planDueClaims(timeAfterTick(1400, 0), true)
 	if len(rest) != 1 || rest[0].Tick <= claims[0].Tick || rest[0].Last != claims[0].Last ||

@@ -45,27 +45,27 @@ const (
 // the machine is down or its wrapper has no standby mode.
 var standbyStartBackoffs = [...]time.Duration{30 * time.Second, 2 * time.Minute, 10 * time.Minute, 30 * time.Minute}
 
-// prefetcher prepares for runs shortly before they are due, by resolving their targets and starting standby wrappers.
-// It is only an optimization. If its results are missing or wrong, the run falls back to the launcher.
-type prefetcher struct {
+// targetPrefetcher prepares for runs shortly before they are due, by resolving their targets and starting standby
+// wrappers. It is only an optimization. If its results are missing or wrong, the run falls back to the launcher.
+type targetPrefetcher struct {
 	leader    *leadership
 	upcoming  *inbox[*upcomingTick]
 	semaphore chan struct{}
 
-	mu         sync.Mutex                  // guards the fields below
-	matches    map[string]*matchCacheEntry // keyed by expressionKey
-	backoffs   map[standbyKey]*prestartBackoff
+	mu         sync.Mutex                        // guards the fields below
+	matches    map[string]*targetMatchCacheEntry // keyed by targetExpressionCacheKey
+	backoffs   map[standbyWrapperKey]*standbyStartBackoff
 	lastPruned time.Time // when unused entries were last removed
 }
 
-// upcomingTick is a tick of a job that is due soon.
+// upcomingTick is a scheduled time of a job that will be due soon.
 type upcomingTick struct {
 	digest saltpeter.Digest
 	tick   int64
 }
 
-// matchCacheEntry caches the machines that one target expression matches.
-type matchCacheEntry struct {
+// targetMatchCacheEntry caches the machines that one target expression matches.
+type targetMatchCacheEntry struct {
 	machines     []saltpeter.ResolvedMachine
 	resolvedAt   time.Time // start of the last successful query; zero if there was none
 	lastQueryAt  time.Time // start of the most recent query
@@ -84,34 +84,34 @@ type matchCacheEntry struct {
 	confirmFailed bool
 }
 
-// standbyKey identifies a standby wrapper by its machine and its install path (see [Prestarter.Place]).
-type standbyKey struct{ machine, wrapperPath string }
+// standbyWrapperKey identifies a standby wrapper by its machine and its install path (see [Prestarter.Place]).
+type standbyWrapperKey struct{ machine, wrapperPath string }
 
-// prestartBackoff tracks the attempts to start a standby wrapper on one machine.
-type prestartBackoff struct {
+// standbyStartBackoff tracks the attempts to start a standby wrapper on one machine.
+type standbyStartBackoff struct {
 	attempts  int
 	notBefore time.Time
 }
 
-func newPrefetcher(l *leadership) *prefetcher {
-	return &prefetcher{
+func newTargetPrefetcher(l *leadership) *targetPrefetcher {
+	return &targetPrefetcher{
 		leader:    l,
 		upcoming:  newInbox[*upcomingTick](),
 		semaphore: make(chan struct{}, maxConcurrentPrefetches),
-		matches:   make(map[string]*matchCacheEntry),
-		backoffs:  make(map[standbyKey]*prestartBackoff),
+		matches:   make(map[string]*targetMatchCacheEntry),
+		backoffs:  make(map[standbyWrapperKey]*standbyStartBackoff),
 	}
 }
 
 // run prefetches for upcoming ticks until ctx is done.
-func (p *prefetcher) run(ctx context.Context) {
+func (p *targetPrefetcher) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	// inFlight holds the expressions that are being prefetched, so that queries don't pile up while the masters hang.
 	var inFlight sync.Map
 	p.upcoming.consume(ctx, func(due []*upcomingTick) {
-		p.prune()
-		for key, task := range p.groupByExpression(due) {
+		p.pruneUnusedCacheEntries()
+		for key, task := range p.groupByTargetExpression(due) {
 			if _, running := inFlight.LoadOrStore(key, true); !running {
 				wg.Go(func() {
 					defer inFlight.Delete(key)
@@ -128,9 +128,9 @@ type prefetchTask struct {
 	jobs map[string]*saltpeter.Job // one job for each wrapper path
 }
 
-// groupByExpression returns one task for each target expression among the upcoming ticks. It omits jobs that would not
-// benefit from prefetching.
-func (p *prefetcher) groupByExpression(due []*upcomingTick) map[string]*prefetchTask {
+// groupByTargetExpression returns one task for each target expression among the upcoming ticks. It omits jobs that
+// would not benefit from prefetching.
+func (p *targetPrefetcher) groupByTargetExpression(due []*upcomingTick) map[string]*prefetchTask {
 	view := p.leader.state.View()
 	settings := view.Settings()
 	launcher := p.leader.launcherFor(settings)
@@ -140,7 +140,7 @@ func (p *prefetcher) groupByExpression(due []*upcomingTick) map[string]*prefetch
 		if !ok || view.Keeps(job, upcoming.tick*1000) {
 			continue
 		}
-		_, wrapperPath := p.leader.prestarterFor(settings, job)
+		_, wrapperPath := p.leader.standbyLauncherFor(settings, job)
 		if launcher == nil {
 			continue
 		}
@@ -150,7 +150,7 @@ func (p *prefetcher) groupByExpression(due []*upcomingTick) map[string]*prefetch
 		if wrapperPath == "" && (launcher.Certain() || needsUp) {
 			continue
 		}
-		key := expressionKey(job)
+		key := targetExpressionCacheKey(job)
 		dueAt := time.Unix(upcoming.tick, 0)
 		task := tasks[key]
 		if task == nil {
@@ -167,12 +167,12 @@ func (p *prefetcher) groupByExpression(due []*upcomingTick) map[string]*prefetch
 	return tasks
 }
 
-func expressionKey(job *saltpeter.Job) string {
+func targetExpressionCacheKey(job *saltpeter.Job) string {
 	return job.TargetType + " " + strings.Join(job.Targets, ",")
 }
 
 // runTask resolves the task's target expression unless the cached result is fresh, and then starts standby wrappers.
-func (p *prefetcher) runTask(ctx context.Context, key string, task *prefetchTask) {
+func (p *targetPrefetcher) runTask(ctx context.Context, key string, task *prefetchTask) {
 	select {
 	case p.semaphore <- struct{}{}:
 		defer func() { <-p.semaphore }()
@@ -187,26 +187,27 @@ func (p *prefetcher) runTask(ctx context.Context, key string, task *prefetchTask
 	if !ok {
 		return
 	}
-	prestarter, wrapperPath := p.leader.prestarterFor(p.leader.state.View().Settings(), anyJob)
+	prestarter, wrapperPath := p.leader.standbyLauncherFor(p.leader.state.View().Settings(), anyJob)
 	if wrapperPath != "" && prestarter.Judged(anyJob) {
 		matched = p.confirmMatchOnMinions(ctx, prestarter, key, anyJob, matched)
 	}
 	for wrapperPath, job := range task.jobs {
 		if wrapperPath != "" && (job.NumberOfTargets == 0 || len(matched) <= maxStandbysForSubsetJob) {
-			p.prestartWrappers(ctx, job, wrapperPath, matched)
+			p.startStandbyWrappers(ctx, job, wrapperPath, matched)
 		}
 	}
 }
 
-// resolveTargets returns the machines that a job matches, and whether they are known. It queries the launcher, unless a
-// query is already in progress or the cached result will still be fresh when the job is due.
-func (p *prefetcher) resolveTargets(
+// resolveTargets returns the machines that a job matches, or false if they are unknown. It answers from the cache if a
+// query is already in progress, or if the cached list will still be fresh when the job is due. Otherwise it queries the
+// launcher.
+func (p *targetPrefetcher) resolveTargets(
 	ctx context.Context, key string, job *saltpeter.Job, dueAt time.Time,
 ) (matched []saltpeter.ResolvedMachine, ok bool) {
 	p.mu.Lock()
 	entry := p.matches[key]
 	if entry == nil {
-		entry = new(matchCacheEntry)
+		entry = new(targetMatchCacheEntry)
 		p.matches[key] = entry
 	}
 	now := time.Now()
@@ -219,7 +220,7 @@ func (p *prefetcher) resolveTargets(
 	entry.querying = true
 	entry.lastQueryAt = now
 	p.mu.Unlock()
-	matched, err := p.leader.resolveWithLauncher(ctx, p.leader.state.View().Settings(), job, nil, false)
+	matched, err := p.leader.resolveMachinesViaLauncher(ctx, p.leader.state.View().Settings(), job, nil, false)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	entry.querying = false
@@ -239,9 +240,9 @@ func (p *prefetcher) resolveTargets(
 	return matched, true
 }
 
-// confirmMatchOnMinions returns the matched machines whose own grains or pillar match the job's targets. It queries the
-// machines again if their last confirmation is too old.
-func (p *prefetcher) confirmMatchOnMinions(
+// confirmMatchOnMinions filters the given machines down to those that confirm, from their own Salt grains or pillar
+// data, that they match the job's target expression. Recent confirmations are reused.
+func (p *targetPrefetcher) confirmMatchOnMinions(
 	ctx context.Context, prestarter Prestarter, key string, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
 ) (result []saltpeter.ResolvedMachine) {
 	p.mu.Lock()
@@ -269,7 +270,7 @@ func (p *prefetcher) confirmMatchOnMinions(
 		}
 		p.mu.Unlock()
 	}
-	isConfirmed := p.confirmedMachines(job)
+	isConfirmed := p.machinesWithConfirmedMatch(job)
 	for i := range matched {
 		if isConfirmed[matched[i].Machine] {
 			result = append(result, matched[i])
@@ -278,13 +279,15 @@ func (p *prefetcher) confirmMatchOnMinions(
 	return result
 }
 
-// confirmedMachines returns the machines whose own grains or pillar were recently confirmed to match the job's targets,
-// or nil if there is no recent confirmation. An older confirmation is accepted while the launcher is unresponsive. The
-// caller must not modify the map.
-func (p *prefetcher) confirmedMachines(job *saltpeter.Job) map[string]bool {
+// machinesWithConfirmedMatch returns the machines that recently confirmed, from their own Salt grains or pillar data,
+// that they match the job's target expression. It returns nil if the confirmation is missing or too old. The age limit
+// is longer while the launcher is unresponsive.
+//
+// The caller must not modify the map.
+func (p *targetPrefetcher) machinesWithConfirmedMatch(job *saltpeter.Job) map[string]bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	entry := p.matches[expressionKey(job)]
+	entry := p.matches[targetExpressionCacheKey(job)]
 	if entry == nil || time.Since(entry.confirmedAt) > maxFallbackAge {
 		return nil
 	}
@@ -294,12 +297,12 @@ func (p *prefetcher) confirmedMachines(job *saltpeter.Job) map[string]bool {
 	return entry.confirmed
 }
 
-// isMatchConfirmationUnavailable reports whether a failing or slow launcher prevents asking the machines if their own
-// grains or pillar match the job.
-func (p *prefetcher) isMatchConfirmationUnavailable(job *saltpeter.Job) bool {
+// cannotConfirmMatchOnMinions reports whether the launcher is currently failing or too slow to ask machines whether
+// they match the job. Machines answer that question from their own Salt grains or pillar data.
+func (p *targetPrefetcher) cannotConfirmMatchOnMinions(job *saltpeter.Job) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	entry := p.matches[expressionKey(job)]
+	entry := p.matches[targetExpressionCacheKey(job)]
 	if entry == nil {
 		return false
 	}
@@ -310,33 +313,33 @@ func (p *prefetcher) isMatchConfirmationUnavailable(job *saltpeter.Job) bool {
 }
 
 // isLauncherUnresponsive reports whether the last query to the launcher failed, or the current query is overdue.
-func (e *matchCacheEntry) isLauncherUnresponsive() bool {
+func (e *targetMatchCacheEntry) isLauncherUnresponsive() bool {
 	return e.failed || (e.querying && time.Since(e.lastQueryAt) >= minResolveTimeout)
 }
 
-// prune removes cache entries and backoffs that have not been used for maxFallbackAge. It does so at most once a
-// minute.
-func (p *prefetcher) prune() {
+// pruneUnusedCacheEntries removes cache entries and backoffs that have not been used for maxFallbackAge. It does so at
+// most once a minute.
+func (p *targetPrefetcher) pruneUnusedCacheEntries() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if time.Since(p.lastPruned) < time.Minute {
 		return
 	}
 	p.lastPruned = time.Now()
-	maps.DeleteFunc(p.matches, func(_ string, entry *matchCacheEntry) bool {
+	maps.DeleteFunc(p.matches, func(_ string, entry *targetMatchCacheEntry) bool {
 		return !entry.querying && time.Since(entry.lastQueryAt) > maxFallbackAge
 	})
-	maps.DeleteFunc(p.backoffs, func(_ standbyKey, backoff *prestartBackoff) bool {
+	maps.DeleteFunc(p.backoffs, func(_ standbyWrapperKey, backoff *standbyStartBackoff) bool {
 		return time.Since(backoff.notBefore) > maxFallbackAge
 	})
 }
 
-// cachedTargets returns the cached list of machines that a job matches, if the list is fresh. If it is not,
-// launcherDown reports whether a prefetch was attempted and the launcher did not respond.
-func (p *prefetcher) cachedTargets(job *saltpeter.Job) (matched []saltpeter.ResolvedMachine, ok, launcherDown bool) {
+// cachedTargets returns the cached list of machines that a job matches. If there is no fresh list, ok is false, and
+// launcherDown reports whether the reason is an unresponsive launcher.
+func (p *targetPrefetcher) cachedTargets(job *saltpeter.Job) (matched []saltpeter.ResolvedMachine, ok, launcherDown bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	entry := p.matches[expressionKey(job)]
+	entry := p.matches[targetExpressionCacheKey(job)]
 	if entry == nil {
 		return nil, false, false
 	}
@@ -349,19 +352,19 @@ func (p *prefetcher) cachedTargets(job *saltpeter.Job) (matched []saltpeter.Reso
 	return nil, false, entry.failingSince.IsZero() || time.Since(entry.failingSince) < maxFallbackAge
 }
 
-// prestartWrappers starts a standby wrapper on each matched machine that has none and is not under maintenance.
-func (p *prefetcher) prestartWrappers(
+// startStandbyWrappers starts a standby wrapper on each matched machine that has none and is not under maintenance.
+func (p *targetPrefetcher) startStandbyWrappers(
 	ctx context.Context, job *saltpeter.Job, wrapperPath string, matched []saltpeter.ResolvedMachine,
 ) {
 	view := p.leader.state.View()
-	prestarter, currentPath := p.leader.prestarterFor(view.Settings(), job)
+	prestarter, currentPath := p.leader.standbyLauncherFor(view.Settings(), job)
 	if prestarter == nil || currentPath != wrapperPath {
 		return
 	}
 	var machines []string
 	for i := range matched {
 		name := matched[i].Machine
-		if p.reserveStandbyStart(name, wrapperPath) && view.KeptFrom(name, p.leader.options.Wall().UnixMilli()) == "" {
+		if p.allowStandbyStartAttempt(name, wrapperPath) && view.KeptFrom(name, p.leader.options.Wall().UnixMilli()) == "" {
 			machines = append(machines, name)
 		}
 	}
@@ -376,10 +379,10 @@ func (p *prefetcher) prestartWrappers(
 	}
 }
 
-// reserveStandbyStart reports whether to start a standby wrapper on a machine now. If so, it also delays the next
+// allowStandbyStartAttempt reports whether to start a standby wrapper on a machine now. If so, it also delays the next
 // attempt.
-func (p *prefetcher) reserveStandbyStart(machine, wrapperPath string) bool {
-	key := standbyKey{machine, wrapperPath}
+func (p *targetPrefetcher) allowStandbyStartAttempt(machine, wrapperPath string) bool {
+	key := standbyWrapperKey{machine, wrapperPath}
 	connected := p.leader.options.Waiters.Waits(machine, wrapperPath)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -389,7 +392,7 @@ func (p *prefetcher) reserveStandbyStart(machine, wrapperPath string) bool {
 		delete(p.backoffs, key)
 		return false
 	case backoff == nil:
-		backoff = new(prestartBackoff)
+		backoff = new(standbyStartBackoff)
 		p.backoffs[key] = backoff
 	case time.Now().Before(backoff.notBefore):
 		return false

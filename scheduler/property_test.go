@@ -16,7 +16,7 @@ type plannerSim struct {
 	t       *rapid.T
 	model   *model
 	now     time.Time
-	planner *planner
+	planner *tickPlanner
 	jobs    map[string]*tickOracle
 }
 
@@ -38,11 +38,11 @@ func newPlannerSim(t *rapid.T) *plannerSim {
 
 func (s *plannerSim) electLeader() {
 	s.model.term++
-	s.planner = newPlanner()
+	s.planner = newTickPlanner()
 	s.sync()
 }
 
-func (s *plannerSim) sync() { s.planner.sync(modelView{s.model}, s.failOnBadSchedule) }
+func (s *plannerSim) sync() { s.planner.syncJobsFromView(modelView{s.model}, s.failOnBadSchedule) }
 
 func (s *plannerSim) failOnBadSchedule(job string, err error) {
 	s.t.Fatalf("schedule of %s: %v", job, err)
@@ -108,7 +108,7 @@ func (s *plannerSim) claimDue(t *rapid.T, fault string) {
 			fallthrough
 		default:
 			results := s.claim(t, claims)
-			s.planner.applyResults(modelView{s.model}, claims, results, s.failOnBadSchedule)
+			s.planner.applyClaimResults(modelView{s.model}, claims, results, s.failOnBadSchedule)
 		}
 		fault = ""
 	}

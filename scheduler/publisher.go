@@ -10,28 +10,28 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// publisher delivers one launch to its machines. It stops when the launch has reached all machines, the start window
-// has ended, or no target is waiting for a wrapper.
-type publisher struct {
-	driver *runDriver
-	launch *saltpeter.Launch
-	job    *saltpeter.Job
-	batch  *watchedBatch
-	cancel context.CancelFunc // nil until start is called
-	done   chan struct{}
+// launchPublisher delivers one launch (a request to start wrappers) to its machines. It stops when all machines were
+// reached, when no target is waiting for a wrapper, or when the time allowed for starting has passed.
+type launchPublisher struct {
+	controller *runController
+	launch     *saltpeter.Launch
+	job        *saltpeter.Job
+	batch      *watchedBatch
+	cancel     context.CancelFunc // nil until start is called
+	done       chan struct{}
 }
 
-func (p *publisher) start(ctx context.Context) {
+func (p *launchPublisher) start(ctx context.Context) {
 	ctx, p.cancel = context.WithCancel(ctx)
 	p.done = make(chan struct{})
 	go func() {
 		defer close(p.done)
-		p.deliver(ctx)
+		p.deliverToMachines(ctx)
 	}()
 }
 
 // stop cancels publishing and waits for the goroutine to exit. It is safe to call on a nil or unstarted publisher.
-func (p *publisher) stop() {
+func (p *launchPublisher) stop() {
 	if p == nil || p.cancel == nil {
 		return
 	}
@@ -39,11 +39,13 @@ func (p *publisher) stop() {
 	<-p.done
 }
 
-// waitForMachineCapacity blocks until one of the batch's machines can accept another launch, but for at most half of
-// the start window. It returns at once for a launcher that combines launches (see [BatchLauncher]). It also does for a
-// launcher that starts the wrappers itself within milliseconds (see [Launcher.Certain]).
-func (p *publisher) waitForMachineCapacity(ctx context.Context) {
-	leader := p.driver.leader
+// waitForMachineCapacity blocks until one of the batch's machines can accept another launch. It gives up after half of
+// the time allowed for starting (the start window).
+//
+// There is no wait if the launcher combines launches ([BatchLauncher]) or starts the wrappers itself within
+// milliseconds ([Launcher.Certain]).
+func (p *launchPublisher) waitForMachineCapacity(ctx context.Context) {
+	leader := p.controller.leader
 	start := leader.clock.now()
 	for ctx.Err() == nil {
 		settings := leader.state.View().Settings()
@@ -55,7 +57,7 @@ func (p *publisher) waitForMachineCapacity(ctx context.Context) {
 		if launcher == nil || launcher.Certain() || now >= p.batch.startedAt+settings.StartWindow/2 {
 			return
 		}
-		if leader.silence.tryAdmitBatch(p.batch, now, settings.SilenceToPing) {
+		if leader.silence.tryReserveMachineCapacity(p.batch, now, settings.SilenceToPing) {
 			return
 		}
 		sleep.For(ctx, min(max((now-start)/8, 50*time.Millisecond), time.Second))
@@ -66,16 +68,16 @@ func (p *publisher) waitForMachineCapacity(ctx context.Context) {
 // They are multiples of silence_to_ping, and apply only if the launcher can't guarantee delivery.
 var republishDelayFactors = [...]time.Duration{1, 2, 4}
 
-// publishWithRetry publishes the given part of the launch through the launcher, and publishes it again to machines
-// whose wrapper makes no contact.
-func (p *publisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch) {
+// publishWithRetry asks the launcher to start wrappers on the given subset of the launch's machines. It repeats the
+// request for machines whose wrapper does not connect.
+func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch) {
 	p.waitForMachineCapacity(ctx)
-	leader := p.driver.leader
+	leader := p.controller.leader
 	repeated := 0
 	for attempt := 1; ctx.Err() == nil; attempt++ {
 		settings := leader.state.View().Settings()
 		now := leader.clock.now()
-		launch := p.narrowToUnreportedTargets(part)
+		launch := p.keepTargetsAwaitingWrapper(part)
 		if launch == nil || now >= p.batch.startedAt+settings.StartWindow {
 			return
 		}
@@ -86,7 +88,7 @@ func (p *publisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch
 		if ctx.Err() != nil {
 			return
 		}
-		if leader.silence.recordPublish(p.batch, part, leader.clock.now(), err) {
+		if leader.silence.recordPublishAttempt(p.batch, part, leader.clock.now(), err) {
 			// Machines that were reached only now get as many repeats as the others.
 			repeated = 0
 		}
@@ -106,18 +108,18 @@ func (p *publisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch
 				"run", launch.RunID, "launch", launch.ID.String(), "err", err)
 			// Try the standby wrappers again. More of them may qualify if it is now known that the machines can't
 			// confirm their own grains or pillar.
-			p.dispatchToStandby(ctx, launch)
+			p.sendToStandbyWrappers(ctx, launch)
 			sleep.For(ctx, retryDelay(attempt, launch.Run))
 		}
 	}
 }
 
-// publishOnce makes one attempt to publish launch, and reports whether the launcher is certain of delivery. The timeout
-// is a third of the start window, so that a hanging attempt leaves time for another.
-func (p *publisher) publishOnce(
+// publishOnce makes one attempt to send a launch to its machines, and reports whether the launcher guarantees delivery.
+// The attempt times out after a third of Settings.StartWindow, which leaves time for another.
+func (p *launchPublisher) publishOnce(
 	ctx context.Context, settings *saltpeter.Settings, launch *saltpeter.Launch,
 ) (certain bool, err error) {
-	leader := p.driver.leader
+	leader := p.controller.leader
 	launcher := leader.launcherFor(settings)
 	switch {
 	case launcher == nil:
@@ -143,11 +145,11 @@ func (p *publisher) publishOnce(
 	return launcher.Certain(), err
 }
 
-// narrowToUnreportedTargets returns a copy of a launch with only the targets that are still waiting for their wrapper
+// keepTargetsAwaitingWrapper returns a copy of a launch with only the targets that are still waiting for their wrapper
 // to make contact. The copy has the same launch ID. It is nil if there are no such targets.
-func (p *publisher) narrowToUnreportedTargets(launch *saltpeter.Launch) *saltpeter.Launch {
-	view := p.driver.leader.state.View()
-	reported := p.driver.leader.silence.reportedTargets(p.batch)
+func (p *launchPublisher) keepTargetsAwaitingWrapper(launch *saltpeter.Launch) *saltpeter.Launch {
+	view := p.controller.leader.state.View()
+	reported := p.controller.leader.silence.targetsWithWrapperContact(p.batch)
 	remaining := filterLaunch(launch, func(target uint32) bool {
 		t, ok := view.Target(saltpeter.TargetRef{Run: p.launch.Run, Target: target})
 		return ok && !reported[target] && t.State == saltpeter.Launched
@@ -158,12 +160,13 @@ func (p *publisher) narrowToUnreportedTargets(launch *saltpeter.Launch) *saltpet
 	return remaining
 }
 
-// withoutBusyMachines returns a copy of a launch without the machines that have received it but are still working
-// through earlier launches. A repeat could start a second wrapper on those machines and delay them further. If any
-// machine is removed, AllMatched is cleared, because publishing to the job's target expression would reach that machine
-// too.
-func (p *publisher) withoutBusyMachines(launch *saltpeter.Launch) *saltpeter.Launch {
-	busy := p.driver.leader.silence.targetsOnBusyMachines(p.batch, p.driver.leader.clock.now())
+// withoutBusyMachines returns a copy of a launch that omits the machines that have received it but are still busy with
+// earlier launches. Sending it to them again could start a second wrapper and delay them further.
+//
+// If any machine is omitted, the copy's AllMatched field is false. Otherwise the launcher would send to the job's whole
+// target expression, which includes that machine.
+func (p *launchPublisher) withoutBusyMachines(launch *saltpeter.Launch) *saltpeter.Launch {
+	busy := p.controller.leader.silence.targetsOnBusyMachines(p.batch, p.controller.leader.clock.now())
 	remaining := filterLaunch(launch, func(target uint32) bool { return !busy[target] })
 	remaining.AllMatched = remaining.AllMatched && len(remaining.Targets) == len(launch.Targets)
 	return remaining

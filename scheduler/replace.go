@@ -9,18 +9,18 @@ import (
 )
 
 // Replace activates a configuration that was changed while the cluster had no leader. It must be called before
-// [Scheduler.Lead] in the same term. newSchedule returns a job's schedule in the new configuration, and whether the job
-// still exists.
+// [Scheduler.Lead] in the same term. The newSchedule callback returns a job's schedule in the new configuration, or
+// false if the job was deleted.
 //
-// For jobs that were deleted or rescheduled, Replace records the ticks that are due as skipped. For all other jobs,
-// Lead catches up on those ticks with the new definition.
+// Overdue scheduled times of deleted or rescheduled jobs are recorded as skipped. Those of all other jobs are left for
+// Lead, which catches up on them with the new definition.
 func (s *Scheduler) Replace(
 	ctx context.Context, term uint64, candidate PendingConfig, newSchedule func(job string) (saltpeter.Schedule, bool),
 ) error {
 	state := s.options.State(term)
 	now := s.options.Wall()
 	logBadSchedule := func(job string, err error) { s.options.Logger.Error("compile schedule", "job", job, "err", err) }
-	p := newPlanner()
+	p := newTickPlanner()
 	state.View().Jobs("", func(status saltpeter.JobStatus) bool {
 		if schedule, exists := newSchedule(status.Job.Name); !exists || schedule != status.Job.Schedule {
 			p.loadJobIfChanged(status, logBadSchedule)
@@ -28,7 +28,7 @@ func (s *Scheduler) Replace(
 		return true
 	})
 	for {
-		claims := p.plan(now, saltpeter.SkipChanged)
+		claims := p.planClaims(now, saltpeter.SkipChanged)
 		if len(claims) == 0 {
 			break
 		}
@@ -36,7 +36,7 @@ func (s *Scheduler) Replace(
 		if err != nil {
 			return fmt.Errorf("skip %d scheduled times: %w", len(claims), err)
 		}
-		if p.applyResults(state.View(), claims, results, logBadSchedule) {
+		if p.applyClaimResults(state.View(), claims, results, logBadSchedule) {
 			sleep.For(ctx, replanDelay)
 		}
 	}
@@ -49,8 +49,8 @@ func (s *Scheduler) Replace(
 	})
 }
 
-// endRunsOfDeletedJobs cancels everything that has not started yet, such as later batches, in the runs of deleted jobs.
-// Commands that have already started are allowed to finish.
+// endRunsOfDeletedJobs cancels the work that has not started yet, such as later batches, in every run whose job was
+// deleted. Commands that are already running may finish.
 func endRunsOfDeletedJobs(ctx context.Context, state ReplicatedState, exists func(job string) bool) (err error) {
 	const reason = "the job was deleted while no node led"
 	view := state.View()
@@ -60,7 +60,7 @@ func endRunsOfDeletedJobs(ctx context.Context, state ReplicatedState, exists fun
 		}
 		if run.State == saltpeter.RunClaimed {
 			err = state.EndRun(ctx, run.Num, saltpeter.RunNoTargets, reason)
-		} else if ends := notStartedEnds(view, run.Num, reason, saltpeter.Waiting, saltpeter.Launched); len(ends) > 0 {
+		} else if ends := buildNotStartedOutcomes(view, run.Num, reason, saltpeter.Waiting, saltpeter.Launched); len(ends) > 0 {
 			err = state.EndTargets(ctx, run.Num, ends)
 		}
 		return err == nil

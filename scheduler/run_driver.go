@@ -10,12 +10,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// runDriver takes one run from its creation to its end, and keeps watching it if a lost target reconnects. Its
-// goroutine takes one step at a time, and derives each step from the replicated state.
-type runDriver struct {
+// runController takes one job run from its creation to its end. Its goroutine works in steps, and derives each step
+// from the replicated state. It keeps watching the run if a machine that was considered lost reconnects.
+type runController struct {
 	leader *leadership
 	num    uint64
-	// firstSeen is the time on the running clock when this leader first saw the run.
+	// firstSeen is the time on the activeTimeClock when this leader first saw the run.
 	firstSeen time.Duration
 	// ends holds the target outcomes to propose. Its wake channel also signals that the run has changed.
 	ends *inbox[saltpeter.TargetEnd]
@@ -24,28 +24,28 @@ type runDriver struct {
 	resolveFailures   int           // consecutive failures to resolve the targets
 	watchingInherited bool          // whether targets launched by earlier leaders are being watched
 	batches           []*watchedBatch
-	publisher         *publisher         // publishes the newest batch
-	lastDirectLaunch  saltpeter.LaunchID // newest launch that was checked for direct execution
+	publisher         *launchPublisher   // publishes the newest batch
+	lastWrapperless   saltpeter.LaunchID // newest launch that was checked for direct execution
 }
 
-func newRunDriver(l *leadership, num uint64) *runDriver {
-	return &runDriver{leader: l, num: num, firstSeen: l.clock.now(), ends: newInbox[saltpeter.TargetEnd]()}
+func newRunController(l *leadership, runNum uint64) *runController {
+	return &runController{leader: l, num: runNum, firstSeen: l.clock.now(), ends: newInbox[saltpeter.TargetEnd]()}
 }
 
-// stepResult specifies what a run driver does after a step.
-type stepResult int
+// controllerStepResult specifies what a run controller does after a step.
+type controllerStepResult int
 
 const (
-	stepAgain stepResult = iota // take the next step immediately
-	stepIdle                    // wait for the replicated state to change
-	stepDone                    // stop, because the run needs no more work
+	stepAgain controllerStepResult = iota // take the next step immediately
+	stepIdle                              // wait for the replicated state to change
+	stepDone                              // stop, because the run needs no more work
 )
 
-// drive takes steps until the run needs no more work or ctx is done.
-func (r *runDriver) drive(ctx context.Context) {
+// advanceUntilDone takes steps until the run needs no more work or ctx is done.
+func (r *runController) advanceUntilDone(ctx context.Context) {
 	defer r.cleanUp()
 	for ctx.Err() == nil {
-		next, err := r.step(ctx)
+		next, err := r.performNextStep(ctx)
 		switch {
 		case err != nil:
 			r.backOffAfterError(ctx, err)
@@ -56,29 +56,29 @@ func (r *runDriver) drive(ctx context.Context) {
 			select {
 			case <-ctx.Done():
 			case <-r.ends.wake:
-			case <-r.startDeadlineTimer():
-			case <-r.splayTimer():
+			case <-r.timerForStartDeadline():
+			case <-r.nextStaggeredStartTimer():
 			}
 		}
 	}
 }
 
 // cleanUp stops the run's publisher and stops watching its targets.
-func (r *runDriver) cleanUp() {
+func (r *runController) cleanUp() {
 	r.publisher.stop()
 	for _, batch := range r.batches {
 		r.leader.silence.unwatchBatch(batch)
 	}
 }
 
-// backOffAfterError logs a failed step and sleeps, longer after each consecutive failure. Such a failure means that
-// something is wrong with this run, and the backoff keeps it from slowing down other runs.
-func (r *runDriver) backOffAfterError(ctx context.Context, err error) {
+// backOffAfterError logs a failed step and sleeps. The sleep grows with each consecutive failure, so that one broken
+// run does not slow down the others.
+func (r *runController) backOffAfterError(ctx context.Context, err error) {
 	if ctx.Err() != nil {
 		return
 	}
 	if _, ok := r.leader.state.View().Run(r.num); !ok {
-		// A backup without this run was restored in the meantime. The next step ends the driver.
+		// A backup without this run was restored in the meantime. The next step ends the controller.
 		return
 	}
 	// CodeNoLeader affects all runs and means that the leadership is about to end, so it is not logged.
@@ -89,15 +89,15 @@ func (r *runDriver) backOffAfterError(ctx context.Context, err error) {
 	sleep.For(ctx, r.errorDelay)
 }
 
-// step performs the next action that the run's replicated state calls for.
-func (r *runDriver) step(ctx context.Context) (stepResult, error) {
+// performNextStep performs the next action that the run's replicated state calls for.
+func (r *runController) performNextStep(ctx context.Context) (controllerStepResult, error) {
 	view := r.leader.state.View()
 	run, ok := view.Run(r.num)
-	if !ok || !needsDriver(run) {
+	if !ok || !needsRunController(run) {
 		return stepDone, nil
 	}
 	if run.State.Final() {
-		return r.stepFinishedRun(ctx)
+		return r.endSilentTargetsOfFinishedRun(ctx)
 	}
 	job, ok := view.Definition(run.Digest)
 	if !ok {
@@ -111,14 +111,14 @@ func (r *runDriver) step(ctx context.Context) (stepResult, error) {
 		}
 		if late {
 			err := r.leader.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, reason)
-			return stepAgain, r.checkRunAdvanced(err)
+			return stepAgain, r.verifyRunLeftClaimedState(err)
 		}
 		return stepIdle, nil
 	}
 	if !r.watchingInherited {
 		r.watchInheritedTargets(view)
 		for _, batch := range r.batches {
-			r.setSplayDeadlines(batch, job)
+			r.recordStaggeredStartTimes(batch, job)
 		}
 	}
 	if ends := r.ends.drain(); len(ends) > 0 {
@@ -126,11 +126,11 @@ func (r *runDriver) step(ctx context.Context) (stepResult, error) {
 	}
 	counts := &run.Counts
 	if late && counts[saltpeter.Waiting] > 0 {
-		return stepAgain, r.leader.state.EndTargets(ctx, r.num, notStartedEnds(view, r.num, reason, saltpeter.Waiting))
+		return stepAgain, r.leader.state.EndTargets(ctx, r.num, buildNotStartedOutcomes(view, r.num, reason, saltpeter.Waiting))
 	}
 	switch {
 	case counts[saltpeter.Launched] > 0:
-		return r.ensurePublished(ctx, run, job)
+		return r.ensureNewestBatchPublished(ctx, run, job)
 	case run.Splay != nil:
 		r.publisher.stop()
 		splayDue := run.Splay.NextMillis != 0 && run.Splay.NextMillis <= r.leader.options.Wall().UnixMilli()
@@ -140,14 +140,14 @@ func (r *runDriver) step(ctx context.Context) (stepResult, error) {
 		return stepIdle, nil
 	case counts[saltpeter.Granted]+counts[saltpeter.Started] > 0:
 		r.publisher.stop() // every wrapper of the batch has connected
-		r.adoptInheritedDirectRun(ctx, run, job)
+		r.adoptWrapperlessLaunch(ctx, run, job)
 		if len(view.UsesOf(r.num)) > 0 && view.FindsPlace(r.num) {
 			return r.launchNextBatch(ctx, run, job)
 		}
 		return stepIdle, nil
 	case counts[saltpeter.Waiting] > 0 && len(view.UsesOf(r.num)) > 0 && !view.FindsPlace(r.num):
 		return stepIdle, nil
-	case counts[saltpeter.Waiting] > 0 && r.leader.directLauncherFor(job) != nil:
+	case counts[saltpeter.Waiting] > 0 && r.leader.wrapperlessLauncherFor(job) != nil:
 		return r.launchWithoutWrappers(ctx, run, job)
 	case counts[saltpeter.Waiting] > 0:
 		return r.launchNextBatch(ctx, run, job)
@@ -156,9 +156,9 @@ func (r *runDriver) step(ctx context.Context) (stepResult, error) {
 	}
 }
 
-// startDeadlineTimer returns a channel that fires when the run's start_within deadline passes. It returns nil if there
-// is no deadline, or if nothing is waiting to start.
-func (r *runDriver) startDeadlineTimer() <-chan time.Time {
+// timerForStartDeadline returns a channel that fires when the run's start_within deadline passes. It returns nil if
+// there is no deadline, or if nothing is waiting to start.
+func (r *runController) timerForStartDeadline() <-chan time.Time {
 	view := r.leader.state.View()
 	deadline, _ := view.StartBy(r.num)
 	run, ok := view.Run(r.num)
@@ -171,9 +171,10 @@ func (r *runDriver) startDeadlineTimer() <-chan time.Time {
 	return time.After(max(time.UnixMilli(deadline).Sub(r.leader.options.Wall()), silenceSweepInterval))
 }
 
-// splayTimer returns a channel that fires when the splay delay of the run's next machine ends. It returns nil if there
-// is no such machine, or if a launched target is still waiting for its grant.
-func (r *runDriver) splayTimer() <-chan time.Time {
+// nextStaggeredStartTimer returns a channel that fires when the run's next machine is due, for a job that staggers its
+// starts (splay). It returns nil if no machine is left, or while a launched machine is still waiting for permission to
+// start.
+func (r *runController) nextStaggeredStartTimer() <-chan time.Time {
 	run, ok := r.leader.state.View().Run(r.num)
 	if !ok || run.Splay == nil || run.Splay.NextMillis == 0 || run.Counts[saltpeter.Launched] > 0 {
 		return nil
@@ -185,8 +186,9 @@ func (r *runDriver) splayTimer() <-chan time.Time {
 // leader's clock is ahead of the times in its log entries.
 const minSplayTimerDelay = 20 * time.Millisecond
 
-// notStartedEnds returns a NotStarted outcome for each of the run's targets that is in one of the given states.
-func notStartedEnds(
+// buildNotStartedOutcomes returns a NotStarted outcome for each of the run's targets that is in one of the given
+// states.
+func buildNotStartedOutcomes(
 	view View, run uint64, reason string, states ...saltpeter.TargetState,
 ) (ends []saltpeter.TargetEnd) {
 	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
@@ -200,9 +202,9 @@ func notStartedEnds(
 	return ends
 }
 
-// stepFinishedRun handles a finished run in which lost targets have reconnected. It only proposes outcomes for the
-// targets that went silent again.
-func (r *runDriver) stepFinishedRun(ctx context.Context) (stepResult, error) {
+// endSilentTargetsOfFinishedRun proposes outcomes for the targets of a finished run that reconnected after being lost,
+// and then went silent again.
+func (r *runController) endSilentTargetsOfFinishedRun(ctx context.Context) (controllerStepResult, error) {
 	r.publisher.stop()
 	if ends := r.ends.drain(); len(ends) > 0 {
 		return stepAgain, r.leader.state.EndTargets(ctx, r.num, ends)

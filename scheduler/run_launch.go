@@ -9,7 +9,7 @@ import (
 )
 
 // watchInheritedTargets starts watching the targets that were already in progress when this leader took over the run.
-func (r *runDriver) watchInheritedTargets(view View) {
+func (r *runController) watchInheritedTargets(view View) {
 	r.watchingInherited = true
 	launches := make(map[saltpeter.LaunchID]*saltpeter.Launch)
 	view.TargetsOf(r.num, 0, func(t saltpeter.Target) bool {
@@ -28,13 +28,16 @@ func (r *runDriver) watchInheritedTargets(view View) {
 	for id, launch := range launches {
 		batch := &watchedBatch{launch: id, startedAt: now}
 		r.batches = append(r.batches, batch)
-		r.leader.silence.watch(batch, r.num, launch.Targets, launch.Machines, now)
+		r.leader.silence.watchTargets(batch, r.num, launch.Targets, launch.Machines, now)
 	}
 }
 
-// setSplayDeadlines tells the silence tracker when each machine of a batch ends its staggered start delay (splay). It
-// does nothing if the job has no splay, or if the run launches each machine only after its delay.
-func (r *runDriver) setSplayDeadlines(batch *watchedBatch, job *saltpeter.Job) {
+// recordStaggeredStartTimes tells the silence tracker when each machine's start delay ends. The delays come from the
+// job's splay setting, which staggers starts.
+//
+// It does nothing if the job has no splay, or if the leader waits out each delay itself before launching on the
+// machine.
+func (r *runController) recordStaggeredStartTimes(batch *watchedBatch, job *saltpeter.Job) {
 	run, ok := r.leader.state.View().Run(r.num)
 	if job.Splay == 0 || !ok || run.Splay != nil {
 		return
@@ -43,13 +46,13 @@ func (r *runDriver) setSplayDeadlines(batch *watchedBatch, job *saltpeter.Job) {
 		if launched.Launch == batch.launch {
 			elapsed := r.leader.options.Wall().Sub(time.UnixMilli(launched.Millis))
 			remainingDelay := func(machine string) time.Duration { return job.SplayDelay(machine) - elapsed }
-			r.leader.silence.setSplayDelays(batch, r.leader.clock.now(), remainingDelay)
+			r.leader.silence.setStaggeredStartDelays(batch, r.leader.clock.now(), remainingDelay)
 		}
 	}
 }
 
 // launchNextBatch commits the launch of the run's next batch and starts publishing it.
-func (r *runDriver) launchNextBatch(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (stepResult, error) {
+func (r *runController) launchNextBatch(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (controllerStepResult, error) {
 	r.publisher.stop()
 	launch, err := r.leader.state.LaunchBatch(ctx, r.num, len(run.Batches))
 	if err != nil {
@@ -62,17 +65,19 @@ func (r *runDriver) launchNextBatch(ctx context.Context, run *saltpeter.Run, job
 	return stepAgain, nil
 }
 
-// nextStepAfterEmptyLaunch decides how to continue after a launch that had no machines left. The run advances
-// immediately if the launch changed its target counts, and otherwise waits for a change.
-func (r *runDriver) nextStepAfterEmptyLaunch(runBeforeLaunch *saltpeter.Run) stepResult {
+// nextStepAfterEmptyLaunch decides what the controller does after launching a batch that turned out to have no
+// machines. If the run's per-state target counts have changed, the controller takes another step at once. Otherwise it
+// waits for a change.
+func (r *runController) nextStepAfterEmptyLaunch(runBeforeLaunch *saltpeter.Run) controllerStepResult {
 	if current, ok := r.leader.state.View().Run(r.num); ok && current.Counts == runBeforeLaunch.Counts {
 		return stepIdle
 	}
 	return stepAgain
 }
 
-// ensurePublished starts publishing the run's newest batch, unless this driver has already done so.
-func (r *runDriver) ensurePublished(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (stepResult, error) {
+// ensureNewestBatchPublished starts sending the run's newest batch to its machines, unless this controller has already
+// done so.
+func (r *runController) ensureNewestBatchPublished(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (controllerStepResult, error) {
 	newest := len(run.Batches) - 1
 	if newest < 0 || (r.publisher != nil && r.publisher.launch.ID == run.Batches[newest].Launch) {
 		return stepIdle, nil
@@ -87,19 +92,20 @@ func (r *runDriver) ensurePublished(ctx context.Context, run *saltpeter.Run, job
 	return stepIdle, nil
 }
 
-// startPublishing watches the targets of a launch and publishes it in the background. It stops the previous publisher.
-func (r *runDriver) startPublishing(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) {
+// startPublishing starts sending a launch (a request to start wrappers) to its machines in the background, and watches
+// those machines for silence. It stops sending the run's previous launch.
+func (r *runController) startPublishing(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) {
 	batch := r.getOrAddWatchedBatch(launch.ID)
-	r.leader.silence.watch(batch, r.num, launch.Targets, launch.Machines, batch.startedAt)
-	r.setSplayDeadlines(batch, job)
+	r.leader.silence.watchTargets(batch, r.num, launch.Targets, launch.Machines, batch.startedAt)
+	r.recordStaggeredStartTimes(batch, job)
 	r.publisher.stop()
-	r.publisher = &publisher{driver: r, launch: launch, job: job, batch: batch}
+	r.publisher = &launchPublisher{controller: r, launch: launch, job: job, batch: batch}
 	r.leader.silence.setPublisher(batch, r.publisher)
 	r.publisher.start(ctx)
 }
 
-// getOrAddWatchedBatch returns the record that tracks a launch's targets for silence, and creates it if necessary.
-func (r *runDriver) getOrAddWatchedBatch(id saltpeter.LaunchID) *watchedBatch {
+// getOrAddWatchedBatch returns the watchedBatch for the given launch ID, creating it if necessary.
+func (r *runController) getOrAddWatchedBatch(id saltpeter.LaunchID) *watchedBatch {
 	for _, batch := range r.batches {
 		if batch.launch == id {
 			return batch

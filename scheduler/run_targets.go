@@ -12,7 +12,7 @@ import (
 
 // resolveTargets gets the run's machines from the launcher and records them as targets. It ends the run if no machine
 // matches, or if the launcher keeps failing.
-func (r *runDriver) resolveTargets(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (stepResult, error) {
+func (r *runController) resolveTargets(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (controllerStepResult, error) {
 	settings := r.leader.state.View().Settings()
 	picksSubset := (job.NumberOfTargets > 0 && len(run.Machines) == 0) || job.Batch.Size > 0
 	machines, err := r.matchMachines(ctx, settings, run, job, picksSubset)
@@ -32,16 +32,16 @@ func (r *runDriver) resolveTargets(ctx context.Context, run *saltpeter.Run, job 
 		return stepAgain, nil
 	case err != nil:
 		err = r.leader.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, "resolve targets: "+truncatedErrorText(err))
-		return stepAgain, r.checkRunAdvanced(err)
+		return stepAgain, r.verifyRunLeftClaimedState(err)
 	case len(machines) == 0:
-		err = r.leader.state.EndRun(ctx, r.num, saltpeter.RunNoTargets, noMatchText(run, job))
-		return stepAgain, r.checkRunAdvanced(err)
+		err = r.leader.state.EndRun(ctx, r.num, saltpeter.RunNoTargets, noMachinesMatchedMessage(run, job))
+		return stepAgain, r.verifyRunLeftClaimedState(err)
 	}
 	switch {
 	case len(run.Machines) > 0:
 		// Keep the requested order. A retry lists the failed machines before the machines that never had a turn.
-		sortByNameOrder(machines, run.Machines)
-	case picksSubset || (mayEndEarly(job) && len(r.leader.state.View().UsesOf(r.num)) > 0):
+		sortMachinesInGivenOrder(machines, run.Machines)
+	case picksSubset || (canRunEndBeforeAllStart(job) && len(r.leader.state.View().UsesOf(r.num)) > 0):
 		// Shuffle, so that the same machines don't miss their turn every time.
 		rand.Shuffle(len(machines), func(i, j int) { machines[i], machines[j] = machines[j], machines[i] })
 	}
@@ -51,16 +51,17 @@ func (r *runDriver) resolveTargets(ctx context.Context, run *saltpeter.Run, job 
 		// If the list was only used to kill an earlier run's commands, the run stays claimed and is resolved again.
 		return stepAgain, nil
 	}
-	return stepAgain, r.checkRunAdvanced(err)
+	return stepAgain, r.verifyRunLeftClaimedState(err)
 }
 
-// mayEndEarly reports whether a run of job can end before all its machines have had a turn.
-func mayEndEarly(job *saltpeter.Job) bool {
+// canRunEndBeforeAllStart reports whether a run of the job can end before all its machines have started. This happens
+// if a newer run replaces it, or if its start deadline passes.
+func canRunEndBeforeAllStart(job *saltpeter.Job) bool {
 	return job.Queue == saltpeter.QueueReplace || job.StartWithin > 0
 }
 
-// sortByNameOrder sorts machines into the order of the given list of names.
-func sortByNameOrder(machines []saltpeter.ResolvedMachine, names []string) {
+// sortMachinesInGivenOrder sorts machines into the order of the given list of names.
+func sortMachinesInGivenOrder(machines []saltpeter.ResolvedMachine, names []string) {
 	position := make(map[string]int, len(names))
 	for i, name := range names {
 		position[name] = i
@@ -70,17 +71,17 @@ func sortByNameOrder(machines []saltpeter.ResolvedMachine, names []string) {
 	})
 }
 
-// checkRunAdvanced verifies that a proposal moved the run out of the state RunClaimed. It returns an error otherwise,
-// so that the caller backs off instead of querying the launcher in a tight loop.
+// verifyRunLeftClaimedState returns an error if a proposal failed or left the run in the state RunClaimed. The error
+// makes the caller back off instead of querying the launcher in a tight loop.
 //
-// It is not an error if the run is waiting for another run. This can happen when a lost machine reconnects during the
+// A run that is waiting for another run is not an error. That wait can begin when a lost machine reconnects during the
 // proposal.
-func (r *runDriver) checkRunAdvanced(err error) error {
+func (r *runController) verifyRunLeftClaimedState(proposalErr error) error {
 	view := r.leader.state.View()
 	blocked := view.Held(r.num) != nil
-	expectedConflict := blocked && saltpeter.CodeOf(err) == saltpeter.CodeConflict
-	if err != nil && !expectedConflict {
-		return err
+	expectedConflict := blocked && saltpeter.CodeOf(proposalErr) == saltpeter.CodeConflict
+	if proposalErr != nil && !expectedConflict {
+		return proposalErr
 	}
 	if current, ok := view.Run(r.num); ok && current.State == saltpeter.RunClaimed && !blocked {
 		return errors.New("run is still without targets after they were set")

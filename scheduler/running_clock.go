@@ -6,34 +6,34 @@ import (
 )
 
 const (
-	// silenceSweepInterval is how often the leader checks for silent targets and advances its runningClock.
+	// silenceSweepInterval is how often the leader checks for silent targets and advances its activeTimeClock.
 	silenceSweepInterval = 250 * time.Millisecond
-	// maxClockStep is the most time that one advance adds to a runningClock.
+	// maxClockStep is the most time that one advance adds to an activeTimeClock.
 	maxClockStep = time.Second
 )
 
-// runningClock counts only the time during which this process was running and able to receive heartbeats. It starts at
-// 0 when this node becomes leader and has applied all earlier log entries.
+// activeTimeClock measures elapsed time, excluding periods in which this process was suspended. It starts at 0 when
+// this node becomes leader and has applied all earlier log entries.
 //
-// A process that was suspended resumes with the wrappers' heartbeats still unread. This clock keeps the process from
-// mistaking its own pause for silent wrappers.
-type runningClock struct {
+// A suspended process resumes with the wrappers' heartbeats still unread. With an ordinary clock, it would mistake its
+// own pause for silent wrappers.
+type activeTimeClock struct {
 	mu          sync.Mutex // guards the fields below
 	elapsed     time.Duration
 	lastAdvance time.Time // includes a monotonic clock reading
 }
 
-func newRunningClock() *runningClock { return &runningClock{lastAdvance: time.Now()} }
+func newActiveTimeClock() *activeTimeClock { return &activeTimeClock{lastAdvance: time.Now()} }
 
-// now returns the running time since the leadership began.
-func (c *runningClock) now() time.Duration {
+// now returns the time since this node became leader, excluding periods in which the process was suspended.
+func (c *activeTimeClock) now() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.elapsed + c.sinceLastAdvance()
 }
 
-// advance adds the time since the last advance, up to maxClockStep, and returns the new running time.
-func (c *runningClock) advance() time.Duration {
+// advance adds the time since the previous call to the clock, capped at maxClockStep, and returns the new reading.
+func (c *activeTimeClock) advance() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.elapsed += c.sinceLastAdvance()
@@ -41,6 +41,6 @@ func (c *runningClock) advance() time.Duration {
 	return c.elapsed
 }
 
-func (c *runningClock) sinceLastAdvance() time.Duration {
+func (c *activeTimeClock) sinceLastAdvance() time.Duration {
 	return min(time.Since(c.lastAdvance), maxClockStep)
 }

@@ -103,8 +103,8 @@ type Launcher interface {
 	Ping(ctx context.Context, machines []string) (answered []string, err error)
 }
 
-// UnknownMachinesError is the error from a Publish that succeeded except on machines that the launcher does not know.
-// Those machines can never be reached.
+// UnknownMachinesError is returned by [Launcher.Publish] if the launch was sent to all machines except some that the
+// launcher does not know. The unknown machines can never be reached.
 type UnknownMachinesError interface {
 	error
 	// Unknown maps each unknown machine to an explanation.
@@ -196,37 +196,38 @@ func (s *Scheduler) Lead(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// Changed notifies the scheduler that an applied log entry changed the given runs, and whether it also changed jobs or
-// their high-water marks. It must be called after every applied entry. It may be called from any goroutine and does not
-// block.
+// Changed notifies the scheduler of an applied log entry, and must be called after each one. The runs argument lists
+// the runs that the entry changed. jobsChanged is true if it changed a job or a job's last handled scheduled time.
+//
+// Changed may be called from any goroutine and does not block.
 func (s *Scheduler) Changed(runs []uint64, jobsChanged bool) {
 	if l := s.current.Load(); l != nil {
-		l.drivers.notifyChanged(runs)
+		l.controllers.notifyRunsChanged(runs)
 		if jobsChanged {
 			sleep.Wake(l.loop.jobsChanged)
 		}
 	}
 }
 
-// Contact records a sign of life from a target's wrapper, such as a grant request, a report or a heartbeat.
+// Contact records a sign of life from a target's wrapper, such as a request to start, a report or a heartbeat.
 func (s *Scheduler) Contact(ref saltpeter.TargetRef) {
 	if l := s.current.Load(); l != nil {
 		l.silence.recordContact(ref, l.clock.now())
 	}
 }
 
-// WrapperConnected records that a wrapper for a launch connected from a machine. Normally this is a sign of life for
-// the target. If a different, silent wrapper already has permission to run the command, the connection only shows
-// whether the machine rebooted.
+// WrapperConnected records that a wrapper has connected, which normally counts as a sign of life for its target. The
+// exception is a target that already has a silent wrapper with permission to run. The new connection then only reveals
+// whether the machine has rebooted.
 func (s *Scheduler) WrapperConnected(info saltpeter.WrapperInfo) {
 	l := s.current.Load()
 	if l != nil && !l.reboots.recordBootID(&info) {
-		l.silence.recordConnect(info.Launch, info.Machine, l.clock.now())
+		l.silence.recordWrapperConnected(info.Launch, info.Machine, l.clock.now())
 	}
 }
 
-// Doubts reports whether the wrapper that runs a target's command has gone silent. If so, a different boot ID may come
-// from the same machine after a reboot, rather than from a second host.
+// Doubts reports whether the target's machine may have rebooted, because the wrapper that runs its command has gone
+// silent. For such a target, a new boot ID does not have to mean that a second host uses the machine's name.
 func (s *Scheduler) Doubts(ref saltpeter.TargetRef) bool {
 	l := s.current.Load()
 	return l != nil && l.reboots.isSuspect(ref)
@@ -240,7 +241,8 @@ func (s *Scheduler) StandbysConnected(machines []string) {
 	}
 }
 
-// Apply activates a configuration after all ticks up to the current time have been claimed, and waits for the result.
+// Apply activates a configuration and waits for the result. Scheduled times that are already due are first handled
+// under the old configuration.
 func (s *Scheduler) Apply(ctx context.Context, candidate PendingConfig) error {
 	l := s.current.Load()
 	if l == nil {
@@ -267,7 +269,7 @@ func (s *Scheduler) Status() Status {
 	if l == nil {
 		return Status{}
 	}
-	status := Status{Leading: true, Unfinished: l.drivers.count(), Watched: l.silence.count()}
+	status := Status{Leading: true, Unfinished: l.controllers.count(), Watched: l.silence.count()}
 	l.loop.fillStatus(&status)
 	return status
 }

@@ -7,9 +7,9 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// silenceDecision is the action to take for a silent target. It may end the target or ping its machine, and it sets the
-// time of the next check.
-type silenceDecision struct {
+// silentTargetAction is the action to take for a silent target. It may end the target or ping its machine, and it sets
+// the time of the next check.
+type silentTargetAction struct {
 	end       *saltpeter.TargetEnd
 	ping      bool
 	nextCheck time.Duration
@@ -18,21 +18,22 @@ type silenceDecision struct {
 // outcomeRetryDelay is how long to wait for a proposed target outcome to be applied before proposing it again.
 const outcomeRetryDelay = 5 * time.Second
 
-// evaluateSilence decides whether a silent target should be ended, pinged or checked again later. A target that has
-// permission to start is assumed lost once its silence lasts for the lostAfter duration. The function is pure. All
-// times are runningClock readings, so none is earlier than the start of this leadership.
-func evaluateSilence(
+// decideSilentTargetAction decides whether a silent target should be ended, pinged or checked again later. It has no
+// side effects. A target that has permission to start is considered lost once its silence reaches lostAfter.
+//
+// All times are activeTimeClock readings, so none is earlier than the moment this node became leader.
+func decideSilentTargetAction(
 	target *watchedTarget, state saltpeter.TargetState, settings *saltpeter.Settings, lostAfter, now time.Duration,
-) silenceDecision {
+) silentTargetAction {
 	if state == saltpeter.Launched {
-		return evaluateSilenceBeforeGrant(target, settings, lostAfter, now)
+		return decideActionBeforeStart(target, settings, lostAfter, now)
 	}
 	if deadline := target.lastContact + lostAfter; now < deadline {
-		return silenceDecision{nextCheck: deadline}
+		return silentTargetAction{nextCheck: deadline}
 	}
 	text := fmt.Sprintf("no sign of sp_wrapper on %s for %s; the command may still run there",
 		target.machine.name, lostAfter)
-	if target.batch.direct {
+	if target.batch.wrapperless {
 		text = fmt.Sprintf("no result from %s and no sign of the command for %s; it may still be running there",
 			target.machine.name, lostAfter)
 		if target.publishFailure != "" {
@@ -41,28 +42,28 @@ func evaluateSilence(
 	}
 	if state.Final() {
 		// The grant holder had reconnected and is silent again, so it no longer counts as running.
-		return endTargetDecision(target, state, state, now, text)
+		return newEndTargetAction(target, state, state, now, text)
 	}
-	return endTargetDecision(target, state, saltpeter.Lost, now, text)
+	return newEndTargetAction(target, state, saltpeter.Lost, now, text)
 }
 
-// evaluateSilenceBeforeGrant is the part of evaluateSilence for a target that was launched but has no permission to
-// start yet.
-func evaluateSilenceBeforeGrant(
+// decideActionBeforeStart decides whether to end, ping or recheck a silent target that was launched but does not have
+// permission to start yet.
+func decideActionBeforeStart(
 	target *watchedTarget, settings *saltpeter.Settings, lostAfter, now time.Duration,
-) silenceDecision {
+) silentTargetAction {
 	if target.failReason != "" && !target.reported {
-		return endTargetDecision(target, saltpeter.Launched, target.failState, now, target.failReason)
+		return newEndTargetAction(target, saltpeter.Launched, target.failState, now, target.failReason)
 	}
 	windowEnd := max(target.batch.startedAt, target.lastContact, target.splayEnd) + settings.StartWindow
 	if now >= windowEnd {
-		return endTargetDecision(target, saltpeter.Launched, saltpeter.NotStarted, now,
+		return newEndTargetAction(target, saltpeter.Launched, saltpeter.NotStarted, now,
 			notStartedReason(target, settings))
 	}
 	// The target may get the grant and then go silent, so check again within lostAfter.
 	latestCheck := min(windowEnd, now+lostAfter)
 	if target.reachedAt == never || target.reported {
-		return silenceDecision{nextCheck: latestCheck}
+		return silentTargetAction{nextCheck: latestCheck}
 	}
 	silentSince := max(target.machine.lastContact, target.reachedAt)
 	pingAt := silentSince + settings.SilenceToPing
@@ -70,35 +71,35 @@ func evaluateSilenceBeforeGrant(
 	ping := &target.machine.ping
 	switch {
 	case now < pingAt:
-		return silenceDecision{nextCheck: min(pingAt, latestCheck)}
+		return silentTargetAction{nextCheck: min(pingAt, latestCheck)}
 	case ping.running:
-		return silenceDecision{
+		return silentTargetAction{
 			nextCheck: min(max(ping.startedAt+settings.PingTimeout, now)+silenceSweepInterval, latestCheck),
 		}
 	case ping.startedAt < target.reachedAt:
-		return silenceDecision{ping: true, nextCheck: min(unreachableAt+silenceSweepInterval, latestCheck)}
+		return silentTargetAction{ping: true, nextCheck: min(unreachableAt+silenceSweepInterval, latestCheck)}
 	case ping.answered:
 		// The machine is up, so only the end of the start window can end the target.
-		return silenceDecision{nextCheck: latestCheck}
+		return silentTargetAction{nextCheck: latestCheck}
 	case !ping.conclusive || ping.startedAt < silentSince:
 		if now < ping.endedAt+settings.SilenceToPing {
-			return silenceDecision{nextCheck: min(ping.endedAt+settings.SilenceToPing, latestCheck)}
+			return silentTargetAction{nextCheck: min(ping.endedAt+settings.SilenceToPing, latestCheck)}
 		}
-		return silenceDecision{ping: true, nextCheck: min(now+settings.PingTimeout+silenceSweepInterval, latestCheck)}
+		return silentTargetAction{ping: true, nextCheck: min(now+settings.PingTimeout+silenceSweepInterval, latestCheck)}
 	case now < unreachableAt:
-		return silenceDecision{nextCheck: min(unreachableAt, latestCheck)}
+		return silentTargetAction{nextCheck: min(unreachableAt, latestCheck)}
 	default:
-		return endTargetDecision(target, saltpeter.Launched, saltpeter.Unreachable, now, fmt.Sprintf(
+		return newEndTargetAction(target, saltpeter.Launched, saltpeter.Unreachable, now, fmt.Sprintf(
 			"%s did not respond: no answer to ping within %s, no sign of any kind for %s",
 			target.machine.name, settings.PingTimeout, settings.SilenceToPing+settings.PingTimeout))
 	}
 }
 
-// endTargetDecision returns a decision that moves a target to a final state.
-func endTargetDecision(
+// newEndTargetAction returns a decision that moves a target to a final state.
+func newEndTargetAction(
 	target *watchedTarget, from, to saltpeter.TargetState, now time.Duration, text string,
-) silenceDecision {
-	return silenceDecision{
+) silentTargetAction {
+	return silentTargetAction{
 		nextCheck: now + outcomeRetryDelay,
 		end:       &saltpeter.TargetEnd{Target: target.ref.Target, From: from, State: to, Text: text},
 	}

@@ -9,11 +9,12 @@ import (
 )
 
 // maxPingClockLag is the longest that this process may be suspended during a ping for missing responses to still count.
-// It is measured as the difference between real time and the runningClock.
+// It is measured as the difference between real time and the activeTimeClock.
 const maxPingClockLag = 2 * time.Second
 
-// watchSilence advances the running clock, and ends or pings silent targets, until ctx is done.
-func (l *leadership) watchSilence(ctx context.Context) {
+// monitorSilentTargets periodically checks for targets that have gone silent, and pings their machines or ends them. It
+// also advances the activeTimeClock, and runs until ctx is done.
+func (l *leadership) monitorSilentTargets(ctx context.Context) {
 	var pings sync.WaitGroup
 	defer pings.Wait()
 	ticker := time.NewTicker(silenceSweepInterval)
@@ -28,21 +29,21 @@ func (l *leadership) watchSilence(ctx context.Context) {
 		view := l.state.View()
 		now := l.clock.advance()
 		seen = l.watchReconnectedTargets(view, seen, now)
-		result := l.silence.sweep(view, now)
+		result := l.silence.checkDueTargets(view, now)
 		for run, ends := range result.ends {
-			l.drivers.proposeEnds(run, ends)
+			l.controllers.queueTargetOutcomes(run, ends)
 		}
 		if len(result.toPing) > 0 {
-			pings.Go(func() { l.ping(ctx, result.toPing) })
+			pings.Go(func() { l.pingMachines(ctx, result.toPing) })
 		}
 	}
 }
 
-// watchReconnectedTargets starts watching the wrappers that reconnected after the leader had assumed their result. If
-// such a wrapper went silent again unnoticed, a job that forbids overlap would be blocked forever.
+// watchReconnectedTargets resumes silence detection for wrappers that reconnected after the leader had given up on
+// them. Otherwise a second silence would go unnoticed, and block a job that forbids overlapping runs forever.
 //
-// It skips runs that are unchanged from their entry in scannedRuns, so even a run with 10,000 targets is scanned at
-// most once per call. The caller passes the returned map to the next call.
+// It returns the runs that it has seen. Pass them as scannedRuns to the next call, which skips the unchanged ones. Even
+// a run with 10,000 targets is scanned at most once per call.
 func (l *leadership) watchReconnectedTargets(
 	view View, scannedRuns map[uint64]*saltpeter.Run, now time.Duration,
 ) map[uint64]*saltpeter.Run {
@@ -66,14 +67,14 @@ func (l *leadership) watchReconnectedTargets(
 	return current
 }
 
-// ping pings the machines and records which of them responded.
-func (l *leadership) ping(ctx context.Context, machines []string) {
+// pingMachines pings the machines and records which of them responded.
+func (l *leadership) pingMachines(ctx context.Context, machines []string) {
 	settings := l.state.View().Settings()
 	launcher := l.launcherFor(settings)
-	round := &pingRound{leader: l, pending: toSet(machines), responders: make(chan string, len(machines))}
+	round := &pingResponseTracker{leader: l, pending: toSet(machines), responders: make(chan string, len(machines))}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { round.fetchResponderLaunchErrors(ctx) })
+	wg.Go(func() { round.fetchLaunchErrorsOfResponders(ctx) })
 	defer close(round.responders)
 	start := l.clock.now()
 	realStart := time.Now()
@@ -87,13 +88,13 @@ func (l *leadership) ping(ctx context.Context, machines []string) {
 	if err != nil && ctx.Err() == nil {
 		l.log.Warn("ping failed", "machines", len(machines), "err", err)
 	}
-	unresponsive := round.unresponsive(machines)
+	unresponsive := round.unresponsiveMachines(machines)
 	conclusive := err == nil && time.Since(realStart)-(now-start) <= maxPingClockLag
 	l.silence.recordPing(unresponsive, nil, conclusive, now)
 }
 
-// fetchLaunchErrors asks the launcher why no wrapper has reported from machines that are up, and records the reasons.
-// It makes one query for each launch among the targets that selectTargets returns.
+// fetchLaunchErrors asks the launcher why machines that are up have not started a wrapper, and records the reasons. It
+// considers the targets returned by the selectTargets callback, and makes one query per launch.
 func (l *leadership) fetchLaunchErrors(ctx context.Context, selectTargets func() []*watchedTarget) {
 	settings := l.state.View().Settings()
 	source, ok := l.launcherFor(settings).(LaunchErrorSource)

@@ -9,10 +9,11 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// never is the runningClock time of an event that has not happened.
+// never is the activeTimeClock time of an event that has not happened.
 const never = time.Duration(-1)
 
-// watchedTarget holds the liveness information for one launched target. All times are on the running clock.
+// watchedTarget holds the liveness information for one launched target (a machine in a job run). All times are
+// activeTimeClock readings.
 type watchedTarget struct {
 	ref     saltpeter.TargetRef
 	machine *watchedMachine
@@ -42,20 +43,21 @@ type watchedTarget struct {
 func (w *watchedTarget) less(other *watchedTarget) bool { return w.nextCheck < other.nextCheck }
 func (w *watchedTarget) indexPtr() *int                 { return &w.heapIndex }
 
-// watchedMachine holds the liveness information for one machine, across all runs. All times are on the running clock.
+// watchedMachine holds the liveness information for one machine, across all runs. All times are activeTimeClock
+// readings.
 type watchedMachine struct {
 	name        string
 	lastContact time.Duration    // last sign of life of any kind, or never
 	targets     []*watchedTarget // watched targets on this machine
-	ping        pingState
+	ping        lastPingState
 
 	lastLaunch    saltpeter.LaunchID // launch of the wrapper that connected most recently
 	lastConnect   time.Duration      // when a wrapper last connected, or never
 	connectedUpTo time.Duration      // latest admittedAt of any target whose wrapper connected, or never
 }
 
-// pingState describes the most recent ping of a machine.
-type pingState struct {
+// lastPingState describes the most recent ping of a machine.
+type lastPingState struct {
 	running    bool
 	startedAt  time.Duration // never if the machine has not been pinged
 	endedAt    time.Duration
@@ -63,14 +65,14 @@ type pingState struct {
 	answered   bool
 }
 
-// watchedBatch is one launch whose targets are being watched.
+// watchedBatch is a group of machines that were launched together and are being watched for silence.
 type watchedBatch struct {
 	launch      saltpeter.LaunchID
 	startedAt   time.Duration // time of the first publish attempt, or when the launch was inherited
-	direct      bool          // whether the command runs without a wrapper
+	wrapperless bool          // whether the command runs without a wrapper
 	reconnected bool          // whether the batch represents a single target that reconnected after it was assumed lost
 	targets     []*watchedTarget
-	publisher   *publisher // nil if this leader is not publishing the launch
+	publisher   *launchPublisher // nil if this leader is not publishing the launch
 }
 
 // launchMachineKey identifies a target by its launch and machine, the two values that its wrapper sends when it
@@ -113,8 +115,9 @@ func (t *silenceTracker) recordContact(ref saltpeter.TargetRef, now time.Duratio
 	t.targets[ref].recordContact(now)
 }
 
-// recordConnect records that a wrapper for launch connected from the named machine.
-func (t *silenceTracker) recordConnect(launch saltpeter.LaunchID, name string, now time.Duration) {
+// recordWrapperConnected records that the named machine has started a wrapper for the given launch, and that the
+// wrapper has connected.
+func (t *silenceTracker) recordWrapperConnected(launch saltpeter.LaunchID, name string, now time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	target := t.byLaunch[launchMachineKey{launch, name}]
@@ -141,7 +144,7 @@ func (w *watchedTarget) recordContact(now time.Duration) {
 }
 
 // setPublisher records that p is publishing batch.
-func (t *silenceTracker) setPublisher(batch *watchedBatch, p *publisher) {
+func (t *silenceTracker) setPublisher(batch *watchedBatch, p *launchPublisher) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	batch.publisher = p
@@ -151,26 +154,26 @@ func (t *silenceTracker) setPublisher(batch *watchedBatch, p *publisher) {
 func (t *silenceTracker) markBatchWrapperless(batch *watchedBatch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	batch.direct = true
+	batch.wrapperless = true
 }
 
-// unreportedTargetsByPublisher returns the indexes of the targets on the given machines whose wrapper has made no
-// contact. They are grouped by the publisher of their launch.
-func (t *silenceTracker) unreportedTargetsByPublisher(machines []string) map[*publisher][]uint32 {
+// uncontactedTargetsByPublisher finds the targets on the given machines whose wrapper has not connected yet. It returns
+// their indexes, grouped by the publisher that is delivering their launch.
+func (t *silenceTracker) uncontactedTargetsByPublisher(machines []string) map[*launchPublisher][]uint32 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	found := make(map[*publisher][]uint32)
+	found := make(map[*launchPublisher][]uint32)
 	for _, target := range t.targetsOnMachinesLocked(machines) {
-		if p := target.batch.publisher; p != nil && !target.reported && !target.batch.direct {
+		if p := target.batch.publisher; p != nil && !target.reported && !target.batch.wrapperless {
 			found[p] = append(found[p], target.ref.Target)
 		}
 	}
 	return found
 }
 
-// watch starts watching the given targets of a batch, and measures their silence from now. It ignores targets that are
-// already watched.
-func (t *silenceTracker) watch(
+// watchTargets starts watching the given targets of a batch, and measures their silence from now. It ignores targets
+// that are already watched.
+func (t *silenceTracker) watchTargets(
 	batch *watchedBatch, run uint64, targets []uint32, machines []string, now time.Duration,
 ) {
 	t.mu.Lock()
@@ -187,7 +190,7 @@ func (t *silenceTracker) watch(
 				lastContact:   never,
 				lastConnect:   never,
 				connectedUpTo: never,
-				ping:          pingState{startedAt: never},
+				ping:          lastPingState{startedAt: never},
 			}
 			t.machines[m.name] = m
 		}
@@ -209,9 +212,9 @@ func (t *silenceTracker) watch(
 	}
 }
 
-// setSplayDelays makes each target's silence count only from the end of its staggered start delay (splay). The
-// remainingDelay function returns how much of a machine's delay is left.
-func (t *silenceTracker) setSplayDelays(
+// setStaggeredStartDelays postpones silence detection for each target until its staggered start delay (splay) has
+// passed. The remainingDelay callback returns how much of a machine's delay is left.
+func (t *silenceTracker) setStaggeredStartDelays(
 	batch *watchedBatch, now time.Duration, remainingDelay func(machine string) time.Duration,
 ) {
 	t.mu.Lock()
@@ -221,8 +224,8 @@ func (t *silenceTracker) setSplayDelays(
 	}
 }
 
-// watchReconnectedTarget starts watching a target whose wrapper reconnected after the leader had assumed its result.
-// The target's silence is measured from the given time, and earlier information about it is discarded.
+// watchReconnectedTarget restarts silence detection for a target whose wrapper reconnected after the leader had given
+// up on it. Earlier information about the target is discarded, and silence is measured from the given time.
 func (t *silenceTracker) watchReconnectedTarget(target *saltpeter.Target, now time.Duration) {
 	t.mu.Lock()
 	old := t.targets[target.Ref]
@@ -233,13 +236,13 @@ func (t *silenceTracker) watchReconnectedTarget(target *saltpeter.Target, now ti
 	t.mu.Unlock()
 	if !alreadyWatched {
 		batch := &watchedBatch{launch: target.Launch, startedAt: now, reconnected: true}
-		t.watch(batch, target.Ref.Run, []uint32{target.Ref.Target}, []string{target.Machine}, now)
+		t.watchTargets(batch, target.Ref.Run, []uint32{target.Ref.Target}, []string{target.Machine}, now)
 	}
 }
 
-// silentTargets returns the targets that have been silent long enough to suspect a reboot. The threshold is what
-// maxSilence returns for the target's run, but at least minSilenceToSuspectReboot. Targets that run without a wrapper
-// are omitted.
+// silentTargets returns the targets that have been silent long enough to suspect a reboot. The maxSilence callback
+// gives the threshold for each run, which is raised to minSilenceToSuspectReboot if lower. Targets that run without a
+// wrapper are omitted.
 func (t *silenceTracker) silentTargets(
 	now time.Duration, maxSilence func(run uint64) time.Duration,
 ) (refs []saltpeter.TargetRef) {
@@ -247,7 +250,7 @@ func (t *silenceTracker) silentTargets(
 	defer t.mu.Unlock()
 	limits := make(map[uint64]time.Duration)
 	for ref, target := range t.targets {
-		if now < target.lastContact+minSilenceToSuspectReboot || target.batch.direct {
+		if now < target.lastContact+minSilenceToSuspectReboot || target.batch.wrapperless {
 			continue
 		}
 		if _, known := limits[ref.Run]; !known {
@@ -260,8 +263,8 @@ func (t *silenceTracker) silentTargets(
 	return refs
 }
 
-// reportedTargets returns the indexes of the targets in batch whose wrapper has reported.
-func (t *silenceTracker) reportedTargets(batch *watchedBatch) map[uint32]bool {
+// targetsWithWrapperContact returns the indexes of the batch's targets whose wrapper has contacted the cluster.
+func (t *silenceTracker) targetsWithWrapperContact(batch *watchedBatch) map[uint32]bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	reported := make(map[uint32]bool)
@@ -306,10 +309,10 @@ func (t *silenceTracker) pruneMachineLocked(m *watchedMachine) {
 	}
 }
 
-// recordPublish records the result of an attempt to publish a batch. A nil publishedPart means that the attempt covered
-// the whole batch. Only targets that no earlier attempt reached are updated, and the result reports whether this
-// attempt reached any of them.
-func (t *silenceTracker) recordPublish(
+// recordPublishAttempt records the result of an attempt to send a batch to its machines, and reports whether any
+// machine was reached for the first time. Machines that were reached earlier are left unchanged. publishedPart lists
+// the machines that were tried, or is nil for the whole batch.
+func (t *silenceTracker) recordPublishAttempt(
 	batch *watchedBatch, publishedPart *saltpeter.Launch, now time.Duration, err error,
 ) (reachedAny bool) {
 	unreached, partial := errors.AsType[saltpeter.UnreachedError](err)
@@ -360,14 +363,14 @@ func (t *silenceTracker) popDueTargets(now time.Duration) []*watchedTarget {
 	}
 }
 
-// sweepResult lists the target outcomes to propose and the machines to ping after a sweep.
-type sweepResult struct {
+// silenceSweepResult is the result of one check for silent targets: the outcomes to propose and the machines to ping.
+type silenceSweepResult struct {
 	ends   map[uint64][]saltpeter.TargetEnd // keyed by run number
 	toPing []string
 }
 
-// sweep evaluates every target whose next check is due, using the settings and target states in view.
-func (t *silenceTracker) sweep(view View, now time.Duration) (result sweepResult) {
+// checkDueTargets evaluates every target whose next check is due, using the settings and target states in view.
+func (t *silenceTracker) checkDueTargets(view View, now time.Duration) (result silenceSweepResult) {
 	due := t.popDueTargets(now)
 	if len(due) == 0 {
 		return result
@@ -394,12 +397,12 @@ func (t *silenceTracker) sweep(view View, now time.Duration) (result sweepResult
 			t.removeLocked(target)
 			continue
 		}
-		decision := evaluateSilence(target, stored[i].State, settings, lostAfter[i], now)
+		decision := decideSilentTargetAction(target, stored[i].State, settings, lostAfter[i], now)
 		if decision.end != nil {
 			result.ends[target.ref.Run] = append(result.ends[target.ref.Run], *decision.end)
 		}
 		if decision.ping {
-			target.machine.ping = pingState{running: true, startedAt: now}
+			target.machine.ping = lastPingState{running: true, startedAt: now}
 			result.toPing = append(result.toPing, target.machine.name)
 		}
 		target.nextCheck = decision.nextCheck

@@ -21,7 +21,7 @@ func newTrackerWithBatch(machines ...string) (*silenceTracker, *watchedBatch) {
 	for i := range targets {
 		targets[i] = uint32(i)
 	}
-	tracker.watch(b, 1, targets, machines, 0)
+	tracker.watchTargets(b, 1, targets, machines, 0)
 	return tracker, b
 }
 
@@ -32,7 +32,7 @@ func TestEvaluateSilence(t *testing.T) {
 	settings := saltpeter.DefaultSettings()
 	settings.StartWindow = 50 * s // differs from LostAfter, so that the two can't be confused
 	markReached := func(target *watchedTarget) { target.reachedAt = 1 * s }
-	withPing := func(p pingState) func(*watchedTarget) {
+	withPing := func(p lastPingState) func(*watchedTarget) {
 		return func(target *watchedTarget) { markReached(target); target.machine.ping = p }
 	}
 	for _, c := range []struct {
@@ -60,30 +60,30 @@ func TestEvaluateSilence(t *testing.T) {
 			func(target *watchedTarget) { markReached(target); target.recordContact(3 * s) }, "end 254 reported"},
 		{"its machine reported for another run", saltpeter.Launched, 6 * s,
 			func(target *watchedTarget) { markReached(target); target.machine.lastContact = 4 * s }, "wait 9s"},
-		{"another run's ping is under way", saltpeter.Launched, 6 * s, withPing(pingState{running: true, startedAt: 0}),
+		{"another run's ping is under way", saltpeter.Launched, 6 * s, withPing(lastPingState{running: true, startedAt: 0}),
 			"wait 15.25s"},
 		{"another run's ping was before this publish", saltpeter.Launched, 16 * s,
-			withPing(pingState{startedAt: 0, endedAt: 15 * s, conclusive: true}), "ping"},
+			withPing(lastPingState{startedAt: 0, endedAt: 15 * s, conclusive: true}), "ping"},
 		{"unanswered, too early", saltpeter.Launched, 21*s - 1,
-			withPing(pingState{startedAt: 6 * s, endedAt: 20 * s, conclusive: true}), "wait 21s"},
+			withPing(lastPingState{startedAt: 6 * s, endedAt: 20 * s, conclusive: true}), "wait 21s"},
 		{"unanswered for 20 s", saltpeter.Launched, 21 * s,
-			withPing(pingState{startedAt: 6 * s, endedAt: 20 * s, conclusive: true}), "end 255"},
+			withPing(lastPingState{startedAt: 6 * s, endedAt: 20 * s, conclusive: true}), "end 255"},
 		{"unanswered, but the launcher could not ask", saltpeter.Launched, 26 * s,
-			withPing(pingState{startedAt: 6 * s, endedAt: 21 * s}), "ping"},
+			withPing(lastPingState{startedAt: 6 * s, endedAt: 21 * s}), "ping"},
 		{"the launcher could not ask just now", saltpeter.Launched, 22 * s,
-			withPing(pingState{startedAt: 6 * s, endedAt: 21 * s}), "wait 26s"},
+			withPing(lastPingState{startedAt: 6 * s, endedAt: 21 * s}), "wait 26s"},
 		{"unanswered, then a heartbeat of another run", saltpeter.Launched, 30 * s, func(target *watchedTarget) {
-			withPing(pingState{startedAt: 6 * s, endedAt: 21 * s, conclusive: true})(target)
+			withPing(lastPingState{startedAt: 6 * s, endedAt: 21 * s, conclusive: true})(target)
 			target.machine.lastContact = 22 * s
 		}, "ping"},
 		{"answered", saltpeter.Launched, 30 * s,
-			withPing(pingState{startedAt: 6 * s, endedAt: 7 * s, conclusive: true, answered: true}), "wait 50s"},
+			withPing(lastPingState{startedAt: 6 * s, endedAt: 7 * s, conclusive: true, answered: true}), "wait 50s"},
 		{"answered, and the window is over", saltpeter.Launched, 50 * s,
-			withPing(pingState{startedAt: 6 * s, endedAt: 7 * s, conclusive: true, answered: true}),
+			withPing(lastPingState{startedAt: 6 * s, endedAt: 7 * s, conclusive: true, answered: true}),
 			"end 254 answered ping"},
 		{"nothing known, and the window is over", saltpeter.Launched, 50 * s, markReached, "end 254 did not report"},
 		{"publishing is executing, and failed", saltpeter.Granted, 60 * s, func(target *watchedTarget) {
-			target.batch.direct, target.publishFailure = true, "broken pipe"
+			target.batch.wrapperless, target.publishFailure = true, "broken pipe"
 		}, "end 253 broken pipe"},
 	} {
 		tracker, _ := newTrackerWithBatch("web-1")
@@ -91,7 +91,7 @@ func TestEvaluateSilence(t *testing.T) {
 		if c.setup != nil {
 			c.setup(target)
 		}
-		decision := evaluateSilence(target, c.state, &settings, 60*s, c.now)
+		decision := decideSilentTargetAction(target, c.state, &settings, 60*s, c.now)
 		got := "wait " + decision.nextCheck.String()
 		switch {
 		case decision.end != nil:
@@ -124,12 +124,12 @@ func TestAdmitLimitsPendingLaunches(t *testing.T) {
 		for i := range targets {
 			targets[i] = uint32(i)
 		}
-		tracker.watch(b, run, targets, machines, 0)
+		tracker.watchTargets(b, run, targets, machines, 0)
 		return b
 	}
 	assertAdmit := func(b *watchedBatch, now time.Duration, want bool) {
 		t.Helper()
-		if got := tracker.tryAdmitBatch(b, now, timeout); got != want {
+		if got := tracker.tryReserveMachineCapacity(b, now, timeout); got != want {
 			t.Errorf("room for launch %d after %s: %v", b.launch, now, got)
 		}
 	}
@@ -142,7 +142,7 @@ func TestAdmitLimitsPendingLaunches(t *testing.T) {
 	assertAdmit(queued, time.Second, false)
 	assertAdmit(launch(51, "b"), time.Second, true)
 	assertAdmit(launch(52, "a", "b"), time.Second, true)
-	tracker.recordConnect(sent[0].launch, "a", 2*time.Second)
+	tracker.recordWrapperConnected(sent[0].launch, "a", 2*time.Second)
 	// The launch for both machines is still pending too.
 	assertAdmit(queued, 2*time.Second, false)
 	tracker.recordLaunchRefusals(sent[1].launch, []saltpeter.DirectResult{{Machine: "a", Text: "no such file"}},
@@ -154,7 +154,7 @@ func TestAdmitLimitsPendingLaunches(t *testing.T) {
 	assertAdmit(last, time.Second+timeout, false)
 	assertAdmit(launch(54, "a", "b"), time.Second+timeout, true)
 	assertAdmit(last, time.Second+timeout, false)
-	tracker.recordConnect(54, "a", time.Second+timeout)
+	tracker.recordWrapperConnected(54, "a", time.Second+timeout)
 	// A much later launch connected, so the first launches no longer count as pending.
 	assertAdmit(last, time.Second+timeout, true)
 	tracker.unwatchBatch(last)
@@ -173,9 +173,9 @@ func TestSilenceTrackerReleasesState(t *testing.T) {
 	m.runs[1] = &modelRun{}
 	tracker, _ := newTrackerWithBatch("a", "b", "c")
 	other := &watchedBatch{launch: 8}
-	tracker.watch(other, 2, []uint32{0}, []string{"a"}, 0)
-	tracker.watch(other, 2, []uint32{0}, []string{"a"}, 0) // watching twice is harmless
-	if result := tracker.sweep(modelView{m}, 0); len(result.ends) > 0 || tracker.count() != 0 {
+	tracker.watchTargets(other, 2, []uint32{0}, []string{"a"}, 0)
+	tracker.watchTargets(other, 2, []uint32{0}, []string{"a"}, 0) // watching twice is harmless
+	if result := tracker.checkDueTargets(modelView{m}, 0); len(result.ends) > 0 || tracker.count() != 0 {
 		t.Errorf("targets that are not in the replicated state: %+v, %d watched", result, tracker.count())
 	}
 	tracker, b := newTrackerWithBatch("a", "b", "c")
@@ -190,7 +190,7 @@ func TestSilenceTrackerReleasesState(t *testing.T) {
 	}
 	// Contact from targets that are not watched is harmless.
 	tracker.recordContact(saltpeter.TargetRef{Run: 1}, 0)
-	tracker.recordConnect(7, "a", 0)
+	tracker.recordWrapperConnected(7, "a", 0)
 }
 
 // The delay before a ping starts when a publish reaches the machine, however long publishing took.
@@ -210,7 +210,7 @@ func TestRecordPublishReschedulesCheck(t *testing.T) {
 		{saltpeter.UnreachedError{"b": "third"}, 2 * time.Second, "", 2 * time.Second},
 		{errors.New("fourth"), 2 * time.Second, "", 2 * time.Second},
 	} {
-		changed := tracker.recordPublish(b, nil, time.Duration(i)*time.Second, c.err)
+		changed := tracker.recordPublishAttempt(b, nil, time.Duration(i)*time.Second, c.err)
 		if target.reachedAt != c.reachedAt || target.publishFailure != c.publishFailure ||
 			target.nextCheck != c.nextCheck || changed != (i == 2) {
 			t.Errorf("after %v: %+v, changed: %v", c.err, target, changed)
@@ -221,18 +221,18 @@ func TestRecordPublishReschedulesCheck(t *testing.T) {
 // An inherited batch is already watched when it is marked as direct, so a sweep may be reading it.
 func TestStartDirectRunChangesBatchUnderLock(t *testing.T) {
 	tracker, b := newTrackerWithBatch("a")
-	leader := &leadership{clock: newRunningClock(), silence: tracker}
-	driver := &runDriver{leader: leader, num: 1, batches: []*watchedBatch{b}}
+	leader := &leadership{clock: newActiveTimeClock(), silence: tracker}
+	driver := &runController{leader: leader, num: 1, batches: []*watchedBatch{b}}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // no polling is needed
 	tracker.mu.Lock()
-	leader.directRuns.Go(func() { driver.startDirectRun(ctx, &saltpeter.Launch{ID: b.launch}, nil, time.Time{}) })
+	leader.wrapperlessLaunches.Go(func() { driver.trackWrapperlessLaunch(ctx, &saltpeter.Launch{ID: b.launch}, nil, time.Time{}) })
 	time.Sleep(50 * time.Millisecond) // synctest can't wait for a goroutine that is blocked on a mutex
-	changedEarly := b.direct
+	changedEarly := b.wrapperless
 	tracker.mu.Unlock()
-	leader.directRuns.Wait()
-	if changedEarly || !b.direct {
-		t.Errorf("direct is %t while the tracker is locked, and %t afterwards", changedEarly, b.direct)
+	leader.wrapperlessLaunches.Wait()
+	if changedEarly || !b.wrapperless {
+		t.Errorf("direct is %t while the tracker is locked, and %t afterwards", changedEarly, b.wrapperless)
 	}
 }
 
@@ -240,11 +240,11 @@ func TestStartDirectRunChangesBatchUnderLock(t *testing.T) {
 // machine.
 func TestRecordConnectUpdatesTargetAndMachine(t *testing.T) {
 	tracker, b := newTrackerWithBatch("a", "b")
-	tracker.recordConnect(7, "a", 3*time.Second)
-	tracker.recordConnect(99, "b", 4*time.Second)
+	tracker.recordWrapperConnected(7, "a", 3*time.Second)
+	tracker.recordWrapperConnected(99, "b", 4*time.Second)
 	// An out-of-order contact does not move any time backward.
-	tracker.recordConnect(7, "b", 2*time.Second)
-	tracker.recordConnect(7, "c", 5*time.Second)
+	tracker.recordWrapperConnected(7, "b", 2*time.Second)
+	tracker.recordWrapperConnected(7, "c", 5*time.Second)
 	a, other := b.targets[0], b.targets[1]
 	if !a.reported || a.lastContact != 3*time.Second || a.machine.lastContact != 3*time.Second {
 		t.Errorf("its own launch: %+v, %+v", a, a.machine)
@@ -259,7 +259,7 @@ func TestLongStartWindowDoesNotDelayLossCheck(t *testing.T) {
 	settings := saltpeter.DefaultSettings()
 	settings.StartWindow = 10 * time.Minute
 	_, b := newTrackerWithBatch("a")
-	decision := evaluateSilence(b.targets[0], saltpeter.Launched, &settings, time.Minute, 7*time.Second)
+	decision := decideSilentTargetAction(b.targets[0], saltpeter.Launched, &settings, time.Minute, 7*time.Second)
 	if decision.nextCheck != 67*time.Second {
 		t.Errorf("looked at again at %s", decision.nextCheck)
 	}
@@ -268,7 +268,7 @@ func TestLongStartWindowDoesNotDelayLossCheck(t *testing.T) {
 // The running clock counts all time while it is advanced regularly, but only one second of a suspension.
 func TestRunningClockExcludesSuspendedTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		clock := newRunningClock()
+		clock := newActiveTimeClock()
 		time.Sleep(600 * time.Millisecond)
 		if got := clock.now(); got != 600*time.Millisecond {
 			t.Errorf("between beats %s", got)
@@ -302,7 +302,7 @@ func TestPingIsInconclusiveAfterSuspension(t *testing.T) {
 		for _, clockAdvances := range []bool{false, true} {
 			machine.ping.running = true
 			done := make(chan struct{})
-			go func() { l.ping(t.Context(), []string{"a"}); close(done) }()
+			go func() { l.pingMachines(t.Context(), []string{"a"}); close(done) }()
 			for range 60 {
 				time.Sleep(silenceSweepInterval)
 				if clockAdvances {
@@ -366,21 +366,21 @@ func TestBusyTargets(t *testing.T) {
 	} {
 		tracker, b := newTrackerWithBatch("a")
 		b.launch = launchIDAt(0)
-		tracker.recordPublish(b, nil, 0, nil)
-		tracker.recordConnect(launchIDAt(c.launchOffset), "a", time.Minute-c.connectedAgo)
+		tracker.recordPublishAttempt(b, nil, 0, nil)
+		tracker.recordWrapperConnected(launchIDAt(c.launchOffset), "a", time.Minute-c.connectedAgo)
 		if busy := tracker.targetsOnBusyMachines(b, time.Minute); len(busy) > 0 != c.busy {
 			t.Errorf("%+v: %v", c, busy)
 		}
 	}
 	tracker, b := newTrackerWithBatch("a")
-	tracker.recordPublish(b, nil, 0, nil)
+	tracker.recordPublishAttempt(b, nil, 0, nil)
 	if busy := tracker.targetsOnBusyMachines(b, time.Second); len(busy) > 0 {
 		t.Errorf("nothing came: %v", busy)
 	}
 	tracker, b = newTrackerWithBatch("a")
 	b.launch = launchIDAt(0)
-	tracker.recordPublish(b, nil, 0, saltpeter.UnreachedError{"a": "its master fails"})
-	tracker.recordConnect(launchIDAt(0)-1, "a", time.Second)
+	tracker.recordPublishAttempt(b, nil, 0, saltpeter.UnreachedError{"a": "its master fails"})
+	tracker.recordWrapperConnected(launchIDAt(0)-1, "a", time.Second)
 	if busy := tracker.targetsOnBusyMachines(b, time.Second); len(busy) > 0 {
 		t.Errorf("it is busy and has not got this launch: %v", busy)
 	}
@@ -390,8 +390,8 @@ func TestBusyTargets(t *testing.T) {
 // would block every connecting wrapper.
 func TestUnreportedByLaunchScansOnlySelectedTargets(t *testing.T) {
 	tracker, b := newTrackerWithBatch("a", "b")
-	tracker.watch(&watchedBatch{launch: 8}, 2, []uint32{0}, []string{"c"}, 0)
-	tracker.recordPublish(b, nil, time.Second, nil)
+	tracker.watchTargets(&watchedBatch{launch: 8}, 2, []uint32{0}, []string{"c"}, 0)
+	tracker.recordPublishAttempt(b, nil, time.Second, nil)
 	tracker.recordPing([]string{"a", "b"}, map[string]bool{"a": true}, true, 3*time.Second)
 	tracker.machines["a"].ping.startedAt = 2 * time.Second
 	// This entry causes a panic if it is examined.

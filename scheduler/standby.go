@@ -10,9 +10,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// StandbyWrappers provides access to the wrappers that were started in advance and wait for launches, on a connection
-// to any node. A standby wrapper must still ask for permission to start each command. Using one only saves the time
-// that the launcher would take.
+// StandbyWrappers gives access to the standby wrappers on all nodes. A standby wrapper is started in advance, stays
+// connected and waits for launches. It only saves the launcher's delay, and must still ask for permission to start each
+// command.
 type StandbyWrappers interface {
 	// Waits reports whether a machine has a standby wrapper with the given key. See [Prestarter.Place].
 	Waits(machine, place string) bool
@@ -40,9 +40,9 @@ type Prestarter interface {
 // starts another wrapper. The time to answer is not included, because many simultaneous answers can be slow.
 const standbyRequestTimeout = time.Second
 
-// prestarterFor returns the launcher that starts standby wrappers for job, and the job's [Prestarter.Place]. It returns
-// nil and "" if job can't use standby wrappers.
-func (l *leadership) prestarterFor(settings *saltpeter.Settings, job *saltpeter.Job) (Prestarter, string) {
+// standbyLauncherFor returns the launcher that can start wrappers for the job ahead of time, and the key under which
+// jobs share those wrappers (see [Prestarter.Place]). It returns nil and "" if the job can't use such standby wrappers.
+func (l *leadership) standbyLauncherFor(settings *saltpeter.Settings, job *saltpeter.Job) (Prestarter, string) {
 	// Standby wrappers only get launches that start immediately, so jobs with a splay can't use them.
 	if l.options.Waiters == nil || !settings.AllowsStandby() || !job.UseWrapper || job.Splay > 0 {
 		return nil, ""
@@ -57,10 +57,11 @@ func (l *leadership) prestarterFor(settings *saltpeter.Settings, job *saltpeter.
 	return nil, ""
 }
 
-// deliver dispatches the launch to the standby wrappers on its machines. It publishes through the launcher to all other
-// machines, and to machines whose standby wrapper does not request the grant in time.
-func (p *publisher) deliver(ctx context.Context) {
-	dispatched, rest := p.dispatchToStandby(ctx, p.launch)
+// deliverToMachines sends the launch to all its machines. Machines with a standby (pre-started) wrapper get it over the
+// wrapper's connection, and all others through the launcher. The launcher is also used if a standby wrapper does not
+// ask for permission to start in time.
+func (p *launchPublisher) deliverToMachines(ctx context.Context) {
+	dispatched, rest := p.sendToStandbyWrappers(ctx, p.launch)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	if rest != nil {
@@ -69,21 +70,21 @@ func (p *publisher) deliver(ctx context.Context) {
 	if dispatched == nil || !sleep.For(ctx, standbyRequestTimeout) {
 		return
 	}
-	if late := p.narrowToUnreportedTargets(dispatched); late != nil {
-		p.driver.leader.log.Debug("waiting wrappers did not ask", "run", p.launch.RunID, "machines", len(late.Machines))
+	if late := p.keepTargetsAwaitingWrapper(dispatched); late != nil {
+		p.controller.leader.log.Debug("waiting wrappers did not ask", "run", p.launch.RunID, "machines", len(late.Machines))
 		p.publishWithRetry(ctx, late)
 	}
 }
 
-// dispatchToStandby sends a launch to the standby wrappers on its machines. It splits the launch into the machines that
-// were served this way and the rest. Either result is nil if it has no machines.
-func (p *publisher) dispatchToStandby(
+// sendToStandbyWrappers sends a launch to those of its machines that have a standby (pre-started) wrapper. It returns
+// two partial launches: one for the machines that it reached, and one for the rest. A part without machines is nil.
+func (p *launchPublisher) sendToStandbyWrappers(
 	ctx context.Context, launch *saltpeter.Launch,
 ) (dispatched, rest *saltpeter.Launch) {
-	leader := p.driver.leader
+	leader := p.controller.leader
 	view := leader.state.View()
 	settings := view.Settings()
-	prestarter, wrapperPath := leader.prestarterFor(settings, p.job)
+	prestarter, wrapperPath := leader.standbyLauncherFor(settings, p.job)
 	run, ok := view.Run(launch.Run)
 	if wrapperPath == "" || !ok {
 		return nil, launch
@@ -91,8 +92,8 @@ func (p *publisher) dispatchToStandby(
 	eligible := launch
 	var restTargets []uint32
 	if prestarter.Judged(p.job) {
-		confirmed := leader.prefetcher.confirmedMachines(p.job)
-		if confirmed == nil && leader.prefetcher.isMatchConfirmationUnavailable(p.job) {
+		confirmed := leader.prefetcher.machinesWithConfirmedMatch(p.job)
+		if confirmed == nil && leader.prefetcher.cannotConfirmMatchOnMinions(p.job) {
 			confirmed = machinesThatCompletedLastRun(view, run)
 		}
 		eligible = filterLaunch(launch, func(uint32) bool { return false })
@@ -137,10 +138,11 @@ func (p *publisher) dispatchToStandby(
 	return dispatched, rest
 }
 
-// machinesThatCompletedLastRun returns the machines on which the command of the job's last run succeeded, failed or
-// timed out. Their own grains or pillar must have matched the job's targets during that run.
+// machinesThatCompletedLastRun returns the machines that executed the command in the job's last run, whether it
+// succeeded, failed or timed out. This proves that their Salt grains or pillar data matched the job's target expression
+// at that time.
 func machinesThatCompletedLastRun(view View, run *saltpeter.Run) map[string]bool {
-	last := recentRunWithSameDefinition(view, run)
+	last := recentRunWithSameJobSpec(view, run)
 	if last == nil {
 		return nil
 	}
@@ -154,22 +156,24 @@ func machinesThatCompletedLastRun(view View, run *saltpeter.Run) map[string]bool
 	return ran
 }
 
-// dispatchToNewStandbys sends each newly connected standby wrapper the launches that are still waiting for a wrapper on
-// its machine. Such a launch may have been lost with the node that the wrapper was connected to, or the launcher may be
-// unable to deliver it. The method runs until ctx is done.
-func (l *leadership) dispatchToNewStandbys(ctx context.Context) {
+// sendLaunchesToNewStandbys sends a machine's pending launches to its standby (pre-started) wrapper as soon as that
+// wrapper connects. It runs until ctx is done.
+//
+// This recovers launches that the launcher can't deliver, and launches that were lost when the wrapper's previous node
+// failed.
+func (l *leadership) sendLaunchesToNewStandbys(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	l.newStandbys.consume(ctx, func(machines []string) {
-		for p, targets := range l.silence.unreportedTargetsByPublisher(machines) {
+		for p, targets := range l.silence.uncontactedTargetsByPublisher(machines) {
 			slices.Sort(targets)
 			inTargets := func(target uint32) bool {
 				_, ok := slices.BinarySearch(targets, target)
 				return ok
 			}
-			part := p.narrowToUnreportedTargets(filterLaunch(p.launch, inTargets))
+			part := p.keepTargetsAwaitingWrapper(filterLaunch(p.launch, inTargets))
 			if part != nil {
-				wg.Go(func() { p.dispatchToStandby(ctx, part) })
+				wg.Go(func() { p.sendToStandbyWrappers(ctx, part) })
 			}
 		}
 	})

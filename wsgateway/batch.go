@@ -58,7 +58,7 @@ type updateBatcher struct {
 	batchFull chan struct{}
 
 	mu    sync.Mutex // guards queue
-	queue list.List  // holds *targetSession values
+	queue list.List  // holds *sessionTargetState values
 }
 
 func newUpdateBatcher(
@@ -72,7 +72,7 @@ func newUpdateBatcher(
 
 // enqueue appends a target that has pending updates to the queue. The caller must hold the session's mu, and
 // target.queued must be false.
-func (b *updateBatcher) enqueue(target *targetSession) {
+func (b *updateBatcher) enqueue(target *sessionTargetState) {
 	target.queued = true
 	b.mu.Lock()
 	b.queue.PushBack(target)
@@ -86,17 +86,17 @@ func (b *updateBatcher) countQueuedUpdate(size int64) {
 	b.queuedBytes.Add(size)
 }
 
-// releaseUpdates subtracts committed or dropped updates from the totals of uncommitted updates, and returns their bytes
-// to the memory budget that all sessions share.
-func (b *updateBatcher) releaseUpdates(updates int, size int64) {
+// releaseUpdateQuota subtracts committed or dropped updates from the totals of uncommitted updates, and returns their
+// bytes to the memory budget that all sessions share.
+func (b *updateBatcher) releaseUpdateQuota(updates int, size int64) {
 	b.queuedUpdates.Add(int64(-updates))
 	b.queuedBytes.Add(-size)
 	b.releaseBudget(size)
 }
 
-// adjustReadyTotals adds to the number and size of the updates that are ready for the next batch, and signals when
-// there are enough for a full batch. The arguments are negative when updates leave the queue.
-func (b *updateBatcher) adjustReadyTotals(updates int, size int64) {
+// adjustPendingBatchSize changes the count and total size of the updates that are ready for the next batch. Pass
+// negative values when updates leave the queue. It wakes the sender once there are enough for a full batch.
+func (b *updateBatcher) adjustPendingBatchSize(updates int, size int64) {
 	totalUpdates := b.readyUpdates.Add(int64(updates))
 	totalBytes := b.readyBytes.Add(size)
 	if totalUpdates >= int64(b.limits.BatchUpdates) || totalBytes >= b.limits.BatchBytes {
@@ -104,18 +104,18 @@ func (b *updateBatcher) adjustReadyTotals(updates int, size int64) {
 	}
 }
 
-func (b *updateBatcher) dequeue() *targetSession {
+func (b *updateBatcher) dequeue() *sessionTargetState {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.queue.Len() == 0 {
 		return nil
 	}
-	target, _ := b.queue.Remove(b.queue.Front()).(*targetSession)
+	target, _ := b.queue.Remove(b.queue.Front()).(*sessionTargetState)
 	return target
 }
 
 // requeueFront puts a dequeued target back at the front of the queue.
-func (b *updateBatcher) requeueFront(target *targetSession) {
+func (b *updateBatcher) requeueFront(target *sessionTargetState) {
 	b.mu.Lock()
 	b.queue.PushFront(target)
 	b.mu.Unlock()
@@ -124,7 +124,7 @@ func (b *updateBatcher) requeueFront(target *targetSession) {
 
 // reportBatch holds the contents of one Report call. reports[i] belongs to targets[i].
 type reportBatch struct {
-	targets []*targetSession
+	targets []*sessionTargetState
 	reports []saltpeter.Report
 	updates int
 	bytes   int64
@@ -227,7 +227,7 @@ func (b *updateBatcher) fillBatch() *reportBatch {
 // updates as in flight. The last result is false if there is no room for even one update. The first update of a batch
 // is always taken, whatever its size.
 func (b *updateBatcher) takeTargetUpdates(
-	target *targetSession, maxUpdates int, maxBytes int64, firstInBatch bool,
+	target *sessionTargetState, maxUpdates int, maxBytes int64, firstInBatch bool,
 ) (report saltpeter.Report, size int64, fits bool) {
 	target.session.mu.Lock()
 	defer target.session.mu.Unlock()
@@ -252,7 +252,7 @@ func (b *updateBatcher) takeTargetUpdates(
 		return report, 0, false
 	}
 	// Updates that stay pending are not ready again until this Report call returns.
-	b.adjustReadyTotals(-pendingCount, -pendingBytes)
+	b.adjustPendingBatchSize(-pendingCount, -pendingBytes)
 	target.pendingBytes -= size - reportOverhead
 	target.inFlight = target.pending[:n:n]
 	target.pending = target.pending[n:]

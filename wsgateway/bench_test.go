@@ -61,7 +61,7 @@ func (l *benchLeader) Report(_ context.Context, reports []saltpeter.Report) ([]s
 		next := max(l.next[r.Ref], 1)
 		for j := range r.Updates {
 			if hasSequenceNumber(r.Updates[j].Kind) && r.Updates[j].Seq == next {
-				next = seqAfter(&r.Updates[j])
+				next = nextSeqAfterUpdate(&r.Updates[j])
 			}
 		}
 		l.next[r.Ref] = next

@@ -244,7 +244,7 @@ func (l *fakeLeader) applyUpdate(target *fakeTarget, update *saltpeter.Update) {
 		if update.Seq != target.next || (target.seqLimit > 0 && update.Seq >= target.seqLimit) {
 			return
 		}
-		target.next = seqAfter(update)
+		target.next = nextSeqAfterUpdate(update)
 	}
 	if target.state == saltpeter.Granted && (update.Kind == saltpeter.UpdateStarted || hasSequenceNumber(update.Kind)) {
 		target.state, target.started = saltpeter.Started, true

@@ -65,9 +65,11 @@ type AnyMachine struct{}
 // Verify always returns nil.
 func (AnyMachine) Verify(context.Context, string, *wire.Proof, []byte) error { return nil }
 
-// LocalMachineKeys verifies the identity of simulated machines (proofs of kind wire.ProofFileKey), whichever node's
-// host they run on. It first tries the keys that the Derived function returns, which every node can compute. It then
-// tries the key files in the Made field, which this host generated for launches by older versions.
+// LocalMachineKeys verifies the identity of simulated machines, no matter which node's host runs them. It checks proofs
+// of kind wire.ProofFileKey.
+//
+// It first tries the keys from the Derived field, which every node can compute. It then tries the key files in the Made
+// field, which this host generated for launches by older versions.
 type LocalMachineKeys struct {
 	Derived func(machine string) []ed25519.PublicKey
 	Made    FileKeys

@@ -58,8 +58,8 @@ type Gateway struct {
 
 	mu                 sync.Mutex
 	sessions           map[*session]struct{}
-	targets            map[saltpeter.TargetRef][]*targetSession // targets that requested or hold a grant
-	sessionsPerMachine map[string]int                           // sessions that identified as each machine
+	targets            map[saltpeter.TargetRef][]*sessionTargetState // targets that requested or hold a grant
+	sessionsPerMachine map[string]int                                // sessions that identified as each machine
 }
 
 // New returns a Gateway. It starts no goroutines and holds no resources until Serve is called.
@@ -75,7 +75,7 @@ func New(cfg Config) *Gateway {
 		newSessions:        make(chan *session),
 		handshakeSlots:     make(chan struct{}, limits.Handshakes),
 		sessions:           map[*session]struct{}{},
-		targets:            map[saltpeter.TargetRef][]*targetSession{},
+		targets:            map[saltpeter.TargetRef][]*sessionTargetState{},
 		sessionsPerMachine: map[string]int{},
 	}
 	g.readBuffers.New = newReadBuffer
@@ -215,7 +215,7 @@ func (g *Gateway) registerSession(s *session) {
 }
 
 // unregisterSession removes s and its targets from the gateway, and decrements the machine's session count.
-func (g *Gateway) unregisterSession(s *session, machine string, targets []*targetSession) {
+func (g *Gateway) unregisterSession(s *session, machine string, targets []*sessionTargetState) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.sessions, s)
@@ -230,8 +230,8 @@ func (g *Gateway) unregisterSession(s *session, machine string, targets []*targe
 	}
 }
 
-// reserveMachineSession increments the machine's session count. It returns false if the machine is at its limit.
-func (g *Gateway) reserveMachineSession(machine string) bool {
+// reserveMachineSessionSlot increments the machine's session count. It returns false if the machine is at its limit.
+func (g *Gateway) reserveMachineSessionSlot(machine string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.sessionsPerMachine[machine] >= g.limits.PerMachine {
@@ -243,27 +243,27 @@ func (g *Gateway) reserveMachineSession(machine string) bool {
 
 // registerTarget records a session's state for a target, so that Kill can find it. It returns the states that other
 // sessions have registered for the same target.
-func (g *Gateway) registerTarget(target *targetSession) (others []*targetSession) {
+func (g *Gateway) registerTarget(target *sessionTargetState) (others []*sessionTargetState) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	others = slices.DeleteFunc(slices.Clone(g.targets[target.ref]),
-		func(other *targetSession) bool { return other == target })
+		func(other *sessionTargetState) bool { return other == target })
 	if len(others) == len(g.targets[target.ref]) {
 		g.targets[target.ref] = append(g.targets[target.ref], target)
 	}
 	return others
 }
 
-func (g *Gateway) unregisterTarget(target *targetSession) {
+func (g *Gateway) unregisterTarget(target *sessionTargetState) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.unregisterTargetLocked(target)
 }
 
 // unregisterTargetLocked removes target from g.targets. The caller must hold g.mu.
-func (g *Gateway) unregisterTargetLocked(target *targetSession) {
+func (g *Gateway) unregisterTargetLocked(target *sessionTargetState) {
 	g.targets[target.ref] = slices.DeleteFunc(g.targets[target.ref],
-		func(other *targetSession) bool { return other == target })
+		func(other *sessionTargetState) bool { return other == target })
 	if len(g.targets[target.ref]) == 0 {
 		delete(g.targets, target.ref)
 	}
@@ -281,8 +281,9 @@ func (g *Gateway) logRateLimited(level slog.Level, machine, text string, args ..
 	}
 }
 
-// leaderAgeMillis returns the milliseconds since this node's last contact with the leader, or -1 if there was none.
-func (g *Gateway) leaderAgeMillis() *int64 {
+// millisSinceLeaderContact returns the milliseconds since this node's last contact with the leader, or -1 if there was
+// none.
+func (g *Gateway) millisSinceLeaderContact() *int64 {
 	ms := int64(-1)
 	if age, known := g.cfg.Contact(); known {
 		ms = max(0, age.Milliseconds())

@@ -18,12 +18,12 @@ const (
 	legacyIdleTimeout     = 2 * time.Minute // these wrappers send a heartbeat every 5 s
 )
 
-// legacyWrapperHandler serves the wrappers that the Python Saltpeter started before the migration. They connect without
-// TLS.
+// legacyWrapperHandler serves wrappers that the old Python version of Saltpeter started before the migration. They
+// connect without TLS.
 //
-// Without a server, a command that writes a lot of output would block while it holds the job's lock. So the handler
-// acknowledges the messages and discards them. When the command completes, the handler responds that the job is
-// unknown, which makes the wrapper write the output to its own log and release the lock.
+// The handler acknowledges their messages and discards them. Otherwise a command with a lot of output would block while
+// holding the job's lock. When a command completes, the handler replies that the job is unknown. The wrapper then
+// writes the output to its own log and releases the lock.
 type legacyWrapperHandler struct {
 	connSlots chan struct{}
 	readSlots chan struct{}
@@ -105,10 +105,10 @@ func (h *legacyWrapperHandler) readMessage(ctx context.Context, ws *websocket.Co
 	if json.Unmarshal(text, &m) != nil {
 		return nil, nil
 	}
-	return m.response(), nil
+	return m.buildResponse(), nil
 }
 
-func (m *legacyMessage) response() map[string]any {
+func (m *legacyMessage) buildResponse() map[string]any {
 	switch m.Type {
 	case "connect", "start":
 		return map[string]any{"type": "ack", "ack_type": m.Type}

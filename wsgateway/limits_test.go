@@ -223,7 +223,7 @@ func TestAppendAckOrExpectMatchesEncode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := appendAckOrExpect(nil, m.Type, m.Run, m.Next, m.Started, m.Ended); string(got) != string(want) {
+		if got := appendAckOrResendRequest(nil, m.Type, m.Run, m.Next, m.Started, m.Ended); string(got) != string(want) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}

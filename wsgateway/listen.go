@@ -64,7 +64,7 @@ func (l *handshakeLimitListener) Accept() (net.Conn, error) {
 }
 
 // countHandshakes is the HTTP server's ConnState hook. It counts a connection as a handshake in progress until the
-// connection is closed. If the connection is upgraded instead, the handler calls endHandshake.
+// connection is closed. If the connection is upgraded instead, the handler calls releaseHandshakeSlot.
 //
 // net/http reports StateNew before http.Server.Serve can return, so handshakeWG never grows while serveSessions waits
 // for it.
@@ -74,13 +74,13 @@ func (g *Gateway) countHandshakes(_ net.Conn, state http.ConnState) {
 		g.handshakeWG.Add(1)
 		g.numHandshakes.Add(1)
 	case http.StateClosed:
-		g.endHandshake()
+		g.releaseHandshakeSlot()
 	}
 }
 
-// endHandshake stops counting a closed or upgraded connection as a handshake in progress, so that another connection
-// can be accepted.
-func (g *Gateway) endHandshake() {
+// releaseHandshakeSlot stops counting a closed or upgraded connection as a handshake in progress, so that another
+// connection can be accepted.
+func (g *Gateway) releaseHandshakeSlot() {
 	<-g.handshakeSlots
 	g.numHandshakes.Add(-1)
 	g.handshakeWG.Done()
@@ -119,7 +119,7 @@ func (g *Gateway) handleUpgrade(w http.ResponseWriter, r *http.Request) {
 		g.numSessions.Add(-1)
 		return
 	}
-	defer g.endHandshake()
+	defer g.releaseHandshakeSlot()
 	s.ws = ws
 	g.metrics.sessions.Inc()
 	select {
@@ -131,10 +131,10 @@ func (g *Gateway) handleUpgrade(w http.ResponseWriter, r *http.Request) {
 
 // serveLegacyWrapper serves a wrapper of the Python Saltpeter until the wrapper disconnects or the gateway stops.
 func (g *Gateway) serveLegacyWrapper(w http.ResponseWriter, r *http.Request) {
-	// This must happen before endHandshake, because Serve waits for handshakeWG first and then for legacyWG.
+	// This must happen before releaseHandshakeSlot, because Serve waits for handshakeWG first and then for legacyWG.
 	g.legacyWG.Add(1)
 	defer g.legacyWG.Done()
-	g.legacy.serve(g.stopping, w, r, g.endHandshake)
+	g.legacy.serve(g.stopping, w, r, g.releaseHandshakeSlot)
 }
 
 // newReadBuffer returns a buffer for Gateway.readBuffers. It starts small because most messages are small.

@@ -19,8 +19,8 @@ import (
 //
 // The session's reader goroutine makes these calls itself. A wrapper has nothing else to send until it gets the
 // response, the grant is in the outbox before the first update is read, and the requests of one session stay in order.
-// Standby wrappers are the exception: their start requests run concurrently (see standbySession.runRequestAsync) and
-// may complete in any order. Each request times out after Limits.Ask, so the heartbeats queued behind it are still
+// Standby wrappers are the exception: their start requests run concurrently (see standbyWrapperSession.runRequestAsync)
+// and may complete in any order. Each request times out after Limits.Ask, so the heartbeats queued behind it are still
 // answered in time.
 
 // Limits on the fields of a wrapper's requests, and the pacing of those requests. Lengths are in bytes.
@@ -50,7 +50,7 @@ func (s *session) handleMessage(ctx context.Context, msg *wire.Message) error {
 		}
 		return s.handleHeartbeat(msg)
 	case wire.TypeStarted, wire.TypeResult, wire.TypeDeclined, wire.TypeRemark, wire.TypeSoftTimeout:
-		return s.handleControlUpdate(ctx, msg)
+		return s.handleJSONUpdate(ctx, msg)
 	case wire.TypeHello:
 		handler = s.handleHello
 	case wire.TypeStart:
@@ -58,7 +58,7 @@ func (s *session) handleMessage(ctx context.Context, msg *wire.Message) error {
 	case wire.TypeResume:
 		handler = s.handleResume
 	case wire.TypeLocked:
-		handler = s.handleJobLockHeld
+		handler = s.handleJobLockConflict
 	case wire.TypeWait:
 		handler = s.handleStandbyMessage
 	default:
@@ -98,13 +98,13 @@ func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
 		return err
 	}
 	if s.wrapper == nil {
-		if !s.gateway.reserveMachineSession(wrapper.info.Machine) {
+		if !s.gateway.reserveMachineSessionSlot(wrapper.info.Machine) {
 			return errTooManySessions
 		}
 		s.wrapper = wrapper
 		s.markAuthenticated()
 	}
-	return s.forwardHello(ctx)
+	return s.fetchAndSendLaunchRuns(ctx)
 }
 
 func (s *session) verifyToken(ctx context.Context, launch saltpeter.LaunchID, token string) error {
@@ -141,9 +141,9 @@ func parseWrapperInfo(msg *wire.Message) *saltpeter.WrapperInfo {
 	}
 }
 
-// verifyIdentity checks the machine's proof of identity. A result of false without an error means that the wrapper has
-// already been rejected or told to try another node. The wrapper then needs a new connection to try again, so an
-// unavailable key is looked up only once per connection.
+// verifyIdentity checks the machine's proof of identity. If it returns false and no error, the wrapper has already been
+// rejected or told to try another node. Another attempt requires a new connection, which limits lookups of an
+// unavailable key to one per connection.
 func (s *session) verifyIdentity(
 	ctx context.Context, msg *wire.Message, transcript func(exporter []byte) []byte,
 ) (ok bool, err error) {
@@ -181,8 +181,9 @@ func (s *session) tlsKeyingMaterial() ([]byte, error) {
 	return state.ExportKeyingMaterial(wire.ExporterLabel, nil, 32)
 }
 
-// forwardHello asks the leader for the runs of the wrapper's launch, and sends them to the wrapper.
-func (s *session) forwardHello(ctx context.Context) error {
+// fetchAndSendLaunchRuns asks the leader which job runs the wrapper was launched for, and sends the list to the
+// wrapper.
+func (s *session) fetchAndSendLaunchRuns(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()
 	runs, err := s.gateway.cfg.Leader.Hello(ctx, s.wrapper.info)
@@ -224,12 +225,12 @@ func toRunEntries(runs []saltpeter.LaunchedRun) []wire.RunEntry {
 	return entries
 }
 
-// findOrAddTarget returns the session's state for a target, and creates it if necessary. The ordinal is the number that
-// identifies the target in this session's messages. An ordinal means one target for the whole session, so it is an
-// error if either ordinal or ref is already paired with something else.
-func (s *session) findOrAddTarget(ordinal int, ref saltpeter.TargetRef) (*targetSession, error) {
+// findOrAddTarget returns the session's state for a target, creating it if necessary. Messages on this session refer to
+// the target by a small number, its ordinal. It is an error to reuse an ordinal for another target, or to give one
+// target two ordinals.
+func (s *session) findOrAddTarget(ordinal int, ref saltpeter.TargetRef) (*sessionTargetState, error) {
 	s.mu.Lock()
-	pruned := s.pruneTargets(ordinal, ref)
+	pruned := s.pruneObsoleteTargets(ordinal, ref)
 	s.mu.Unlock()
 	for _, target := range pruned {
 		s.gateway.unregisterTarget(target)
@@ -249,25 +250,25 @@ func (s *session) findOrAddTarget(ordinal int, ref saltpeter.TargetRef) (*target
 			return nil, newProtocolViolation("run number is already in use")
 		}
 	}
-	index, found := s.searchTargetsByOrdinal(ordinal)
+	index, found := s.searchTargetsByWireNumber(ordinal)
 	if !found {
-		s.targets = slices.Insert(s.targets, index, &targetSession{session: s, ordinal: ordinal, ref: ref})
+		s.targets = slices.Insert(s.targets, index, &sessionTargetState{session: s, ordinal: ordinal, ref: ref})
 	}
 	return s.targets[index], nil
 }
 
-// searchTargetsByOrdinal looks up a target by its number on this session (its ordinal). It returns the index in
+// searchTargetsByWireNumber looks up a target by its number on this session (its ordinal). It returns the index in
 // s.targets where the target is or would be inserted, and whether the target is there.
-func (s *session) searchTargetsByOrdinal(ordinal int) (index int, found bool) {
-	return slices.BinarySearchFunc(s.targets, ordinal, func(target *targetSession, ordinal int) int {
+func (s *session) searchTargetsByWireNumber(ordinal int) (index int, found bool) {
+	return slices.BinarySearchFunc(s.targets, ordinal, func(target *sessionTargetState, ordinal int) int {
 		return cmp.Compare(target.ordinal, ordinal)
 	})
 }
 
-// targetByOrdinal returns the target that has the given number on this session, or nil. The reader goroutine can call
-// it without s.mu, because no other goroutine modifies s.targets.
-func (s *session) targetByOrdinal(ordinal int) *targetSession {
-	if index, found := s.searchTargetsByOrdinal(ordinal); found {
+// targetByWireNumber returns the target that has the given number on this session, or nil. The reader goroutine can
+// call it without s.mu, because no other goroutine modifies s.targets.
+func (s *session) targetByWireNumber(ordinal int) *sessionTargetState {
+	if index, found := s.searchTargetsByWireNumber(ordinal); found {
 		return s.targets[index]
 	}
 	return nil
@@ -275,7 +276,7 @@ func (s *session) targetByOrdinal(ordinal int) *targetSession {
 
 // handleStartRequest validates a wrapper's request for permission to start a command, and forwards it to the leader.
 func (s *session) handleStartRequest(ctx context.Context, msg *wire.Message) error {
-	target, err := s.resolveTarget(msg)
+	target, err := s.targetForMessage(msg)
 	if err != nil {
 		return err
 	}
@@ -289,21 +290,21 @@ func (s *session) handleStartRequest(ctx context.Context, msg *wire.Message) err
 	// Attach before calling the leader, so that a kill that arrives in the meantime finds the target.
 	s.gateway.registerTarget(target)
 	return s.standby.runRequestAsync(ctx, func(ctx context.Context) error {
-		return s.requestGrant(ctx, target, wrapper, msg)
+		return s.requestStartPermission(ctx, target, wrapper, msg)
 	})
 }
 
-// requestGrant asks the leader for permission to start a command, and sends the outcome to the wrapper as a "grant",
-// "refused" or "retry" message.
-func (s *session) requestGrant(
-	ctx context.Context, target *targetSession, wrapper *wrapperIdentity, msg *wire.Message,
+// requestStartPermission asks the leader for permission to start a command, and sends the outcome to the wrapper as a
+// "grant", "refused" or "retry" message.
+func (s *session) requestStartPermission(
+	ctx context.Context, target *sessionTargetState, wrapper *wrapperIdentity, msg *wire.Message,
 ) error {
 	allowed, err := s.standby.isKeyStillAccepted(ctx)
 	if err != nil {
 		return err
 	}
 	if !allowed {
-		return s.rejectRun(target, "the machine's key is not accepted any more")
+		return s.sendFinalRunRejection(target, "the machine's key is not accepted any more")
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()
@@ -334,18 +335,18 @@ func (s *session) requestGrant(
 			return nil
 		}
 		s.gateway.metrics.requests.WithLabelValues("refused").Inc()
-		return s.rejectRun(target, resp.Refusal)
+		return s.sendFinalRunRejection(target, resp.Refusal)
 	}
 	s.gateway.metrics.requests.WithLabelValues("granted").Inc()
-	return s.acceptGrantHolder(target, wrapper.nonce, msg.Ask, &saltpeter.ResumeResponse{
+	return s.confirmStartPermission(target, wrapper.nonce, msg.Ask, &saltpeter.ResumeResponse{
 		State: saltpeter.Granted, Spec: resp.Spec, Kill: resp.Kill,
 	})
 }
 
-// wrapperIdentityFor returns the wrapper identity to send to the leader in requests about target, or nil if there is
-// none. Standby wrappers and wrappers that have resumed a run have a separate identity for each target. Other wrappers
-// use the identity from their hello message.
-func (s *session) wrapperIdentityFor(target *targetSession) *wrapperIdentity {
+// wrapperIdentityFor returns the identity to send to the leader in requests about the given target, or nil if there is
+// none. Most wrappers have one identity, from their opening (hello) message. Standby wrappers, and wrappers that
+// resumed a run, have one per target.
+func (s *session) wrapperIdentityFor(target *sessionTargetState) *wrapperIdentity {
 	switch {
 	case target == nil:
 		return nil
@@ -387,7 +388,7 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 		if info := parseWrapperInfo(msg); info != nil {
 			target.requester = &wrapperIdentity{info: *info, nonce: nonce}
 		}
-		return s.acceptGrantHolder(target, nonce, msg.Ask, &resp)
+		return s.confirmStartPermission(target, nonce, msg.Ask, &resp)
 	}
 	s.failedResumes++
 	if s.failedResumes > s.gateway.limits.Runs {
@@ -403,16 +404,15 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 	case resp.State == saltpeter.Waiting || resp.State == saltpeter.Launched:
 		return s.send(&wire.Message{Type: wire.TypeResumed, Run: msg.Run, State: resp.State.String()})
 	}
-	return s.rejectRun(target, "another wrapper holds this target, or it can no longer start: "+resp.State.String())
+	return s.sendFinalRunRejection(target, "another wrapper holds this target, or it can no longer start: "+resp.State.String())
 }
 
-// acceptGrantHolder records that the wrapper on this session has permission to run target (holds its grant), and tells
-// the wrapper so. If the target is still in the Granted state, the message is the grant itself. Otherwise it gives the
-// sequence number to continue from.
+// confirmStartPermission records that this session's wrapper may run the target, and tells the wrapper so. If the
+// command has not started, the wrapper gets a "grant" message. Otherwise it gets the sequence number to continue from.
 //
-// The target is updated and the message queued under one lock, so that a kill message can't overtake the message.
-func (s *session) acceptGrantHolder(
-	target *targetSession, nonce saltpeter.Nonce, requestNum uint32, resp *saltpeter.ResumeResponse,
+// Both steps happen under one lock, so that a kill message can't reach the wrapper first.
+func (s *session) confirmStartPermission(
+	target *sessionTargetState, nonce saltpeter.Nonce, requestNum uint32, resp *saltpeter.ResumeResponse,
 ) error {
 	for _, other := range s.gateway.registerTarget(target) {
 		other.session.releaseSupersededTarget(other, nonce)
@@ -421,11 +421,11 @@ func (s *session) acceptGrantHolder(
 	defer s.mu.Unlock()
 	wasReady := target.queued && target.inFlight == nil
 	size := target.pendingBytes
-	dropped := target.setGrantHolder(nonce, resp.Next)
+	dropped := target.setPermittedWrapper(nonce, resp.Next)
 	if wasReady && len(dropped) > 0 {
-		s.gateway.batcher.adjustReadyTotals(-len(dropped), -size)
+		s.gateway.batcher.adjustPendingBatchSize(-len(dropped), -size)
 	}
-	s.releaseUpdates(dropped)
+	s.releaseUpdateQuota(dropped)
 	kill := resp.Kill || target.killCommitted
 	if resp.State == saltpeter.Granted && resp.Spec != nil {
 		target.killSent = kill
@@ -451,10 +451,10 @@ func (s *session) acceptGrantHolder(
 	return nil
 }
 
-// handleJobLockHeld forwards a wrapper's report that another run holds the job's lock. The machine must already have
-// proved its identity.
-func (s *session) handleJobLockHeld(ctx context.Context, msg *wire.Message) error {
-	target, err := s.resolveTarget(msg)
+// handleJobLockConflict forwards a wrapper's report that another run holds the job's lock. The machine must already
+// have proved its identity.
+func (s *session) handleJobLockConflict(ctx context.Context, msg *wire.Message) error {
+	target, err := s.targetForMessage(msg)
 	if err != nil {
 		return err
 	}
@@ -481,8 +481,8 @@ func (s *session) sendRetry(ordinal int, text string) error {
 	return s.send(&wire.Message{Type: wire.TypeRetry, Run: ordinal, Text: text, AfterMS: delay.Milliseconds()})
 }
 
-// rejectRun sends a final rejection for target, which means that this wrapper must not run the command.
-func (s *session) rejectRun(target *targetSession, text string) error {
+// sendFinalRunRejection tells the wrapper that it must not run the given target's command. The rejection is final.
+func (s *session) sendFinalRunRejection(target *sessionTargetState, text string) error {
 	s.gateway.unregisterTarget(target)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -490,10 +490,11 @@ func (s *session) rejectRun(target *targetSession, text string) error {
 	return s.sendLocked(&wire.Message{Type: wire.TypeRefused, Run: target.ordinal, Final: true, Text: text})
 }
 
-// rejectHello sends a final rejection of a hello message.
+// rejectHello sends a final rejection of a wrapper's opening (hello) message.
 //
-// The connection stays open, subject to the limits for unauthenticated peers. The wrapper may have been granted a start
-// on an earlier connection, and can resume that run with its secret alone, without a token or identity proof.
+// The connection stays open, subject to the limits for unauthenticated peers. The wrapper may still need it to resume a
+// run that it started on an earlier connection. Resuming requires only the wrapper's secret, not a token or identity
+// proof.
 func (s *session) rejectHello(text string) error {
 	s.gateway.metrics.requests.WithLabelValues("turned down").Inc()
 	s.helloRejected = true

@@ -31,10 +31,10 @@ type session struct {
 	conn net.Conn
 
 	challenge     [32]byte
-	wrapper       *wrapperIdentity // nil until a hello has been verified
-	runsSent      bool             // the gateway has responded to hello or wait with a runs message
-	helloRejected bool             // no further hello is accepted on this connection
-	standby       *standbySession  // nil unless the peer is a standby wrapper
+	wrapper       *wrapperIdentity       // nil until a hello has been verified
+	runsSent      bool                   // the gateway has responded to hello or wait with a runs message
+	helloRejected bool                   // no further hello is accepted on this connection
+	standby       *standbyWrapperSession // nil unless the peer is a standby wrapper
 	// authenticated is true once the peer has proved its identity or resumed as a grant holder. From then on, the read
 	// timeout counts from its last message.
 	authenticated     bool
@@ -47,7 +47,7 @@ type session struct {
 	updatesReleased chan struct{} // capacity 1; signals that updates were committed or dropped
 
 	mu             sync.Mutex
-	targets        []*targetSession // sorted by ordinal
+	targets        []*sessionTargetState // sorted by ordinal
 	outbox         [][]byte
 	lastBeat       uint64
 	beatDue        bool
@@ -59,8 +59,8 @@ type session struct {
 	unackedBytes   int64
 }
 
-// wrapperIdentity describes a wrapper to the leader. Its nonce, the hash of the wrapper's secret, identifies the
-// wrapper in start requests.
+// wrapperIdentity describes a wrapper in requests to the leader. The nonce field is the hash of the wrapper's secret,
+// and identifies the wrapper when it asks to start a command.
 type wrapperIdentity struct {
 	info  saltpeter.WrapperInfo
 	nonce saltpeter.Nonce
@@ -131,10 +131,10 @@ func newSession(g *Gateway, conn net.Conn) *session {
 	return &session{gateway: g, conn: conn, done: make(chan struct{}), updatesReleased: make(chan struct{}, 1)}
 }
 
-// run reads and handles messages until the session ends. ctx is used for requests to the leader.
+// run reads and handles messages until the session ends. Requests to the leader use ctx.
 //
-// readCtx is used for reads and is never canceled. A read is interrupted by a deadline or by closing the connection
-// instead, because those cost nothing per message.
+// Reads use readCtx, which is never canceled, because a cancelable context has a cost for every message. A read is
+// interrupted by a deadline or by closing the connection instead.
 func (s *session) run(ctx, readCtx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -204,7 +204,7 @@ func (s *session) sendChallenge() error {
 		Cluster:   s.gateway.cfg.Cluster,
 		Node:      s.gateway.cfg.Node,
 		Challenge: s.challenge[:],
-		LeaderAge: s.gateway.leaderAgeMillis(),
+		LeaderAge: s.gateway.millisSinceLeaderContact(),
 		Waits:     s.gateway.standbyEnabled(),
 	})
 }
@@ -285,7 +285,7 @@ func (s *session) readMessage(ctx, readCtx context.Context) error {
 		return err
 	}
 	if kind == websocket.MessageBinary {
-		return s.handleFrame(ctx, buf.Bytes())
+		return s.handleOutputFrame(ctx, buf.Bytes())
 	}
 	msg, err := wire.Decode(buf.Bytes())
 	if err != nil {

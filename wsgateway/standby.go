@@ -47,9 +47,9 @@ const (
 	keyRetryDelay = time.Minute
 )
 
-// standbySession is the additional state of a session with a standby wrapper. It is nil for a session that serves a
-// single launch.
-type standbySession struct {
+// standbyWrapperSession is the additional state of a session with a standby wrapper. It is nil for a session that
+// serves a single launch.
+type standbyWrapperSession struct {
 	session    *session
 	info       saltpeter.StandbyInfo
 	proof      *wire.Proof
@@ -71,14 +71,15 @@ type standbySession struct {
 
 func (g *Gateway) standbyEnabled() bool { return g.cfg.Waiters != nil && g.cfg.Waiters.Wanted() }
 
-// handleStandbyMessage handles a standby wrapper's "wait" message. The first such message authenticates and registers
-// the wrapper. A later one must have msg.Done set, and announces that the wrapper accepts no more launches.
+// handleStandbyMessage handles a "wait" message from a standby (pre-started) wrapper. The first one authenticates and
+// registers the wrapper. Any later one must have its Done flag set, which announces that the wrapper accepts no more
+// launches.
 func (s *session) handleStandbyMessage(ctx context.Context, msg *wire.Message) error {
 	if s.standby != nil {
 		if !msg.Done {
 			return newProtocolViolation("second wait")
 		}
-		s.standby.stopLaunches()
+		s.standby.stopAcceptingLaunches()
 		return s.send(&wire.Message{Type: wire.TypeRuns})
 	}
 	if s.wrapper != nil || s.runsSent || s.helloRejected {
@@ -92,7 +93,7 @@ func (s *session) handleStandbyMessage(ctx context.Context, msg *wire.Message) e
 		s.helloRejected = true
 		return s.send(&wire.Message{Type: wire.TypeRefused, Text: "no wrapper may wait here"})
 	}
-	standby := &standbySession{
+	standby := &standbyWrapperSession{
 		session:      s,
 		info:         *info,
 		proof:        msg.Proof,
@@ -106,7 +107,7 @@ func (s *session) handleStandbyMessage(ctx context.Context, msg *wire.Message) e
 	}); err != nil || !ok {
 		return err
 	}
-	if !s.gateway.reserveMachineSession(info.Machine) {
+	if !s.gateway.reserveMachineSessionSlot(info.Machine) {
 		return errTooManySessions
 	}
 	standby.keyCheckedAt = standby.startedAt
@@ -141,10 +142,10 @@ func parseStandbyInfo(msg *wire.Message) (*saltpeter.StandbyInfo, error) {
 }
 
 // Sight implements StandbyWrapper.
-func (sb *standbySession) Sight() saltpeter.StandbyInfo { return sb.info }
+func (sb *standbyWrapperSession) Sight() saltpeter.StandbyInfo { return sb.info }
 
 // Launch implements StandbyWrapper.
-func (sb *standbySession) Launch(id saltpeter.LaunchID, runs []saltpeter.LaunchedRun) bool {
+func (sb *standbyWrapperSession) Launch(id saltpeter.LaunchID, runs []saltpeter.LaunchedRun) bool {
 	if sb.keyRevoked.Load() || time.Since(sb.startedAt)-time.Duration(sb.lastSeen.Load()) > maxStandbySilence {
 		return false
 	}
@@ -166,9 +167,9 @@ func (sb *standbySession) Launch(id saltpeter.LaunchID, runs []saltpeter.Launche
 	return err == nil
 }
 
-// stopLaunches unregisters the standby wrapper, so that it receives no more launches. Launches that were already sent
-// reach the wrapper before the gateway's confirmation does.
-func (sb *standbySession) stopLaunches() {
+// stopAcceptingLaunches unregisters the standby wrapper, so that it is sent no more launches. Any launch that was
+// already sent arrives before the gateway's reply that confirms the stop.
+func (sb *standbyWrapperSession) stopAcceptingLaunches() {
 	if sb.acceptsLaunches {
 		sb.acceptsLaunches = false
 		sb.session.gateway.cfg.Waiters.Gone(sb)
@@ -176,21 +177,21 @@ func (sb *standbySession) stopLaunches() {
 }
 
 // stop unregisters the wrapper and waits for its outstanding requests. The caller must cancel their context first.
-func (sb *standbySession) stop() {
-	sb.stopLaunches()
+func (sb *standbyWrapperSession) stop() {
+	sb.stopAcceptingLaunches()
 	sb.requests.Wait()
 }
 
 // recordMessageArrival records that a message from the standby wrapper has just arrived. It does nothing if sb is nil.
-func (sb *standbySession) recordMessageArrival() {
+func (sb *standbyWrapperSession) recordMessageArrival() {
 	if sb != nil {
 		sb.lastSeen.Store(int64(time.Since(sb.startedAt)))
 	}
 }
 
-// rateLimitCost returns how much a request counts against the session's rate limit. After the gateway has sent a run to
-// a standby wrapper, it expects a start request, so that request costs only one unit. sb may be nil.
-func (sb *standbySession) rateLimitCost(msg *wire.Message) float64 {
+// rateLimitCost returns how much a request counts against the session's rate limit. A start request for a run that the
+// gateway itself sent to the wrapper is expected, and costs only one unit. The receiver may be nil.
+func (sb *standbyWrapperSession) rateLimitCost(msg *wire.Message) float64 {
 	if sb == nil || msg.Type != wire.TypeStart || sb.unrequestedRuns.Load() <= 0 {
 		return requestCost
 	}
@@ -198,9 +199,9 @@ func (sb *standbySession) rateLimitCost(msg *wire.Message) float64 {
 	return 1
 }
 
-// runRequestAsync calls doRequest in a new goroutine, so that a standby wrapper's requests to the leader can run
-// concurrently. For other wrappers sb is nil, and it calls doRequest directly and returns the error.
-func (sb *standbySession) runRequestAsync(ctx context.Context, doRequest func(context.Context) error) error {
+// runRequestAsync runs a request to the leader in a new goroutine, so that a standby wrapper can have several in
+// progress. With a nil receiver (an ordinary wrapper), it runs the request synchronously and returns its error.
+func (sb *standbyWrapperSession) runRequestAsync(ctx context.Context, doRequest func(context.Context) error) error {
 	if sb == nil {
 		return doRequest(ctx)
 	}
@@ -220,12 +221,13 @@ func (sb *standbySession) runRequestAsync(ctx context.Context, doRequest func(co
 	return nil
 }
 
-// resolveTarget returns the target that a "start" or "locked" message refers to, or nil if there is none. An ordinary
-// wrapper refers to a run listed in the response to its hello. A standby wrapper names the run in the message itself.
-func (s *session) resolveTarget(msg *wire.Message) (*targetSession, error) {
+// targetForMessage returns the target that a "start" or "locked" message is about, or nil if there is none. An ordinary
+// wrapper gives the number of a run that the gateway sent it earlier. A standby (pre-started) wrapper identifies the
+// run in full, and the target is added to the session.
+func (s *session) targetForMessage(msg *wire.Message) (*sessionTargetState, error) {
 	standby := s.standby
 	if standby == nil || msg.RunNum == 0 {
-		return s.targetByOrdinal(msg.Run), nil
+		return s.targetByWireNumber(msg.Run), nil
 	}
 	launch, err := saltpeter.ParseLaunchID(msg.Launch)
 	if err != nil || len(msg.Nonce) != len(saltpeter.Nonce{}) || len(msg.Text) > maxTextLen {
@@ -252,16 +254,18 @@ func (s *session) resolveTarget(msg *wire.Message) (*targetSession, error) {
 	return target, nil
 }
 
-// hasUsedOrdinal reports whether a standby wrapper has already used the given target number (ordinal) on this session.
-// If a used number has no target, its run has finished and was removed. sb may be nil.
-func (sb *standbySession) hasUsedOrdinal(ordinal int) bool {
+// hasUsedWireNumber reports whether the wrapper has already used the given number to refer to a target on this session.
+// A number stays used after its run has finished and the target was removed. The receiver may be nil.
+func (sb *standbyWrapperSession) hasUsedWireNumber(ordinal int) bool {
 	return sb != nil && ordinal < sb.nextOrdinal
 }
 
-// pruneTargets removes and returns the targets that a standby wrapper's session no longer needs: those that are
-// finished or were rejected long ago. It also removes an earlier entry for ref that holds no grant, because that target
-// is being added again under a new number (ordinal). The caller must hold s.mu.
-func (s *session) pruneTargets(ordinal int, ref saltpeter.TargetRef) (pruned []*targetSession) {
+// pruneObsoleteTargets removes and returns the targets that a standby wrapper's session no longer needs, because they
+// are finished or were rejected long ago. The caller must hold s.mu.
+//
+// The arguments describe a target that is about to be added. An older entry for that target is removed too, unless it
+// has permission to run.
+func (s *session) pruneObsoleteTargets(ordinal int, ref saltpeter.TargetRef) (pruned []*sessionTargetState) {
 	if s.standby == nil {
 		return nil
 	}
@@ -284,7 +288,7 @@ func (s *session) pruneTargets(ordinal int, ref saltpeter.TargetRef) (pruned []*
 
 // recheckKeyIfDue periodically checks in the background that the machine's key is still accepted, so that a machine
 // with a revoked key gets no more launches. sb may be nil.
-func (sb *standbySession) recheckKeyIfDue(ctx context.Context) error {
+func (sb *standbyWrapperSession) recheckKeyIfDue(ctx context.Context) error {
 	if sb == nil || !sb.acceptsLaunches || sb.checkingKey.Load() {
 		return nil
 	}
@@ -302,17 +306,17 @@ func (sb *standbySession) recheckKeyIfDue(ctx context.Context) error {
 }
 
 // currentKeyFingerprint returns the fingerprint of the machine's accepted key, or "" if fingerprints are not available.
-func (sb *standbySession) currentKeyFingerprint() string {
+func (sb *standbyWrapperSession) currentKeyFingerprint() string {
 	if sb.session.gateway.cfg.KeyMark == nil {
 		return ""
 	}
 	return sb.session.gateway.cfg.KeyMark(sb.info.Machine)
 }
 
-// isKeyStillAccepted reports whether the key of a standby wrapper's machine is still accepted, so that commands may
-// start. The key is verified again if its fingerprint has changed or the last check found it revoked. The result is
-// true if sb is nil.
-func (sb *standbySession) isKeyStillAccepted(ctx context.Context) (bool, error) {
+// isKeyStillAccepted reports whether the machine's key is still accepted, which a standby wrapper needs to start
+// commands. It verifies the key again if the fingerprint has changed or the key was revoked at the last check. A nil
+// receiver returns true.
+func (sb *standbyWrapperSession) isKeyStillAccepted(ctx context.Context) (bool, error) {
 	if sb == nil {
 		return true, nil
 	}
@@ -326,7 +330,7 @@ func (sb *standbySession) isKeyStillAccepted(ctx context.Context) (bool, error) 
 // recheckKey verifies the wrapper's identity proof against the machine's current key. If the key is no longer accepted,
 // the wrapper may start no more commands. If in addition no command is running, recheckKey returns an error that closes
 // the session.
-func (sb *standbySession) recheckKey(ctx context.Context) error {
+func (sb *standbyWrapperSession) recheckKey(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, sb.session.gateway.limits.Ask)
 	defer cancel()
 	fingerprint := sb.currentKeyFingerprint()
@@ -349,12 +353,12 @@ func (sb *standbySession) recheckKey(ctx context.Context) error {
 	return nil
 }
 
-// hasRunningCommand reports whether the session's wrapper was allowed to start a command whose final result is not yet
-// committed.
+// hasRunningCommand reports whether the session's wrapper may still be running a command: it has permission to start
+// one, and no final result has been committed.
 func (s *session) hasRunningCommand() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.targets, func(target *targetSession) bool {
+	return slices.ContainsFunc(s.targets, func(target *sessionTargetState) bool {
 		return target.holdsGrant && !target.finished
 	})
 }

@@ -7,9 +7,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// targetSession is the state of one target on one session. It holds the wrapper's uncommitted updates and tracks how
-// many have been committed. The session's mu guards all fields declared after ref.
-type targetSession struct {
+// sessionTargetState is a session's state for one target (one machine's part in a job run). It holds the wrapper's
+// uncommitted updates and tracks how many have been committed. The session's mutex guards all fields declared after
+// ref.
+type sessionTargetState struct {
 	session *session
 	ordinal int // the run's number on this session; see wire.Message.Run
 	ref     saltpeter.TargetRef
@@ -56,7 +57,7 @@ type targetSession struct {
 // for them to be sent later. The pause applies however quickly the wrapper resends them.
 const deferredOutputDelay = time.Second
 
-func (t *targetSession) isPaused() bool {
+func (t *sessionTargetState) isOutputPaused() bool {
 	return !t.pausedUntil.IsZero() && time.Now().Before(t.pausedUntil)
 }
 
@@ -77,13 +78,13 @@ func hasSequenceNumber(kind saltpeter.UpdateKind) bool {
 	return kind == saltpeter.UpdateOutput || kind == saltpeter.UpdateSkip || kind == saltpeter.UpdateResult
 }
 
-// seqAfter returns the sequence number that follows update.
-func seqAfter(update *saltpeter.Update) uint64 { return update.Seq + max(update.Covers, 1) }
+// nextSeqAfterUpdate returns the sequence number that follows update.
+func nextSeqAfterUpdate(update *saltpeter.Update) uint64 { return update.Seq + max(update.Covers, 1) }
 
-// admitUpdate reports whether an update should be forwarded to the leader, and if so advances the expected sequence
-// number. For a duplicate update, it may schedule another acknowledgment. For a gap in the sequence, it schedules a
-// request to resend.
-func (t *targetSession) admitUpdate(update *saltpeter.Update) (accept bool) {
+// acceptUpdateIfInSequence reports whether an update should be forwarded to the leader, and if so advances the expected
+// sequence number. For a duplicate update, it may schedule another acknowledgment. For a gap in the sequence, it
+// schedules a request to resend.
+func (t *sessionTargetState) acceptUpdateIfInSequence(update *saltpeter.Update) (accept bool) {
 	switch {
 	case t.superseded:
 		return false
@@ -95,13 +96,13 @@ func (t *targetSession) admitUpdate(update *saltpeter.Update) (accept bool) {
 		t.seenKinds[update.Kind] = true
 		t.ackDue = t.ackDue || !accept
 		return accept
-	case update.Seq == t.nextSeq && !t.isPaused():
-		t.nextSeq = seqAfter(update)
+	case update.Seq == t.nextSeq && !t.isOutputPaused():
+		t.nextSeq = nextSeqAfterUpdate(update)
 		t.hasGap = false
 		return true
-	case seqAfter(update) <= t.nextSeq:
+	case nextSeqAfterUpdate(update) <= t.nextSeq:
 		// The update is a duplicate. Acknowledge it again if it is committed. Otherwise the ack follows the commit.
-		t.ackDue = t.ackDue || seqAfter(update) <= t.committedNext
+		t.ackDue = t.ackDue || nextSeqAfterUpdate(update) <= t.committedNext
 		return false
 	}
 	// The update leaves a gap, or is a skip that starts below nextSeq and extends past it. Send expect only once,
@@ -111,10 +112,10 @@ func (t *targetSession) admitUpdate(update *saltpeter.Update) (accept bool) {
 	return false
 }
 
-// setGrantHolder records that the wrapper with this nonce has permission to run the target (holds the grant).
-// expectedSeq is the next sequence number that the replicated state expects. The pending updates are dropped and
-// returned, because the wrapper resends everything from that number on.
-func (t *targetSession) setGrantHolder(nonce saltpeter.Nonce, expectedSeq uint64) (dropped []saltpeter.Update) {
+// setPermittedWrapper records that the wrapper with the given nonce has permission to run the target. It drops and
+// returns the pending updates, because the wrapper will resend everything from expectedSeq, the next sequence number
+// that the replicated state expects.
+func (t *sessionTargetState) setPermittedWrapper(nonce saltpeter.Nonce, expectedSeq uint64) (dropped []saltpeter.Update) {
 	if t.holdsGrant && t.nonce == nonce && expectedSeq == 0 {
 		return nil // a repeated grant on the session that already holds it
 	}
@@ -131,11 +132,11 @@ func (t *targetSession) setGrantHolder(nonce saltpeter.Nonce, expectedSeq uint64
 
 // applyReportResponse updates the target with the leader's response to a Report call. It drops and returns the pending
 // updates that the leader would not accept or that the wrapper has to resend.
-func (t *targetSession) applyReportResponse(resp *saltpeter.ReportResponse) (dropped []saltpeter.Update) {
+func (t *sessionTargetState) applyReportResponse(resp *saltpeter.ReportResponse) (dropped []saltpeter.Update) {
 	var sentNext uint64
 	for i := range t.inFlight {
 		if hasSequenceNumber(t.inFlight[i].Kind) {
-			sentNext = seqAfter(&t.inFlight[i])
+			sentNext = nextSeqAfterUpdate(&t.inFlight[i])
 		}
 	}
 	t.inFlight = nil
@@ -154,7 +155,7 @@ func (t *targetSession) applyReportResponse(resp *saltpeter.ReportResponse) (dro
 	case resp.Next < sentNext || resp.Later:
 		// The leader accepted only some of the updates, so the pending ones would leave a gap. If the leader deferred
 		// the rest, expect is not sent until the next heartbeat.
-		dropped = t.dropNumberedUpdates()
+		dropped = t.dropSequencedUpdates()
 		t.nextSeq = resp.Next
 		t.hasGap = true
 		t.expectDue = !resp.Later
@@ -167,9 +168,9 @@ func (t *targetSession) applyReportResponse(resp *saltpeter.ReportResponse) (dro
 	return dropped
 }
 
-// dropNumberedUpdates drops and returns the pending updates that have a sequence number, because the wrapper can be
+// dropSequencedUpdates drops and returns the pending updates that have a sequence number, because the wrapper can be
 // asked to resend those. Unnumbered updates stay pending.
-func (t *targetSession) dropNumberedUpdates() (dropped []saltpeter.Update) {
+func (t *sessionTargetState) dropSequencedUpdates() (dropped []saltpeter.Update) {
 	for _, update := range t.dropPendingUpdates() {
 		if hasSequenceNumber(update.Kind) {
 			dropped = append(dropped, update)
@@ -181,14 +182,14 @@ func (t *targetSession) dropNumberedUpdates() (dropped []saltpeter.Update) {
 	return dropped
 }
 
-func (t *targetSession) dropPendingUpdates() []saltpeter.Update {
+func (t *sessionTargetState) dropPendingUpdates() []saltpeter.Update {
 	dropped := t.pending
 	t.pending, t.pendingBytes = nil, 0
 	return dropped
 }
 
 // requeueInFlight moves the updates of a failed Report call back to the front of the pending updates.
-func (t *targetSession) requeueInFlight() {
+func (t *sessionTargetState) requeueInFlight() {
 	for i := range t.inFlight {
 		t.pendingBytes += updateSize(&t.inFlight[i])
 	}

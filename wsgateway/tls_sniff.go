@@ -46,7 +46,7 @@ func (c *optionalTLSConn) detectTLS() error {
 		if _, c.sniffErr = io.ReadFull(c.Conn, first); c.sniffErr != nil {
 			return
 		}
-		c.inner = &replayConn{Conn: c.Conn, reader: io.MultiReader(bytes.NewReader(first), c.Conn)}
+		c.inner = &firstByteReplayConn{Conn: c.Conn, reader: io.MultiReader(bytes.NewReader(first), c.Conn)}
 		if first[0] == tlsHandshakeByte {
 			tlsConn := tls.Server(c.inner, c.tlsConfig)
 			c.tlsConn.Store(tlsConn)
@@ -85,11 +85,11 @@ func ignoreClosed(err error) error {
 	return err
 }
 
-// replayConn is a connection whose first byte was already read to detect TLS. Its Read returns that byte again,
-// followed by the rest of the stream.
-type replayConn struct {
+// firstByteReplayConn is a connection whose first byte was already read to detect TLS. Its Read returns that byte
+// again, followed by the rest of the stream.
+type firstByteReplayConn struct {
 	net.Conn
 	reader io.Reader
 }
 
-func (c *replayConn) Read(p []byte) (int, error) { return c.reader.Read(p) }
+func (c *firstByteReplayConn) Read(p []byte) (int, error) { return c.reader.Read(p) }

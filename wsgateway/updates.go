@@ -21,8 +21,8 @@ const (
 	maxHeartbeatInterval = 15 * time.Minute // the largest valid value of the heartbeat setting
 )
 
-// handleFrame handles a binary frame, which is either a chunk of output or a range of skipped output.
-func (s *session) handleFrame(ctx context.Context, data []byte) error {
+// handleOutputFrame handles a binary frame, which is either a chunk of output or a range of skipped output.
+func (s *session) handleOutputFrame(ctx context.Context, data []byte) error {
 	frame, err := wire.ParseFrame(data)
 	if err != nil || frame.Seq > saltpeter.MaxSeq || frame.Covers > saltpeter.MaxSkipSpan {
 		return newMalformedMessageError("frame is not understood")
@@ -40,8 +40,8 @@ func (s *session) handleFrame(ctx context.Context, data []byte) error {
 	return s.handleUpdate(ctx, frame.Run, &update)
 }
 
-// handleControlUpdate handles an update that arrives as a JSON control message.
-func (s *session) handleControlUpdate(ctx context.Context, msg *wire.Message) error {
+// handleJSONUpdate handles an update that arrives as a JSON control message.
+func (s *session) handleJSONUpdate(ctx context.Context, msg *wire.Message) error {
 	if len(msg.Text) > maxTextLen || msg.Seq > saltpeter.MaxSeq || msg.Code < 0 || msg.Code > maxExitCode ||
 		msg.Signal < 0 || msg.Signal > maxSignal {
 		return newMalformedMessageError("a number or text is out of its range")
@@ -86,11 +86,11 @@ var endCauses = map[string]saltpeter.EndCause{
 	wire.CauseKill:    saltpeter.EndKill,
 }
 
-// handleUpdate checks an update from the grant holder and queues it for the next Report call. update.Data may point
-// into the read buffer, because it is copied before it is queued.
+// handleUpdate validates a progress update from a wrapper, and queues it to be reported to the leader. The update is
+// copied, so its Data may point into the read buffer.
 func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpeter.Update) error {
-	target := s.targetByOrdinal(ordinal)
-	if target == nil && s.standby.hasUsedOrdinal(ordinal) {
+	target := s.targetByWireNumber(ordinal)
+	if target == nil && s.standby.hasUsedWireNumber(ordinal) {
 		return nil
 	}
 	if target == nil {
@@ -106,10 +106,10 @@ func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpet
 		s.gateway.queueBudget.Release(size)
 		return newProtocolViolation("update for a run that was not granted or resumed on this connection")
 	}
-	if !target.admitUpdate(update) {
+	if !target.acceptUpdateIfInSequence(update) {
 		s.gateway.queueBudget.Release(size)
 		if target.ackDue || target.expectDue {
-			s.ensureWriter()
+			s.ensureWriterRunning()
 		}
 		return nil
 	}
@@ -117,15 +117,15 @@ func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpet
 	return nil
 }
 
-// authorizeUpdate reports whether this session may send an update for target. The caller must hold s.mu.
+// authorizeUpdate reports whether this session may send an update for the target. The caller must hold s.mu.
 //
-// A session without the target's grant (permission to start) may only send a "declined" update. This serves a wrapper
-// that got a grant, was disconnected, and is now rejected. Declining turns an assumed result (lost, 253) into a
-// confirmed one (not started, 254).
+// A session without permission to start the target may send only a "declined" update, which says that the command never
+// started. This is for a wrapper that got permission, was disconnected, and is now rejected. The update replaces the
+// outcome "lost" (253) with "not started" (254).
 //
-// The "declined" update is sent with the nonce that the machine signed, and the replicated state checks that the grant
-// was issued for that nonce.
-func (s *session) authorizeUpdate(target *targetSession, update *saltpeter.Update) bool {
+// The update carries the nonce that the machine signed. The replicated state checks that the permission was issued for
+// that nonce.
+func (s *session) authorizeUpdate(target *sessionTargetState, update *saltpeter.Update) bool {
 	if target.holdsGrant || target.superseded {
 		return true
 	}
@@ -141,7 +141,7 @@ func (s *session) authorizeUpdate(target *targetSession, update *saltpeter.Updat
 }
 
 // queueUpdate adds a copy of update to the target's pending updates. The caller must hold s.mu.
-func (s *session) queueUpdate(target *targetSession, update *saltpeter.Update, size int64) {
+func (s *session) queueUpdate(target *sessionTargetState, update *saltpeter.Update, size int64) {
 	update.Data = bytes.Clone(update.Data)
 	target.pending = append(target.pending, *update)
 	target.pendingBytes += size
@@ -152,7 +152,7 @@ func (s *session) queueUpdate(target *targetSession, update *saltpeter.Update, s
 	case !target.queued:
 		s.enqueueTarget(target)
 	case target.inFlight == nil:
-		s.gateway.batcher.adjustReadyTotals(1, size)
+		s.gateway.batcher.adjustPendingBatchSize(1, size)
 	}
 }
 
@@ -175,32 +175,32 @@ func (s *session) reserveQueueBytes(ctx context.Context, size int64) error {
 }
 
 // enqueueTarget passes a target with pending updates to the batcher. The caller must hold s.mu.
-func (s *session) enqueueTarget(target *targetSession) {
-	s.gateway.batcher.adjustReadyTotals(len(target.pending), target.pendingBytes)
+func (s *session) enqueueTarget(target *sessionTargetState) {
+	s.gateway.batcher.adjustPendingBatchSize(len(target.pending), target.pendingBytes)
 	s.gateway.batcher.enqueue(target)
 }
 
 // onReportError requeues the target's in-flight updates after a failed Report call, because the call may not have
 // committed them.
-func (s *session) onReportError(target *targetSession) {
+func (s *session) onReportError(target *sessionTargetState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	target.requeueInFlight()
 	if target.sessionEnded || target.superseded {
 		// The wrapper still has these updates and resends them on another session.
 		target.queued = false
-		s.releaseUpdates(target.dropPendingUpdates())
+		s.releaseUpdateQuota(target.dropPendingUpdates())
 		return
 	}
 	s.enqueueTarget(target)
 }
 
 // onReportResponse handles the leader's response for a target after its Report call was committed.
-func (s *session) onReportResponse(target *targetSession, resp *saltpeter.ReportResponse) {
+func (s *session) onReportResponse(target *sessionTargetState, resp *saltpeter.ReportResponse) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.releaseUpdates(target.inFlight)
-	s.releaseUpdates(target.applyReportResponse(resp))
+	s.releaseUpdateQuota(target.inFlight)
+	s.releaseUpdateQuota(target.applyReportResponse(resp))
 	if resp.Refused != "" {
 		s.rejectUpdates(target, resp.Refused)
 	} else if resp.Kill && !target.killSent && !target.finished {
@@ -213,14 +213,15 @@ func (s *session) onReportResponse(target *targetSession, resp *saltpeter.Report
 		target.queued = false
 	}
 	if !target.sessionEnded && (target.ackDue || target.expectDue) {
-		s.ensureWriter()
+		s.ensureWriterRunning()
 	}
 }
 
-// rejectUpdates notifies the wrapper that the replicated state rejected its updates. The rejection is not final,
-// because the leader did not first make sure that its state was current. The wrapper has to send a resume message to
-// find out whether the run is really unknown. The caller must hold s.mu.
-func (s *session) rejectUpdates(target *targetSession, reason string) {
+// rejectUpdates tells the wrapper that the replicated state rejected its updates. The caller must hold s.mu.
+//
+// The rejection is not final, because the leader may have used stale state. The wrapper must send a resume message to
+// find out whether the run is really unknown.
+func (s *session) rejectUpdates(target *sessionTargetState, reason string) {
 	s.gateway.logRateLimited(slog.LevelWarn, s.verifiedMachineName(), "updates refused",
 		"run", target.ref.Run, "target", target.ref.Target, "err", reason)
 	// Updates that are already in transit must not count as a protocol violation.
@@ -228,9 +229,9 @@ func (s *session) rejectUpdates(target *targetSession, reason string) {
 	s.shutdownOnError(s.sendLocked(&wire.Message{Type: wire.TypeRefused, Run: target.ordinal, Text: reason}))
 }
 
-// releaseUpdates stops counting committed or dropped updates against the session's and the gateway's limits. The
-// updates must already have been subtracted from the batcher's ready totals. The caller must hold s.mu.
-func (s *session) releaseUpdates(updates []saltpeter.Update) {
+// releaseUpdateQuota frees the quota that committed or dropped updates used on the session and the gateway. The caller
+// must hold s.mu, and must already have subtracted the updates from the batcher's pending batch size.
+func (s *session) releaseUpdateQuota(updates []saltpeter.Update) {
 	if len(updates) == 0 {
 		return
 	}
@@ -240,14 +241,14 @@ func (s *session) releaseUpdates(updates []saltpeter.Update) {
 	}
 	s.unackedUpdates -= len(updates)
 	s.unackedBytes -= size
-	s.gateway.batcher.releaseUpdates(len(updates), size)
+	s.gateway.batcher.releaseUpdateQuota(len(updates), size)
 	sleep.Wake(s.updatesReleased)
 }
 
-// releaseSupersededTarget gives up a target on this session, because the target's wrapper has opened a newer session on
-// this node. It does nothing unless this session holds the target's grant under the given nonce. The session is closed
-// if it holds no other grants.
-func (s *session) releaseSupersededTarget(target *targetSession, nonce saltpeter.Nonce) {
+// releaseSupersededTarget detaches a target from this session, because its wrapper has reconnected on a newer session.
+// It does nothing unless the wrapper with the given nonce has permission to run the target on this session. If no other
+// target here has such a permission, the session is closed.
+func (s *session) releaseSupersededTarget(target *sessionTargetState, nonce saltpeter.Nonce) {
 	s.mu.Lock()
 	if !target.holdsGrant || target.nonce != nonce {
 		s.mu.Unlock()
@@ -255,7 +256,7 @@ func (s *session) releaseSupersededTarget(target *targetSession, nonce saltpeter
 	}
 	target.holdsGrant = false
 	target.superseded = true
-	holdsOtherGrants := slices.ContainsFunc(s.targets, func(other *targetSession) bool { return other.holdsGrant })
+	holdsOtherGrants := slices.ContainsFunc(s.targets, func(other *sessionTargetState) bool { return other.holdsGrant })
 	s.mu.Unlock()
 	s.gateway.unregisterTarget(target)
 	if !holdsOtherGrants {
@@ -265,7 +266,7 @@ func (s *session) releaseSupersededTarget(target *targetSession, nonce saltpeter
 
 // forwardKill records a committed kill request, and sends it to the wrapper if the wrapper has permission to run the
 // target (the grant). If the wrapper is still waiting for the grant, the kill request is sent with the grant.
-func (s *session) forwardKill(target *targetSession, grace time.Duration) {
+func (s *session) forwardKill(target *sessionTargetState, grace time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	target.killCommitted = true
@@ -276,7 +277,7 @@ func (s *session) forwardKill(target *targetSession, grace time.Duration) {
 }
 
 // sendKillLocked queues a kill message for target. The caller must hold s.mu.
-func (s *session) sendKillLocked(target *targetSession) error {
+func (s *session) sendKillLocked(target *sessionTargetState) error {
 	target.killSent = true
 	return s.sendLocked(&wire.Message{
 		Type: wire.TypeKill, Run: target.ordinal, GraceMS: target.killGrace.Milliseconds(),
@@ -305,10 +306,10 @@ func (s *session) handleHeartbeat(msg *wire.Message) error {
 			continue
 		}
 		s.gateway.heartbeats.add(target.ref)
-		if target.hasGap && !target.isPaused() {
+		if target.hasGap && !target.isOutputPaused() {
 			target.expectDue = true
 		}
 	}
-	s.ensureWriter()
+	s.ensureWriterRunning()
 	return nil
 }

@@ -32,17 +32,17 @@ func (s *session) sendLocked(msg *wire.Message) error {
 		return errPeerNotReading
 	}
 	s.outbox = append(s.outbox, data)
-	s.ensureWriter()
+	s.ensureWriterRunning()
 	return nil
 }
 
 // isClosing reports whether shutdown has been called. The caller must hold s.mu.
 func (s *session) isClosing() bool { return s.closeErr != nil }
 
-// ensureWriter starts the session's writer goroutine unless it is already running. Each session has its own writer,
-// because a peer that does not read blocks the writer until the deadline, and must not block other sessions. The caller
-// must hold s.mu.
-func (s *session) ensureWriter() {
+// ensureWriterRunning starts the session's writer goroutine unless it is already running. Each session has its own
+// writer, because a peer that does not read blocks the writer until the deadline, and must not block other sessions.
+// The caller must hold s.mu.
+func (s *session) ensureWriterRunning() {
 	if !s.writing {
 		s.writing = true
 		s.gateway.writers.Go(s.writeLoop)
@@ -64,7 +64,7 @@ func (s *session) shutdownLocked(closeErr *closeError) {
 	}
 	s.closeErr = closeErr
 	close(s.done)
-	s.ensureWriter()
+	s.ensureWriterRunning()
 }
 
 // shutdownOnError shuts the session down if err is a *closeError, such as an error from sendLocked. The caller must
@@ -128,12 +128,12 @@ func (s *session) takeOutgoingMessages() ([][]byte, *closeError) {
 	for _, target := range s.targets {
 		if target.expectDue {
 			target.expectDue = false
-			expect := appendAckOrExpect(nil, wire.TypeExpect, target.ordinal, target.nextSeq, false, false)
+			expect := appendAckOrResendRequest(nil, wire.TypeExpect, target.ordinal, target.nextSeq, false, false)
 			messages = append(messages, expect)
 		}
 		if target.ackDue {
 			target.ackDue = false
-			ack := appendAckOrExpect(nil, wire.TypeAck, target.ordinal, target.committedNext, target.started,
+			ack := appendAckOrResendRequest(nil, wire.TypeAck, target.ordinal, target.committedNext, target.started,
 				target.ended)
 			messages = append(messages, ack)
 		}
@@ -142,7 +142,7 @@ func (s *session) takeOutgoingMessages() ([][]byte, *closeError) {
 		msg := &wire.Message{
 			Type:      wire.TypeBeat,
 			N:         s.lastBeat,
-			LeaderAge: s.gateway.leaderAgeMillis(),
+			LeaderAge: s.gateway.millisSinceLeaderContact(),
 			Stay:      s.standby != nil && s.gateway.cfg.Waiters.Stay(),
 		}
 		if s.urlsDue {
@@ -156,9 +156,10 @@ func (s *session) takeOutgoingMessages() ([][]byte, *closeError) {
 	return messages, s.closeErr
 }
 
-// appendAckOrExpect encodes an acknowledgment ("ack") or a resend request ("expect") and appends it to dst. It produces
-// the same bytes as wire.Encode, but bypasses encoding/json because these messages are most of what a gateway sends.
-func appendAckOrExpect(dst []byte, kind wire.Type, run int, next uint64, started, ended bool) []byte {
+// appendAckOrResendRequest encodes an acknowledgment ("ack") or a resend request ("expect") and appends it to dst. It
+// produces the same bytes as wire.Encode, but bypasses encoding/json because these messages are most of what a gateway
+// sends.
+func appendAckOrResendRequest(dst []byte, kind wire.Type, run int, next uint64, started, ended bool) []byte {
 	dst = append(dst, `{"type":"`...)
 	dst = append(dst, kind...)
 	dst = append(dst, '"')

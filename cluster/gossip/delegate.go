@@ -50,8 +50,8 @@ var decoder = func() cbor.DecMode {
 	return mode
 }()
 
-// decodeAbout decodes untrusted metadata from another node. It returns an empty About if the data is invalid.
-func decodeAbout(b []byte) About {
+// decodeNodeMetadata decodes untrusted metadata from another node. It returns an empty About if the data is invalid.
+func decodeNodeMetadata(b []byte) About {
 	var a About
 	if len(b) > memberlist.MetaMaxSize || decoder.Unmarshal(b, &a) != nil {
 		return About{}
@@ -61,23 +61,25 @@ func decodeAbout(b []byte) About {
 
 var errNotMember = errors.New("not a member")
 
-// delegate implements memberlist's callbacks. It publishes this node's metadata, rejects non-members, and records the
-// state of the other members.
-type delegate struct {
+// memberlistDelegate implements memberlist's callbacks. It publishes this node's metadata, rejects non-members, and
+// records the state of the other members.
+type memberlistDelegate struct {
 	cfg *Config
 
 	mu   sync.Mutex // guards seen
 	seen map[string]Peer
 }
 
-func newDelegate(cfg *Config) *delegate { return &delegate{cfg: cfg, seen: map[string]Peer{}} }
+func newMemberlistDelegate(cfg *Config) *memberlistDelegate {
+	return &memberlistDelegate{cfg: cfg, seen: map[string]Peer{}}
+}
 
-// NodeMeta returns this node's encoded About.
-func (d *delegate) NodeMeta(int) []byte { return d.cfg.About().encode() }
+// NodeMeta returns the encoded metadata that this node publishes about itself.
+func (d *memberlistDelegate) NodeMeta(int) []byte { return d.cfg.About().encode() }
 
 // NotifyAlive records a member's address and metadata. It rejects non-members, so that a node with the key can't fill
 // this node's memory with made-up names.
-func (d *delegate) NotifyAlive(n *memberlist.Node) error {
+func (d *memberlistDelegate) NotifyAlive(n *memberlist.Node) error {
 	if n.Name == d.cfg.ID {
 		return nil
 	}
@@ -89,15 +91,15 @@ func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 	p := d.seen[n.Name]
 	p.ID = n.Name
 	p.State = Gone
-	p.About = decodeAbout(n.Meta)
+	p.About = decodeNodeMetadata(n.Meta)
 	p.Gossip = net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port)))
 	d.seen[n.Name] = p
 	return nil
 }
 
-// peers returns the recorded members, sorted by ID. Each has the state Gone, which the caller corrects for live
-// members. It also forgets nodes that are no longer members.
-func (d *delegate) peers() []Peer {
+// peers returns the members that gossip has seen, sorted by ID, and forgets nodes that are no longer members. Every
+// returned peer has the state Gone; the caller must set the state of live ones.
+func (d *memberlistDelegate) peers() []Peer {
 	members := d.cfg.Members()
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -114,15 +116,15 @@ func (d *delegate) peers() []Peer {
 }
 
 // NotifyLeave records when a node left.
-func (d *delegate) NotifyLeave(n *memberlist.Node) { d.setLeftAt(n.Name, d.cfg.Wall()) }
+func (d *memberlistDelegate) NotifyLeave(n *memberlist.Node) { d.setLeftAt(n.Name, d.cfg.Wall()) }
 
 // NotifyJoin clears the time at which a node left.
-func (d *delegate) NotifyJoin(n *memberlist.Node) { d.setLeftAt(n.Name, time.Time{}) }
+func (d *memberlistDelegate) NotifyJoin(n *memberlist.Node) { d.setLeftAt(n.Name, time.Time{}) }
 
 // NotifyUpdate does nothing, because NotifyAlive already receives a node's updated metadata.
-func (d *delegate) NotifyUpdate(*memberlist.Node) {}
+func (d *memberlistDelegate) NotifyUpdate(*memberlist.Node) {}
 
-func (d *delegate) setLeftAt(id string, at time.Time) {
+func (d *memberlistDelegate) setLeftAt(id string, at time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if p, known := d.seen[id]; known {
@@ -132,12 +134,12 @@ func (d *delegate) setLeftAt(id string, at time.Time) {
 }
 
 // AckPayload returns this node's wall clock time, which is sent in the response to a ping.
-func (d *delegate) AckPayload() []byte {
+func (d *memberlistDelegate) AckPayload() []byte {
 	return binary.BigEndian.AppendUint64(nil, uint64(d.cfg.Wall().UnixNano()))
 }
 
 // NotifyPingComplete records the peer's clock offset, assuming that it read its clock halfway through the round trip.
-func (d *delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, payload []byte) {
+func (d *memberlistDelegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, payload []byte) {
 	if len(payload) != 8 {
 		return
 	}
@@ -155,13 +157,13 @@ func (d *delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, pay
 // use.
 
 // NotifyMsg ignores the message.
-func (d *delegate) NotifyMsg([]byte) {}
+func (d *memberlistDelegate) NotifyMsg([]byte) {}
 
 // GetBroadcasts returns no messages.
-func (d *delegate) GetBroadcasts(_, _ int) [][]byte { return nil }
+func (d *memberlistDelegate) GetBroadcasts(_, _ int) [][]byte { return nil }
 
 // LocalState returns no state.
-func (d *delegate) LocalState(bool) []byte { return nil }
+func (d *memberlistDelegate) LocalState(bool) []byte { return nil }
 
 // MergeRemoteState ignores the remote state.
-func (d *delegate) MergeRemoteState([]byte, bool) {}
+func (d *memberlistDelegate) MergeRemoteState([]byte, bool) {}

@@ -83,7 +83,7 @@ type Gossip struct {
 	log       *slog.Logger
 	port      int
 	list      *memberlist.Memberlist
-	delegate  *delegate
+	delegate  *memberlistDelegate
 	announced About // the last value sent to the other nodes, or an older one
 
 	closed atomic.Bool
@@ -103,7 +103,7 @@ func Open(cfg Config) (*Gossip, error) {
 	if len(cfg.Keys) == 0 {
 		return nil, errors.New("open gossip port: no key")
 	}
-	g.delegate = newDelegate(&g.cfg)
+	g.delegate = newMemberlistDelegate(&g.cfg)
 	logger := log.New(logWriter{g.log}, "", 0)
 	trans, err := newLimitedTransport(host, g.port, logger)
 	if err != nil {

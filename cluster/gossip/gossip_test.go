@@ -268,7 +268,7 @@ func TestAboutFitsInMetadata(t *testing.T) {
 	if len(b) > memberlist.MetaMaxSize {
 		t.Fatalf("%d bytes", len(b))
 	}
-	if got := decodeAbout(b); got != a.truncated() {
+	if got := decodeNodeMetadata(b); got != a.truncated() {
 		t.Errorf("%+v", got)
 	}
 }
@@ -276,8 +276,8 @@ func TestAboutFitsInMetadata(t *testing.T) {
 func FuzzAbout(f *testing.F) {
 	f.Add(About{"n", "a:1", "1.0", "d"}.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		a := decodeAbout(b)
-		if got := decodeAbout(a.encode()); got != a {
+		a := decodeNodeMetadata(b)
+		if got := decodeNodeMetadata(a.encode()); got != a {
 			t.Errorf("%+v became %+v", a, got)
 		}
 	})
