@@ -7,9 +7,9 @@ import (
 	"strconv"
 )
 
-// DetectAdvertiseAddress sets the address at which others reach this node, if neither --advertise nor --bind determines
-// one. It picks the --join entry that refers to this host, so that all hosts can share one node settings file.
-// localAddrs holds the addresses of this host's network interfaces.
+// DetectAdvertiseAddress sets n.Advertise to the --join entry that refers to this host, so that all hosts can share one
+// settings file. It does nothing if --advertise or --bind already gives an address. The caller passes this host's
+// interface addresses in localAddrs.
 func (n *Node) DetectAdvertiseAddress(localAddrs []netip.Addr, lookup func(host string) ([]string, error)) {
 	if n.AdvertiseHost() != "" {
 		return
@@ -38,8 +38,8 @@ func (n *Node) DetectAdvertiseAddress(localAddrs []netip.Addr, lookup func(host 
 	n.Advertise, n.sources["advertise"] = found[0], n.Source("join")
 }
 
-// advertiseAddressIfLocal returns the address to advertise if joinHost, the host part of a --join entry, refers to the
-// local host. Otherwise it returns "".
+// advertiseAddressIfLocal returns the address to advertise to other nodes if joinHost refers to this host, and ""
+// otherwise. The joinHost argument is the host part of a --join entry.
 func advertiseAddressIfLocal(
 	joinHost string, localAddrs []netip.Addr, lookup func(host string) ([]string, error),
 ) string {

@@ -28,12 +28,12 @@ var namePattern = regexp.MustCompile(`^[\pL_][\pL\pN_-]*$`)
 // directory.
 func (l *loader) readCalendars(r *mapReader) calendars {
 	out := make(calendars)
-	f, ok := r.get("calendars")
+	f, ok := r.lookUpKey("calendars")
 	if ok && f.val.kind != kindMap {
-		r.fail(f, "write calendars: {holidays: [25 dec, 2027-03-26]}", "is %s, expected named lists of days",
+		r.reportError(f, "write calendars: {holidays: [25 dec, 2027-03-26]}", "is %s, expected named lists of days",
 			f.val.describe())
 	} else if ok {
-		sub := newMapReader(&l.report, f.val, r.keyPath(f.name))
+		sub := newMapReader(&l.problemReport, f.val, r.keyPath(f.name))
 		for _, entry := range f.val.fields {
 			if _, err := cronexpr.NormalizeDate(entry.name); err == nil || !namePattern.MatchString(entry.name) {
 				l.errorf(entry.key.pos(), sub.keyPath(entry.name), "write a name of letters, digits, - and _",
@@ -41,13 +41,13 @@ func (l *loader) readCalendars(r *mapReader) calendars {
 				continue
 			}
 			// A mapping with only this calendar avoids a linear search through all calendars.
-			single := &value{scalar: scalar{kind: kindMap}, fields: []field{entry}}
-			out[entry.name] = l.readCalendar(newMapReader(&l.report, single, sub.path), entry)
+			single := &yamlValue{yamlScalar: yamlScalar{kind: kindMap}, fields: []yamlField{entry}}
+			out[entry.name] = l.readCalendar(newMapReader(&l.problemReport, single, sub.path), entry)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.iCals)) {
 		if !l.iCals[name].used {
-			l.warnf(position{src: newSource(name, "")}, "",
+			l.warnf(sourcePosition{src: newSourceFile(name, "")}, "",
 				"for example, calendars: {holidays: "+name+"} in "+configKey, "no calendar uses this file")
 		}
 	}
@@ -55,7 +55,7 @@ func (l *loader) readCalendars(r *mapReader) calendars {
 }
 
 // readCalendar reads the dates and iCalendar files of one calendar.
-func (l *loader) readCalendar(r *mapReader, f field) calendar {
+func (l *loader) readCalendar(r *mapReader, f yamlField) calendar {
 	var cal calendar
 	errorsBefore, lastDay := l.errorCount, ""
 	for item, text := range r.stringItems(f.name, true) {
@@ -68,7 +68,7 @@ func (l *loader) readCalendar(r *mapReader, f field) calendar {
 		}
 		file := l.iCals[text]
 		if file == nil {
-			r.fail(item, "put the file into the same directory", "there is no file %s", replaceUnprintable(text))
+			r.reportError(item, "put the file into the same directory", "there is no file %s", replaceUnprintable(text))
 			continue
 		}
 		l.readICal(text, file)
@@ -102,12 +102,12 @@ func lastDayOfRange(day string) string {
 	return end
 }
 
-// readDateItem parses one date or date range in a list of days. If the item is invalid, it reports an error and appends
-// the result of hintSuffix to the error's hint.
-func (r *mapReader) readDateItem(item field, text string, hintSuffix func() string) (string, bool) {
+// readDateItem parses one date or date range in a list of days. For an invalid item, it reports an error whose hint
+// ends with the text that hintSuffix returns.
+func (r *mapReader) readDateItem(item yamlField, text string, hintSuffix func() string) (string, bool) {
 	day, err := cronexpr.NormalizeDate(text)
 	if err != nil {
-		r.fail(item, cronexpr.DateHint+hintSuffix(), "%v", err)
+		r.reportError(item, cronexpr.DateHint+hintSuffix(), "%v", err)
 		return "", false
 	}
 	if warning := cronexpr.DateWarning(text, time.Now().UTC().Year()); warning != "" {
@@ -137,7 +137,7 @@ func (s *scheduleReader) readExcludedDays() string {
 			size += len(days)
 		}
 		if size > maxEncodedSize {
-			s.fail(item, "use fewer calendars", "the job's calendars have more than %s",
+			s.reportError(item, "use fewer calendars", "the job's calendars have more than %s",
 				units.FormatSize(maxEncodedSize))
 			return ""
 		}
@@ -149,10 +149,10 @@ func (s *scheduleReader) readExcludedDays() string {
 // maxCalendarsInHint is the maximum number of calendar names that a hint lists.
 const maxCalendarsInHint = 20
 
-// calendarHintSuffix suggests calendar names for an item of the "except" key that is neither a date nor a known
-// calendar. The result is appended to the error's hint.
+// calendarHintSuffix returns text that suggests calendar names, to be appended to an error's hint. It is used when an
+// item under a job's "except" key is neither a date nor a known calendar.
 func (s *scheduleReader) calendarHintSuffix(text string) string {
-	if suggestion := didYouMeanInJob(s.mapReader.report, text, s.calendars); suggestion != "" {
+	if suggestion := didYouMeanIfFewNames(s.mapReader.problemReport, text, s.calendars); suggestion != "" {
 		return "; " + suggestion
 	}
 	if len(s.calendars) == 0 || len(s.calendars) > maxCalendarsInHint {

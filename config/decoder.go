@@ -20,11 +20,11 @@ const (
 	maxDepth = 100
 )
 
-// decoder converts the YAML nodes of one file to values. It resolves scalars by the rules of YAML 1.1, follows aliases,
-// applies merges and reports invalid nodes. Each node is decoded only once, however many aliases refer to it.
-type decoder struct {
-	src        *source
-	rep        *report
+// yamlDecoder converts the YAML nodes of one file to values. It resolves scalars by the rules of YAML 1.1, follows
+// aliases, applies merges and reports invalid nodes. Each node is decoded only once, however many aliases refer to it.
+type yamlDecoder struct {
+	src        *sourceFile
+	rep        *problemReport
 	cache      map[*yaml.Node]sizedValue
 	inProgress map[*yaml.Node]bool
 	mergedKeys int
@@ -32,23 +32,24 @@ type decoder struct {
 
 // sizedValue is a decoded YAML value with its size.
 type sizedValue struct {
-	val         *value
+	val         *yamlValue
 	size        int // bytes in all keys and values, with aliases expanded
 	aliasedSize int // the part of size that comes from aliases
 }
 
-// addChildSizes adds the sizes of a nested value to d. Both sizes are capped just above maxAliasedBytes.
+// addChildSizes adds the total size and the aliased size of child to those of d. Each sum is capped at
+// maxAliasedBytes+1.
 func (d *sizedValue) addChildSizes(child sizedValue) {
 	d.size = min(d.size+child.size, maxAliasedBytes+1)
 	d.aliasedSize = min(d.aliasedSize+child.aliasedSize, maxAliasedBytes+1)
 }
 
-func newDecoder(src *source, rep *report) *decoder {
-	return &decoder{src: src, rep: rep, cache: make(map[*yaml.Node]sizedValue), inProgress: make(map[*yaml.Node]bool)}
+func newYAMLDecoder(src *sourceFile, rep *problemReport) *yamlDecoder {
+	return &yamlDecoder{src: src, rep: rep, cache: make(map[*yaml.Node]sizedValue), inProgress: make(map[*yaml.Node]bool)}
 }
 
 // decode returns the value of a node. The value is never nil. An invalid node is reported and decoded as null.
-func (d *decoder) decode(n *yaml.Node, path string, depth int) sizedValue {
+func (d *yamlDecoder) decode(n *yaml.Node, path string, depth int) sizedValue {
 	if n.Kind == yaml.AliasNode && n.Alias != nil {
 		if d.inProgress[n.Alias] {
 			return d.rejectNode(n, path, "write the value out", "the anchor %s contains itself", n.Value)
@@ -74,42 +75,42 @@ func (d *decoder) decode(n *yaml.Node, path string, depth int) sizedValue {
 	return out
 }
 
-func (d *decoder) decodeByKind(n *yaml.Node, path string, depth int) sizedValue {
+func (d *yamlDecoder) decodeByKind(n *yaml.Node, path string, depth int) sizedValue {
 	v := d.newValue(n)
 	switch n.Kind {
 	case yaml.ScalarNode:
 		d.decodeScalar(n, v, path)
 		return sizedValue{val: v, size: 1 + len(n.Value)}
 	case yaml.SequenceNode:
-		d.checkTag(n, path, "!!seq")
+		d.checkYAMLTag(n, path, "!!seq")
 		return d.decodeList(n, v, path, depth)
 	case yaml.MappingNode:
-		d.checkTag(n, path, "!!map")
+		d.checkYAMLTag(n, path, "!!map")
 		return d.decodeMapping(n, v, path, depth)
 	default:
 		return sizedValue{val: v, size: 1}
 	}
 }
 
-func (d *decoder) newValue(n *yaml.Node) *value {
-	return &value{src: d.src, line: n.Line, charCol: n.Column}
+func (d *yamlDecoder) newValue(n *yaml.Node) *yamlValue {
+	return &yamlValue{src: d.src, line: n.Line, charCol: n.Column}
 }
 
-func (d *decoder) rejectNode(n *yaml.Node, path, hint, format string, args ...any) sizedValue {
+func (d *yamlDecoder) rejectNode(n *yaml.Node, path, hint, format string, args ...any) sizedValue {
 	v := d.newValue(n)
 	pos := v.pos()
 	d.rep.errorf(pos, path, hint, format, args...)
 	return sizedValue{val: v, size: 1}
 }
 
-func (d *decoder) checkTag(n *yaml.Node, path, want string) {
+func (d *yamlDecoder) checkYAMLTag(n *yaml.Node, path, want string) {
 	if n.Tag != want && n.Tag != "" {
 		d.rejectNode(n, path, "leave the tag out", "the tag %s is not supported", n.Tag)
 	}
 }
 
 // decodeScalar stores the scalar n in v. An explicit tag is honored if it names one of YAML's standard types.
-func (d *decoder) decodeScalar(n *yaml.Node, v *value, path string) {
+func (d *yamlDecoder) decodeScalar(n *yaml.Node, v *yamlValue, path string) {
 	v.text = n.Value
 	v.quoted = n.Style&(yaml.DoubleQuotedStyle|yaml.SingleQuotedStyle|yaml.LiteralStyle|yaml.FoldedStyle) != 0
 	switch {
@@ -118,11 +119,11 @@ func (d *decoder) decodeScalar(n *yaml.Node, v *value, path string) {
 			v.kind = kindString
 			return
 		}
-		v.scalar = resolveScalar(n.Value)
+		v.yamlScalar = resolveScalar(n.Value)
 	case n.Tag == "!!str":
 		v.kind, v.quoted = kindString, true
 	case n.Tag == "!!int" || n.Tag == "!!float" || n.Tag == "!!bool" || n.Tag == "!!null" || n.Tag == "!!timestamp":
-		v.scalar = resolveScalar(n.Value)
+		v.yamlScalar = resolveScalar(n.Value)
 		if v.kind == kindString {
 			d.rejectNode(n, path, "leave the tag out, or write such a value", "%q is not a value for the tag %s",
 				n.Value, n.Tag)
@@ -142,7 +143,7 @@ func (d *decoder) decodeScalar(n *yaml.Node, v *value, path string) {
 	}
 }
 
-func (d *decoder) decodeList(n *yaml.Node, v *value, path string, depth int) sizedValue {
+func (d *yamlDecoder) decodeList(n *yaml.Node, v *yamlValue, path string, depth int) sizedValue {
 	v.kind = kindList
 	out := sizedValue{val: v, size: 1}
 	for i, child := range n.Content {
@@ -155,7 +156,7 @@ func (d *decoder) decodeList(n *yaml.Node, v *value, path string, depth int) siz
 
 // decodeMapping stores the mapping n in v. As in PyYAML, keys merged with << come first, and the mapping's own keys
 // override them.
-func (d *decoder) decodeMapping(n *yaml.Node, v *value, path string, depth int) sizedValue {
+func (d *yamlDecoder) decodeMapping(n *yaml.Node, v *yamlValue, path string, depth int) sizedValue {
 	v.kind = kindMap
 	out := sizedValue{val: v, size: 1}
 	builder := mapBuilder{mapping: v, index: make(map[string]int, len(n.Content)/2)}
@@ -164,7 +165,7 @@ func (d *decoder) decodeMapping(n *yaml.Node, v *value, path string, depth int) 
 			out.addChildSizes(d.applyMergeKey(&builder, n.Content[i+1], path, depth))
 		}
 	}
-	ownKeys := make(map[string]*value)
+	ownKeys := make(map[string]*yamlValue)
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		if n.Content[i].Tag == "!!merge" {
 			continue
@@ -180,7 +181,7 @@ func (d *decoder) decodeMapping(n *yaml.Node, v *value, path string, depth int) 
 		child := d.decode(n.Content[i+1], keyPath, depth+1)
 		child.size += len(name)
 		out.addChildSizes(child)
-		builder.set(field{name, key, child.val})
+		builder.set(yamlField{name, key, child.val})
 	}
 	return out
 }
@@ -189,7 +190,7 @@ func (d *decoder) decodeMapping(n *yaml.Node, v *value, path string, depth int) 
 //   - At the top level it is an error, because a job would be lost.
 //   - In saltpeter_config and saltpeter_maintenance it is also an error.
 //   - Elsewhere it is a warning and the last value applies, as in PyYAML.
-func (d *decoder) reportDuplicateKey(key *value, keyPath string, first *value, path string) {
+func (d *yamlDecoder) reportDuplicateKey(key *yamlValue, keyPath string, first *yamlValue, path string) {
 	pos := first.pos()
 	reportf := d.rep.warnf
 	detail := "the last one applies, as in the Python program"
@@ -202,7 +203,7 @@ func (d *decoder) reportDuplicateKey(key *value, keyPath string, first *value, p
 }
 
 // decodeKey decodes a mapping key. It reports an error if the key is not a scalar.
-func (d *decoder) decodeKey(n *yaml.Node, path string) *value {
+func (d *yamlDecoder) decodeKey(n *yaml.Node, path string) *yamlValue {
 	original := n
 	for n.Kind == yaml.AliasNode && n.Alias != nil {
 		n = n.Alias
@@ -219,11 +220,11 @@ func (d *decoder) decodeKey(n *yaml.Node, path string) *value {
 
 // mapBuilder adds fields to a mapping. A later field replaces an earlier one with the same name.
 type mapBuilder struct {
-	mapping *value
+	mapping *yamlValue
 	index   map[string]int
 }
 
-func (b *mapBuilder) set(f field) {
+func (b *mapBuilder) set(f yamlField) {
 	if i, ok := b.index[f.name]; ok {
 		b.mapping.fields[i] = f
 		return
@@ -232,11 +233,12 @@ func (b *mapBuilder) set(f field) {
 	b.mapping.fields = append(b.mapping.fields, f)
 }
 
-// applyMergeKey copies the keys that a YAML merge (`<<: *x` or `<<: [*x, *y]`) refers to into builder. Earlier mappings
-// in the list take precedence. It returns the decoded value of the << key, so that the caller can count its size.
-func (d *decoder) applyMergeKey(builder *mapBuilder, n *yaml.Node, path string, depth int) sizedValue {
+// applyMergeKey applies a YAML merge (`<<: *x` or `<<: [*x, *y]`) by copying the keys of the referenced mappings into
+// builder. Earlier mappings in the list take precedence. It returns the decoded value of the << key, so that the caller
+// can count its size.
+func (d *yamlDecoder) applyMergeKey(builder *mapBuilder, n *yaml.Node, path string, depth int) sizedValue {
 	from := d.decode(n, path, depth+1)
-	sources := []*value{from.val}
+	sources := []*yamlValue{from.val}
 	if from.val.kind == kindList {
 		sources = from.val.list
 	}

@@ -36,7 +36,7 @@ func (l *loader) checkDependencies(jobs []*saltpeter.Job) {
 					continue
 				}
 				f, _ := l.jobsByName[job.Name].val.field(key)
-				hint := cmp.Or(didYouMean(&l.report, name, l.jobsByName), "write the name of a job in these files")
+				hint := cmp.Or(didYouMean(&l.problemReport, name, l.jobsByName), "write the name of a job in these files")
 				l.errorf(f.pos(), joinPath(job.Name, key), hint, "there is no job %s", replaceUnprintable(name))
 			}
 		}
@@ -59,7 +59,7 @@ func (l *loader) checkDependencies(jobs []*saltpeter.Job) {
 
 // findCycles returns the dependency cycles among jobs. Each cycle lists its jobs in the order in which they would
 // trigger each other. It calls predecessorsOf once per job.
-func findCycles(jobs []field, predecessorsOf func(name string) []string) (cycles [][]string) {
+func findCycles(jobs []yamlField, predecessorsOf func(name string) []string) (cycles [][]string) {
 	const onPath, done = 1, 2
 	state := make(map[string]int, len(jobs))
 	pathIndex := make(map[string]int, len(jobs)) // each job's index in path

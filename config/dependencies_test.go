@@ -64,11 +64,11 @@ func TestCheckDependenciesScalesToManyJobs(t *testing.T) {
 			"these jobs would start each other forever: j1 → j50000 → j49999 → "},
 		"missing": {func(i int) int { return i + n }, n, "there is no job j50001"},
 	} {
-		l, predecessors := &loader{jobsByName: map[string]field{"j0": {}}}, map[string]string{}
+		l, predecessors := &loader{jobsByName: map[string]yamlField{"j0": {}}}, map[string]string{}
 		var jobs []*saltpeter.Job
 		for i := 1; i <= n; i++ {
 			job, predecessor := fmt.Sprint("j", i), fmt.Sprint("j", tt.predecessor(i))
-			f := field{name: job, val: &value{fields: []field{{name: "after", val: &value{text: predecessor}}}}}
+			f := yamlField{name: job, val: &yamlValue{fields: []yamlField{{name: "after", val: &yamlValue{text: predecessor}}}}}
 			l.jobs = append(l.jobs, f)
 			l.jobsByName[job] = f
 			predecessors[job] = predecessor

@@ -23,9 +23,9 @@ var byteOrderMarks = []struct {
 	{"\xFF\xFE", 2, binary.LittleEndian, 2},
 }
 
-// convertToUTF8 converts a file's contents from UTF-16 or UTF-32 to UTF-8, and removes the byte-order mark. As YAML
-// specifies, it detects UTF-16 without a mark from an initial ASCII character. Text in other encodings is returned
-// unchanged, for checkUTF8 to reject later.
+// convertToUTF8 converts a file's contents from UTF-16 or UTF-32 to UTF-8, and removes any byte-order mark. UTF-16
+// without a byte-order mark is recognized by its initial ASCII character, as YAML specifies. Text in other encodings is
+// returned unchanged, and is rejected later.
 func convertToUTF8(data []byte) (string, error) {
 	for _, e := range byteOrderMarks {
 		if bytes.HasPrefix(data, []byte(e.bom)) {
@@ -65,13 +65,13 @@ func decodeUTF16Or32(data []byte, order binary.ByteOrder, unitSize int) (string,
 	return string(text), nil
 }
 
-// checkUTF8 reports whether src is valid UTF-8. Invalid text is an error, because its intended encoding can only be
-// guessed. In comment lines, however, invalid bytes are simply replaced.
-func checkUTF8(src *source, rep *report) bool {
+// checkUTF8 reports whether src is valid UTF-8, and adds an error if not, because the intended encoding could only be
+// guessed. Invalid bytes in comment lines are replaced instead of rejected.
+func checkUTF8(src *sourceFile, rep *problemReport) bool {
 	for i, line := range src.lines {
 		if !src.asciiOnly && !utf8.ValidString(line) {
 			offset := len(validUTF8Prefix(line))
-			pos := position{src: src, line: i + 1, col: offset + 1, length: 1}
+			pos := sourcePosition{src: src, line: i + 1, col: offset + 1, length: 1}
 			if trimmed := strings.TrimLeft(line, " \t"); strings.HasPrefix(trimmed, "#") {
 				src.lines[i] = strings.ToValidUTF8(line, "\uFFFD")
 				continue

@@ -29,21 +29,22 @@ func formatProblem(b *strings.Builder, p saltpeter.Problem) {
 	head.Hint = ""
 	b.WriteString(replaceUnprintable(head.String()) + "\n")
 	fmt.Fprintf(b, "%5d | %s\n", p.Line, replaceUnprintable(p.Source))
-	fmt.Fprintf(b, "      | %s%s", caretPadding(p.Source[:p.Col-1]), strings.Repeat("^", caretWidth(p)))
+	fmt.Fprintf(b, "      | %s%s", paddingBeforeCaret(p.Source[:p.Col-1]), strings.Repeat("^", caretWidth(p)))
 	if p.Hint != "" {
 		b.WriteString("   " + replaceUnprintable(p.Hint))
 	}
 	b.WriteByte('\n')
 }
 
-// caretWidth returns the number of characters to underline.
+// caretWidth returns how many characters of the source line to underline for a problem.
 func caretWidth(p saltpeter.Problem) int {
 	end := min(p.Col-1+p.Len, len(p.Source))
 	return max(1, utf8.RuneCountInString(p.Source[p.Col-1:end]))
 }
 
-// caretPadding returns whitespace that is as wide as the text before the caret.
-func caretPadding(before string) string {
+// paddingBeforeCaret returns the whitespace that aligns an error's ^ marker under a source line. The argument is the
+// part of that line before the marked position.
+func paddingBeforeCaret(before string) string {
 	return strings.Map(func(r rune) rune {
 		if r == '\t' {
 			return r

@@ -30,22 +30,22 @@ func (l *loader) readICal(name string, file *iCalFile) {
 	}
 	file.used = true
 	l.guard.setCurrentFile(name)
-	src := newSource(name, "")
+	src := newSourceFile(name, "")
 	text, err := convertToUTF8(file.data)
 	if err != nil {
 		file.hasErrors = true
-		l.errorf(position{src: src}, "", "save it as UTF-8", "%v", err)
+		l.errorf(sourcePosition{src: src}, "", "save it as UTF-8", "%v", err)
 		return
 	}
 	cal, err := l.iCalReader.Read(text)
 	if parseErr, failed := errors.AsType[*ical.Error](err); failed {
 		file.hasErrors = true
-		l.errorf(position{src: src, line: parseErr.Line, col: min(parseErr.Line, 1)}, "", parseErr.Hint, "%s",
+		l.errorf(sourcePosition{src: src, line: parseErr.Line, col: min(parseErr.Line, 1)}, "", parseErr.Hint, "%s",
 			parseErr.Message)
 		return
 	}
 	for _, warning := range cal.Warnings {
-		l.warnf(position{src: src, line: warning.Line, col: 1}, "", warning.Hint, "%s", warning.Message)
+		l.warnf(sourcePosition{src: src, line: warning.Line, col: 1}, "", warning.Hint, "%s", warning.Message)
 	}
 	file.days = cronexpr.FormatSpans(cal.Spans)
 	if n := len(cal.Spans); n > 0 {

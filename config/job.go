@@ -46,7 +46,7 @@ type jobReader struct {
 
 // readJob returns the complete definition of a job and adds any problems to rep. The job must not be used if there were
 // errors.
-func readJob(rep *report, f field, settings *settings, schedules *scheduleCompiler) *saltpeter.Job {
+func readJob(rep *problemReport, f yamlField, settings *settingsWithJobDefaults, schedules *scheduleCompiler) *saltpeter.Job {
 	pos := f.key.pos()
 	if rep.rejectOversized(f, "the job is too large", oversizedJobHint(f)) {
 		return &saltpeter.Job{Name: f.name, Group: defaultGroup(pos.src.name)}
@@ -62,10 +62,10 @@ func readJob(rep *report, f field, settings *settings, schedules *scheduleCompil
 	r.job.Schedule = readSchedule(r.mapReader, schedules)
 	r.readCommand()
 	r.readTargets()
-	r.checkLocalTargets(settings)
+	r.checkLocalLauncherTargets(settings)
 	r.readRunLimits(settings)
-	r.noteLegacyVariables()
-	thresholds := r.readThresholds(settings.runThresholds)
+	r.noteLegacyEnvVariables()
+	thresholds := r.readSuccessThresholds(settings.runSuccessThresholds)
 	r.job.Unreachable = thresholds.unreachable
 	r.job.Success = thresholds.success
 	r.readStopAfterFailures()
@@ -75,9 +75,9 @@ func readJob(rep *report, f field, settings *settings, schedules *scheduleCompil
 	r.readParameters()
 	r.readLaunchOptions(settings)
 	r.readSplay()
-	r.warnIfDelaysExceedStartWithin()
-	r.warnIfReplacementMayNotStart()
-	r.readFormerlyIgnoredKeys()
+	r.warnIfDelayPastStartDeadline()
+	r.warnIfReplacingRunMayNotStart()
+	r.readUTCAndGroupKeys()
 	r.readNotifyOptions(settings)
 	r.readMonitoringOptions()
 	r.forEachUnknownKey(r.warnUnknownKey)
@@ -91,15 +91,15 @@ func defaultGroup(file string) string { return strings.TrimSuffix(file, ".yaml")
 
 func (r jobReader) readCommand() {
 	r.job.Command = r.readCommandText()
-	if f, ok := r.get("command"); !ok || (f.val.kind == kindString && strings.TrimSpace(f.val.text) == "") {
+	if f, ok := r.lookUpKey("command"); !ok || (f.val.kind == kindString && strings.TrimSpace(f.val.text) == "") {
 		r.reportMissingKey("command", "write command: 'what to run'")
 	}
-	if f, ok := r.get("command"); ok {
+	if f, ok := r.lookUpKey("command"); ok {
 		r.checkShellCommand(f)
 	}
 	r.job.User = r.readString("user", "")
 	r.job.Cwd = r.readString("cwd", "")
-	if f, ok := r.get("cwd"); ok && r.job.Cwd != "" && !strings.HasPrefix(r.job.Cwd, "/") {
+	if f, ok := r.lookUpKey("cwd"); ok && r.job.Cwd != "" && !strings.HasPrefix(r.job.Cwd, "/") {
 		r.warn(f, "write an absolute path, or leave it out for the user's home",
 			"is not an absolute path: the command would not start")
 	}
@@ -111,7 +111,7 @@ func (r jobReader) readCommand() {
 // readCommandText returns the job's command as written. It removes curly quotes or invisible characters around the
 // whole command, and warns about them.
 func (r jobReader) readCommandText() string {
-	f, ok := r.get("command")
+	f, ok := r.lookUpKey("command")
 	if !ok || f.val.src.asciiOnly || f.val.kind != kindString || f.val.quoted ||
 		trimUnicodeSpacesOrQuotes(f.val.text) != f.val.text {
 		return r.readString("command", "")
@@ -124,12 +124,12 @@ var htmlEntityPattern = regexp.MustCompile(`&(?:amp|lt|gt|quot|apos|nbsp|#39|#34
 
 // checkShellCommand reports likely mistakes in the command, such as a pipeline that hides a failure or characters
 // pasted from a web page.
-func (r jobReader) checkShellCommand(f field) {
-	if change := r.describePythonMangling(r.job.Command); change != "" {
+func (r jobReader) checkShellCommand(f yamlField) {
+	if change := r.describeLegacyEscapingBug(r.job.Command); change != "" {
 		r.noteLegacyDifference(f, "check that it does what you mean", "is run as it is written (%s)", change)
 	}
 	if failure, hidden := script.FindHiddenFailure(r.job.Command); hidden {
-		r.warnUnchangedBehaviorf(f.pos(), r.keyPath(f.name), "run the pipe with "+failure.SuggestedCommand(),
+		r.warnNonRegressionf(f.pos(), r.keyPath(f.name), "run the pipe with "+failure.SuggestedCommand(),
 			"the run is ok even if %s fails: only the exit code of the pipe's last command counts", failure.Program)
 	}
 	if found := htmlEntityPattern.FindString(r.job.Command); found != "" {
@@ -148,7 +148,7 @@ func (r jobReader) checkShellCommand(f field) {
 // at a synonym that the user wrote instead, or else at the job.
 func (r jobReader) reportMissingKey(key, hint string) {
 	if f, ok := r.mapping.field(key); ok {
-		r.fail(f, hint, "is empty")
+		r.reportError(f, hint, "is empty")
 		return
 	}
 	if f, ok := findKeySynonym(r.mapping, key); ok {
@@ -162,7 +162,7 @@ func (r jobReader) reportMissingKey(key, hint string) {
 
 // readBatchSize reads batch_size, which is a number of machines or a percentage such as "10%".
 func (r jobReader) readBatchSize() {
-	f, ok := r.get("batch_size")
+	f, ok := r.lookUpKey("batch_size")
 	if !ok {
 		return
 	}
@@ -171,19 +171,19 @@ func (r jobReader) readBatchSize() {
 		r.job.Batch.Size = r.readInt("batch_size", 0, 0, maxMachines)
 		return
 	}
-	n, ok := (&value{scalar: scalar{kind: kindString}, text: strings.TrimSpace(percent)}).asInt()
+	n, ok := (&yamlValue{yamlScalar: yamlScalar{kind: kindString}, text: strings.TrimSpace(percent)}).asInt()
 	if !ok || n < 1 || n > 100 {
-		r.fail(f, "allowed: 1% to 100%, or a number of machines", "is %s", f.val.describe())
+		r.reportError(f, "allowed: 1% to 100%, or a number of machines", "is %s", f.val.describe())
 		return
 	}
 	r.job.Batch = saltpeter.Batch{Size: int(n), Percent: true}
 }
 
-func (r jobReader) readRunLimits(s *settings) {
+func (r jobReader) readRunLimits(s *settingsWithJobDefaults) {
 	j := r.job
 	j.Timeout = r.readTimeout()
 	j.SoftTimeout = r.readDuration("soft_timeout", 0, 0, units.MaxDuration)
-	if f, ok := r.get("soft_timeout"); ok && j.Timeout > 0 && j.SoftTimeout >= j.Timeout {
+	if f, ok := r.lookUpKey("soft_timeout"); ok && j.Timeout > 0 && j.SoftTimeout >= j.Timeout {
 		r.warn(f, "make it shorter than the timeout", "is never reached: the timeout is %s",
 			units.FormatDuration(j.Timeout))
 	}
@@ -196,8 +196,8 @@ func (r jobReader) readRunLimits(s *settings) {
 // readTimeout returns the job's timeout from the key "timeout", falling back to "hard_timeout".
 func (r jobReader) readTimeout() time.Duration {
 	hardTimeout := r.readDuration("hard_timeout", defaultTimeout, 0, units.MaxDuration)
-	f, hasHardTimeout := r.get("hard_timeout")
-	if timeoutField, ok := r.get("timeout"); ok {
+	f, hasHardTimeout := r.lookUpKey("hard_timeout")
+	if timeoutField, ok := r.lookUpKey("timeout"); ok {
 		if hasHardTimeout {
 			r.warn(f, "leave one of them out", "hard_timeout has no effect when timeout is set")
 		}
@@ -224,7 +224,7 @@ func (r jobReader) readTimeout() time.Duration {
 // "allow_overlap" must be set to the exact text of saltpeter.AllowOverlapPhrase.
 func (r jobReader) readOverlapOptions() {
 	r.job.Lockfile = r.readString("lockfile", "")
-	if f, ok := r.get("lockfile"); ok && r.job.Lockfile != "" && !strings.HasPrefix(r.job.Lockfile, "/") {
+	if f, ok := r.lookUpKey("lockfile"); ok && r.job.Lockfile != "" && !strings.HasPrefix(r.job.Lockfile, "/") {
 		r.warn(f, "write an absolute path, or leave it out",
 			"is relative: it depends on the directory in which the wrapper happens to run")
 	}
@@ -236,7 +236,7 @@ func (r jobReader) readOverlapOptions() {
 		r.job.Queue = mode
 	}
 	r.job.StartWithin = r.readDuration("start_within", 0, time.Second, units.MaxDuration)
-	f, ok := r.get("allow_overlap")
+	f, ok := r.lookUpKey("allow_overlap")
 	if !ok {
 		return
 	}
@@ -249,32 +249,32 @@ func (r jobReader) readOverlapOptions() {
 			"overlap stays off: the value must match the required sentence exactly")
 	}
 	if r.job.AllowOverlap && r.job.Queue != "" {
-		r.fail(f, "leave one of them out", "can't be combined with overlap: %s", r.job.Queue)
+		r.reportError(f, "leave one of them out", "can't be combined with overlap: %s", r.job.Queue)
 	}
 }
 
 // readLaunchOptions reads the keys that control how the command is started on a machine, such as use_wrapper and
 // wrapper_path.
-func (r jobReader) readLaunchOptions(s *settings) {
+func (r jobReader) readLaunchOptions(s *settingsWithJobDefaults) {
 	j := r.job
 	j.UseWrapper = r.readBool("use_wrapper", true)
 	j.Start = r.readChoice("start", saltpeter.StartClaim, saltpeter.StartDirect)
-	f, ok := r.get("start")
+	f, ok := r.lookUpKey("start")
 	if j.UseWrapper && j.Start == saltpeter.StartDirect {
-		r.fail(f, "remove start to use sp_wrapper, or write use_wrapper: false to use Salt alone",
+		r.reportError(f, "remove start to use sp_wrapper, or write use_wrapper: false to use Salt alone",
 			"start: direct needs the Python program's wrapper, whose protocol this version does not speak")
 	}
 	if !j.UseWrapper {
 		if ok && j.Start == saltpeter.StartClaim {
-			r.fail(f, "leave use_wrapper: false out, or write start: direct", "start: claim needs the wrapper")
+			r.reportError(f, "leave use_wrapper: false out, or write start: direct", "start: claim needs the wrapper")
 		}
 		j.Start = saltpeter.StartDirect
 		for _, name := range []string{"secrets", "limits"} {
-			if f, ok := r.get(name); ok {
-				r.fail(f, "leave use_wrapper: false out", "needs sp_wrapper on the machines")
+			if f, ok := r.lookUpKey(name); ok {
+				r.reportError(f, "leave use_wrapper: false out", "needs sp_wrapper on the machines")
 			}
 		}
-		if envField, ok := r.get("env"); ok {
+		if envField, ok := r.lookUpKey("env"); ok {
 			r.warn(envField, "put the variables into the command",
 				"is not passed to the command with use_wrapper: false, as in the Python program")
 		}
@@ -285,11 +285,12 @@ func (r jobReader) readLaunchOptions(s *settings) {
 	j.ServerHost = r.readServerHost("saltpeter_server_host", s.serverHost)
 }
 
-// readWrapperPath returns the path of sp_wrapper. If the key names the Python Saltpeter's wrapper instead, it warns and
-// returns fallback, because the old wrapper can't request a grant (permission to start the command).
+// readWrapperPath returns the configured path of sp_wrapper, the program that runs commands on machines. If the path
+// names the Python Saltpeter's wrapper, it warns and returns fallback. That old wrapper can't ask for permission to
+// start a command.
 func (r *mapReader) readWrapperPath(key, fallback string) string {
 	path := r.readString(key, fallback)
-	if f, ok := r.get(key); ok && strings.HasSuffix(path, ".py") {
+	if f, ok := r.lookUpKey(key); ok && strings.HasSuffix(path, ".py") {
 		r.warn(f, "leave it out",
 			"is the Python program's wrapper, which does not work with this version: %s is used instead",
 			cmp.Or(fallback, defaultWrapperPath))
@@ -298,13 +299,14 @@ func (r *mapReader) readWrapperPath(key, fallback string) string {
 	return path
 }
 
-// readFormerlyIgnoredKeys reads the keys "utc" and "group", both of which had no effect in the Python Saltpeter.
-func (r jobReader) readFormerlyIgnoredKeys() {
-	if f, ok := r.get("utc"); ok {
+// readUTCAndGroupKeys reads a job's "group" key, and warns that its "utc" key has no effect. The Python Saltpeter
+// ignored both keys.
+func (r jobReader) readUTCAndGroupKeys() {
+	if f, ok := r.lookUpKey("utc"); ok {
 		r.warn(f, "leave it out; write timezone: Europe/Bucharest for local time",
 			"has no effect: schedules are in UTC, as they always were")
 	}
-	f, ok := r.get("group")
+	f, ok := r.lookUpKey("group")
 	if !ok {
 		return
 	}
@@ -321,7 +323,7 @@ func (r jobReader) readFormerlyIgnoredKeys() {
 	}
 }
 
-func (r jobReader) warnUnknownKey(f field) {
+func (r jobReader) warnUnknownKey(f yamlField) {
 	hint := "it is kept and shown, and does nothing"
 	if triesToDisableJob(f) {
 		r.warnf(f.key.pos(), r.keyPath(f.name), "write schedule: never, or pause it: spctl pause",
@@ -354,9 +356,9 @@ func (r jobReader) warnUnknownKey(f field) {
 
 // checkEncodedSize rejects a job that does not fit into one entry of the replicated log.
 //
-// To avoid encoding every job, it first estimates an upper bound. The estimate assumes that each string is stored twice
-// (in its own field and in Job.Written), and that JSON escaping turns each byte into six.
-func (r jobReader) checkEncodedSize(f field) {
+// It skips encoding jobs that are small even in the worst case. That case assumes that each string is stored twice (in
+// its own field and in Job.Written), and that JSON escaping turns each byte into six.
+func (r jobReader) checkEncodedSize(f yamlField) {
 	if 6*(2*len(r.job.Written)+len(r.job.Schedule.Except)) < maxEncodedSize/2 {
 		return
 	}
@@ -367,7 +369,7 @@ func (r jobReader) checkEncodedSize(f field) {
 	}
 	if len(encoded) > maxEncodedSize {
 		largest, _ := largestField(r.mapping, map[string]int{"except": len(r.job.Schedule.Except)})
-		r.errorf(f.key.pos(), r.path, shrinkHint(largest.name),
+		r.errorf(f.key.pos(), r.path, hintForLargestJobKey(largest.name),
 			"the job is too large: %d bytes (at most %d); its largest key is %s",
 			len(encoded), maxEncodedSize, largest.name)
 	}

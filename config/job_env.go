@@ -9,7 +9,7 @@ import (
 // readEnv reads a job's environment variables. Values are used exactly as written. They may be secrets, so messages
 // name only the variable.
 func (r jobReader) readEnv() {
-	f, ok := r.get("env")
+	f, ok := r.lookUpKey("env")
 	if !ok || f.val.isEmptyOrFalse() {
 		return
 	}
@@ -25,14 +25,14 @@ func (r jobReader) readEnv() {
 		isDefined := func(name string) bool { _, ok := r.job.Env[name]; return ok }
 		found, fix := script.FindUnexpanded(entry.key.text, entry.val.text, isDefined)
 		if found != "" && entry.val.kind == kindString {
-			r.warnUnchangedBehaviorf(entry.pos().redacted(), r.keyPath("env."+entry.key.text),
+			r.warnNonRegressionf(entry.pos().redacted(), r.keyPath("env."+entry.key.text),
 				"set it in the command: "+fix,
 				"contains %s, which the command gets literally: nothing in env is expanded", found)
 		}
 	}
 }
 
-func (r jobReader) readEnvVar(entry field) {
+func (r jobReader) readEnvVar(entry yamlField) {
 	name := entry.key.text
 	pos := entry.pos().redacted()
 	path := r.keyPath("env." + name)
@@ -42,7 +42,7 @@ func (r jobReader) readEnvVar(entry field) {
 	} else {
 		pythonText, _ = entry.val.pythonStr()
 	}
-	emptyReason := entry.emptyValueReason()
+	emptyReason := entry.explainEmptyValue()
 	switch {
 	case entry.val.kind == kindNull && strings.Contains(name, ":") && entry.val.text == "":
 		r.errorf(entry.key.pos().redacted(), r.keyPath("env"), "write NAME: value",
@@ -58,22 +58,22 @@ func (r jobReader) readEnvVar(entry field) {
 	case emptyReason != "":
 		r.warnf(pos, path, "quote the value", "%s: the command gets an empty string", emptyReason)
 	case text == "" && entry.val.kind == kindNull:
-		r.legacyNotef(pos, path, `write "" if you mean that`,
+		r.noteLegacyDifferencef(pos, path, `write "" if you mean that`,
 			"is empty: the command gets an empty string (the Python program passed the word None)")
 	case pythonText != text:
-		r.legacyNotef(pos, path, "quote the value",
+		r.noteLegacyDifferencef(pos, path, "quote the value",
 			"is %s to YAML: the command gets it as it is written (the Python program changed its form)", entry.val.kind)
 	default:
-		r.checkEnvString(entry, path)
+		r.warnAboutEnvValue(entry, path)
 	}
 	r.job.Env[name] = text
 }
 
-// checkEnvString reports likely surprises in an environment variable whose value is a plain string: differences from
-// the Python Saltpeter, and invisible characters or curly quotes around the value.
-func (r jobReader) checkEnvString(entry field, path string) {
-	if change := r.describePythonMangling(entry.val.text); change != "" {
-		r.legacyNotef(entry.pos().redacted(), path, "", "is passed as it is written (%s)", change)
+// warnAboutEnvValue reports likely surprises in the string value of an environment variable. These are text that the
+// Python Saltpeter passed on differently, and invisible characters or curly quotes around the value.
+func (r jobReader) warnAboutEnvValue(entry yamlField, path string) {
+	if change := r.describeLegacyEscapingBug(entry.val.text); change != "" {
+		r.noteLegacyDifferencef(entry.pos().redacted(), path, "", "is passed as it is written (%s)", change)
 	}
 	if entry.val.src.asciiOnly || entry.val.quoted {
 		return
@@ -85,9 +85,9 @@ func (r jobReader) checkEnvString(entry field, path string) {
 	}
 }
 
-// emptyValueReason explains why a value is empty although text follows the key: YAML parsed that text as a comment, an
-// anchor or a tag. It returns "" in all other cases.
-func (f field) emptyValueReason() string {
+// explainEmptyValue explains why a value is empty although text follows its key: YAML parsed that text as a comment, an
+// anchor or a tag. It returns "" if that is not the case.
+func (f yamlField) explainEmptyValue() string {
 	if f.val.kind != kindNull || f.val.text != "" || f.val.src != f.key.src || f.val.line != f.key.line {
 		return ""
 	}

@@ -126,17 +126,18 @@ var disablingValueByKey = map[string]bool{
 }
 
 // findKeySynonym returns the first field of m whose name is a synonym of key.
-func findKeySynonym(m *value, key string) (field, bool) {
+func findKeySynonym(m *yamlValue, key string) (yamlField, bool) {
 	for _, f := range m.fields {
 		if keySynonyms[canonicalKey(f.name)] == key {
 			return f, true
 		}
 	}
-	return field{}, false
+	return yamlField{}, false
 }
 
-// triesToDisableJob reports whether f is an attempt to disable the job, such as enabled: false.
-func triesToDisableJob(f field) bool {
+// triesToDisableJob reports whether f is a key with which the user apparently meant to disable the job, such as
+// enabled: false.
+func triesToDisableJob(f yamlField) bool {
 	disablingValue, ok := disablingValueByKey[canonicalKey(f.name)]
 	return ok && f.val.kind == kindBool && f.val.boolVal == disablingValue
 }

@@ -12,8 +12,8 @@ import (
 // keys are looked up.
 var settingKeys = sync.OnceValue(func() map[string]bool {
 	r := settingsReader{
-		newMapReader(new(report), &value{scalar: scalar{kind: kindMap}}, configKey),
-		&settings{Settings: saltpeter.DefaultSettings()},
+		newMapReader(new(problemReport), &yamlValue{yamlScalar: yamlScalar{kind: kindMap}}, configKey),
+		&settingsWithJobDefaults{Settings: saltpeter.DefaultSettings()},
 	}
 	r.readAll()
 	return r.used
@@ -28,8 +28,8 @@ var allKnownKeys = sync.OnceValue(func() map[string]bool {
 	return all
 })
 
-// nodeFileKeys returns the valid keys of the node file.
-func nodeFileKeys() map[string]bool {
+// nodeSettingsFileKeys returns the valid keys of the node settings file.
+func nodeSettingsFileKeys() map[string]bool {
 	known := make(map[string]bool)
 	for _, o := range nodeOptions() {
 		known[fileKeyForFlag(o.flag)] = true

@@ -21,11 +21,11 @@ type Listen struct {
 
 // ListenAddresses returns the addresses on which a node listens.
 //
-// The node's own settings (flags, environment variables and the node file) override the cluster settings s. A specific
-// setting overrides a general one, so --websocket-host overrides --bind.
+// The node's own settings override the cluster settings. A specific option overrides a general one: for example,
+// --websocket-host overrides --bind.
 //
-// The API always listens on loopback, and a --bind address in 127.0.0.0/8 selects which loopback address it uses. It
-// listens on other addresses only with -a or api_ws.
+// The API always listens on loopback. A --bind address in 127.0.0.0/8 chooses the loopback address. The API listens on
+// the network too only if the -a flag or the api_ws setting is on.
 func ListenAddresses(n Node, s saltpeter.Settings) Listen {
 	apiPort := s.APIPort
 	wrapperPort := s.WrapperPort
@@ -125,9 +125,9 @@ func addressesOverlap(a, b string) bool {
 	return hostA == hostB || slices.Contains(wildcards, hostA) || slices.Contains(wildcards, hostB)
 }
 
-// Override returns the cluster settings s with this node's --elasticsearch, --opensearch and --index options applied.
-// These three options become part of the configuration that the node proposes to the cluster. All other node options
-// affect only this node.
+// Override returns a copy of the cluster settings s with this node's --elasticsearch, --opensearch and --index options
+// applied. Only these three node options affect other nodes, because they become part of the configuration that this
+// node proposes to the cluster.
 func (n Node) Override(s saltpeter.Settings) saltpeter.Settings {
 	if n.isSet("elasticsearch") {
 		s.Elasticsearch = n.Elasticsearch

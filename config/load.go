@@ -41,10 +41,10 @@ type Result struct {
 	// errors. If so, any maintenance that the field doesn't list has ended.
 	MaintenanceWhole bool
 
-	targetsPos     map[string]position // position of each job's targets, by job name
-	maintenancePos map[string]position // position of each machine in saltpeter_maintenance
-	settingsPos    position            // position of a history limit, or else of saltpeter_config
-	certPos        position            // position of api_tls_cert
+	targetsPos     map[string]sourcePosition // position of each job's targets, by job name
+	maintenancePos map[string]sourcePosition // position of each machine in saltpeter_maintenance
+	settingsPos    sourcePosition            // position of a history limit, or else of saltpeter_config
+	certPos        sourcePosition            // position of api_tls_cert
 }
 
 // Counts holds the numbers of jobs, files and problems that [Result.Summary] shows.
@@ -76,14 +76,14 @@ func (r *Result) AddCertificateProblem(level, message, hint string) {
 	r.addProblem(level, r.certPos, joinPath(configKey, "api_tls_cert"), hint, message)
 }
 
-// AddSettingsProblem adds a problem that the caller found with the history limits in saltpeter_config.
+// AddSettingsProblem adds a problem that the caller found, and attributes it to the history limits in saltpeter_config.
 func (r *Result) AddSettingsProblem(level, message, hint string) {
 	r.addProblem(level, r.settingsPos, configKey, hint, message)
 }
 
-func (r *Result) addProblem(level string, pos position, path, hint, message string) {
-	var rep report
-	rep.add(level, pos, path, hint, message)
+func (r *Result) addProblem(level string, pos sourcePosition, path, hint, message string) {
+	var rep problemReport
+	rep.addProblemAt(level, pos, path, hint, message)
 	r.Problems = append(r.Problems, rep.problems...)
 	sortProblems(r.Problems)
 	r.updateCounts()

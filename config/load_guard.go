@@ -14,26 +14,26 @@ import (
 // For comparison, 10,000 jobs load within a second.
 const loadTimeout = 2 * time.Minute
 
-// loadGuard is shared between the goroutine that loads the configuration and the caller that waits for it. It lets the
-// caller abandon a slow load, and name the file in which a load failed.
-type loadGuard struct {
+// loadMonitor lets the caller of a configuration load abandon it if it is slow, and find out in which file it failed.
+// It is shared with the goroutine that does the loading.
+type loadMonitor struct {
 	file      atomic.Value // string: the name of the file being read
 	abandoned atomic.Bool
 }
 
 // setCurrentFile records which file is being read. It exits the calling goroutine if the load was abandoned after a
 // timeout.
-func (g *loadGuard) setCurrentFile(file string) {
+func (g *loadMonitor) setCurrentFile(file string) {
 	if g.abandoned.Load() {
 		runtime.Goexit()
 	}
 	g.file.Store(file)
 }
 
-// load parses and validates the configuration files. The result includes readProblems, which were found while reading
-// the files. So that a bad file can't take down a node, a panic or timeout becomes an error that names the file.
+// load parses and validates the configuration files. A panic or timeout becomes an error that names the file, so that a
+// bad file can't take down the node. The result also includes the given readProblems.
 func (c *parseCache) load(files []File, readProblems []saltpeter.Problem) *Result {
-	guard := new(loadGuard)
+	guard := new(loadMonitor)
 	cacheCopy := *c
 	loaded := make(chan *Result, 1)
 	panicked := make(chan any, 1)
@@ -43,7 +43,7 @@ func (c *parseCache) load(files []File, readProblems []saltpeter.Problem) *Resul
 				panicked <- panicValue
 			}
 		}()
-		loaded <- cacheCopy.loadUnguarded(files, readProblems, guard)
+		loaded <- cacheCopy.loadWithoutRecovery(files, readProblems, guard)
 	}()
 	failure := saltpeter.Problem{Level: LevelError, Hint: "undo the last change to this file, and report this as a bug"}
 	select {

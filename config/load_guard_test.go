@@ -74,10 +74,10 @@ func TestLoadRejectsOversizedValueEarly(t *testing.T) {
 }
 
 func TestColumnCursorSeek(t *testing.T) {
-	var c columnCursor
+	var c byteOffsetCache
 	for _, line := range []string{strings.Repeat("aé", maxShownLineLen), strings.Repeat("€b", maxShownLineLen)} {
 		for _, chars := range []int{3, 3, 500, 7, -1, 10 * maxShownLineLen, 8} {
-			if got, want := c.seek(line, chars), byteOffset(line, chars); got != want {
+			if got, want := c.byteOffsetOfChar(line, chars), byteOffset(line, chars); got != want {
 				t.Errorf("character %d is at %d, want %d", chars, got, want)
 			}
 		}

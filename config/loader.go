@@ -18,14 +18,14 @@ import (
 
 // parsedFile is the result of parsing one file on its own, before it is combined with the other files.
 type parsedFile struct {
-	report
+	problemReport
 	data               []byte
 	hasContent         bool // the file is not empty
 	mayHideMaintenance bool // the file has errors that may hide maintenance entries
-	configs            []field
-	maintenance        []field
-	channels           []field
-	jobs               []*jobEntry
+	configs            []yamlField
+	maintenance        []yamlField
+	channels           []yamlField
+	jobs               []*cachedJobEntry
 	iCalName           string // the file name, set only for an iCalendar file
 }
 
@@ -42,8 +42,8 @@ func (p *parsedFile) parse(f File) {
 		return
 	}
 	text, err := convertToUTF8(f.Data)
-	src := newSource(f.Name, text)
-	filePos := position{src: src}
+	src := newSourceFile(f.Name, text)
+	filePos := sourcePosition{src: src}
 	if err != nil {
 		p.mayHideMaintenance = true
 		p.errorf(filePos, "", "save it as UTF-8", "%v", err)
@@ -54,7 +54,7 @@ func (p *parsedFile) parse(f File) {
 		return
 	}
 	errorsBefore := p.errorCount
-	root := parseSource(src, &p.report)
+	root := parseSource(src, &p.problemReport)
 	p.mayHideMaintenance = p.errorCount > errorsBefore && strings.Contains(strings.ToLower(text), "maintenance")
 	if isEmptyDocument(root) {
 		if p.errorCount == errorsBefore {
@@ -65,7 +65,7 @@ func (p *parsedFile) parse(f File) {
 		return
 	}
 	p.hasContent = true
-	top := newDecoder(src, &p.report).decode(root, "", 0).val
+	top := newYAMLDecoder(src, &p.problemReport).decode(root, "", 0).val
 	switch {
 	case top.kind == kindNull && p.errorCount > errorsBefore: // the whole document was already rejected
 		return
@@ -87,8 +87,8 @@ func isEmptyDocument(root *yaml.Node) bool {
 }
 
 // addTopLevelEntry records a top-level YAML entry as a section or a job. If the entry is neither, it reports a problem.
-func (p *parsedFile) addTopLevelEntry(f field) {
-	f = p.normalizeEntry(f)
+func (p *parsedFile) addTopLevelEntry(f yamlField) {
+	f = p.normalizeTopLevelEntry(f)
 	isSection := slices.Contains(sectionKeys, f.name)
 	if isSection && f.val.isEmptyOrFalse() {
 		return
@@ -105,7 +105,7 @@ func (p *parsedFile) addTopLevelEntry(f field) {
 		p.channels = append(p.channels, f)
 	case isJob(f.val):
 		if p.checkJobName(f) {
-			p.jobs = append(p.jobs, &jobEntry{field: f})
+			p.jobs = append(p.jobs, &cachedJobEntry{yamlField: f})
 		}
 	default:
 		if !p.rejectMisspelledSection(f) {
@@ -114,8 +114,9 @@ func (p *parsedFile) addTopLevelEntry(f field) {
 	}
 }
 
-// normalizeEntry returns a top-level entry with its section name and known keys in canonical spelling.
-func (p *parsedFile) normalizeEntry(f field) field {
+// normalizeTopLevelEntry corrects the spelling of a top-level YAML entry's section name and known keys, such as
+// Target-Type to target_type.
+func (p *parsedFile) normalizeTopLevelEntry(f yamlField) yamlField {
 	if name := canonicalKey(f.name); name != f.name && slices.Contains(sectionKeys, name) && !isJob(f.val) {
 		p.warnf(f.key.pos(), name, "write "+name, "%s is read as %s", replaceUnprintable(f.name), name)
 		f.name = name
@@ -138,7 +139,7 @@ func (p *parsedFile) normalizeEntry(f field) field {
 
 // rejectMisspelledSection reports an error and returns true if the top-level entry f looks like a misspelled section
 // name. Such an entry would otherwise be silently ignored. f must not be a job.
-func (p *parsedFile) rejectMisspelledSection(f field) bool {
+func (p *parsedFile) rejectMisspelledSection(f yamlField) bool {
 	if !strings.HasPrefix(f.name, "saltpeter") {
 		return false
 	}
@@ -147,12 +148,12 @@ func (p *parsedFile) rejectMisspelledSection(f field) bool {
 	return true
 }
 
-// isJob reports whether a mapping defines a job. A job has a command, targets, and either a schedule or a dependency on
-// another job. (The Python Saltpeter required all five schedule fields.)
+// isJob reports whether a YAML mapping defines a job. A job has a command, targets, and either a schedule or a
+// dependency on another job. (The Python Saltpeter required all five schedule fields.)
 //
-// A mapping that lacks only "command" or only "targets" counts as a job too, and gets an error later. The exception is
-// a template, which other mappings merge with <<.
-func isJob(m *value) bool {
+// A mapping that lacks just one of "command" and "targets" also counts, so that the omission is reported later. That
+// does not apply to templates, which other mappings merge with <<.
+func isJob(m *yamlValue) bool {
 	if !hasScheduleOrDependency(m) {
 		return false
 	}
@@ -160,7 +161,7 @@ func isJob(m *value) bool {
 	return len(missing) == 0 || (len(missing) == 1 && !m.isMergeSource)
 }
 
-func hasScheduleOrDependency(m *value) bool {
+func hasScheduleOrDependency(m *yamlValue) bool {
 	_, hasScheduleKey := m.field("schedule")
 	_, hasAfter := m.field("after")
 	_, hasAfterFailure := m.field("after_failure")
@@ -168,7 +169,7 @@ func hasScheduleOrDependency(m *value) bool {
 }
 
 // missingKeys returns those of the given names that the mapping m does not contain.
-func missingKeys(m *value, names ...string) (missing []string) {
+func missingKeys(m *yamlValue, names ...string) (missing []string) {
 	for _, name := range names {
 		if _, ok := m.field(name); !ok {
 			missing = append(missing, name)
@@ -179,18 +180,18 @@ func missingKeys(m *value, names ...string) (missing []string) {
 
 // reportNonJob reports a top-level mapping that is not a job. Most such mappings are templates that hold anchors, and
 // get a note. Likely mistakes, such as a job with an incomplete schedule, get a warning.
-func (p *parsedFile) reportNonJob(f field) {
+func (p *parsedFile) reportNonJob(f yamlField) {
 	missing := missingKeys(f.val, "command", "targets")
 	synonym, hasSynonym := findKeySynonym(f.val, "schedule")
 	switch {
-	case slices.ContainsFunc(f.val.fields, func(child field) bool {
+	case slices.ContainsFunc(f.val.fields, func(child yamlField) bool {
 		return child.val.kind == kindMap && hasScheduleOrDependency(child.val)
 	}):
 		p.warnf(f.key.pos(), f.name, "remove the indentation before the job names",
 			"is not a job, and its contents are ignored: jobs belong at the top level of a file")
 	case hasScheduleOrDependency(f.val):
 		p.notef(f.key.pos(), f.name, "", "is not a job: %s missing (a template for anchors?)",
-			formatSubjectWithVerb(missing))
+			joinNamesWithIsOrAre(missing))
 	case len(missing) == 0 && hasSynonym && canonicalKey(synonym.name) == "every":
 		hint := "add a schedule, such as schedule: '0 3 * * sat'"
 		if schedule := suggestSchedule(synonym.val.text); schedule != "" {
@@ -204,14 +205,14 @@ func (p *parsedFile) reportNonJob(f field) {
 	case len(missing) == 0 && !strings.HasPrefix(f.name, "."):
 		p.warnf(f.key.pos(), f.name, "add the missing fields, or use schedule:",
 			"is not a job and is ignored, as in the Python program: %s missing",
-			formatSubjectWithVerb(missingKeys(f.val, requiredScheduleFields...)))
+			joinNamesWithIsOrAre(missingKeys(f.val, requiredScheduleFields...)))
 	default:
 		p.notef(f.key.pos(), f.name, "", "has no schedule and is not a job (a template for anchors?)")
 	}
 }
 
-// formatSubjectWithVerb joins names into the start of a sentence, such as "x is" or "x, y and z are".
-func formatSubjectWithVerb(names []string) string {
+// joinNamesWithIsOrAre joins names into the start of a sentence, such as "x is" or "x, y and z are".
+func joinNamesWithIsOrAre(names []string) string {
 	if len(names) == 1 {
 		return names[0] + " is"
 	}
@@ -219,7 +220,7 @@ func formatSubjectWithVerb(names []string) string {
 }
 
 // checkJobName reports whether a job's name is valid, and adds any problems with it to the report.
-func (p *parsedFile) checkJobName(f field) bool {
+func (p *parsedFile) checkJobName(f yamlField) bool {
 	if f.key.kind == kindNull {
 		p.errorf(f.key.pos(), f.name, "write a name", "YAML reads the job's name as empty")
 		return false
@@ -240,24 +241,24 @@ func (p *parsedFile) checkJobName(f field) bool {
 
 // loader combines the parsed files of one load into a Result.
 type loader struct {
-	report
+	problemReport
 	hasContent         bool // at least one file is not empty
 	mayHideMaintenance bool // at least one file has errors that may hide maintenance entries
-	configs            []field
-	maintenance        []field
-	channels           []field
-	jobs               []field
-	entries            []*jobEntry          // parallel to jobs
-	jobsByName         map[string]field     // the first definition of each job
+	configs            []yamlField
+	maintenance        []yamlField
+	channels           []yamlField
+	jobs               []yamlField
+	entries            []*cachedJobEntry    // parallel to jobs
+	jobsByName         map[string]yamlField // the first definition of each job
 	iCals              map[string]*iCalFile // by file name
 	iCalReader         ical.Reader
-	guard              *loadGuard
+	guard              *loadMonitor
 	today              string // a date such as 2026-12-24
 }
 
 // addFile adds the sections, jobs and problems of a parsed file. It rejects jobs that are already defined.
 func (l *loader) addFile(file *parsedFile) {
-	l.merge(&file.report)
+	l.merge(&file.problemReport)
 	if file.iCalName != "" {
 		l.iCals[file.iCalName] = &iCalFile{data: file.data}
 	}
@@ -273,25 +274,25 @@ func (l *loader) addFile(file *parsedFile) {
 				pos.src.name, pos.line, pos.col)
 			continue
 		}
-		l.jobsByName[entry.name] = entry.field
-		l.jobs = append(l.jobs, entry.field)
+		l.jobsByName[entry.name] = entry.yamlField
+		l.jobs = append(l.jobs, entry.yamlField)
 		l.entries = append(l.entries, entry)
 	}
 }
 
-// buildResult reads the settings, jobs and maintenance of all files. It returns nil if the cached jobs were read with
-// different settings. The caller must then clear the cache and start over.
+// buildResult reads the settings, jobs and maintenance sections of all files into a Result. It returns nil if the
+// settings have changed since the cached jobs were read. The caller must then clear the cache and start over.
 func (l *loader) buildResult(cache *parseCache) *Result {
-	l.setCurrentSectionFiles(l.channels)
-	channels := readChannels(&l.report, l.channels)
-	l.setCurrentSectionFiles(l.configs)
-	configSection := l.mergedConfig()
+	l.markSectionFilesAsCurrent(l.channels)
+	channels := readChannels(&l.problemReport, l.channels)
+	l.markSectionFilesAsCurrent(l.configs)
+	configSection := l.mergeConfigSections()
 	s := l.readSettings(configSection, channels)
 	if cache.settings != nil && !s.equivalentTo(cache.settings) {
 		return nil
 	}
 	cache.settings = s
-	out := &Result{Settings: s.Settings, targetsPos: make(map[string]position, len(l.jobs))}
+	out := &Result{Settings: s.Settings, targetsPos: make(map[string]sourcePosition, len(l.jobs))}
 	if configSection != nil {
 		out.settingsPos = configSection.pos()
 		for _, key := range []string{"history_targets", "history_runs", "history_age", "output_total"} {
@@ -308,7 +309,7 @@ func (l *loader) buildResult(cache *parseCache) *Result {
 	var allJobs []*saltpeter.Job // includes jobs with errors
 	for i, entry := range l.entries {
 		l.guard.setCurrentFile(entry.key.src.name)
-		entry.readJobOnce(s, schedules)
+		entry.readJobIfNotCached(s, schedules)
 		cache.reportProgress(i+1, len(l.entries), 50)
 		allJobs = append(allJobs, entry.job)
 		l.merge(&entry.report)
@@ -321,25 +322,25 @@ func (l *loader) buildResult(cache *parseCache) *Result {
 	}
 	slices.SortFunc(out.Jobs, func(a, b *saltpeter.Job) int { return strings.Compare(a.Name, b.Name) })
 	known := l.collectKnownNames(out.Jobs, s)
-	warnUnknownTakenOverGroups(&l.report, configSection, known.groups)
+	warnUnknownTakenOverGroups(&l.problemReport, configSection, known.groups)
 	l.checkDependencies(allJobs)
 	errorsBefore := l.errorCount
-	l.setCurrentSectionFiles(l.maintenance)
-	out.Maintenance, out.maintenancePos = readMaintenance(&l.report, l.maintenance, known)
+	l.markSectionFilesAsCurrent(l.maintenance)
+	out.Maintenance, out.maintenancePos = readMaintenance(&l.problemReport, l.maintenance, known)
 	out.MaintenanceWhole = !l.mayHideMaintenance && l.errorCount == errorsBefore
 	l.warnUnknownNotifyGroups(&s.notify, known.groups)
 	if len(out.Refused) == 0 && len(out.Jobs) > 0 {
 		l.warnUnusedChannels(s, out.Jobs)
 	}
 	out.Counts.Jobs = len(l.jobs)
-	l.promoteLegacyNotes()
+	l.promoteLegacyNotesToWarnings()
 	out.Problems = l.problems
 	return out
 }
 
-// setCurrentSectionFiles records the files that contain the given sections as being read, so that a panic or timeout
-// can name those files.
-func (l *loader) setCurrentSectionFiles(sections []field) {
+// markSectionFilesAsCurrent records that the files containing these sections are now being read. If the load panics or
+// times out, its error names those files.
+func (l *loader) markSectionFilesAsCurrent(sections []yamlField) {
 	var files []string
 	for _, section := range sections {
 		files = append(files, section.key.src.name)
@@ -349,19 +350,19 @@ func (l *loader) setCurrentSectionFiles(sections []field) {
 	}
 }
 
-// mergedConfig merges the saltpeter_config sections of all files, or returns nil if there are none. A key with two
-// different values is an error, because the result would depend on the order of the files.
-func (l *loader) mergedConfig() *value {
+// mergeConfigSections merges the saltpeter_config sections of all files, or returns nil if there are none. Giving one
+// key two different values is an error, because the result would depend on the order of the files.
+func (l *loader) mergeConfigSections() *yamlValue {
 	if len(l.configs) == 0 {
 		return nil
 	}
-	merged := &value{
-		scalar:  scalar{kind: kindMap},
-		src:     l.configs[0].val.src,
-		line:    l.configs[0].val.line,
-		charCol: l.configs[0].val.charCol,
+	merged := &yamlValue{
+		yamlScalar: yamlScalar{kind: kindMap},
+		src:        l.configs[0].val.src,
+		line:       l.configs[0].val.line,
+		charCol:    l.configs[0].val.charCol,
 	}
-	first := make(map[string]field)
+	first := make(map[string]yamlField)
 	for _, section := range l.configs {
 		if l.rejectOversized(section, "the settings are too large", "shorten them") {
 			continue

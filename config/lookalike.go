@@ -11,7 +11,7 @@ import (
 // lookalikes maps Unicode characters such as curly quotes and no-break spaces to the ASCII text that the user meant.
 // Web pages, chat programs and word processors insert these characters, and YAML, shells and Salt treat them as
 // ordinary letters.
-var lookalikes = map[rune]lookalike{
+var lookalikes = map[rune]lookalikeChar{
 	'\u00A0': {"a no-break space", " "},
 	'\u202F': {"a narrow no-break space", " "},
 	'\u2007': {"a figure space", " "},
@@ -47,16 +47,16 @@ var lookalikes = map[rune]lookalike{
 	'\uFFFD': {"a character that was lost when the file was converted", ""},
 }
 
-// lookalike describes a Unicode character that is invisible or easily mistaken for ASCII. The ascii field holds its
+// lookalikeChar describes a Unicode character that is invisible or easily mistaken for ASCII. The ascii field holds its
 // replacement, or "" if the character should be dropped.
-type lookalike struct{ description, ascii string }
+type lookalikeChar struct{ description, ascii string }
 
-func (l lookalike) isQuote() bool { return l.ascii == "'" || l.ascii == `"` }
-func (l lookalike) isSpace() bool { return l.ascii == " " }
+func (l lookalikeChar) isQuote() bool { return l.ascii == "'" || l.ascii == `"` }
+func (l lookalikeChar) isSpace() bool { return l.ascii == " " }
 
 // findLookalikeChar returns the first character in text that is invisible or only looks like ASCII, and its byte
 // offset. The offset is -1 if there is none.
-func findLookalikeChar(text string) (offset int, found lookalike) {
+func findLookalikeChar(text string) (offset int, found lookalikeChar) {
 	for i, c := range text {
 		if c >= utf8.RuneSelf {
 			if l, ok := lookalikes[c]; ok {
@@ -64,7 +64,7 @@ func findLookalikeChar(text string) (offset int, found lookalike) {
 			}
 		}
 	}
-	return -1, lookalike{}
+	return -1, lookalikeChar{}
 }
 
 // replaceLookalikeChars replaces characters such as curly quotes and no-break spaces with their ASCII equivalents.
@@ -105,7 +105,7 @@ func trimUnicodeSpacesOrQuotes(text string) string {
 
 // findUnquotedLookalikeChar returns the first character in a shell command that is invisible or only looks like ASCII.
 // The offset is -1 if there is none. It skips quoted text, where such characters may be intended.
-func findUnquotedLookalikeChar(command string) (offset int, found lookalike) {
+func findUnquotedLookalikeChar(command string) (offset int, found lookalikeChar) {
 	quote := rune(0)
 	for i, c := range command {
 		l, ok := lookalikes[c]
@@ -120,12 +120,12 @@ func findUnquotedLookalikeChar(command string) (offset int, found lookalike) {
 			return i, l
 		}
 	}
-	return -1, lookalike{}
+	return -1, lookalikeChar{}
 }
 
-// cleanPastedText returns text without the invisible characters and curly quotes that an editor or web page put around
-// an unquoted value. It warns about the removed characters, and about similar ones that remain in the text.
-func (r *mapReader) cleanPastedText(f field, text string) string {
+// cleanPastedText strips the invisible characters and curly quotes that copying and pasting can leave around an
+// unquoted value. It warns about those it removes, and about any that remain inside the text.
+func (r *mapReader) cleanPastedText(f yamlField, text string) string {
 	if f.val.src == nil || f.val.src.asciiOnly || r.secret {
 		return text
 	}
@@ -147,7 +147,7 @@ func (r *mapReader) cleanPastedText(f field, text string) string {
 }
 
 // notMappingMessage returns the error message for a value that should be a mapping but is not.
-func notMappingMessage(f field) string {
+func notMappingMessage(f yamlField) string {
 	if f.val.kind == kindString && !f.val.quoted && normalizeYAMLLine(f.val.text) != f.val.text {
 		_, found := findLookalikeChar(f.val.text)
 		return fmt.Sprintf("has %s next to a colon, where YAML needs an ordinary character", found.description)
@@ -155,9 +155,9 @@ func notMappingMessage(f field) string {
 	return fmt.Sprintf("is %s, expected a mapping", f.val.kind)
 }
 
-// posAtOffset returns the position of the character at a byte offset in the field's scalar value. If the value does not
-// appear verbatim in the source line, it returns the position of the whole value.
-func (f field) posAtOffset(offset int) position {
+// posAtOffset returns the position in the file of the character at a byte offset within the field's value. If the value
+// does not appear verbatim in the source line, it returns the position of the whole value.
+func (f yamlField) posAtOffset(offset int) sourcePosition {
 	pos := f.pos()
 	if pos.verbatim && offset < pos.length {
 		_, n := utf8.DecodeRuneInString(f.val.text[offset:])
@@ -177,10 +177,10 @@ func canonicalKey(name string) string {
 	}, name)
 }
 
-// normalizeKeySpelling returns m with known keys respelled in canonical form, such as target_type for Target-Type, and
-// warns about each change. It does not modify m. If m has both spellings of a key, the variant stays and is later
-// reported as unknown.
-func (r *report) normalizeKeySpelling(m *value, path string, known map[string]bool) *value {
+// normalizeKeySpelling returns the mapping with known keys in their canonical spelling, such as target_type for
+// Target-Type, and warns about each change. It does not modify m. A variant is left unchanged if the canonical key is
+// present too, and is later reported as unknown.
+func (r *problemReport) normalizeKeySpelling(m *yamlValue, path string, known map[string]bool) *yamlValue {
 	out := m
 	for i, f := range m.fields {
 		if known[f.name] {

@@ -21,20 +21,20 @@ const (
 
 // maintenanceReader merges the saltpeter_maintenance sections of all files.
 type maintenanceReader struct {
-	*report
+	*problemReport
 	out                 saltpeter.FileMaintenance
-	globalOn, globalOff *field              // the first global: true and the first global: false
-	positions           map[string]position // by machine name
+	globalOn, globalOff *yamlField                // the first global: true and the first global: false
+	positions           map[string]sourcePosition // by machine name
 }
 
-// knownNames holds the names that saltpeter_maintenance can refer to. A nil map means that the names of that kind can't
-// be determined from the files.
+// knownNames holds the machine, group and job names that a saltpeter_maintenance section can refer to. A map is nil if
+// those names can't be determined from the configuration files.
 type knownNames struct{ machines, groups, jobs map[string]bool }
 
 // readMaintenance merges the saltpeter_maintenance sections of all files. Global maintenance is on if any section
 // enables it, and the lists of names are combined. It also returns the position of each machine name.
-func readMaintenance(rep *report, sections []field, known knownNames) (saltpeter.FileMaintenance, map[string]position) {
-	m := maintenanceReader{report: rep, positions: make(map[string]position)}
+func readMaintenance(rep *problemReport, sections []yamlField, known knownNames) (saltpeter.FileMaintenance, map[string]sourcePosition) {
+	m := maintenanceReader{problemReport: rep, positions: make(map[string]sourcePosition)}
 	for _, f := range sections {
 		r := newMapReader(rep, f.val, maintenanceKey)
 		m.readGlobal(r)
@@ -42,7 +42,7 @@ func readMaintenance(rep *report, sections []field, known knownNames) (saltpeter
 			m.readNames(r, "machines", known.machines, "no machine has this name")...)
 		m.out.Groups = append(m.out.Groups, m.readNames(r, "groups", known.groups, "no job is in this group")...)
 		m.out.Jobs = append(m.out.Jobs, m.readNames(r, "jobs", known.jobs, "no job has this name")...)
-		r.forEachUnknownKey(func(f field) {
+		r.forEachUnknownKey(func(f yamlField) {
 			reportf := r.errorf
 			hint := unknownKeyHint(f.name, maintenanceKeys)
 			if f.val.kind == kindString && suggest.DidYouMean(f.name, maintenanceKeys) == "" {
@@ -69,7 +69,7 @@ func readMaintenance(rep *report, sections []field, known knownNames) (saltpeter
 }
 
 func (m *maintenanceReader) readGlobal(r *mapReader) {
-	f, ok := r.get("global")
+	f, ok := r.lookUpKey("global")
 	if f.val != nil && !ok {
 		r.warn(f, "write true or false", "is empty: it puts nothing under maintenance")
 	}
@@ -90,7 +90,7 @@ func (m *maintenanceReader) readGlobal(r *mapReader) {
 func (m *maintenanceReader) readNames(
 	r *mapReader, key string, known map[string]bool, unknownMessage string,
 ) (out []string) {
-	f, ok := r.get(key)
+	f, ok := r.lookUpKey(key)
 	if !ok || f.val.isEmptyOrFalse() {
 		return nil
 	}
@@ -117,14 +117,15 @@ func (m *maintenanceReader) readNames(
 		}
 	}
 	if len(out) > maxMaintenanceNames {
-		r.fail(f, "write global: true", "more than %d %s are under maintenance", maxMaintenanceNames, key)
+		r.reportError(f, "write global: true", "more than %d %s are under maintenance", maxMaintenanceNames, key)
 	}
 	return out
 }
 
-// warnIfUnknownName warns if a name or pattern matches nothing in knownSet. It does nothing if knownSet is nil.
+// warnIfUnknownName warns if name, which may be a pattern, matches nothing in knownSet. It does nothing if knownSet is
+// nil.
 func (m *maintenanceReader) warnIfUnknownName(
-	r *mapReader, f field, name string, knownSet map[string]bool, unknownMessage string,
+	r *mapReader, f yamlField, name string, knownSet map[string]bool, unknownMessage string,
 ) {
 	if knownSet == nil || knownSet[name] {
 		return
@@ -136,12 +137,12 @@ func (m *maintenanceReader) warnIfUnknownName(
 			}
 		}
 	}
-	r.warn(f, didYouMean(m.report, name, knownSet), "%s: %s", name, unknownMessage)
+	r.warn(f, didYouMean(m.problemReport, name, knownSet), "%s: %s", name, unknownMessage)
 }
 
 // collectKnownNames returns the job, group and machine names that the files define. Machine names are known only with
 // the local launcher, which simulates the machines on this host.
-func (l *loader) collectKnownNames(jobs []*saltpeter.Job, s *settings) knownNames {
+func (l *loader) collectKnownNames(jobs []*saltpeter.Job, s *settingsWithJobDefaults) knownNames {
 	known := knownNames{groups: make(map[string]bool), jobs: make(map[string]bool)}
 	for _, j := range jobs {
 		known.jobs[j.Name] = true

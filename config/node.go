@@ -28,8 +28,8 @@ const (
 	envPrefix         = "SALTPETER_"
 )
 
-// Node holds the settings of one node. In order of precedence, each comes from a flag, a SALTPETER_* environment
-// variable, the node file, or its default.
+// Node holds the settings of one node. Each setting comes from the first of these that has it: a flag, a SALTPETER_*
+// environment variable, the node settings file, or the default.
 type Node struct {
 	ConfigDir, LogDir                string
 	API                              bool // serve the API on the network, not only on loopback
@@ -145,7 +145,7 @@ func AddFlags(fs *pflag.FlagSet) {
 // [os.Environ]) and the node file. The default node file may be missing. The node must not start if any returned
 // problem has level error.
 func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []saltpeter.Problem) {
-	n, rep := defaultNode(), new(report)
+	n, rep := defaultNode(), new(problemReport)
 	n.Version, _ = fs.GetBool("version")
 	env := envByFlag(environ, rep)
 	fileSource := "default"
@@ -156,7 +156,7 @@ func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []saltpeter.Problem) {
 		n.NodeFile = f.Value.String()
 		fileSource = "flag"
 	}
-	n.readNodeFile(rep, fileSource != "default")
+	n.readSettingsFile(rep, fileSource != "default")
 	for _, o := range nodeOptions() {
 		if text, ok := env[o.flag]; ok {
 			n.setOption(rep, o, splitCommaList(text), envNameForFlag(o.flag))
@@ -176,8 +176,8 @@ func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []saltpeter.Problem) {
 	return n, rep.problems
 }
 
-// Source returns where the setting with the given flag name comes from, such as "--port", "SALTPETER_PORT",
-// "/etc/saltpeter-node.yaml:3" or "default".
+// Source returns the origin of the setting that has the given flag name. Examples are "--port", "SALTPETER_PORT",
+// "/etc/saltpeter-node.yaml:3" and "default".
 func (n *Node) Source(flag string) string {
 	if s, ok := n.sources[flag]; ok {
 		return s
@@ -189,7 +189,7 @@ func (n *Node) Source(flag string) string {
 func (n *Node) isSet(flag string) bool { return n.sources[flag] != "" }
 
 // envByFlag returns the values of the SALTPETER_* variables that correspond to node settings, keyed by flag name.
-func envByFlag(environ []string, rep *report) map[string]string {
+func envByFlag(environ []string, rep *problemReport) map[string]string {
 	env := make(map[string]string)
 	var known []string
 	for _, o := range nodeOptions() {
@@ -249,15 +249,15 @@ func splitCommaList(text string) []string {
 
 // setOption sets one node option and records where its value came from. If the value is invalid, it adds an error to
 // rep instead.
-func (n *Node) setOption(rep *report, o nodeOption, values []string, source string) {
-	if err := o.assign(n, values); err != nil {
+func (n *Node) setOption(rep *problemReport, o nodeOption, values []string, source string) {
+	if err := o.parseAndSet(n, values); err != nil {
 		rep.addProblem(saltpeter.Problem{File: source, Level: LevelError, Message: err.Error()})
 		return
 	}
 	n.sources[o.flag] = source
 }
 
-func (o nodeOption) assign(n *Node, values []string) error {
+func (o nodeOption) parseAndSet(n *Node, values []string) error {
 	text := strings.Join(values, ",")
 	for _, text := range values {
 		if o.validate == nil {
@@ -291,8 +291,8 @@ func (o nodeOption) assign(n *Node, values []string) error {
 	return nil
 }
 
-// readNodeFile reads the node file. A missing file is an error only if mustExist is true.
-func (n *Node) readNodeFile(rep *report, mustExist bool) {
+// readSettingsFile reads the node settings file into n. A missing file is an error only if mustExist is true.
+func (n *Node) readSettingsFile(rep *problemReport, mustExist bool) {
 	data, err := readFile(n.NodeFile)
 	switch {
 	case errors.Is(err, os.ErrNotExist) && !mustExist:
@@ -303,21 +303,21 @@ func (n *Node) readNodeFile(rep *report, mustExist bool) {
 		})
 		return
 	}
-	n.parseNodeFile(rep, data)
+	n.parseSettingsFile(rep, data)
 }
 
-func (n *Node) parseNodeFile(rep *report, data []byte) {
+func (n *Node) parseSettingsFile(rep *problemReport, data []byte) {
 	text, err := convertToUTF8(data)
-	src := newSource(n.NodeFile, text)
+	src := newSourceFile(n.NodeFile, text)
 	if err != nil {
-		rep.errorf(position{src: src}, "", "save it as UTF-8", "%v", err)
+		rep.errorf(sourcePosition{src: src}, "", "save it as UTF-8", "%v", err)
 		return
 	}
 	root := parseSource(src, rep)
 	if root == nil {
 		return
 	}
-	top := newDecoder(src, rep).decode(root, "", 0).val
+	top := newYAMLDecoder(src, rep).decode(root, "", 0).val
 	if top.kind == kindNull {
 		return
 	}
@@ -325,23 +325,23 @@ func (n *Node) parseNodeFile(rep *report, data []byte) {
 		rep.errorf(top.pos(), "", "for example, bind: 10.0.0.1", "the file is %s, expected a mapping", top.kind)
 		return
 	}
-	r := newMapReader(rep, rep.normalizeKeySpelling(top, "", nodeFileKeys()), "")
+	r := newMapReader(rep, rep.normalizeKeySpelling(top, "", nodeSettingsFileKeys()), "")
 	var known []string
 	for _, o := range nodeOptions() {
 		if o.flag == "node-file" {
 			continue
 		}
 		known = append(known, fileKeyForFlag(o.flag))
-		n.setFromFile(r, o)
+		n.setOptionFromFile(r, o)
 	}
-	r.forEachUnknownKey(func(f field) {
+	r.forEachUnknownKey(func(f yamlField) {
 		r.errorf(f.key.pos(), f.name, unknownKeyHint(f.name, known), "%s is not a setting of a node", f.name)
 	})
 }
 
-// setFromFile sets one option from the node file, if the file has its key.
-func (n *Node) setFromFile(r *mapReader, o nodeOption) {
-	f, ok := r.get(fileKeyForFlag(o.flag))
+// setOptionFromFile sets one option from the node settings file, if the file has a key for it.
+func (n *Node) setOptionFromFile(r *mapReader, o nodeOption) {
+	f, ok := r.lookUpKey(fileKeyForFlag(o.flag))
 	if !ok {
 		return
 	}
@@ -356,8 +356,8 @@ func (n *Node) setFromFile(r *mapReader, o nodeOption) {
 	default:
 		values = []string{r.readString(f.name, "")}
 	}
-	if err := o.assign(n, values); err != nil {
-		r.fail(f, "", "%v", err)
+	if err := o.parseAndSet(n, values); err != nil {
+		r.reportError(f, "", "%v", err)
 		return
 	}
 	n.sources[o.flag] = fmt.Sprintf("%s:%d", n.NodeFile, f.pos().line)

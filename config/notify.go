@@ -38,9 +38,9 @@ var channelNamePattern = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,64}$`)
 
 // readChannels returns the channels in the saltpeter_notify sections of all files, sorted by name. Defining a channel
 // twice is an error.
-func readChannels(rep *report, sections []field) []saltpeter.Channel {
+func readChannels(rep *problemReport, sections []yamlField) []saltpeter.Channel {
 	var channels []saltpeter.Channel
-	first := make(map[string]field)
+	first := make(map[string]yamlField)
 	for _, section := range sections {
 		for _, f := range section.val.fields {
 			path := joinPath(notifyKey, f.name)
@@ -77,7 +77,7 @@ func readChannels(rep *report, sections []field) []saltpeter.Channel {
 // channelReader reads the keys of one notification channel.
 type channelReader struct{ *mapReader }
 
-func (r channelReader) readChannel(f field) saltpeter.Channel {
+func (r channelReader) readChannel(f yamlField) saltpeter.Channel {
 	r.secret = true
 	c := saltpeter.Channel{
 		Name:   f.name,
@@ -103,20 +103,20 @@ func (r channelReader) readChannel(f field) saltpeter.Channel {
 
 // readWebhook reads a webhook's URL. A secret URL can instead be stored in a file or an environment variable on each
 // node.
-func (r channelReader) readWebhook(f field, c *saltpeter.Channel) {
+func (r channelReader) readWebhook(f yamlField, c *saltpeter.Channel) {
 	c.URLFile = r.readAbsolutePath("webhook_file")
 	c.URLEnv = r.readOptionalMatchingString("webhook_env", variableNamePattern, variableHint)
-	if urlField, ok := r.get("webhook"); ok {
+	if urlField, ok := r.lookUpKey("webhook"); ok {
 		text := r.readString("webhook", "")
 		if err := checkWebhookURL(text); err != nil {
-			r.fail(urlField, "for example, https://chat.example/hook", "%v", err)
+			r.reportError(urlField, "for example, https://chat.example/hook", "%v", err)
 		} else if isSecretURL(text) {
 			r.warn(urlField, "put it in a file that only the nodes can read, and write webhook_file: /path",
 				"anyone who has this URL can post to the channel, and anyone who may read the configuration can see it")
 		}
 		c.URLs = []string{text}
 	}
-	if f, ok := r.get("webhook_file"); ok {
+	if f, ok := r.lookUpKey("webhook_file"); ok {
 		r.warnIfWorldReadable(f, c.URLFile)
 	}
 	if countNonEmpty(c.URLFile, c.URLEnv, r.readString("webhook", "")) != 1 {
@@ -133,9 +133,9 @@ func (r channelReader) readEmailChannel(c *saltpeter.Channel) {
 	c.From = r.readString("from", "")
 	for _, key := range []string{"email", "from"} {
 		for _, address := range map[string][]string{"email": c.To, "from": {c.From}}[key] {
-			if f, ok := r.get(key); ok {
+			if f, ok := r.lookUpKey(key); ok {
 				if _, err := mail.ParseAddress(address); err != nil {
-					r.fail(f, "for example, ops@example.org", "%q is not an email address", address)
+					r.reportError(f, "for example, ops@example.org", "%q is not an email address", address)
 				}
 			}
 		}
@@ -143,12 +143,12 @@ func (r channelReader) readEmailChannel(c *saltpeter.Channel) {
 	c.Server = r.readString("smtp", "localhost:25")
 	host, port, err := net.SplitHostPort(c.Server)
 	if n, portErr := strconv.Atoi(port); err != nil || host == "" || portErr != nil || n < 1 || n > 65535 {
-		f, _ := r.get("smtp")
-		r.fail(f, "for example, mail.example.org:587", "expected host:port")
+		f, _ := r.lookUpKey("smtp")
+		r.reportError(f, "for example, mail.example.org:587", "expected host:port")
 	}
 	c.Plain = !r.readBool("tls", !isLocalHost(host) || c.Access.User != "")
-	if f, ok := r.get("user"); ok && c.Plain && !isLocalHost(host) {
-		r.fail(f, "leave tls: false out", "a login needs TLS: otherwise the password is sent unencrypted")
+	if f, ok := r.lookUpKey("user"); ok && c.Plain && !isLocalHost(host) {
+		r.reportError(f, "leave tls: false out", "a login needs TLS: otherwise the password is sent unencrypted")
 	}
 }
 
@@ -157,8 +157,8 @@ func (r channelReader) readAlertmanagerURLs(c *saltpeter.Channel) {
 	c.URLs = r.readStrings("alertmanager", true)
 	for _, address := range c.URLs {
 		if err := checkWebhookURL(address); err != nil {
-			f, _ := r.get("alertmanager")
-			r.fail(f, "for example, http://alerts.example:9093", "%v", err)
+			f, _ := r.lookUpKey("alertmanager")
+			r.reportError(f, "for example, http://alerts.example:9093", "%v", err)
 		}
 	}
 }
@@ -190,7 +190,7 @@ func isSecretURL(text string) bool {
 
 // readWebhookBody reads the template for a webhook's request body, which is either a mapping or a string of JSON.
 func (r channelReader) readWebhookBody() json.RawMessage {
-	f, ok := r.get("body")
+	f, ok := r.lookUpKey("body")
 	if !ok {
 		return nil
 	}
@@ -199,12 +199,12 @@ func (r channelReader) readWebhookBody() json.RawMessage {
 		text = json.RawMessage(strings.TrimSpace(f.val.text))
 	}
 	if (f.val.kind != kindString && f.val.kind != kindMap) || !json.Valid(text) {
-		r.fail(f, "write body: {text: $text}", "is neither a mapping nor JSON")
+		r.reportError(f, "write body: {text: $text}", "is neither a mapping nor JSON")
 		return nil
 	}
 	os.Expand(string(text), func(variable string) string {
 		if variable != "$" && !slices.Contains(saltpeter.ChannelWords, variable) {
-			r.fail(f, "known: $"+strings.Join(saltpeter.ChannelWords, ", $")+"; $$ stands for $", "there is no $%s",
+			r.reportError(f, "known: $"+strings.Join(saltpeter.ChannelWords, ", $")+"; $$ stands for $", "there is no $%s",
 				variable)
 		}
 		return ""
@@ -216,7 +216,7 @@ func (r channelReader) readWebhookBody() json.RawMessage {
 type notifyDefaults struct {
 	// groups maps job groups to channels. The entry "*" applies to all other groups and to the cluster itself.
 	groups      map[string][]string
-	groupFields []field // the keys of groups in the file, for reporting problems
+	groupFields []yamlField // the keys of groups in the file, for reporting problems
 	notifyAfter int
 }
 
@@ -234,7 +234,7 @@ func (r settingsReader) readNotifyDefaults() {
 	r.settings.notify = notifyDefaults{
 		groups: make(map[string][]string), notifyAfter: r.readInt("notify_after", 0, 1, maxNotifyAfter),
 	}
-	f, ok := r.get("notify")
+	f, ok := r.lookUpKey("notify")
 	if !ok {
 		return
 	}
@@ -242,17 +242,17 @@ func (r settingsReader) readNotifyDefaults() {
 		r.settings.notify.groups["*"] = r.readChannelNames(f, r.settings.Channels)
 	}
 	for _, group := range f.val.fields {
-		r.settings.notify.groups[group.name] = r.readChannelNames(field{"notify." + group.name, group.key, group.val},
+		r.settings.notify.groups[group.name] = r.readChannelNames(yamlField{"notify." + group.name, group.key, group.val},
 			r.settings.Channels)
-		r.settings.notify.groupFields = append(r.settings.notify.groupFields, field{group.name, group.key, group.key})
+		r.settings.notify.groupFields = append(r.settings.notify.groupFields, yamlField{group.name, group.key, group.key})
 	}
 	r.settings.Notify = r.settings.notify.groups["*"]
 }
 
 // readNotifyOptions reads a job's keys "notify" and "notify_after", falling back to the defaults in s.
-func (r jobReader) readNotifyOptions(s *settings) {
+func (r jobReader) readNotifyOptions(s *settingsWithJobDefaults) {
 	r.job.Notify = s.notify.channelsFor(r.job.Group)
-	if f, ok := r.get("notify"); ok {
+	if f, ok := r.lookUpKey("notify"); ok {
 		r.job.Notify = r.readChannelNames(f, s.Channels)
 	}
 	r.job.NotifyAfter = r.readInt("notify_after", s.notify.notifyAfter, 1, maxNotifyAfter)
@@ -265,29 +265,29 @@ func (r jobReader) readNotifyOptions(s *settings) {
 // readMonitoringOptions reads a job's keys "finish_within" and "heartbeat_url".
 func (r jobReader) readMonitoringOptions() {
 	r.job.FinishWithin = r.readDuration("finish_within", 0, time.Second, units.MaxDuration)
-	if f, ok := r.get("finish_within"); ok && len(r.job.Notify) == 0 {
+	if f, ok := r.lookUpKey("finish_within"); ok && len(r.job.Notify) == 0 {
 		r.warn(f, "write notify: [CHANNEL]", "nobody is notified about this job")
 	}
-	f, ok := r.get("heartbeat_url")
+	f, ok := r.lookUpKey("heartbeat_url")
 	if !ok {
 		return
 	}
 	r.job.HeartbeatURL = r.readString("heartbeat_url", "")
 	if err := checkWebhookURL(r.job.HeartbeatURL); err != nil {
-		r.fail(f, "for example, https://hc-ping.com/your-uuid", "%v", err)
+		r.reportError(f, "for example, https://hc-ping.com/your-uuid", "%v", err)
 	}
 }
 
 // readChannelNames returns the notification channels that f names. It reports an error for each undefined channel.
-func (r *mapReader) readChannelNames(f field, definedChannels []saltpeter.Channel) []string {
+func (r *mapReader) readChannelNames(f yamlField, definedChannels []saltpeter.Channel) []string {
 	if f.val.isEmptyOrFalse() {
 		return nil
 	}
 	sub := &mapReader{
-		report:  r.report,
-		mapping: &value{fields: []field{{f.name, f.key, f.val}}},
-		path:    r.path,
-		used:    map[string]bool{},
+		problemReport: r.problemReport,
+		mapping:       &yamlValue{fields: []yamlField{{f.name, f.key, f.val}}},
+		path:          r.path,
+		used:          map[string]bool{},
 	}
 	// This was already reported as an error, and the search below would be slow.
 	if len(definedChannels) > maxChannels {
@@ -297,7 +297,7 @@ func (r *mapReader) readChannelNames(f field, definedChannels []saltpeter.Channe
 	for i := range definedChannels {
 		names[i] = definedChannels[i].Name
 	}
-	var items []field
+	var items []yamlField
 	var out []string
 	for item, name := range sub.stringItems(f.name, true) {
 		items = append(items, item)
@@ -313,14 +313,14 @@ func (r *mapReader) readChannelNames(f field, definedChannels []saltpeter.Channe
 			continue
 		}
 		hint := cmp.Or(suggest.DidYouMean(name, names), "known: "+strings.Join(names, ", "))
-		r.fail(items[i], hint, "there is no channel %s in %s", replaceUnprintable(name), notifyKey)
+		r.reportError(items[i], hint, "there is no channel %s in %s", replaceUnprintable(name), notifyKey)
 	}
 	return out
 }
 
 // warnUnusedChannels warns about notification channels that no "notify" key refers to. Defining a channel is not enough
 // to receive notifications.
-func (l *loader) warnUnusedChannels(s *settings, jobs []*saltpeter.Job) {
+func (l *loader) warnUnusedChannels(s *settingsWithJobDefaults, jobs []*saltpeter.Job) {
 	used := setOf(s.Notify)
 	for _, job := range jobs {
 		for _, name := range job.Notify {
@@ -341,10 +341,10 @@ func (l *loader) warnUnusedChannels(s *settings, jobs []*saltpeter.Job) {
 // warnUnknownNotifyGroups warns if the "notify" setting names a job group that has no jobs. Operators would otherwise
 // expect notifications that never arrive.
 func (l *loader) warnUnknownNotifyGroups(defaults *notifyDefaults, known map[string]bool) {
-	m := maintenanceReader{report: &l.report}
+	m := maintenanceReader{problemReport: &l.problemReport}
 	for _, f := range defaults.groupFields {
 		if f.name != "*" {
-			m.warnIfUnknownName(newMapReader(&l.report, &value{}, joinPath(configKey, "notify")), f, f.name, known,
+			m.warnIfUnknownName(newMapReader(&l.problemReport, &yamlValue{}, joinPath(configKey, "notify")), f, f.name, known,
 				"no job is in this group")
 		}
 	}

@@ -4,13 +4,13 @@ import "testing"
 
 func TestAsIntAcceptsQuotedIntegers(t *testing.T) {
 	for text, want := range map[string]int64{"0": 0, "12": 12, "-5": -5, "007": 7} {
-		v := value{scalar: scalar{kind: kindString}, text: text}
+		v := yamlValue{yamlScalar: yamlScalar{kind: kindString}, text: text}
 		if n, ok := v.asInt(); !ok || n != want {
 			t.Errorf("%q is %d, %v", text, n, ok)
 		}
 	}
 	for _, text := range []string{"", "-", "--5", "5-", "+5", "1.5", "5 ", "a"} {
-		v := value{scalar: scalar{kind: kindString}, text: text}
+		v := yamlValue{yamlScalar: yamlScalar{kind: kindString}, text: text}
 		if n, ok := v.asInt(); ok {
 			t.Errorf("%q is taken for %d", text, n)
 		}

@@ -4,9 +4,9 @@ package config
 // between maxEncodedSize and this size is rejected too, but is read first so that its other problems get reported.
 const maxReadableSize = 2 * maxEncodedSize
 
-// rejectOversized reports an error and returns true if f is larger than maxReadableSize. The check is needed because a
-// few bytes of YAML aliases can expand to megabytes, which would take seconds to encode.
-func (r *report) rejectOversized(f field, message, hint string) bool {
+// rejectOversized reports an error and returns true if f is larger than maxReadableSize. A few bytes of YAML aliases
+// can expand to megabytes, which would take seconds to encode.
+func (r *problemReport) rejectOversized(f yamlField, message, hint string) bool {
 	if f.val.sizeUpTo(maxReadableSize) <= maxReadableSize {
 		return false
 	}
@@ -14,12 +14,12 @@ func (r *report) rejectOversized(f field, message, hint string) bool {
 	return true
 }
 
-// oversizedJobHint returns advice on shrinking a job that is too large. If a single key exceeds the size limit, the
-// advice is specific to the first such key.
-func oversizedJobHint(job field) string {
+// oversizedJobHint returns advice on shrinking a job that is too large. The advice targets the first key that exceeds
+// the size limit by itself, if there is one.
+func oversizedJobHint(job yamlField) string {
 	for _, f := range job.val.fields {
 		if f.val.sizeUpTo(maxEncodedSize) > maxEncodedSize {
-			return shrinkHint(f.name)
+			return hintForLargestJobKey(f.name)
 		}
 	}
 	return "shorten its longest keys"
@@ -27,7 +27,7 @@ func oversizedJobHint(job field) string {
 
 // sizeUpTo returns the approximate number of bytes in v's keys and values, with aliases expanded. It stops counting
 // once the total exceeds limit.
-func (v *value) sizeUpTo(limit int) int {
+func (v *yamlValue) sizeUpTo(limit int) int {
 	size := 1 + len(v.text)
 	for i := 0; i < len(v.list) && size <= limit; i++ {
 		size += v.list[i].sizeUpTo(limit - size)

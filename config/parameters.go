@@ -19,12 +19,12 @@ var reservedVariables = []string{
 
 // readParameters reads the variables that a manual run may set, and the pattern that each value must match.
 func (r jobReader) readParameters() {
-	f, ok := r.get("parameters")
+	f, ok := r.lookUpKey("parameters")
 	if !ok {
 		return
 	}
 	if f.val.kind != kindMap {
-		r.fail(f, `write parameters: {VERSION: '\d+\.\d+'}`, "is %s, expected a pattern for each variable",
+		r.reportError(f, `write parameters: {VERSION: '\d+\.\d+'}`, "is %s, expected a pattern for each variable",
 			f.val.describe())
 		return
 	}
@@ -58,13 +58,13 @@ func (r jobReader) readParameters() {
 	manualOnly := r.job.Schedule.Written == cronexpr.Never && len(r.job.Predecessors()) == 0 && r.job.AfterFailure == ""
 	for _, name := range slices.Sorted(maps.Keys(r.job.Parameters)) {
 		if _, hasDefault := r.job.Env[name]; !hasDefault && !manualOnly {
-			r.fail(f, "write its default: env: {"+name+": …}, or schedule: never",
+			r.reportError(f, "write its default: env: {"+name+": …}, or schedule: never",
 				"%s has no value unless someone gives one", name)
 		}
 	}
 	isParameter := func(name string) bool { return r.job.Parameters[name] != "" }
 	if name := script.FindUnquotedVariable(r.job.Command, isParameter); name != "" {
-		command, _ := r.get("command")
+		command, _ := r.lookUpKey("command")
 		r.warn(command, `write "$`+name+`"`,
 			"$%s is not quoted: the shell splits its value at spaces and expands * to file names", name)
 	}

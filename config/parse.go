@@ -12,7 +12,7 @@ import (
 
 // parseSource parses one YAML file and returns its root node, or nil if nothing could be parsed. After a syntax error
 // it still parses the other top-level entries, so that one mistake does not hide the file's other problems.
-func parseSource(src *source, rep *report) *yaml.Node {
+func parseSource(src *sourceFile, rep *problemReport) *yaml.Node {
 	if !checkUTF8(src, rep) {
 		return nil
 	}
@@ -28,14 +28,14 @@ func parseSource(src *source, rep *report) *yaml.Node {
 	text := working.joinLines(0, len(working.lines))
 	root, secondDocLine, err := parseYAML(text)
 	if err != nil {
-		recovery := syntaxRecovery{
-			source:   &working,
-			original: src,
-			rep:      rep,
-			budget:   len(text) + maxReparseBytes,
-			anchors:  make(map[string]bool),
+		recovery := syntaxErrorRecoverer{
+			sourceFile: &working,
+			original:   src,
+			rep:        rep,
+			budget:     len(text) + maxReparseBytes,
+			anchors:    make(map[string]bool),
 		}
-		recovery.run()
+		recovery.recoverAllEntries()
 		root, secondDocLine, err = parseYAML(working.joinLines(0, len(working.lines)))
 		// Each entry parses on its own, but the file as a whole does not.
 		if err != nil {
@@ -43,7 +43,7 @@ func parseSource(src *source, rep *report) *yaml.Node {
 		}
 	}
 	if secondDocLine > 0 {
-		rep.errorf(src.locate(secondDocLine, 1, ""), "", "put each document into a file of its own",
+		rep.errorf(src.locateScalar(secondDocLine, 1, ""), "", "put each document into a file of its own",
 			"a second YAML document begins here (the Python program dropped this whole file)")
 	}
 	return root

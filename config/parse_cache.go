@@ -11,24 +11,25 @@ import (
 // parseCache keeps parsed files from one load to the next, because most files don't change. It never affects the result
 // of a load.
 type parseCache struct {
-	files    map[string]*parsedFile // by file name
-	settings *settings              // the settings with which the cached jobs were read
-	progress func(percent int)      // optional callback for the progress of a load
+	files    map[string]*parsedFile   // by file name
+	settings *settingsWithJobDefaults // the settings with which the cached jobs were read
+	progress func(percent int)        // optional callback for the progress of a load
 }
 
-// reportProgress passes the progress of a load to the callback, if there is one. A load has two phases that take about
-// equally long: files (basePercent 0) and jobs (basePercent 50). done and total count the items of the current phase.
+// reportProgress passes the percentage of the load that is complete to the progress callback, if there is one. A load
+// has two phases of about equal length: files start at basePercent 0, and jobs at 50. The done and total arguments
+// count the items of the current phase.
 func (c *parseCache) reportProgress(done, total, basePercent int) {
 	if c.progress != nil {
 		c.progress(basePercent + 50*done/total)
 	}
 }
 
-// loadUnguarded parses and validates the configuration files. It is [parseCache.load] without the protection against
-// panics and timeouts.
-func (c *parseCache) loadUnguarded(files []File, problems []saltpeter.Problem, guard *loadGuard) *Result {
+// loadWithoutRecovery parses and validates the configuration files. Unlike [parseCache.load], it neither recovers from
+// panics nor enforces a timeout.
+func (c *parseCache) loadWithoutRecovery(files []File, problems []saltpeter.Problem, guard *loadMonitor) *Result {
 	l := &loader{
-		jobsByName:         make(map[string]field),
+		jobsByName:         make(map[string]yamlField),
 		iCals:              make(map[string]*iCalFile),
 		guard:              guard,
 		today:              time.Now().UTC().Format(time.DateOnly),
@@ -51,32 +52,32 @@ func (c *parseCache) loadUnguarded(files []File, problems []saltpeter.Problem, g
 	result := l.buildResult(c)
 	if result == nil {
 		*c = parseCache{progress: c.progress}
-		return c.loadUnguarded(files, problems, guard)
+		return c.loadWithoutRecovery(files, problems, guard)
 	}
 	c.files = parsedFiles
 	l.finishResult(result, files, countProblemsAtLevel(problems, LevelError) > 0)
 	return result
 }
 
-// jobEntry is the YAML entry of a job, together with the cached result of reading it.
-type jobEntry struct {
-	field
-	report     report
+// cachedJobEntry is the YAML entry of a job, together with the cached result of reading it.
+type cachedJobEntry struct {
+	yamlField
+	report     problemReport
 	job        *saltpeter.Job // nil until read; must not be used if report has errors
-	targetsPos position
+	targetsPos sourcePosition
 }
 
-// readJobOnce reads the job unless it is already cached. To save memory, it then drops all YAML values except those
-// that checkDependencies needs.
-func (e *jobEntry) readJobOnce(s *settings, schedules *scheduleCompiler) {
+// readJobIfNotCached converts the entry's YAML to a job, unless that was already done. To save memory, it then discards
+// the YAML except for the job's dependencies.
+func (e *cachedJobEntry) readJobIfNotCached(s *settingsWithJobDefaults, schedules *scheduleCompiler) {
 	if e.job != nil {
 		return
 	}
-	e.job = readJob(&e.report, e.field, s, schedules)
+	e.job = readJob(&e.report, e.yamlField, s, schedules)
 	if targets, ok := e.val.field("targets"); ok {
 		e.targetsPos = targets.pos()
 	}
-	retained := new(value)
+	retained := new(yamlValue)
 	for _, key := range []string{"after", "after_failure"} {
 		if after, ok := e.val.field(key); ok {
 			retained.fields = append(retained.fields, after)
@@ -85,8 +86,8 @@ func (e *jobEntry) readJobOnce(s *settings, schedules *scheduleCompiler) {
 	e.val = retained
 }
 
-// equivalentTo reports whether both sets of settings would produce the same jobs from the same files.
-func (s *settings) equivalentTo(other *settings) bool {
+// equivalentTo reports whether s and other would produce the same jobs from the same files.
+func (s *settingsWithJobDefaults) equivalentTo(other *settingsWithJobDefaults) bool {
 	a, b := *s, *other
 	a.notify.groupFields, b.notify.groupFields = nil, nil
 	return reflect.DeepEqual(a, b)

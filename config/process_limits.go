@@ -21,41 +21,41 @@ var (
 
 // readProcessLimits reads the "limits" key, which restricts the memory, CPU and other resources of the command.
 func (r jobReader) readProcessLimits() {
-	f, ok := r.get("limits")
+	f, ok := r.lookUpKey("limits")
 	if !ok {
 		return
 	}
 	if f.val.kind != kindMap {
-		r.fail(f, "write limits: {memory: 2GiB, cpus: 1.5, nofile: 65536}",
+		r.reportError(f, "write limits: {memory: 2GiB, cpus: 1.5, nofile: 65536}",
 			"is %s, expected a mapping", f.val.describe())
 		return
 	}
-	sub := newMapReader(r.report, f.val, r.keyPath(f.name))
+	sub := newMapReader(r.problemReport, f.val, r.keyPath(f.name))
 	r.job.Limits = make(saltpeter.Limits)
 	for _, name := range allLimits {
-		limit, ok := sub.get(name)
+		limit, ok := sub.lookUpKey(name)
 		if !ok {
 			continue
 		}
 		// The memory and cpus limits are not inherited from the minion, so unlimited is the same as omitting them.
 		perCommand := name == saltpeter.LimitMemory || name == saltpeter.LimitCPUs
-		if value := sub.readLimit(name, limit); value != saltpeter.Unlimited || !perCommand {
+		if value := sub.readProcessLimit(name, limit); value != saltpeter.Unlimited || !perCommand {
 			r.job.Limits[name] = value
 		}
 	}
-	sub.forEachUnknownKey(func(limit field) {
+	sub.forEachUnknownKey(func(limit yamlField) {
 		hint := cmp.Or(suggest.DidYouMean(limit.name, allLimits), "known: "+strings.Join(allLimits, ", "))
 		sub.errorf(limit.key.pos(), sub.keyPath(limit.name), hint, "%s is not a limit", replaceUnprintable(limit.name))
 	})
 }
 
-// readLimit returns the value of one limit. It reports at most one error.
-func (r *mapReader) readLimit(name string, f field) int64 {
+// readProcessLimit returns the value of one process limit, such as memory or CPU time. It reports at most one error.
+func (r *mapReader) readProcessLimit(name string, f yamlField) int64 {
 	switch strings.ToLower(f.val.text) {
 	case "unlimited":
 		return saltpeter.Unlimited
 	case "infinity", "-1": // the spellings that systemd and limits.conf use
-		r.fail(f, "write "+name+": unlimited", "is %s", f.val.describe())
+		r.reportError(f, "write "+name+": unlimited", "is %s", f.val.describe())
 		return 0
 	}
 	switch {
@@ -70,37 +70,37 @@ func (r *mapReader) readLimit(name string, f field) int64 {
 	if _, err := fmt.Sscan(f.val.text, &cpus); err == nil && cpus >= 0.01 && cpus <= 4096 {
 		return int64(cpus * 1000)
 	}
-	r.fail(f, "write a number of processors, such as 1.5", "is %s", f.val.describe())
+	r.reportError(f, "write a number of processors, such as 1.5", "is %s", f.val.describe())
 	return 0
 }
 
 // readSizeLimit returns a process limit in bytes. Numbers other than 0 need a unit, because users who know limits.conf
 // may expect a bare number to mean KiB.
-func (r *mapReader) readSizeLimit(name string, f field) int64 {
+func (r *mapReader) readSizeLimit(name string, f yamlField) int64 {
 	text, _ := f.val.pythonStr()
 	size, err := units.ParseSize(text)
 	switch {
 	case err != nil:
-		r.fail(f, "write a size such as 64KiB or 2GiB, or unlimited", "is %s, expected a size", f.val.describe())
+		r.reportError(f, "write a size such as 64KiB or 2GiB, or unlimited", "is %s, expected a size", f.val.describe())
 	case f.val.kind == kindInt && size != 0:
 		hint := fmt.Sprintf("write %s: %sKiB for what limits.conf calls %s", name, f.val.text, f.val.text)
-		r.fail(f, hint, "has no unit")
+		r.reportError(f, hint, "has no unit")
 	case name == saltpeter.LimitMemory && size < 1<<20:
-		r.fail(f, "write 1MiB or more, or unlimited", "is too little memory for a command")
+		r.reportError(f, "write 1MiB or more, or unlimited", "is too little memory for a command")
 	}
 	return size
 }
 
 // readCPUTimeLimit returns the CPU time limit in seconds. The value needs a unit, because users who know limits.conf
 // may expect a bare number to mean minutes.
-func (r *mapReader) readCPUTimeLimit(f field) int64 {
+func (r *mapReader) readCPUTimeLimit(f yamlField) int64 {
 	text, _ := f.val.pythonStr()
 	d, err := units.ParseDuration(text)
 	switch {
 	case err != nil || d < time.Second || d > units.MaxDuration:
-		r.fail(f, "write a time such as 90s or 5m, or unlimited", "is %s, expected 1s or more", f.val.describe())
+		r.reportError(f, "write a time such as 90s or 5m, or unlimited", "is %s, expected 1s or more", f.val.describe())
 	case f.val.kind == kindInt:
-		r.fail(f, fmt.Sprintf("write cpu: %sm for what limits.conf calls %s", f.val.text, f.val.text), "has no unit")
+		r.reportError(f, fmt.Sprintf("write cpu: %sm for what limits.conf calls %s", f.val.text, f.val.text), "has no unit")
 	}
 	return int64(d.Seconds())
 }

@@ -6,12 +6,12 @@ import (
 	"strings"
 )
 
-// describePythonMangling describes how the Python Saltpeter altered text on its way to the machine, or returns "" if
-// the text arrived unchanged.
+// describeLegacyEscapingBug describes how the Python Saltpeter would have corrupted text when sending it to a machine.
+// It returns "" if the text would have arrived intact.
 //
-// The Python Saltpeter embedded the text in a YAML string. If the text had no single quote, backslash escapes in that
-// string were taken literally.
-func (r jobReader) describePythonMangling(text string) string {
+// That program embedded the text in a YAML string. Unless the text contained a single quote, the backslash escapes in
+// that string were never decoded.
+func (r jobReader) describeLegacyEscapingBug(text string) string {
 	hasSingleQuote := strings.Contains(text, "'")
 	switch {
 	case !strings.ContainsAny(text, "'\"\\\n\t\r"):
@@ -39,8 +39,8 @@ func (r jobReader) describePythonMangling(text string) string {
 	return "the Python program " + strings.Join(changes, " and ")
 }
 
-// wrapperDisabled reports whether the job has use_wrapper: false. The Python Saltpeter did not pass the command of such
-// a job through the wrapper's variables.
+// wrapperDisabled reports whether the job sets use_wrapper: false. For such jobs, the Python Saltpeter did not pass the
+// command through the wrapper's variables.
 func (r jobReader) wrapperDisabled() bool {
 	f, ok := r.mapping.field("use_wrapper")
 	return ok && f.val.kind == kindBool && !f.val.boolVal
@@ -50,10 +50,10 @@ func (r jobReader) wrapperDisabled() bool {
 var legacyVariablePattern = regexp.MustCompile(
 	`\bSP_(?:COMMAND|TIMEOUT|CWD|USER|LOCKFILE|ALLOW_OVERLAP|WEBSOCKET_URL|WRAPPER_LOGLEVEL|WRAPPER_LOGDIR)\b=?`)
 
-// noteLegacyVariables reports where the command uses an environment variable that only the Python Saltpeter provided,
-// and suggests a replacement.
-func (r jobReader) noteLegacyVariables() {
-	f, ok := r.get("command")
+// noteLegacyEnvVariables adds a note for each environment variable in the job's command that only the Python Saltpeter
+// set. The note suggests a replacement.
+func (r jobReader) noteLegacyEnvVariables() {
+	f, ok := r.lookUpKey("command")
 	if !ok || r.wrapperDisabled() {
 		return
 	}
@@ -86,10 +86,10 @@ var legacyKeys = []string{
 	"elasticsearch", "opensearch", "default_wrapper_loglevel", "default_saltpeter_server_host", "utc", "hard_timeout",
 }
 
-// detectLegacyConfig marks the configuration as written for the Python Saltpeter if the mapping m has one of legacyKeys
-// or all five schedule fields. In such a configuration, differences from the Python Saltpeter are warnings instead of
-// notes.
-func (r *report) detectLegacyConfig(m *value) {
+// detectLegacyConfig sets r.isLegacy if the mapping m looks as if it was written for the Python Saltpeter. The signs
+// are any key from legacyKeys, or all five schedule fields. In a legacy configuration, differences in behavior are
+// reported as warnings instead of notes.
+func (r *problemReport) detectLegacyConfig(m *yamlValue) {
 	r.isLegacy = r.isLegacy || len(missingKeys(m, legacyKeys...)) < len(legacyKeys) ||
 		len(missingKeys(m, requiredScheduleFields...)) == 0
 }

@@ -34,12 +34,12 @@ func forEachJSONLine[T any](t *testing.T, name string, fn func(T)) {
 
 // Each vector holds the type that PyYAML 6.0.3's FullLoader assigned to a scalar, and Python's str() of its value.
 func TestResolveScalarMatchesPyYAML(t *testing.T) {
-	types := map[kind]string{
+	types := map[yamlKind]string{
 		kindNull: "null", kindBool: "bool", kindInt: "int", kindFloat: "float", kindDate: "date", kindString: "str",
 	}
 	type vector struct{ Text, Type, Str string }
 	forEachJSONLine(t, "pyyaml_scalars.jsonl", func(v vector) {
-		got := value{scalar: resolveScalar(v.Text), text: v.Text}
+		got := yamlValue{yamlScalar: resolveScalar(v.Text), text: v.Text}
 		if types[got.kind] != v.Type {
 			t.Errorf("%q is %s, PyYAML says %s", v.Text, types[got.kind], v.Type)
 			return
@@ -54,9 +54,9 @@ func TestResolveScalarMatchesPyYAML(t *testing.T) {
 func TestDecoderMatchesPyYAML(t *testing.T) {
 	type vector struct{ YAML, JSON string }
 	forEachJSONLine(t, "pyyaml_documents.jsonl", func(v vector) {
-		var rep report
-		src := newSource("x.yaml", v.YAML)
-		got := newDecoder(src, &rep).decode(parseSource(src, &rep), "", 0).val.toJSON()
+		var rep problemReport
+		src := newSourceFile("x.yaml", v.YAML)
+		got := newYAMLDecoder(src, &rep).decode(parseSource(src, &rep), "", 0).val.toJSON()
 		if len(rep.problems) > 0 {
 			t.Errorf("%q: %v", v.YAML, rep.problems)
 		}

@@ -18,38 +18,39 @@ import (
 //
 // The read methods return their fallback argument if the key is absent or its value is invalid.
 type mapReader struct {
-	*report
-	mapping *value
+	*problemReport
+	mapping *yamlValue
 	path    string
 	used    map[string]bool
 	// secret is true if the values may contain a password. Problems then name only the key, and omit the source line.
 	secret bool
 }
 
-func newMapReader(rep *report, mapping *value, path string) *mapReader {
-	return &mapReader{report: rep, mapping: mapping, path: path, used: make(map[string]bool, len(mapping.fields))}
+func newMapReader(rep *problemReport, mapping *yamlValue, path string) *mapReader {
+	return &mapReader{problemReport: rep, mapping: mapping, path: path, used: make(map[string]bool, len(mapping.fields))}
 }
 
 func (r *mapReader) keyPath(key string) string { return joinPath(r.path, key) }
 
-// subReader returns a reader for the nested mapping in f. Variant spellings of validKeys are normalized.
-func (r *mapReader) subReader(f field, validKeys []string) *mapReader {
+// nestedMapReader returns a reader for the nested mapping in f. Keys that are variant spellings of validKeys, such as
+// Target-Type, are read as the canonical key.
+func (r *mapReader) nestedMapReader(f yamlField, validKeys []string) *mapReader {
 	path := r.keyPath(f.name)
-	return newMapReader(r.report, r.normalizeKeySpelling(f.val, path, setOf(validKeys)), path)
+	return newMapReader(r.problemReport, r.normalizeKeySpelling(f.val, path, setOf(validKeys)), path)
 }
 
-// rejectUnknownKeys reports an error for every key that no read method has looked up. The message calls the mapping
-// mappingName, and the hint suggests one of validKeys.
+// rejectUnknownKeys reports an error for every key that no read method has looked up. Each error refers to the mapping
+// as mappingName, and suggests one of validKeys.
 func (r *mapReader) rejectUnknownKeys(mappingName string, validKeys []string) {
-	r.forEachUnknownKey(func(f field) {
+	r.forEachUnknownKey(func(f yamlField) {
 		r.errorf(f.key.pos(), r.keyPath(f.name), unknownKeyHint(f.name, validKeys), "%s is not a key of %s",
 			f.name, mappingName)
 	})
 }
 
-// get returns the field for key and marks the key as known. The boolean is false if the key is absent or its value is
-// empty.
-func (r *mapReader) get(key string) (field, bool) {
+// lookUpKey returns the field for key, and records the lookup so that the key is not reported as unknown. The boolean
+// is false if the key is absent or its value is empty.
+func (r *mapReader) lookUpKey(key string) (yamlField, bool) {
 	r.used[key] = true
 	f, ok := r.mapping.field(key)
 	return f, ok && f.val.kind != kindNull
@@ -73,30 +74,30 @@ func (r *mapReader) warnEmptyKeys() {
 	}
 }
 
-// fail reports an error at the value of f.
-func (r *mapReader) fail(f field, hint, format string, args ...any) {
+// reportError reports an error at the value of f.
+func (r *mapReader) reportError(f yamlField, hint, format string, args ...any) {
 	r.errorf(r.valuePos(f), r.keyPath(f.name), hint, format, args...)
 }
 
 // valuePos returns the position of the value of f. The position is redacted if the mapping may contain a password.
-func (r *mapReader) valuePos(f field) position {
+func (r *mapReader) valuePos(f yamlField) sourcePosition {
 	if r.secret {
 		return f.pos().redacted()
 	}
 	return f.pos()
 }
 
-func (r *mapReader) warn(f field, hint, format string, args ...any) {
+func (r *mapReader) warn(f yamlField, hint, format string, args ...any) {
 	r.warnf(r.valuePos(f), r.keyPath(f.name), hint, format, args...)
 }
 
 // noteLegacyDifference adds a note that the Python Saltpeter handled the value of f differently.
-func (r *mapReader) noteLegacyDifference(f field, hint, format string, args ...any) {
-	r.legacyNotef(f.pos(), r.keyPath(f.name), hint, format, args...)
+func (r *mapReader) noteLegacyDifference(f yamlField, hint, format string, args ...any) {
+	r.noteLegacyDifferencef(f.pos(), r.keyPath(f.name), hint, format, args...)
 }
 
 // forEachUnknownKey calls fn for every key that no read method has looked up.
-func (r *mapReader) forEachUnknownKey(fn func(f field)) {
+func (r *mapReader) forEachUnknownKey(fn func(f yamlField)) {
 	for _, f := range r.mapping.fields {
 		if !r.used[f.name] {
 			fn(f)
@@ -106,25 +107,25 @@ func (r *mapReader) forEachUnknownKey(fn func(f field)) {
 
 // readString returns a scalar's text as written in the file, even if YAML reads it as another type.
 func (r *mapReader) readString(key, fallback string) string {
-	f, ok := r.get(key)
+	f, ok := r.lookUpKey(key)
 	if !ok {
 		return fallback
 	}
 	if f.val.kind == kindList || f.val.kind == kindMap {
-		r.fail(f, "write a single string", "is %s, expected a string", f.val.kind)
+		r.reportError(f, "write a single string", "is %s, expected a string", f.val.kind)
 		return fallback
 	}
 	if strings.ContainsRune(f.val.text, 0) {
-		r.fail(f, "leave it out", "contains a NUL character")
+		r.reportError(f, "leave it out", "contains a NUL character")
 		return fallback
 	}
-	r.noteLegacyConversion(f)
+	r.noteLegacyTypeCoercion(f)
 	return r.cleanPastedText(f, f.val.text)
 }
 
-// noteLegacyConversion adds a note if the Python Saltpeter changed the text of f by reading it as a number or boolean,
-// such as 3.10 to 3.1.
-func (r *mapReader) noteLegacyConversion(f field) {
+// noteLegacyTypeCoercion adds a note if the Python Saltpeter would have altered the field's text by parsing it as a
+// number or boolean. For example, it turned 3.10 into 3.1.
+func (r *mapReader) noteLegacyTypeCoercion(f yamlField) {
 	if r.secret {
 		// Keys with secrets did not exist in the Python Saltpeter, and the note would show the value.
 		return
@@ -137,7 +138,7 @@ func (r *mapReader) noteLegacyConversion(f field) {
 
 // warnIfNotDecimal warns if YAML 1.1 reads the number in f in a base other than 10, such as 010 (octal) or 1:30 (base
 // 60).
-func (r *mapReader) warnIfNotDecimal(f field) {
+func (r *mapReader) warnIfNotDecimal(f yamlField) {
 	if base := f.val.nonDecimalBase(); base != "" {
 		s, _ := f.val.pythonStr()
 		r.warn(f, fmt.Sprintf("write %s: %s, or '%s' in quotes for the text", f.key.text, s, f.val.text),
@@ -147,7 +148,7 @@ func (r *mapReader) warnIfNotDecimal(f field) {
 
 // nonDecimalBase returns the name of the base, such as "octal", if v is an unquoted number that is not decimal.
 // Otherwise it returns "".
-func (v *value) nonDecimalBase() string {
+func (v *yamlValue) nonDecimalBase() string {
 	if v.quoted || (v.kind != kindInt && v.kind != kindFloat) {
 		return ""
 	}
@@ -156,7 +157,7 @@ func (v *value) nonDecimalBase() string {
 
 // readBool returns a boolean value. It also accepts 0, 1 and quoted booleans.
 func (r *mapReader) readBool(key string, fallback bool) bool {
-	f, ok := r.get(key)
+	f, ok := r.lookUpKey(key)
 	if !ok {
 		return fallback
 	}
@@ -173,13 +174,13 @@ func (r *mapReader) readBool(key string, fallback bool) bool {
 			return resolved.boolVal
 		}
 	}
-	r.fail(f, "write true or false", "is %s, expected true or false", f.val.describe())
+	r.reportError(f, "write true or false", "is %s, expected true or false", f.val.describe())
 	return fallback
 }
 
 // describe returns v's text in quotes, for use in a message. If v is long or has no text, it returns the kind of value
 // instead, such as "a list".
-func (v *value) describe() string {
+func (v *yamlValue) describe() string {
 	if v.kind == kindList || v.kind == kindMap || v.kind == kindNull {
 		return v.kind.String()
 	}
@@ -191,7 +192,7 @@ func (v *value) describe() string {
 
 // readInt returns an integer between low and high, inclusive.
 func (r *mapReader) readInt(key string, fallback, low, high int) int {
-	f, ok := r.get(key)
+	f, ok := r.lookUpKey(key)
 	if !ok {
 		return fallback
 	}
@@ -199,13 +200,13 @@ func (r *mapReader) readInt(key string, fallback, low, high int) int {
 		r.warnIfNotDecimal(f)
 		return int(n)
 	}
-	r.fail(f, fmt.Sprintf("allowed: %d to %d", low, high), "is %s, expected a whole number from %d to %d",
+	r.reportError(f, fmt.Sprintf("allowed: %d to %d", low, high), "is %s, expected a whole number from %d to %d",
 		f.val.describe(), low, high)
 	return fallback
 }
 
 // asInt returns v as an integer, and reports whether it is one. Quoted integers are accepted.
-func (v *value) asInt() (int64, bool) {
+func (v *yamlValue) asInt() (int64, bool) {
 	if v.kind == kindInt && v.intVal.IsInt64() {
 		return v.intVal.Int64(), true
 	}
@@ -215,13 +216,13 @@ func (v *value) asInt() (int64, bool) {
 
 // readDuration returns a duration between low and high, inclusive.
 func (r *mapReader) readDuration(key string, fallback, low, high time.Duration) time.Duration {
-	f, ok := r.get(key)
+	f, ok := r.lookUpKey(key)
 	if !ok {
 		return fallback
 	}
 	s, _ := f.val.pythonStr()
 	if f.val.kind == kindBool || f.val.kind == kindList || f.val.kind == kindMap || f.val.kind == kindDate {
-		r.fail(f, units.DurationHint, "is %s, expected a duration", f.val.describe())
+		r.reportError(f, units.DurationHint, "is %s, expected a duration", f.val.describe())
 		return fallback
 	}
 	r.warnIfNotDecimal(f)
@@ -231,9 +232,9 @@ func (r *mapReader) readDuration(key string, fallback, low, high time.Duration) 
 	d, err := units.ParseDuration(s)
 	switch {
 	case err != nil:
-		r.fail(f, units.DurationHint, "%v", err)
+		r.reportError(f, units.DurationHint, "%v", err)
 	case d < low || d > high:
-		r.fail(f, fmt.Sprintf("allowed: %s to %s", units.FormatDuration(low), units.FormatDuration(high)),
+		r.reportError(f, fmt.Sprintf("allowed: %s to %s", units.FormatDuration(low), units.FormatDuration(high)),
 			"%s is out of range", s)
 	default:
 		return d
@@ -243,22 +244,22 @@ func (r *mapReader) readDuration(key string, fallback, low, high time.Duration) 
 
 // readSize returns a size in bytes between low and high, inclusive.
 func (r *mapReader) readSize(key string, fallback, low, high int64) int64 {
-	f, ok := r.get(key)
+	f, ok := r.lookUpKey(key)
 	if !ok {
 		return fallback
 	}
 	s, _ := f.val.pythonStr()
 	if f.val.kind != kindInt && f.val.kind != kindString && f.val.kind != kindFloat {
-		r.fail(f, units.SizeHint, "is %s, expected a size", f.val.describe())
+		r.reportError(f, units.SizeHint, "is %s, expected a size", f.val.describe())
 		return fallback
 	}
 	r.warnIfNotDecimal(f)
 	n, err := units.ParseSize(s)
 	switch {
 	case err != nil:
-		r.fail(f, units.SizeHint, "%v", err)
+		r.reportError(f, units.SizeHint, "%v", err)
 	case n < low || n > high:
-		r.fail(f, fmt.Sprintf("allowed: %s to %s", units.FormatSize(low), units.FormatSize(high)), "%s is out of range",
+		r.reportError(f, fmt.Sprintf("allowed: %s to %s", units.FormatSize(low), units.FormatSize(high)), "%s is out of range",
 			s)
 	default:
 		return n
@@ -272,12 +273,12 @@ func (r *mapReader) readChoice(key string, choices ...string) string {
 	if slices.Contains(choices, s) {
 		return s
 	}
-	f, _ := r.get(key)
+	f, _ := r.lookUpKey(key)
 	hint := "allowed: " + strings.Join(choices, ", ")
 	if suggestion := suggest.DidYouMean(s, choices); suggestion != "" {
 		hint = suggestion + " " + hint
 	}
-	r.fail(f, hint, "%s is not a valid value", cmp.Or(f.val.describe(), s))
+	r.reportError(f, hint, "%s is not a valid value", cmp.Or(f.val.describe(), s))
 	return choices[0]
 }
 
@@ -294,23 +295,23 @@ func (r *mapReader) readStrings(key string, allowScalar bool) (out []string) {
 
 // stringItems yields the strings in a list, like readStrings. Each string comes with a field that gives its position in
 // the file.
-func (r *mapReader) stringItems(key string, allowScalar bool) iter.Seq2[field, string] {
-	return func(yield func(field, string) bool) {
-		f, ok := r.get(key)
+func (r *mapReader) stringItems(key string, allowScalar bool) iter.Seq2[yamlField, string] {
+	return func(yield func(yamlField, string) bool) {
+		f, ok := r.lookUpKey(key)
 		if !ok {
 			return
 		}
 		items := f.val.list
 		if f.val.kind != kindList {
 			if !allowScalar || f.val.kind == kindMap {
-				r.fail(f, fmt.Sprintf("write %s: [a, b]", key), "is %s, expected a list", f.val.describe())
+				r.reportError(f, fmt.Sprintf("write %s: [a, b]", key), "is %s, expected a list", f.val.describe())
 				return
 			}
-			items = []*value{f.val}
+			items = []*yamlValue{f.val}
 		}
 		seen := make(map[string]bool, len(items))
 		for i, v := range items {
-			item := field{fmt.Sprintf("%s[%d]", key, i), f.key, v}
+			item := yamlField{fmt.Sprintf("%s[%d]", key, i), f.key, v}
 			if !r.checkStringItem(item, seen) {
 				continue
 			}
@@ -327,27 +328,27 @@ func (r *mapReader) stringItems(key string, allowScalar bool) iter.Seq2[field, s
 
 // checkStringItem reports whether a list item is a valid string and not a duplicate. It adds a good item to seenItems,
 // and reports a problem for a bad one.
-func (r *mapReader) checkStringItem(item field, seenItems map[string]bool) bool {
+func (r *mapReader) checkStringItem(item yamlField, seenItems map[string]bool) bool {
 	v, s := item.val, item.val.text
 	_, isScalar := v.pythonStr()
 	switch {
 	case v.kind == kindNull && s != "":
-		r.fail(item, fmt.Sprintf("write '%s' in quotes, or leave it out", s),
+		r.reportError(item, fmt.Sprintf("write '%s' in quotes, or leave it out", s),
 			"%s looks like text, but YAML reads it as empty", s)
 	case !isScalar || strings.TrimSpace(s) == "":
-		r.fail(item, "write a string", "is %s, expected a string", v.describe())
-	case strings.ContainsFunc(s, isControl):
-		r.fail(item, "leave it out", "contains a control character")
+		r.reportError(item, "write a string", "is %s, expected a string", v.describe())
+	case strings.ContainsFunc(s, isControlChar):
+		r.reportError(item, "leave it out", "contains a control character")
 	case len(s) > maxItemSize:
-		r.fail(item, "shorten it", "has %d bytes (at most %d)", len(s), maxItemSize)
+		r.reportError(item, "shorten it", "has %d bytes (at most %d)", len(s), maxItemSize)
 	case seenItems[s]:
 		r.warn(item, "leave one out", "%s appears twice", s)
 	default:
 		seenItems[s] = true
-		r.noteLegacyConversion(item)
+		r.noteLegacyTypeCoercion(item)
 		return true
 	}
 	return false
 }
 
-func isControl(c rune) bool { return c < 0x20 || (c >= 0x7f && c < 0xa0) }
+func isControlChar(c rune) bool { return c < 0x20 || (c >= 0x7f && c < 0xa0) }

@@ -11,21 +11,22 @@ import (
 // long lists.
 const maxProblemsPerKey = 5
 
-// problemGroupKey identifies a group of problems that share the maxProblemsPerKey limit.
+// problemGroupKey identifies the problems of one level and kind at one YAML key. At most maxProblemsPerKey of them are
+// shown.
 type problemGroupKey struct {
 	file, path, level string
 	python            bool
 }
 
-// problemGroupCount counts the problems in a group that shares the maxProblemsPerKey limit.
+// problemGroupCount counts similar problems at one YAML key, so that those beyond maxProblemsPerKey can be summarized.
 type problemGroupCount struct {
 	total        int
 	summaryIndex int // index in report.problems of the "N more problems" entry
 }
 
-// suppressExcessProblem reports whether p should be dropped because its YAML key has reached maxProblemsPerKey. Each
-// call counts toward that limit. The dropped problems are summarized in one "N more problems" entry.
-func (r *report) suppressExcessProblem(p saltpeter.Problem) bool {
+// suppressExcessProblem counts p against the limit of maxProblemsPerKey problems for its YAML key, and reports whether
+// p is over the limit and should be dropped. Dropped problems are summarized in one "N more problems" entry.
+func (r *problemReport) suppressExcessProblem(p saltpeter.Problem) bool {
 	if p.Path == "" {
 		return false
 	}

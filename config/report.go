@@ -18,18 +18,18 @@ const (
 	LevelNote    = "note"    // for information only
 )
 
-// report collects the problems found in configuration files. If several jobs share a line through a YAML anchor, a
-// problem in that line is reported only once.
-type report struct {
+// problemReport collects the problems found in configuration files. A problem is reported only once, even if several
+// jobs share its line through a YAML anchor.
+type problemReport struct {
 	problems        []saltpeter.Problem
-	seen            map[problemIdentity]bool
+	seen            map[problemDedupKey]bool
 	repeats         map[problemGroupKey]problemGroupCount
 	errorCount      int  // includes duplicate and suppressed errors
 	suggestionCount int  // number of "did you mean" searches so far
 	isLegacy        bool // the files appear to be written for the Python Saltpeter
 }
 
-type problemIdentity struct {
+type problemDedupKey struct {
 	file      string
 	line, col int
 	message   string
@@ -38,9 +38,9 @@ type problemIdentity struct {
 // maxSuggestions limits the "did you mean" searches of one report, because each search scans all names.
 const maxSuggestions = 20
 
-// didYouMean returns a hint that suggests the keys of candidates that resemble name. It returns "" if there are none,
-// or if the report has used up its maxSuggestions searches.
-func didYouMean[V any](r *report, name string, candidates map[string]V) string {
+// didYouMean returns a "did you mean" hint that lists the candidates similar to name. It returns "" if none is similar,
+// or after maxSuggestions calls for the same report.
+func didYouMean[V any](r *problemReport, name string, candidates map[string]V) string {
 	r.suggestionCount++
 	if r.suggestionCount > maxSuggestions {
 		return ""
@@ -48,24 +48,25 @@ func didYouMean[V any](r *report, name string, candidates map[string]V) string {
 	return suggest.DidYouMean(name, slices.Collect(maps.Keys(candidates)))
 }
 
-// maxSuggestionCandidates is the maximum number of known names that didYouMeanInJob searches.
+// maxSuggestionCandidates is the maximum number of known names that didYouMeanIfFewNames searches.
 const maxSuggestionCandidates = 200
 
-// didYouMeanInJob is like didYouMean, but returns "" if there are more than maxSuggestionCandidates names to search.
-// This extra limit is needed because each job has its own report, and so its own allowance of searches.
-func didYouMeanInJob[V any](r *report, name string, known map[string]V) string {
+// didYouMeanIfFewNames returns a "did you mean" hint for name, or "" if there are more than maxSuggestionCandidates
+// known names. It bounds the cost of hints inside jobs, where the limit on searches per report is not enough because
+// each job has its own report.
+func didYouMeanIfFewNames[V any](r *problemReport, name string, known map[string]V) string {
 	if len(known) > maxSuggestionCandidates {
 		return ""
 	}
 	return didYouMean(r, name, known)
 }
 
-// add adds a problem at pos, whose length may be zero.
-func (r *report) add(level string, pos position, path, hint, message string) {
+// addProblemAt adds a problem at the given position. The position may have a length of zero.
+func (r *problemReport) addProblemAt(level string, pos sourcePosition, path, hint, message string) {
 	r.addProblem(newProblem(level, pos, path, hint, message, false))
 }
 
-func newProblem(level string, pos position, path, hint, message string, python bool) saltpeter.Problem {
+func newProblem(level string, pos sourcePosition, path, hint, message string, isLegacyDifference bool) saltpeter.Problem {
 	problem := saltpeter.Problem{
 		Line:    pos.line,
 		Col:     pos.col,
@@ -75,7 +76,7 @@ func newProblem(level string, pos position, path, hint, message string, python b
 		Message: message,
 		Hint:    hint,
 		Source:  pos.sourceLine(),
-		Python:  python,
+		Python:  isLegacyDifference,
 	}
 	if pos.src != nil {
 		problem.File = pos.src.name
@@ -83,30 +84,30 @@ func newProblem(level string, pos position, path, hint, message string, python b
 	return problem
 }
 
-func (r *report) addProblem(p saltpeter.Problem) {
+func (r *problemReport) addProblem(p saltpeter.Problem) {
 	if p.Level == LevelError {
 		r.errorCount++
 	}
-	if !r.seen[problemIdentity{p.File, p.Line, p.Col, p.Message}] && !r.suppressExcessProblem(p) {
+	if !r.seen[problemDedupKey{p.File, p.Line, p.Col, p.Message}] && !r.suppressExcessProblem(p) {
 		r.appendOnce(p)
 	}
 }
 
 // appendOnce appends a problem unless the report already has the same message at the same position.
-func (r *report) appendOnce(p saltpeter.Problem) {
-	key := problemIdentity{p.File, p.Line, p.Col, p.Message}
+func (r *problemReport) appendOnce(p saltpeter.Problem) {
+	key := problemDedupKey{p.File, p.Line, p.Col, p.Message}
 	if r.seen[key] {
 		return
 	}
 	if r.seen == nil {
-		r.seen = make(map[problemIdentity]bool)
+		r.seen = make(map[problemDedupKey]bool)
 	}
 	r.seen[key] = true
 	r.problems = append(r.problems, p)
 }
 
 // merge adds the problems of another report to r.
-func (r *report) merge(other *report) {
+func (r *problemReport) merge(other *problemReport) {
 	for _, p := range other.problems {
 		r.appendOnce(p)
 	}
@@ -115,29 +116,30 @@ func (r *report) merge(other *report) {
 }
 
 // errorf adds an error. The hint may be empty.
-func (r *report) errorf(pos position, path, hint, format string, args ...any) {
-	r.add(LevelError, pos, path, hint, fmt.Sprintf(format, args...))
+func (r *problemReport) errorf(pos sourcePosition, path, hint, format string, args ...any) {
+	r.addProblemAt(LevelError, pos, path, hint, fmt.Sprintf(format, args...))
 }
 
-func (r *report) warnf(pos position, path, hint, format string, args ...any) {
-	r.add(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
+func (r *problemReport) warnf(pos sourcePosition, path, hint, format string, args ...any) {
+	r.addProblemAt(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
 }
 
-// legacyNotef adds a note about a difference from the Python Saltpeter. If the files turn out to be written for the
-// Python Saltpeter, promoteLegacyNotes later makes the note a warning.
-func (r *report) legacyNotef(pos position, path, hint, format string, args ...any) {
+// noteLegacyDifferencef adds a note about behavior that differs from the Python Saltpeter. The note becomes a warning
+// if the files turn out to be written for that program.
+func (r *problemReport) noteLegacyDifferencef(pos sourcePosition, path, hint, format string, args ...any) {
 	r.addProblem(newProblem(LevelNote, pos, path, hint, fmt.Sprintf(format, args...), true))
 }
 
-// warnUnchangedBehaviorf adds a warning about behavior that was the same in the Python Saltpeter.
-func (r *report) warnUnchangedBehaviorf(pos position, path, hint, format string, args ...any) {
+// warnNonRegressionf adds a warning about a problem that is not new, because the Python Saltpeter behaved the same way.
+func (r *problemReport) warnNonRegressionf(pos sourcePosition, path, hint, format string, args ...any) {
 	problem := newProblem(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...), false)
 	problem.Always = true
 	r.addProblem(problem)
 }
 
-// promoteLegacyNotes turns the notes from legacyNotef into warnings if the files were written for the Python Saltpeter.
-func (r *report) promoteLegacyNotes() {
+// promoteLegacyNotesToWarnings turns the notes about differences from the Python Saltpeter into warnings, if the files
+// were written for that program.
+func (r *problemReport) promoteLegacyNotesToWarnings() {
 	for i := range r.problems {
 		if r.problems[i].Python && r.isLegacy {
 			r.problems[i].Level = LevelWarning
@@ -145,13 +147,13 @@ func (r *report) promoteLegacyNotes() {
 	}
 }
 
-func (r *report) notef(pos position, path, hint, format string, args ...any) {
-	r.add(LevelNote, pos, path, hint, fmt.Sprintf(format, args...))
+func (r *problemReport) notef(pos sourcePosition, path, hint, format string, args ...any) {
+	r.addProblemAt(LevelNote, pos, path, hint, fmt.Sprintf(format, args...))
 }
 
-// CondenseProblems returns the problems that a running node should report. It drops the notes about differences from
-// the Python Saltpeter, because only a configuration check shows those. Warnings and notes that differ only in position
-// are merged into one, with a count.
+// CondenseProblems shortens a list of problems to what a running node should report. It merges warnings and notes that
+// differ only in position into one, with a count. It drops the notes about differences from the Python Saltpeter, which
+// only a configuration check shows.
 func CondenseProblems(problems []saltpeter.Problem) []saltpeter.Problem {
 	condensed := []saltpeter.Problem{}
 	indexByKey := map[saltpeter.Problem]int{}

@@ -14,12 +14,12 @@ const resourceHint = "write how many commands may use it at once: 4, or 1 per ma
 // readResources reads the "resources" setting, which defines each shared resource and how many commands may use it at
 // once.
 func (r settingsReader) readResources() {
-	f, ok := r.get("resources")
+	f, ok := r.lookUpKey("resources")
 	if !ok {
 		return
 	}
 	if f.val.kind != kindMap {
-		r.fail(f, "write resources: {oracle: 4, disk: 1 per machine}", "is %s, expected a mapping", f.val.describe())
+		r.reportError(f, "write resources: {oracle: 4, disk: 1 per machine}", "is %s, expected a mapping", f.val.describe())
 		return
 	}
 	r.settings.Resources = make(map[string]saltpeter.Resource, len(f.val.fields))
@@ -41,16 +41,16 @@ func (r settingsReader) readResources() {
 }
 
 // readUsedResources reads the "uses" key, which lists the shared resources that the job needs.
-func (r jobReader) readUsedResources(s *settings) {
+func (r jobReader) readUsedResources(s *settingsWithJobDefaults) {
 	for _, name := range r.readStrings("uses", true) {
 		if _, ok := s.Resources[name]; ok && name != saltpeter.AllJobsResource {
 			r.job.Uses = append(r.job.Uses, name)
 			continue
 		}
-		f, _ := r.get("uses")
-		hint := cmp.Or(didYouMeanInJob(r.report, name, s.Resources),
+		f, _ := r.lookUpKey("uses")
+		hint := cmp.Or(didYouMeanIfFewNames(r.problemReport, name, s.Resources),
 			"write in "+configKey+": resources: {"+name+": 1}")
-		r.fail(f, hint, "there is no resource %s", replaceUnprintable(name))
+		r.reportError(f, hint, "there is no resource %s", replaceUnprintable(name))
 	}
 	slices.Sort(r.job.Uses)
 }

@@ -20,7 +20,7 @@ const (
 
 // readRetry reads a job's "retry" key, which is either a number of retries or a mapping with the keys in retryKeys.
 func (r jobReader) readRetry() {
-	f, ok := r.get("retry")
+	f, ok := r.lookUpKey("retry")
 	if !ok {
 		return
 	}
@@ -30,7 +30,7 @@ func (r jobReader) readRetry() {
 		}
 		return
 	}
-	sub := r.subReader(f, retryKeys)
+	sub := r.nestedMapReader(f, retryKeys)
 	retry := saltpeter.Retry{
 		Times: sub.readInt("times", 1, 0, maxRetries),
 		Delay: sub.readDuration("delay", defaultRetryDelay, 0, maxRetryDelay),
@@ -45,19 +45,19 @@ func (r jobReader) readRetry() {
 	if alwaysRecursWithin(&r.job.Schedule, retry.Delay) {
 		r.warn(f, "make the delay shorter",
 			"never happens: the job is due again after %s, and a new run replaces a pending retry",
-			units.FormatDuration(longestInterval(&r.job.Schedule)))
+			units.FormatDuration(longestUpcomingInterval(&r.job.Schedule)))
 	}
 }
 
 // alwaysRecursWithin reports whether the schedule's upcoming times are never more than d apart.
 func alwaysRecursWithin(s *saltpeter.Schedule, d time.Duration) bool {
-	interval := longestInterval(s)
+	interval := longestUpcomingInterval(s)
 	return interval > 0 && interval <= d
 }
 
-// longestInterval returns the longest of the next 100 intervals between scheduled times. It returns 0 if the schedule
-// has fewer intervals left.
-func longestInterval(s *saltpeter.Schedule) (longest time.Duration) {
+// longestUpcomingInterval returns the longest gap between a schedule's consecutive run times, among the next 100 gaps.
+// It returns 0 if the schedule ends before that.
+func longestUpcomingInterval(s *saltpeter.Schedule) (longest time.Duration) {
 	compiled := cronexpr.Of(s)
 	last, hasLast := compiled.NextUnix(time.Now().Unix())
 	for range 100 {
@@ -74,7 +74,7 @@ func longestInterval(s *saltpeter.Schedule) (longest time.Duration) {
 // readStopAfterFailures reads how many machines may fail before a run stops starting further batches. The limit is a
 // number or a percentage.
 func (r jobReader) readStopAfterFailures() {
-	f, ok := r.get("stop_after_failures")
+	f, ok := r.lookUpKey("stop_after_failures")
 	if !ok {
 		return
 	}
@@ -83,7 +83,7 @@ func (r jobReader) readStopAfterFailures() {
 	} else {
 		r.job.StopAfter.Machines = r.readInt("stop_after_failures", 0, 1, maxMachines)
 	}
-	_, usesResources := r.get("uses") // resources also make machines start in turns
+	_, usesResources := r.lookUpKey("uses") // resources also make machines start in turns
 	if r.job.Batch.Size == 0 && !usesResources {
 		r.warn(f, "add batch_size, such as 10%", "has no effect without batch_size: all machines start at once")
 	}
@@ -95,16 +95,16 @@ const maxSplay = 24 * time.Hour
 // readSplay reads the "splay" key, which spreads a job's start on different machines over a period of time.
 func (r jobReader) readSplay() {
 	r.job.Splay = r.readDuration("splay", 0, 0, maxSplay)
-	if f, ok := r.get("splay"); ok && r.job.Splay > 0 && !r.job.UseWrapper {
-		r.fail(f, "leave out splay or use_wrapper: false", "needs the wrapper, which does the waiting on each machine")
+	if f, ok := r.lookUpKey("splay"); ok && r.job.Splay > 0 && !r.job.UseWrapper {
+		r.reportError(f, "leave out splay or use_wrapper: false", "needs the wrapper, which does the waiting on each machine")
 	}
 }
 
-// warnIfReplacementMayNotStart warns if a job with "overlap: replace" could kill its previous run and then not start
-// the new one, because of other keys such as "start_within".
-func (r jobReader) warnIfReplacementMayNotStart() {
+// warnIfReplacingRunMayNotStart warns if a job with "overlap: replace" could kill its previous run and then fail to
+// start the new one. Other keys, such as "start_within", can cause that.
+func (r jobReader) warnIfReplacingRunMayNotStart() {
 	j := r.job
-	f, ok := r.get("overlap")
+	f, ok := r.lookUpKey("overlap")
 	if !ok || j.Queue != saltpeter.QueueReplace {
 		return
 	}
@@ -122,18 +122,18 @@ func (r jobReader) warnIfReplacementMayNotStart() {
 	}
 }
 
-// warnIfDelaysExceedStartWithin warns if the job's retry delay or its "splay" period is at least as long as its
-// "start_within" limit.
-func (r jobReader) warnIfDelaysExceedStartWithin() {
+// warnIfDelayPastStartDeadline warns if the job's retry delay or its "splay" (the period over which starts are spread)
+// is at least as long as its "start_within" deadline.
+func (r jobReader) warnIfDelayPastStartDeadline() {
 	limit := r.job.StartWithin
 	if limit == 0 {
 		return
 	}
-	if f, ok := r.get("retry"); ok && r.job.Retry.Delay >= limit {
+	if f, ok := r.lookUpKey("retry"); ok && r.job.Retry.Delay >= limit {
 		r.warn(f, "make the delay shorter, or start_within longer",
 			"never happens: retries must also start within %s (start_within)", units.FormatDuration(limit))
 	}
-	if f, ok := r.get("splay"); ok && r.job.Splay >= limit {
+	if f, ok := r.lookUpKey("splay"); ok && r.job.Splay >= limit {
 		r.warn(f, "make splay shorter, or start_within longer",
 			"can start machines later than %s: start_within doesn't limit this delay", units.FormatDuration(limit))
 	}

@@ -19,30 +19,30 @@ var saltAPIKeys = []string{"url", "eauth", "user", "password_file", "password_en
 const saltAPIHint = "write salt_api: [{url: 'https://salt:8000', eauth: sharedsecret, user: saltpeter, " +
 	"password_file: /etc/saltpeter-salt-api}]"
 
-// readSaltAPI reads the salt-api endpoints, which are used for Salt masters that don't run a node.
+// readSaltAPI reads the salt-api endpoints. They are used to reach Salt masters on which no Saltpeter node runs.
 func (r settingsReader) readSaltAPI() {
-	f, ok := r.get("salt_api")
+	f, ok := r.lookUpKey("salt_api")
 	if !ok {
 		return
 	}
 	if f.val.kind != kindList {
-		r.fail(f, saltAPIHint, "is %s, expected a list of endpoints", f.val.kind)
+		r.reportError(f, saltAPIHint, "is %s, expected a list of endpoints", f.val.kind)
 		return
 	}
 	if len(f.val.list) > maxEndpoints {
-		r.fail(f, "", "has %d endpoints (allowed: up to %d)", len(f.val.list), maxEndpoints)
+		r.reportError(f, "", "has %d endpoints (allowed: up to %d)", len(f.val.list), maxEndpoints)
 		return
 	}
 	seen := make(map[string]bool)
 	for i, v := range f.val.list {
-		item := field{fmt.Sprintf("salt_api[%d]", i), f.key, v}
+		item := yamlField{fmt.Sprintf("salt_api[%d]", i), f.key, v}
 		if v.kind != kindMap {
-			r.fail(item, saltAPIHint, "is %s, expected a mapping with url, eauth, user and password_file", v.kind)
+			r.reportError(item, saltAPIHint, "is %s, expected a mapping with url, eauth, user and password_file", v.kind)
 			continue
 		}
 		endpoint := r.readSaltAPIEndpoint(item)
 		if endpoint.URL != "" && seen[endpoint.URL] {
-			r.fail(item, "leave one out", "the endpoint %s appears twice", endpoint.URL)
+			r.reportError(item, "leave one out", "the endpoint %s appears twice", endpoint.URL)
 		}
 		seen[endpoint.URL] = true
 		r.settings.SaltAPI = append(r.settings.SaltAPI, endpoint)
@@ -50,8 +50,8 @@ func (r settingsReader) readSaltAPI() {
 }
 
 // readSaltAPIEndpoint reads one entry of salt_api.
-func (r settingsReader) readSaltAPIEndpoint(item field) saltpeter.SaltAPI {
-	sub := r.subReader(item, saltAPIKeys)
+func (r settingsReader) readSaltAPIEndpoint(item yamlField) saltpeter.SaltAPI {
+	sub := r.nestedMapReader(item, saltAPIKeys)
 	sub.secret = true
 	out := saltpeter.SaltAPI{
 		EAuth: sub.readRequiredMatchingString("eauth", variableNamePattern,
@@ -74,8 +74,8 @@ func (r settingsReader) readSaltAPIEndpoint(item field) saltpeter.SaltAPI {
 			"needs password_file or password_env")
 	}
 	if out.Insecure && out.CAFile != "" {
-		f, _ := sub.get("insecure")
-		sub.fail(f, "leave out insecure or ca_file", "insecure accepts any certificate, so ca_file has no effect")
+		f, _ := sub.lookUpKey("insecure")
+		sub.reportError(f, "leave out insecure or ca_file", "insecure accepts any certificate, so ca_file has no effect")
 	}
 	sub.warnInsecureEndpoint(&out)
 	sub.rejectUnknownKeys("salt_api", saltAPIKeys)
@@ -86,7 +86,7 @@ var userPattern = regexp.MustCompile(`^[^\x00-\x20\x7f]{1,256}$`)
 
 // readRequiredMatchingString returns the string value of a required key. The value must match pattern.
 func (r *mapReader) readRequiredMatchingString(key string, pattern *regexp.Regexp, hint string) string {
-	if _, ok := r.get(key); !ok {
+	if _, ok := r.lookUpKey(key); !ok {
 		r.errorf(r.mapping.pos(), r.keyPath(key), hint, "%s is missing", key)
 	}
 	return r.readOptionalMatchingString(key, pattern, hint)
@@ -96,19 +96,20 @@ func (r *mapReader) readRequiredMatchingString(key string, pattern *regexp.Regex
 // if the key is absent or invalid.
 func (r *mapReader) readOptionalMatchingString(key string, pattern *regexp.Regexp, hint string) string {
 	text := r.readString(key, "")
-	if f, _ := r.get(key); text != "" && !pattern.MatchString(text) {
-		r.fail(f, hint, "has an invalid format")
+	if f, _ := r.lookUpKey(key); text != "" && !pattern.MatchString(text) {
+		r.reportError(f, hint, "has an invalid format")
 		return ""
 	}
 	return text
 }
 
-// readAbsolutePath returns the absolute file path in key, or "" if the key is absent or invalid.
+// readAbsolutePath returns the value of key, which must be an absolute file path. It returns "" if the key is absent or
+// invalid.
 func (r *mapReader) readAbsolutePath(key string) string {
 	text := r.readString(key, "")
 	if text != "" && !filepath.IsAbs(text) {
-		f, _ := r.get(key)
-		r.fail(f, "write the file's absolute path, the same on every node", "is not an absolute file path")
+		f, _ := r.lookUpKey(key)
+		r.reportError(f, "write the file's absolute path, the same on every node", "is not an absolute file path")
 		return ""
 	}
 	return text
@@ -116,14 +117,14 @@ func (r *mapReader) readAbsolutePath(key string) string {
 
 func (r *mapReader) readEndpointURL() string {
 	const hint = "for example, https://salt.example:8000"
-	f, ok := r.get("url")
+	f, ok := r.lookUpKey("url")
 	if !ok {
 		r.errorf(r.mapping.pos(), r.keyPath("url"), hint, "url is missing")
 		return ""
 	}
 	text := r.readString("url", "")
 	if err := checkEndpointURL(text); err != nil {
-		r.fail(f, hint, "%v", err)
+		r.reportError(f, hint, "%v", err)
 		return ""
 	}
 	return text

@@ -9,11 +9,11 @@ import (
 	"strings"
 )
 
-// kind is the YAML 1.1 type of a value.
-type kind uint8
+// yamlKind is the YAML 1.1 type of a value.
+type yamlKind uint8
 
 const (
-	kindNull kind = iota
+	kindNull yamlKind = iota
 	kindBool
 	kindInt
 	kindFloat
@@ -28,7 +28,7 @@ var kindDescriptions = [...]string{
 	kindString: "a string", kindList: "a list", kindMap: "a mapping",
 }
 
-func (k kind) String() string { return kindDescriptions[k] }
+func (k yamlKind) String() string { return kindDescriptions[k] }
 
 // These are PyYAML's patterns for unquoted scalars. Go's YAML libraries follow different rules, so their type detection
 // is not used.
@@ -44,40 +44,40 @@ var (
 			`(?:\.[0-9]*)?(?:[ \t]*(?:Z|[-+][0-9][0-9]?(?::[0-9]{2})?))?)$`)
 )
 
-// scalar is the type and parsed value of a YAML scalar.
-type scalar struct {
-	kind     kind
+// yamlScalar is the type and parsed value of a YAML scalar.
+type yamlScalar struct {
+	kind     yamlKind
 	boolVal  bool     // for kindBool
 	intVal   *big.Int // for kindInt
 	floatVal float64  // for kindFloat
 }
 
 // resolveScalar determines the type and value of an unquoted scalar in the same way as PyYAML.
-func resolveScalar(text string) scalar {
+func resolveScalar(text string) yamlScalar {
 	switch text {
 	case "", "~", "null", "Null", "NULL":
-		return scalar{kind: kindNull}
+		return yamlScalar{kind: kindNull}
 	case "yes", "Yes", "YES", "true", "True", "TRUE", "on", "On", "ON":
-		return scalar{kind: kindBool, boolVal: true}
+		return yamlScalar{kind: kindBool, boolVal: true}
 	case "no", "No", "NO", "false", "False", "FALSE", "off", "Off", "OFF":
-		return scalar{kind: kindBool}
+		return yamlScalar{kind: kindBool}
 	}
 	if !strings.ContainsRune("-+.0123456789", rune(text[0])) {
-		return scalar{kind: kindString}
+		return yamlScalar{kind: kindString}
 	}
 	switch {
 	case intPattern.MatchString(text):
 		if n := parseInt(text); n != nil {
-			return scalar{kind: kindInt, intVal: n}
+			return yamlScalar{kind: kindInt, intVal: n}
 		}
 	case floatPattern.MatchString(text):
 		if f, ok := parseFloat(text); ok {
-			return scalar{kind: kindFloat, floatVal: f}
+			return yamlScalar{kind: kindFloat, floatVal: f}
 		}
 	case datePattern.MatchString(text):
-		return scalar{kind: kindDate}
+		return yamlScalar{kind: kindDate}
 	}
-	return scalar{kind: kindString}
+	return yamlScalar{kind: kindString}
 }
 
 // maxDigits is the maximum length of a number. Longer numbers are treated as strings.
@@ -177,9 +177,9 @@ func nonDecimalBase(text string) string {
 	return ""
 }
 
-// intendedNumber returns what a user probably meant by a number that YAML doesn't read as decimal. For example, 010
-// becomes 10, and 1:30 is unchanged.
-func intendedNumber(text string) string {
+// intendedNumberText returns what the user probably meant by a number that YAML doesn't read as decimal. It turns the
+// octal 010 into 10, and leaves the base 60 number 1:30 as it is.
+func intendedNumberText(text string) string {
 	digits := strings.ReplaceAll(strings.TrimLeft(text, "+-"), "_", "")
 	if nonDecimalBase(text) == "octal" {
 		digits = strings.TrimLeft(digits, "0")

@@ -69,13 +69,13 @@ func (c *scheduleCompiler) compile(key scheduleInput, loc *time.Location) schedu
 type scheduleReader struct {
 	*mapReader
 	*scheduleCompiler
-	fields map[string]field // the keys that are present, by the name that cronexpr uses in errors
+	fields map[string]yamlField // the keys that are present, by the name that cronexpr uses in errors
 	failed bool
 }
 
 // readSchedule reads a job's schedule and reports its problems. The result must not be used if there were errors.
 func readSchedule(r *mapReader, c *scheduleCompiler) saltpeter.Schedule {
-	s := &scheduleReader{mapReader: r, scheduleCompiler: c, fields: make(map[string]field, 9)}
+	s := &scheduleReader{mapReader: r, scheduleCompiler: c, fields: make(map[string]yamlField, 9)}
 	var key scheduleInput
 	hasExpr := s.readCronExpression(&key)
 	// A job without any schedule keys runs only after another job.
@@ -90,19 +90,19 @@ func readSchedule(r *mapReader, c *scheduleCompiler) saltpeter.Schedule {
 				"%s is missing", name)
 		}
 		key.fields = cronexpr.Fields{
-			Sec:  s.readField("sec"),
-			Min:  s.readField("min"),
-			Hour: s.readField("hour"),
-			Dom:  s.readField("dom"),
-			Mon:  s.readField("mon"),
-			Dow:  s.readField("dow"),
-			Year: s.readField("year"),
+			Sec:  s.readCronField("sec"),
+			Min:  s.readCronField("min"),
+			Hour: s.readCronField("hour"),
+			Dom:  s.readCronField("dom"),
+			Mon:  s.readCronField("mon"),
+			Dow:  s.readCronField("dow"),
+			Year: s.readCronField("year"),
 		}
 	}
 	key.zone = r.readString("timezone", "")
 	s.readDayMatch(&key)
 	s.readDayFilters(&key, hasExpr && strings.TrimSpace(key.expr) == cronexpr.Never)
-	f, _ := r.get("timezone")
+	f, _ := r.lookUpKey("timezone")
 	s.fields["timezone"] = f
 	loc, err := cronexpr.LoadLocation(key.zone)
 	if err != nil {
@@ -142,7 +142,7 @@ func (s *scheduleReader) toSchedule(key scheduleInput, result scheduleCompileRes
 // readDayFilters reads the keys "every" and "except", which restrict the days on which the schedule is due.
 func (s *scheduleReader) readDayFilters(key *scheduleInput, isNever bool) {
 	for _, name := range []string{"every", "except"} {
-		f, ok := s.get(name)
+		f, ok := s.lookUpKey(name)
 		if !ok {
 			continue
 		}
@@ -163,7 +163,7 @@ func (s *scheduleReader) readDayFilters(key *scheduleInput, isNever bool) {
 // readCronExpression copies the cron expression from the "schedule" key into input, and reports whether the job has
 // that key.
 func (s *scheduleReader) readCronExpression(input *scheduleInput) bool {
-	f, ok := s.get("schedule")
+	f, ok := s.lookUpKey("schedule")
 	if !ok {
 		f, ok = s.mapping.field("schedule")
 		if ok {
@@ -174,7 +174,7 @@ func (s *scheduleReader) readCronExpression(input *scheduleInput) bool {
 	}
 	s.fields["schedule"] = f
 	for _, name := range scheduleFields {
-		if other, ok := s.get(name); ok {
+		if other, ok := s.lookUpKey(name); ok {
 			s.reject(other, "keep one of the two forms", "%s can't be combined with schedule:", name)
 		}
 	}
@@ -189,7 +189,7 @@ func (s *scheduleReader) readCronExpression(input *scheduleInput) bool {
 }
 
 func (s *scheduleReader) readDayMatch(key *scheduleInput) {
-	f, ok := s.get("day_match")
+	f, ok := s.lookUpKey("day_match")
 	if !ok {
 		return
 	}
@@ -197,16 +197,16 @@ func (s *scheduleReader) readDayMatch(key *scheduleInput) {
 	key.matchAny = mode == "or"
 	key.matchAll = mode == "and"
 	if !key.matchAny && !key.matchAll {
-		s.fail(f, "allowed: and, or", "is %s", f.val.describe())
+		s.reportError(f, "allowed: and, or", "is %s", f.val.describe())
 	}
 }
 
-// readField returns the text of one schedule field, such as "hour", as the Python Saltpeter read it. It rejects a
-// non-decimal number such as 010, with a message that shows both interpretations.
+// readCronField returns the text of one schedule field, such as "hour", as the Python Saltpeter would have read it. A
+// non-decimal number such as 010 is rejected as ambiguous.
 //
-// If the field is invalid, or required but missing, it returns "*" so that the other fields can still be compiled.
-func (s *scheduleReader) readField(name string) string {
-	f, ok := s.get(name)
+// For an invalid field, or a missing required one, it returns "*" so that the other fields can still be compiled.
+func (s *scheduleReader) readCronField(name string) string {
+	f, ok := s.lookUpKey(name)
 	if !ok {
 		if !slices.Contains(requiredScheduleFields, name) {
 			return ""
@@ -226,7 +226,7 @@ func (s *scheduleReader) readField(name string) string {
 
 // fixLookalikeChars replaces non-ASCII quotes, dashes and spaces in the text of a schedule with ASCII ones. It warns if
 // it finds any.
-func (s *scheduleReader) fixLookalikeChars(f field, text string) string {
+func (s *scheduleReader) fixLookalikeChars(f yamlField, text string) string {
 	offset, found := findLookalikeChar(text)
 	if offset < 0 || f.val.src.asciiOnly {
 		return text
@@ -238,20 +238,20 @@ func (s *scheduleReader) fixLookalikeChars(f field, text string) string {
 
 // rejectInvalidType reports an error and returns true if YAML read a schedule field as something unusable, such as a
 // boolean, a list or an octal number.
-func (s *scheduleReader) rejectInvalidType(f field, text string) bool {
+func (s *scheduleReader) rejectInvalidType(f yamlField, text string) bool {
 	name := f.name
 	base := f.val.nonDecimalBase()
 	switch {
 	case base != "":
-		s.reject(f, fmt.Sprintf("write %s: %s or %s: '%s'", name, text, name, intendedNumber(f.val.text)),
+		s.reject(f, fmt.Sprintf("write %s: %s or %s: '%s'", name, text, name, intendedNumberText(f.val.text)),
 			"%s is ambiguous: the Python program read it as %s (%s in YAML), not as %s",
-			f.val.text, text, base, intendedNumber(f.val.text))
+			f.val.text, text, base, intendedNumberText(f.val.text))
 	case f.val.kind == kindBool:
 		s.reject(f, fmt.Sprintf("write %s: '*', or a range such as '1-5'", name), "%s is a boolean in YAML", f.val.text)
 	case f.val.kind == kindFloat:
 		s.reject(f, "write whole numbers, lists in quotes: '1,5'", "%s is a number with a fraction", f.val.text)
 	case f.val.kind == kindList:
-		s.reject(f, fmt.Sprintf("write %s: '%s'", name, joinList(f.val.list)), "is a YAML list")
+		s.reject(f, fmt.Sprintf("write %s: '%s'", name, joinValuesWithCommas(f.val.list)), "is a YAML list")
 	case f.val.kind == kindMap:
 		s.reject(f, "write a string such as '*/5'", "is a mapping")
 	case text == "":
@@ -262,12 +262,12 @@ func (s *scheduleReader) rejectInvalidType(f field, text string) bool {
 	return true
 }
 
-func (s *scheduleReader) reject(f field, hint, format string, args ...any) {
+func (s *scheduleReader) reject(f yamlField, hint, format string, args ...any) {
 	s.failed = true
-	s.fail(f, hint, format, args...)
+	s.reportError(f, hint, format, args...)
 }
 
-func joinList(list []*value) string {
+func joinValuesWithCommas(list []*yamlValue) string {
 	var parts []string
 	for _, v := range list {
 		t, _ := v.pythonStr()
@@ -276,15 +276,15 @@ func joinList(list []*value) string {
 	return strings.Join(parts, ",")
 }
 
-// firstPresentField returns the first of the named schedule keys that the job has. If there is none, it returns a field
-// that points at the job.
-func (s *scheduleReader) firstPresentField(names ...string) field {
+// firstPresentField returns the field for the first of the named schedule keys that is set. If none is set, it returns
+// a placeholder whose position is the whole job.
+func (s *scheduleReader) firstPresentField(names ...string) yamlField {
 	for _, n := range names {
 		if f, ok := s.fields[n]; ok {
 			return f
 		}
 	}
-	return field{name: names[0], key: s.mapping, val: s.mapping}
+	return yamlField{name: names[0], key: s.mapping, val: s.mapping}
 }
 
 // reportScheduleError reports each problem in an error from cronexpr at its position in the file.
@@ -295,7 +295,7 @@ func (s *scheduleReader) reportScheduleError(err error) {
 	}
 	fieldErrs, ok := errors.AsType[cronexpr.Errors](err)
 	if !ok {
-		s.fail(s.firstPresentField("schedule", "min"), "", "%v", err)
+		s.reportError(s.firstPresentField("schedule", "min"), "", "%v", err)
 		return
 	}
 	for _, fieldErr := range fieldErrs {

@@ -13,10 +13,10 @@ var searchAccessKeys = []string{
 
 const searchAccessHint = "for example, {user: saltpeter, password_file: /etc/saltpeter-search}"
 
-// readSearchAccess reads the credentials and TLS options for a search server. servers is the comma-separated list of
-// its URLs.
-func (r settingsReader) readSearchAccess(key, servers string) (out saltpeter.SearchAccess) {
-	f, ok := r.get(key)
+// readSearchCredentials reads the credentials and TLS options for a search server. The servers argument lists the
+// server's URLs, separated by commas.
+func (r settingsReader) readSearchCredentials(key, servers string) (out saltpeter.SearchAccess) {
+	f, ok := r.lookUpKey(key)
 	if !ok {
 		return out
 	}
@@ -25,7 +25,7 @@ func (r settingsReader) readSearchAccess(key, servers string) (out saltpeter.Sea
 		r.errorf(f.val.pos().redacted(), r.keyPath(key), searchAccessHint, "is %s, expected a mapping", f.val.kind)
 		return out
 	}
-	sub := r.subReader(f, searchAccessKeys)
+	sub := r.nestedMapReader(f, searchAccessKeys)
 	sub.secret = true
 	out = sub.readCredentials("api_key", "write a user of the search server")
 	sub.checkCredentials(f, &out, "api_key")
@@ -36,8 +36,8 @@ func (r settingsReader) readSearchAccess(key, servers string) (out saltpeter.Sea
 	return out
 }
 
-// readCredentials reads the TLS options and credentials for an external service. The credentials are either a user with
-// a password, or a token. tokenPrefix names the token's keys: "api_key" stands for api_key_file and api_key_env.
+// readCredentials reads the TLS options and credentials for an external service. The credentials are either a user and
+// password, or a token. The token is read from the keys tokenPrefix+"_file" and tokenPrefix+"_env".
 func (r *mapReader) readCredentials(tokenPrefix, userHint string) saltpeter.SearchAccess {
 	out := saltpeter.SearchAccess{
 		PasswordFile: r.readAbsolutePath("password_file"),
@@ -49,11 +49,11 @@ func (r *mapReader) readCredentials(tokenPrefix, userHint string) saltpeter.Sear
 		User:         r.readOptionalMatchingString("user", userPattern, userHint),
 	}
 	for _, key := range []string{"password_file", tokenPrefix + "_file"} {
-		if fileField, ok := r.get(key); ok {
+		if fileField, ok := r.lookUpKey(key); ok {
 			r.warnIfWorldReadable(fileField, r.readString(key, ""))
 		}
 	}
-	if f, ok := r.get("insecure"); ok && out.Insecure {
+	if f, ok := r.lookUpKey("insecure"); ok && out.Insecure {
 		r.warn(f, "write ca_file: /path to the CA certificate",
 			"anyone on the network path can impersonate the server and get the secret")
 	}
@@ -69,9 +69,9 @@ func countNonEmpty(texts ...string) (n int) {
 	return n
 }
 
-// checkCredentials reports an error for an invalid combination of credentials. The valid ones are a user with one
-// password, a single token, or none at all.
-func (r *mapReader) checkCredentials(f field, access *saltpeter.SearchAccess, tokenPrefix string) {
+// checkCredentials reports an error unless the credentials are one of these: a user with exactly one password source,
+// exactly one token source, or nothing.
+func (r *mapReader) checkCredentials(f yamlField, access *saltpeter.SearchAccess, tokenPrefix string) {
 	hasPassword := access.PasswordFile != "" || access.PasswordEnv != ""
 	if countNonEmpty(access.PasswordFile, access.PasswordEnv, access.APIKeyFile, access.APIKeyEnv) > 1 ||
 		hasPassword != (access.User != "") {

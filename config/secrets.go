@@ -14,10 +14,10 @@ const variableHint = "write the name of an environment variable on the nodes"
 
 const secretHint = "for example, {file: /etc/app/password}, {env_file: /etc/default/app} or {pillar: 'app:password'}"
 
-// readSecrets reads a job's "secrets" key, which says where each machine finds the values that are kept out of the
-// configuration. Messages never quote the key's contents, because a user may write the secret itself there by mistake.
+// readSecrets reads a job's "secrets" key, which says where each machine finds the job's secret values. Error messages
+// never quote the key's contents, because a user may have written a secret there by mistake.
 func (r jobReader) readSecrets() {
-	f, ok := r.get("secrets")
+	f, ok := r.lookUpKey("secrets")
 	if !ok {
 		return
 	}
@@ -45,7 +45,7 @@ func (r jobReader) readSecrets() {
 			r.errorf(entry.pos().redacted(), path, secretHint, "does not say where the machine finds the value")
 			continue
 		}
-		sub := newMapReader(r.report, entry.val, path)
+		sub := newMapReader(r.problemReport, entry.val, path)
 		sub.secret = true
 		secret := saltpeter.Secret{
 			File:    sub.readString("file", ""),

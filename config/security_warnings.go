@@ -11,28 +11,28 @@ import (
 // warnInsecureSettings warns about settings that open the cluster to anyone who can reach its ports.
 func (r settingsReader) warnInsecureSettings() {
 	s := r.settings
-	if f, ok := r.get("auth"); ok && s.Auth == "none" && r.apiIsOnNetwork() {
+	if f, ok := r.lookUpKey("auth"); ok && s.Auth == "none" && r.apiListensBeyondLoopback() {
 		r.warn(f, "remove auth, and give people tokens",
 			"anyone who can reach port %d can start commands on all machines: api_ws opens it to the network",
 			s.APIPort)
 	}
-	if f, ok := r.get("api_read"); ok && s.APIRead == "open" && r.apiIsOnNetwork() {
+	if f, ok := r.lookUpKey("api_read"); ok && s.APIRead == "open" && r.apiListensBeyondLoopback() {
 		r.warn(f, "remove api_read, and give people tokens",
 			"anyone who can reach port %d can read commands, their variables and their output: "+
 				"api_ws opens it to the network", s.APIPort)
 	}
-	if f, ok := r.get("wrapper_identity"); ok && s.WrapperIdentity == saltpeter.IdentityToken {
+	if f, ok := r.lookUpKey("wrapper_identity"); ok && s.WrapperIdentity == saltpeter.IdentityToken {
 		r.warn(f, "remove it, so that machines authenticate with their Salt keys",
 			"anyone who can see the Salt job can fetch its machines' commands and forge their results")
 	}
 }
 
-func (r settingsReader) apiIsOnNetwork() bool {
+func (r settingsReader) apiListensBeyondLoopback() bool {
 	return r.settings.APIWS && !isLoopback(r.settings.APIBind)
 }
 
-// SecurityWarnings warns about an unprotected API. That is the case if this node's own settings open the API to the
-// network, and the cluster settings allow access without a token.
+// SecurityWarnings returns warnings if this node's own settings open the API to the network while the cluster settings
+// allow access without a token.
 func (n *Node) SecurityWarnings(s saltpeter.Settings) []saltpeter.Problem {
 	opensAPI := n.isSet("api") && n.API
 	bindsLoopback := n.isSet("bind") && isLoopback(normalizeAddress(n.Bind))
@@ -65,21 +65,21 @@ func (n *Node) SecurityWarnings(s saltpeter.Settings) []saltpeter.Problem {
 // warnInsecureEndpoint warns about settings that could leak the password of a salt-api endpoint.
 func (r *mapReader) warnInsecureEndpoint(endpoint *saltpeter.SaltAPI) {
 	if u, err := url.Parse(endpoint.URL); err == nil && u.Scheme == "http" && !isLocalHost(u.Hostname()) {
-		f, _ := r.get("url")
+		f, _ := r.lookUpKey("url")
 		r.warn(f, "write https://, and have salt-api use TLS", "the password is sent over the network unencrypted")
 	}
-	if f, ok := r.get("insecure"); ok && endpoint.Insecure {
+	if f, ok := r.lookUpKey("insecure"); ok && endpoint.Insecure {
 		r.warn(f, "write ca_file: /path to the CA certificate",
 			"anyone on the network path can impersonate the master and get the password")
 	}
-	if f, ok := r.get("password_file"); ok {
+	if f, ok := r.lookUpKey("password_file"); ok {
 		r.warnIfWorldReadable(f, endpoint.PasswordFile)
 	}
 }
 
 // warnIfWorldReadable warns if every user of this host can read the secret file at path. It does nothing if the file
 // does not exist on this host.
-func (r *mapReader) warnIfWorldReadable(f field, path string) {
+func (r *mapReader) warnIfWorldReadable(f yamlField, path string) {
 	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Mode()&0o004 != 0 {
 		r.warnf(f.key.pos().redacted(), r.keyPath(f.name), "chmod 600 it", "every user of this host can read the file")
 	}

@@ -42,25 +42,26 @@ const (
 	defaultLogDir      = "/var/log/sp_wrapper"
 )
 
-// settings holds the cluster settings and the defaults that jobs inherit.
-type settings struct {
+// settingsWithJobDefaults holds the cluster settings and the defaults that jobs inherit.
+type settingsWithJobDefaults struct {
 	saltpeter.Settings
 	wrapperPath, wrapperLogLevel, wrapperLogDir, serverHost string
-	runThresholds
+	runSuccessThresholds
 	notify    notifyDefaults
 	calendars calendars
 }
 
-// readSettings reads the merged saltpeter_config section, which is nil if no file has one.
-func (l *loader) readSettings(section *value, channels []saltpeter.Channel) *settings {
-	s := &settings{
+// readSettings reads the cluster settings from the merged saltpeter_config section. The section is nil if no file has
+// one.
+func (l *loader) readSettings(section *yamlValue, channels []saltpeter.Channel) *settingsWithJobDefaults {
+	s := &settingsWithJobDefaults{
 		Settings: saltpeter.DefaultSettings(), wrapperLogLevel: defaultLogLevel, wrapperLogDir: defaultLogDir,
 	}
 	s.Channels = channels
 	if section == nil {
-		section = &value{scalar: scalar{kind: kindMap}}
+		section = &yamlValue{yamlScalar: yamlScalar{kind: kindMap}}
 	}
-	r := settingsReader{newMapReader(&l.report, section, configKey), s}
+	r := settingsReader{newMapReader(&l.problemReport, section, configKey), s}
 	s.Written = section.toJSON()
 	l.detectLegacyConfig(section)
 	r.readAll()
@@ -84,7 +85,7 @@ func (r settingsReader) readAll() {
 	r.readShadowMode()
 	r.readNotifyDefaults()
 	r.readResources()
-	s.runThresholds = r.readThresholds(runThresholds{})
+	s.runSuccessThresholds = r.readSuccessThresholds(runSuccessThresholds{})
 	s.wrapperPath = r.readWrapperPath("default_wrapper_path", "")
 	s.wrapperLogLevel = r.readString("default_wrapper_loglevel", s.wrapperLogLevel)
 	s.wrapperLogDir = r.readString("default_wrapper_logdir", s.wrapperLogDir)
@@ -107,14 +108,14 @@ func (r settingsReader) checkEncodedSize() {
 			r.errorf(r.mapping.pos(), notifyKey, "shorten the channels' bodies or address lists", "%s", message)
 			return
 		}
-		r.fail(largest, "shorten it", "%s", message)
+		r.reportError(largest, "shorten it", "%s", message)
 	}
 }
 
 // settingsReader reads the keys of saltpeter_config into settings.
 type settingsReader struct {
 	*mapReader
-	settings *settings
+	settings *settingsWithJobDefaults
 }
 
 // readGeneralSettings reads the settings for the launcher, authentication and logging.
@@ -122,7 +123,7 @@ func (r settingsReader) readGeneralSettings() {
 	s := r.settings
 	s.Launcher = r.readChoice("launcher", saltpeter.LauncherSalt, saltpeter.LauncherLocal)
 	s.LocalMinions = r.readStrings("local_minions", false)
-	if f, ok := r.get("local_minions"); ok && s.Launcher != saltpeter.LauncherLocal {
+	if f, ok := r.lookUpKey("local_minions"); ok && s.Launcher != saltpeter.LauncherLocal {
 		r.warn(f, "write launcher: local to simulate these machines on this host",
 			"has no effect with launcher: %s", s.Launcher)
 	}
@@ -134,7 +135,7 @@ func (r settingsReader) readGeneralSettings() {
 	s.WrapperIdentity = r.readChoice("wrapper_identity", saltpeter.IdentitySaltKey, saltpeter.IdentityToken)
 	s.NoneWaits = !r.readBool("waiting_wrappers", !s.NoneWaits)
 	s.SaltLaunch = r.readChoice("salt_launch", saltpeter.SaltLaunchRunAll, saltpeter.SaltLaunchModule)
-	if f, ok := r.get("salt_launch"); ok && s.Launcher != saltpeter.LauncherSalt {
+	if f, ok := r.lookUpKey("salt_launch"); ok && s.Launcher != saltpeter.LauncherSalt {
 		r.warn(f, "leave it out", "has no effect with launcher: %s", s.Launcher)
 	}
 	s.Debug = r.readBool("debug", s.Debug)
@@ -148,10 +149,10 @@ func (r settingsReader) readListenAddresses() {
 	s.WrapperPort = r.readInt("machines_ws_port", s.WrapperPort, 1, 65535)
 	s.APIBind = r.readAddress("api_ws_bind_addr", s.APIBind)
 	s.WrapperBind = r.readAddress("machines_ws_bind_addr", s.WrapperBind)
-	if f, ok := r.get("machines_ws_port"); ok && s.APIPort == s.WrapperPort {
-		r.fail(f, "give each a port of its own", "the API also uses port %d (api_ws_port)", s.APIPort)
-	} else if f, ok := r.get("api_ws_port"); ok && s.APIPort == s.WrapperPort {
-		r.fail(f, "give each a port of its own", "wrappers also use port %d (machines_ws_port)", s.APIPort)
+	if f, ok := r.lookUpKey("machines_ws_port"); ok && s.APIPort == s.WrapperPort {
+		r.reportError(f, "give each a port of its own", "the API also uses port %d (api_ws_port)", s.APIPort)
+	} else if f, ok := r.lookUpKey("api_ws_port"); ok && s.APIPort == s.WrapperPort {
+		r.reportError(f, "give each a port of its own", "wrappers also use port %d (machines_ws_port)", s.APIPort)
 	}
 }
 
@@ -162,8 +163,8 @@ func (r settingsReader) readAddress(key, fallback string) string {
 		addr, err = resolveHost(text)
 	}
 	if err != nil {
-		f, _ := r.get(key)
-		r.fail(f, "for example, 0.0.0.0, 127.0.0.1 or ::", "%v", err)
+		f, _ := r.lookUpKey(key)
+		r.reportError(f, "for example, 0.0.0.0, 127.0.0.1 or ::", "%v", err)
 		return fallback
 	}
 	return addr
@@ -212,7 +213,7 @@ func (r settingsReader) readTimeouts() {
 	s.MisfireGrace = r.readDuration("misfire_grace", s.MisfireGrace, 0, maxMisfireGrace)
 	s.KillGrace = r.readDuration("kill_grace", s.KillGrace, 0, maxKillGrace)
 	if s.LostAfter < 2*s.Heartbeat {
-		r.fail(r.firstPresentField("lost_after", "heartbeat"), "make lost_after at least twice the heartbeat",
+		r.reportError(r.firstPresentField("lost_after", "heartbeat"), "make lost_after at least twice the heartbeat",
 			"lost_after is %s and heartbeat %s: one late heartbeat would mark a machine as lost",
 			units.FormatDuration(s.LostAfter), units.FormatDuration(s.Heartbeat))
 	}
@@ -224,15 +225,15 @@ func (r settingsReader) readTimeouts() {
 	}
 }
 
-// firstPresentField returns the field of the first key that is set. If there is none, it returns a field that points at
-// the whole section.
-func (r settingsReader) firstPresentField(keys ...string) field {
+// firstPresentField returns the field for the first of the given keys that is set. If none is set, it returns a
+// placeholder whose position is the whole section.
+func (r settingsReader) firstPresentField(keys ...string) yamlField {
 	for _, k := range keys {
-		if f, ok := r.get(k); ok {
+		if f, ok := r.lookUpKey(k); ok {
 			return f
 		}
 	}
-	return field{name: keys[0], key: r.mapping, val: r.mapping}
+	return yamlField{name: keys[0], key: r.mapping, val: r.mapping}
 }
 
 const (
@@ -244,7 +245,7 @@ func (r settingsReader) readStorageLimits() {
 	s := r.settings
 	s.OutputLimit = r.readSize("output_limit", s.OutputLimit, minOutputLimit, maxOutputLimit)
 	s.HistoryAge = r.readDuration("history_age", s.HistoryAge, time.Hour, units.MaxDuration)
-	if f, ok := r.get("history_age"); ok && s.HistoryAge < shortHistoryAge {
+	if f, ok := r.lookUpKey("history_age"); ok && s.HistoryAge < shortHistoryAge {
 		r.warn(f, "write days as 90d: m means minutes, and a bare number seconds",
 			"keeps runs for only %s", units.FormatDuration(s.HistoryAge))
 	}
@@ -255,7 +256,7 @@ func (r settingsReader) readStorageLimits() {
 	s.FeedTotal = r.readSize("feed_total", s.FeedTotal, minFeedTotal, maxTotalSize)
 	// One machine can store up to 1.5 times output_limit.
 	if maxPerMachine := s.OutputLimit / 2 * 3; s.OutputTotal < maxPerMachine {
-		r.fail(r.firstPresentField("output_total", "output_limit"), "make output_total at least 1.5 times output_limit",
+		r.reportError(r.firstPresentField("output_total", "output_limit"), "make output_total at least 1.5 times output_limit",
 			"output_total is %s: one machine may store %d bytes", units.FormatSize(s.OutputTotal), maxPerMachine)
 	}
 }
@@ -266,24 +267,24 @@ func (r settingsReader) readSearchSettings() {
 	s.Opensearch = r.readSearchURLs("opensearch")
 	s.ElasticsearchIndex = r.readIndexName("elasticsearch_index", s.ElasticsearchIndex)
 	s.OpensearchIndex = r.readIndexName("opensearch_index", s.OpensearchIndex)
-	s.ElasticsearchAccess = r.readSearchAccess("elasticsearch_access", s.Elasticsearch)
-	s.OpensearchAccess = r.readSearchAccess("opensearch_access", s.Opensearch)
+	s.ElasticsearchAccess = r.readSearchCredentials("elasticsearch_access", s.Elasticsearch)
+	s.OpensearchAccess = r.readSearchCredentials("opensearch_access", s.Opensearch)
 }
 
 // readSearchURLs returns the URLs of search servers, joined by commas. The value is a list or a single string. As in
 // the Python Saltpeter, false means no servers.
 func (r settingsReader) readSearchURLs(key string) string {
-	f, ok := r.get(key)
+	f, ok := r.lookUpKey(key)
 	switch {
 	case !ok || (f.val.kind == kindBool && !f.val.boolVal):
 		return ""
 	case f.val.kind == kindMap:
-		r.fail(f, "for example, https://es.example:9200", "is a mapping, expected an address or a list of addresses")
+		r.reportError(f, "for example, https://es.example:9200", "is a mapping, expected an address or a list of addresses")
 		return ""
 	}
 	items := f.val.list
 	if f.val.kind != kindList {
-		items = []*value{f.val}
+		items = []*yamlValue{f.val}
 	}
 	var out []string
 	for _, v := range items {
@@ -305,8 +306,8 @@ func (r settingsReader) readSearchURLs(key string) string {
 // errInvalidSearchURL does not include the URL, which may contain a password.
 var errInvalidSearchURL = errors.New("not the address of a search server")
 
-// checkSearchURLs validates a comma-separated list of search servers. Each is an HTTP or HTTPS URL, or a plain
-// host:port, which the Python Saltpeter also accepted.
+// checkSearchURLs validates a comma-separated list of search servers. Each must be an HTTP or HTTPS URL or, as in the
+// Python Saltpeter, a plain host:port.
 func checkSearchURLs(text string) error {
 	for server := range strings.SplitSeq(text, ",") {
 		if err := checkSearchURL(strings.TrimSpace(server)); err != nil {
@@ -334,7 +335,7 @@ func checkSearchURL(text string) error {
 func (r settingsReader) readIndexName(key, fallback string) string {
 	text := r.readString(key, fallback)
 	if err := checkIndexName(text); err != nil {
-		f, _ := r.get(key)
+		f, _ := r.lookUpKey(key)
 		r.warn(f, "write lower-case letters, digits, - and _", "%v: %s is used instead", err, fallback)
 		return fallback
 	}
@@ -351,7 +352,7 @@ func checkIndexName(name string) error {
 }
 
 // warnUnknownKey warns about an unknown key in saltpeter_config. As in the Python Saltpeter, the key is ignored.
-func (r settingsReader) warnUnknownKey(f field) {
+func (r settingsReader) warnUnknownKey(f yamlField) {
 	for _, o := range nodeOptions() {
 		if f.name == fileKeyForFlag(o.flag) {
 			r.warnf(f.key.pos(), r.keyPath(f.name), fmt.Sprintf("write %s in %s, or use --%s or %s on each node",
@@ -369,8 +370,8 @@ func (r settingsReader) warnUnknownKey(f field) {
 		"%s is not a setting, and has no effect", f.name)
 }
 
-// unknownKeyHint returns the hint for an unknown key. It suggests a similar known key, or lists the known keys if there
-// are only a few.
+// unknownKeyHint returns advice for an unknown key: either a similar known key or, if there are only a few, a list of
+// all known keys.
 func unknownKeyHint(name string, known []string) string {
 	known = slices.Sorted(slices.Values(known))
 	if suggestion := suggest.DidYouMean(name, known); suggestion != "" {

@@ -1,8 +1,8 @@
 package config
 
-// largestField returns the largest field of m and its size in bytes. storedSizes holds the sizes of the fields whose
-// stored form is larger than their text in the file.
-func largestField(m *value, storedSizes map[string]int) (largest field, size int) {
+// largestField returns the largest field of the mapping m and its size in bytes. A field's entry in storedSizes, if
+// larger, overrides the size of its text.
+func largestField(m *yamlValue, storedSizes map[string]int) (largest yamlField, size int) {
 	for _, f := range m.fields {
 		if n := max(len(f.val.toJSON()), storedSizes[f.name]); n > size {
 			largest, size = f, n
@@ -11,8 +11,8 @@ func largestField(m *value, storedSizes map[string]int) (largest field, size int
 	return largest, size
 }
 
-// shrinkHint returns advice on making a job smaller, given the name of its largest key.
-func shrinkHint(largestKey string) string {
+// hintForLargestJobKey returns advice on making a job smaller, given the name of its largest key.
+func hintForLargestJobKey(largestKey string) string {
 	switch largestKey {
 	case "command", "env":
 		return "move the text into a script on the machines"

@@ -9,17 +9,17 @@ import (
 // maxShownLineLen is the maximum length in bytes of a source line that is shown with a problem.
 const maxShownLineLen = 400
 
-// source is the text of one file, split at YAML's line breaks so that line numbers match the parser's.
-type source struct {
+// sourceFile is the text of one file, split at YAML's line breaks so that line numbers match the parser's.
+type sourceFile struct {
 	name      string
 	lines     []string // without line breaks
 	lineEnds  []string // the line break that ends each line
 	asciiOnly bool     // the file has only ASCII characters
-	cursor    columnCursor
+	cursor    byteOffsetCache
 }
 
-func newSource(name, text string) *source {
-	s := &source{name: name, asciiOnly: isASCII(text)}
+func newSourceFile(name, text string) *sourceFile {
+	s := &sourceFile{name: name, asciiOnly: isASCII(text)}
 	for text != "" {
 		i, n := nextLineBreak(text)
 		s.lines = append(s.lines, text[:i])
@@ -64,7 +64,7 @@ func nextLineBreak(text string) (offset, length int) {
 }
 
 // joinLines returns the text of lines[from:to], including the line breaks.
-func (s *source) joinLines(from, to int) string {
+func (s *sourceFile) joinLines(from, to int) string {
 	var b strings.Builder
 	for i := from; i < to; i++ {
 		b.WriteString(s.lines[i])
@@ -74,17 +74,17 @@ func (s *source) joinLines(from, to int) string {
 }
 
 // line returns the text of line n, counting from 1, or "" if there is no such line.
-func (s *source) line(n int) string {
+func (s *sourceFile) line(n int) string {
 	if n < 1 || n > len(s.lines) {
 		return ""
 	}
 	return s.lines[n-1]
 }
 
-// position is a location in a configuration file. The verbatim field is true if the file shows the value exactly as it
-// was parsed. In that case, an offset into the value can be added to col.
-type position struct {
-	src       *source
+// sourcePosition is a location in a configuration file. Its verbatim field is true if the value there is written
+// exactly as it was parsed. Only then can an offset within the value be added to the column.
+type sourcePosition struct {
+	src       *sourceFile
 	line, col int // one-based; col is in bytes
 	length    int // number of bytes to underline
 	verbatim  bool
@@ -92,18 +92,18 @@ type position struct {
 }
 
 // redacted returns a copy of p whose source line is not shown, because it may contain a secret.
-func (p position) redacted() position {
+func (p sourcePosition) redacted() sourcePosition {
 	p.secret = true
 	return p
 }
 
-// locate converts the line and character column that the YAML parser reported for a scalar to the position of the
-// scalar's text. An anchor, a tag or a quote may precede the text, so locate searches from that column on. If the text
-// is not found, the position covers the rest of the line.
-func (s *source) locate(line, charCol int, text string) position {
+// locateScalar returns the exact position of a scalar's text, given the line and character column from the YAML parser.
+// It searches onward from that column, because an anchor, a tag or a quote may come first. If the text is not found,
+// the position covers the rest of the line.
+func (s *sourceFile) locateScalar(line, charCol int, text string) sourcePosition {
 	lineText := s.line(line)
-	col := s.cursor.seek(lineText, charCol-1)
-	pos := position{src: s, line: line, col: col + 1}
+	col := s.cursor.byteOffsetOfChar(lineText, charCol-1)
+	pos := sourcePosition{src: s, line: line, col: col + 1}
 	if i := strings.Index(lineText[col:], text); text != "" && i >= 0 {
 		pos.col += i
 		pos.length, pos.verbatim = len(text), true
@@ -113,21 +113,21 @@ func (s *source) locate(line, charCol int, text string) position {
 	return pos
 }
 
-// columnCursor converts character offsets in a line to byte offsets. It remembers the last result, so that locating all
-// items of a long one-line list takes linear time.
-type columnCursor struct {
+// byteOffsetCache converts character offsets in a line to byte offsets. It remembers the last result, so that locating
+// all items of a long one-line list takes linear time.
+type byteOffsetCache struct {
 	line         string
 	chars, bytes int
 }
 
-// seek converts a character index in line to a byte offset.
-func (c *columnCursor) seek(line string, charIndex int) int {
+// byteOffsetOfChar converts a character index in line to a byte offset.
+func (c *byteOffsetCache) byteOffsetOfChar(line string, charIndex int) int {
 	if len(line) <= maxShownLineLen {
 		return byteOffset(line, charIndex)
 	}
 	charIndex = max(charIndex, 0)
 	if line != c.line || charIndex < c.chars {
-		*c = columnCursor{line: line}
+		*c = byteOffsetCache{line: line}
 	}
 	c.bytes += byteOffset(line[c.bytes:], charIndex-c.chars)
 	c.chars = charIndex
@@ -148,9 +148,9 @@ func byteOffset(line string, chars int) int {
 // credentials in a URL.
 var secretPattern = regexp.MustCompile(`(?i)(?:passw|secret|token|key.file)[\w-]*['"]?\s*[:=]\s*\S|[^\s/:]+:[^\s@]+@`)
 
-// sourceLine returns the line to show with a problem, or "" if the line is too long to be useful. It also returns "" if
-// the line may contain a password, because others may read the output of a configuration check.
-func (p position) sourceLine() string {
+// sourceLine returns the line of the file to show with a problem. It returns "" if the line is too long to be useful,
+// or may contain a password that others could read in the output.
+func (p sourcePosition) sourceLine() string {
 	if p.src == nil || p.secret {
 		return ""
 	}

@@ -16,28 +16,28 @@ const (
 	maxReparseBytes = 8 << 20
 )
 
-// syntaxRecovery reports the YAML syntax errors of a file, and repairs or removes the broken lines so that the rest can
-// be read. It parses each top-level entry separately, because otherwise an error such as an unclosed quote would be
-// reported far below its cause.
-type syntaxRecovery struct {
-	*source    // the working copy; lines are blanked, never removed
-	original   *source
-	rep        *report
-	budget     int             // number of bytes that may still be parsed
-	errorCount int             // number of syntax errors reported so far
-	anchors    map[string]bool // the anchors seen so far; false if the defining entry was removed
-	entryKind  yaml.Kind       // the node kind that all top-level entries must have
+// syntaxErrorRecoverer reports the YAML syntax errors of a file, and repairs or removes the broken lines so that the
+// rest can be read. It parses each top-level entry separately, so that an error such as an unclosed quote is reported
+// near its cause.
+type syntaxErrorRecoverer struct {
+	*sourceFile // the working copy; lines are blanked, never removed
+	original    *sourceFile
+	rep         *problemReport
+	budget      int             // number of bytes that may still be parsed
+	errorCount  int             // number of syntax errors reported so far
+	anchors     map[string]bool // the anchors seen so far; false if the defining entry was removed
+	entryKind   yaml.Kind       // the node kind that all top-level entries must have
 }
 
-func (r *syntaxRecovery) run() {
-	starts := r.entryStarts()
+func (r *syntaxErrorRecoverer) recoverAllEntries() {
+	starts := r.topLevelEntryStartLines()
 	for i, from := range starts {
 		to := len(r.lines)
 		if i+1 < len(starts) {
 			to = starts[i+1]
 		}
 		if r.errorCount >= maxSyntaxErrors {
-			r.rep.errorf(r.original.locate(from+1, 1, ""), "", "fix the errors above first",
+			r.rep.errorf(r.original.locateScalar(from+1, 1, ""), "", "fix the errors above first",
 				"the rest of the file is not read: it may have more mistakes")
 			clear(r.lines[from:])
 			return
@@ -46,9 +46,9 @@ func (r *syntaxRecovery) run() {
 	}
 }
 
-// entryStarts returns the zero-based indexes of the lines that begin a top-level entry. The first line is always
-// included.
-func (r *syntaxRecovery) entryStarts() []int {
+// topLevelEntryStartLines returns the zero-based indexes of the lines that begin a top-level entry. The first line is
+// always included.
+func (r *syntaxErrorRecoverer) topLevelEntryStartLines() []int {
 	starts := []int{0}
 	for i, text := range r.lines {
 		if i > 0 && text != "" && !strings.ContainsRune(" \t#]}", rune(text[0])) {
@@ -60,7 +60,7 @@ func (r *syntaxRecovery) entryStarts() []int {
 
 // recoverEntry repairs the syntax errors of the top-level entry in lines[from:to]. If it can't, it reports the error
 // and blanks those lines.
-func (r *syntaxRecovery) recoverEntry(from, to int) {
+func (r *syntaxErrorRecoverer) recoverEntry(from, to int) {
 	root, syntaxErr := r.parseLines(from, to)
 	line := from + 1
 	for syntaxErr != nil {
@@ -106,9 +106,9 @@ var (
 	aliasUsePattern  = regexp.MustCompile(`(?:^|[\s\[{,])\*([\w.-]+)`)
 )
 
-// parseLines parses lines[from:to] as a document. If the lines use anchors of earlier entries, it prepends a line with
-// dummy definitions of those anchors.
-func (r *syntaxRecovery) parseLines(from, to int) (*yaml.Node, *syntaxError) {
+// parseLines parses lines[from:to] as a YAML document of its own. If those lines use anchors defined earlier in the
+// file, it prepends dummy definitions for them.
+func (r *syntaxErrorRecoverer) parseLines(from, to int) (*yaml.Node, *syntaxError) {
 	text := r.joinLines(from, to)
 	lineOffset := from
 	r.budget -= len(text)
@@ -143,10 +143,10 @@ func (r *syntaxRecovery) parseLines(from, to int) (*yaml.Node, *syntaxError) {
 
 // findErrorLine returns the one-based number of the line that causes syntaxErr in lines[from:to].
 //
-// The YAML library often points at the start of the enclosing mapping instead, although it is right about an unquoted
-// *. So findErrorLine returns the line after the longest prefix of the entry that parses. It falls back to the
-// library's line number if no prefix parses or the parsing budget runs out.
-func (r *syntaxRecovery) findErrorLine(from, to int, syntaxErr *syntaxError) int {
+// The YAML library's own line number often points at the start of the enclosing mapping. So this method finds the
+// longest run of leading lines that parses, and returns the line after it. The library's number is used only for an
+// unquoted *, or if the search fails or exhausts its parsing budget.
+func (r *syntaxErrorRecoverer) findErrorLine(from, to int, syntaxErr *syntaxError) int {
 	if syntaxErr.line > 0 && findUnquotedAsterisk(r.line(syntaxErr.line)) != nil {
 		return syntaxErr.line
 	}
@@ -173,9 +173,8 @@ var (
 	aliasPattern = regexp.MustCompile(`^\*[A-Za-z_.][\w.-]*$`)
 )
 
-// findUnquotedAsterisk checks whether the value on a YAML line begins with an unquoted *. It returns the submatch
-// indexes of starValuePattern if so, and nil otherwise. A well-formed alias such as *name never matches, even if its
-// anchor is undefined.
+// findUnquotedAsterisk returns the submatch indexes of starValuePattern if the value on a YAML line begins with an
+// unquoted *, and nil otherwise. A well-formed alias such as *name does not count, even if its anchor is undefined.
 func findUnquotedAsterisk(text string) []int {
 	loc := starValuePattern.FindStringSubmatchIndex(text)
 	if loc == nil || aliasPattern.MatchString(text[loc[6]:loc[7]]) || strings.Contains(text[loc[6]:loc[7]]+" ", ": ") {
@@ -186,7 +185,7 @@ func findUnquotedAsterisk(text string) []int {
 
 // quoteAsteriskValue repairs a value that begins with an unquoted *. It reports an error, and quotes the value so that
 // parsing can continue. It returns true if it changed the line.
-func (r *syntaxRecovery) quoteAsteriskValue(line int) bool {
+func (r *syntaxErrorRecoverer) quoteAsteriskValue(line int) bool {
 	text := r.line(line)
 	loc := findUnquotedAsterisk(text)
 	if loc == nil {
@@ -198,7 +197,7 @@ func (r *syntaxRecovery) quoteAsteriskValue(line int) bool {
 	}
 	quoted := "'" + strings.ReplaceAll(star, "'", "''") + "'"
 	hint := "write " + quoted
-	pos := position{
+	pos := sourcePosition{
 		src: r.original, line: line, col: loc[6] + 1, length: len(star), secret: r.original.isInEnvBlock(line),
 	}
 	switch {
@@ -218,7 +217,7 @@ var inlineStarPattern = regexp.MustCompile(`((?:[{,]\s*([\w-]+) *: +|[\[,] *))(\
 
 // quoteInlineAsteriskValues reports and quotes the values inside {…} or […] that begin with an unquoted *. It returns
 // true if it changed the line.
-func (r *syntaxRecovery) quoteInlineAsteriskValues(line int) bool {
+func (r *syntaxErrorRecoverer) quoteInlineAsteriskValues(line int) bool {
 	text := r.line(line)
 	from := 0
 	changed := false
@@ -233,7 +232,7 @@ func (r *syntaxRecovery) quoteInlineAsteriskValues(line int) bool {
 		if loc[4] >= 0 {
 			key = text[loc[4]:loc[5]]
 		}
-		pos := position{
+		pos := sourcePosition{
 			src: r.original, line: line, col: loc[6] + 1, length: len(star), secret: r.original.isInEnvBlock(line),
 		}
 		hint := "quote the value"
@@ -260,7 +259,7 @@ var blockHeaderPattern = regexp.MustCompile(`^( *(?:- +)*)([^ ].*: +)?([|>])([+-
 
 // repairTabInBlockScalar repairs a YAML block scalar whose text begins with a tab, which the library mistakes for
 // indentation. It adds an explicit indentation indicator to the block's header, as in |2, and reports whether it did.
-func (s *source) repairTabInBlockScalar(line int) bool {
+func (s *sourceFile) repairTabInBlockScalar(line int) bool {
 	text := strings.TrimLeft(s.line(line), " ")
 	headerLine := line - 1
 	for headerLine > 0 && strings.TrimSpace(s.line(headerLine)) == "" {
@@ -284,7 +283,7 @@ func (s *source) repairTabInBlockScalar(line int) bool {
 
 // guessKeyPath guesses the dotted path of a key, such as "backup.targets", from the nearest top-level key above its
 // line.
-func (s *source) guessKeyPath(line int, key string) string {
+func (s *sourceFile) guessKeyPath(line int, key string) string {
 	for i := line - 1; i >= 0; i-- {
 		text := s.lines[i]
 		if text == "" || strings.ContainsRune(" \t#-", rune(text[0])) {
@@ -299,7 +298,7 @@ func (s *source) guessKeyPath(line int, key string) string {
 }
 
 // isInEnvBlock reports whether a line is inside a job's "env" mapping, and so may contain a secret.
-func (s *source) isInEnvBlock(line int) bool {
+func (s *sourceFile) isInEnvBlock(line int) bool {
 	depth := len(s.line(line)) + 1
 	for i := line; i > 0; i-- {
 		body := strings.TrimLeft(s.line(i), " \t")
@@ -320,10 +319,10 @@ func (s *source) isInEnvBlock(line int) bool {
 }
 
 // reportSyntaxError reports the syntax error on a line with a user-friendly message.
-func (r *syntaxRecovery) reportSyntaxError(line int, syntaxErr *syntaxError) {
+func (r *syntaxErrorRecoverer) reportSyntaxError(line int, syntaxErr *syntaxError) {
 	text := r.line(line)
 	body := strings.TrimLeft(text, " ")
-	pos := position{
+	pos := sourcePosition{
 		src:    r.original,
 		line:   line,
 		col:    len(text) - len(body) + 1,
@@ -361,9 +360,9 @@ func (r *syntaxRecovery) reportSyntaxError(line int, syntaxErr *syntaxError) {
 // missingSpacePattern matches a key whose colon is not followed by a space.
 var missingSpacePattern = regexp.MustCompile(`^ *(?:- +)?([\w-]+):[^\s/\\]`)
 
-// findMissingSpaceAfterColon returns the number of the line on which a known key has no space after its colon, or 0. It
-// checks only the given line and the one above, because the parser may fail one line late.
-func (r *syntaxRecovery) findMissingSpaceAfterColon(line int) int {
+// findMissingSpaceAfterColon looks for a known key that has no space after its colon, and returns that key's line
+// number, or 0. It checks the given line and the one above, because the parser may report the error one line late.
+func (r *syntaxErrorRecoverer) findMissingSpaceAfterColon(line int) int {
 	for _, n := range []int{line, line - 1} {
 		if found := missingSpacePattern.FindStringSubmatch(r.line(n)); found != nil && allKnownKeys()[found[1]] {
 			return n
@@ -372,7 +371,7 @@ func (r *syntaxRecovery) findMissingSpaceAfterColon(line int) int {
 	return 0
 }
 
-func (r *syntaxRecovery) reportError(pos position, path, hint, format string, args ...any) {
+func (r *syntaxErrorRecoverer) reportError(pos sourcePosition, path, hint, format string, args ...any) {
 	r.errorCount++
 	r.rep.errorf(pos, path, hint, format, args...)
 }

@@ -16,7 +16,7 @@ func (r jobReader) readTargets() {
 	j.TargetType = r.readTargetType()
 	j.NumberOfTargets = r.readInt("number_of_targets", 0, 0, maxMachines)
 	r.readBatchSize()
-	f, ok := r.get("targets")
+	f, ok := r.lookUpKey("targets")
 	if !ok {
 		r.reportMissingKey("targets", "write targets: '*' for all machines")
 		return
@@ -33,14 +33,14 @@ func (r jobReader) readTargets() {
 		j.Targets = splitCommaList(strings.Join(j.Targets, ","))
 	}
 	if len(j.Targets) == 0 && f.val.kind == kindString {
-		r.fail(f, "write targets: '*' for all machines", "is empty")
+		r.reportError(f, "write targets: '*' for all machines", "is empty")
 	}
 	r.warnSuspiciousTargets(f)
 }
 
-// checkLocalTargets rejects targets that the local launcher can't match against its simulated machines. With the Salt
-// launcher it does nothing, because only Salt knows which expressions are supported.
-func (r jobReader) checkLocalTargets(s *settings) {
+// checkLocalLauncherTargets rejects target expressions that the local launcher, which simulates machines on this host,
+// can't evaluate. With the Salt launcher it does nothing, because only Salt knows which expressions it supports.
+func (r jobReader) checkLocalLauncherTargets(s *settingsWithJobDefaults) {
 	if s.Launcher != saltpeter.LauncherLocal {
 		return
 	}
@@ -49,19 +49,19 @@ func (r jobReader) checkLocalTargets(s *settings) {
 	if !ok {
 		return
 	}
-	f, _ := r.get("targets")
+	f, _ := r.lookUpKey("targets")
 	if !slices.Contains(match.TargetTypes, r.job.TargetType) {
-		f, _ = r.get("target_type")
+		f, _ = r.lookUpKey("target_type")
 	}
-	r.fail(f, matchErr.Hint, "%s", matchErr.Message)
+	r.reportError(f, matchErr.Hint, "%s", matchErr.Message)
 }
 
 // readTargetType reads "target_type". It treats "pillar_exact" as "pillar" if the target expression has no wildcards,
 // because the two are then equivalent.
 func (r jobReader) readTargetType() string {
-	f, ok := r.get("target_type")
-	targets, _ := r.get("targets")
-	isNotID := func(v *value) bool { return !minionIDPattern.MatchString(v.text) }
+	f, ok := r.lookUpKey("target_type")
+	targets, _ := r.lookUpKey("targets")
+	isNotID := func(v *yamlValue) bool { return !minionIDPattern.MatchString(v.text) }
 	switch {
 	case ok && f.val.text == "pillar_exact" && targets.val != nil && !strings.ContainsAny(targets.val.text, "*?["):
 		return "pillar"
@@ -76,10 +76,10 @@ var minionIDPattern = regexp.MustCompile(`^[\p{L}\p{N}_.-]+$`)
 
 // checkTargetList validates targets that are written as a YAML list against the job's target type. For the type
 // "compound", it joins the items into one expression.
-func (r jobReader) checkTargetList(f field) {
+func (r jobReader) checkTargetList(f yamlField) {
 	switch {
 	case len(f.val.list) == 0:
-		r.fail(f, "write targets: '*' with target_type: glob for all machines", "is an empty list")
+		r.reportError(f, "write targets: '*' with target_type: glob for all machines", "is an empty list")
 	case r.job.TargetType == "list":
 		r.warnSuspiciousTargets(f)
 	case len(r.job.Targets) < 2:
@@ -87,10 +87,10 @@ func (r jobReader) checkTargetList(f field) {
 	case r.job.TargetType == "compound":
 		r.job.Targets = []string{strings.Join(r.job.Targets, " ")}
 	case r.job.TargetType == "glob":
-		r.fail(f, fmt.Sprintf("write target_type: compound and targets: '%s'", strings.Join(r.job.Targets, " or ")),
+		r.reportError(f, fmt.Sprintf("write target_type: compound and targets: '%s'", strings.Join(r.job.Targets, " or ")),
 			"is a list with patterns, which target_type: glob does not accept")
 	default:
-		r.fail(f, "write target_type: list, or one expression", "is a list, which target_type: %s does not accept",
+		r.reportError(f, "write target_type: list, or one expression", "is a list, which target_type: %s does not accept",
 			r.job.TargetType)
 	}
 }
@@ -108,11 +108,11 @@ var (
 
 // warnSuspiciousTargets warns about the first target expression that probably matches no machine. Otherwise the job
 // could silently run nowhere, night after night.
-func (r jobReader) warnSuspiciousTargets(f field) {
+func (r jobReader) warnSuspiciousTargets(f yamlField) {
 	for i, text := range r.job.Targets {
 		item := f
 		if f.val.kind == kindList && len(f.val.list) == len(r.job.Targets) {
-			item = field{fmt.Sprintf("targets[%d]", i), f.key, f.val.list[i]}
+			item = yamlField{fmt.Sprintf("targets[%d]", i), f.key, f.val.list[i]}
 		}
 		if message, hint := diagnoseTarget(r.job.TargetType, text); message != "" {
 			r.warn(item, hint, "%s", message)

@@ -6,20 +6,20 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// runThresholds holds the limits that decide whether a run counts as ok:
+// runSuccessThresholds holds the limits that decide whether a run counts as ok:
 //   - unreachable is the share of machines that may be unreachable.
 //   - success is the share of machines that must succeed, or 0 for all of them.
-type runThresholds struct{ unreachable, success saltpeter.Share }
+type runSuccessThresholds struct{ unreachable, success saltpeter.Share }
 
-// readThresholds reads the keys "unreachable" and "success" from a job or from saltpeter_config.
-func (r *mapReader) readThresholds(fallback runThresholds) runThresholds {
-	out := runThresholds{
+// readSuccessThresholds reads the keys "unreachable" and "success" from a job or from saltpeter_config.
+func (r *mapReader) readSuccessThresholds(fallback runSuccessThresholds) runSuccessThresholds {
+	out := runSuccessThresholds{
 		unreachable: r.readPercentage("unreachable", fallback.unreachable,
 			map[string]saltpeter.Share{"fail": 0, "ignore": saltpeter.FullShare}),
 		success: r.readPercentage("success", fallback.success, nil),
 	}
-	if f, ok := r.get("success"); ok && out.success == 0 {
-		r.fail(f, "write 1% or more; to ignore machines that are down, use unreachable: ignore",
+	if f, ok := r.lookUpKey("success"); ok && out.success == 0 {
+		r.reportError(f, "write 1% or more; to ignore machines that are down, use unreachable: ignore",
 			"is zero, so a run would succeed even if every machine failed")
 	}
 	// Store 100% as the zero value, so that the encoded job is the same as without the key.
@@ -34,7 +34,7 @@ func (r *mapReader) readThresholds(fallback runThresholds) runThresholds {
 func (r *mapReader) readPercentage(
 	key string, fallback saltpeter.Share, keywords map[string]saltpeter.Share,
 ) saltpeter.Share {
-	f, ok := r.get(key)
+	f, ok := r.lookUpKey(key)
 	if !ok {
 		return fallback
 	}
@@ -48,7 +48,7 @@ func (r *mapReader) readPercentage(
 		if keywords != nil {
 			hint = "write fail, ignore, or the share that may be unreachable, such as 2%"
 		}
-		r.fail(f, hint, "is %s", f.val.describe())
+		r.reportError(f, hint, "is %s", f.val.describe())
 		return fallback
 	}
 	return s

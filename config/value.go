@@ -9,28 +9,28 @@ import (
 	"strings"
 )
 
-// value is a YAML node decoded by the rules of YAML 1.1, with aliases resolved and merges applied.
-type value struct {
-	scalar
+// yamlValue is a YAML node decoded by the rules of YAML 1.1, with aliases resolved and merges applied.
+type yamlValue struct {
+	yamlScalar
 	text          string // a scalar's text as written
 	quoted        bool   // a quoted or block scalar, which is a string whatever it looks like
-	list          []*value
-	fields        []field // a mapping's fields in order, with unique keys
-	isMergeSource bool    // another mapping merges this one with <<
-	src           *source
+	list          []*yamlValue
+	fields        []yamlField // a mapping's fields in order, with unique keys
+	isMergeSource bool        // another mapping merges this one with <<
+	src           *sourceFile
 	line          int
 	charCol       int // one-based column, in characters
 }
 
-// field is a key and its value in a mapping.
-type field struct {
+// yamlField is a key and its value in a YAML mapping.
+type yamlField struct {
 	name string // the key's text
-	key  *value
-	val  *value
+	key  *yamlValue
+	val  *yamlValue
 }
 
 // pos returns the position of the field's value, or of its key if the value is empty.
-func (f field) pos() position {
+func (f yamlField) pos() sourcePosition {
 	if f.val.kind == kindNull && f.val.text == "" {
 		return f.key.pos()
 	}
@@ -38,12 +38,12 @@ func (f field) pos() position {
 }
 
 // pos returns the position of a scalar's text, or of the start of a list or mapping.
-func (v *value) pos() position {
+func (v *yamlValue) pos() sourcePosition {
 	if v == nil || v.src == nil {
-		return position{}
+		return sourcePosition{}
 	}
 	if v.kind == kindList || v.kind == kindMap {
-		p := v.src.locate(v.line, v.charCol, "")
+		p := v.src.locateScalar(v.line, v.charCol, "")
 		if v.kind == kindMap && len(v.fields) > 0 && v.fields[0].key.line == v.line &&
 			v.fields[0].key.charCol == v.charCol {
 			return v.fields[0].key.pos()
@@ -51,7 +51,7 @@ func (v *value) pos() position {
 		p.length = min(p.length, 1)
 		return p
 	}
-	p := v.src.locate(v.line, v.charCol, v.text)
+	p := v.src.locateScalar(v.line, v.charCol, v.text)
 	if v.quoted && v.text == "" {
 		p.length = min(p.length, len("''"))
 	}
@@ -59,17 +59,17 @@ func (v *value) pos() position {
 }
 
 // field returns the mapping's field with the given name, and whether it exists.
-func (v *value) field(name string) (field, bool) {
+func (v *yamlValue) field(name string) (yamlField, bool) {
 	for _, f := range v.fields {
 		if f.name == name {
 			return f, true
 		}
 	}
-	return field{}, false
+	return yamlField{}, false
 }
 
 // pythonStr formats a scalar like Python's str(). It returns false if v is a list or a mapping.
-func (v *value) pythonStr() (string, bool) {
+func (v *yamlValue) pythonStr() (string, bool) {
 	switch v.kind {
 	case kindNull:
 		return "None", true
@@ -90,7 +90,7 @@ func (v *value) pythonStr() (string, bool) {
 }
 
 // isEmptyOrFalse reports whether v is null, false, or an empty string, list or mapping.
-func (v *value) isEmptyOrFalse() bool {
+func (v *yamlValue) isEmptyOrFalse() bool {
 	switch v.kind {
 	case kindBool:
 		return !v.boolVal
@@ -106,7 +106,7 @@ var toSingleQuotedEscapes = strings.NewReplacer(`\"`, `"`, "'", `\'`)
 
 // pythonRepr formats v like Python's repr(), which is also what str() returns for a list or mapping. Dates are
 // formatted as strings.
-func (v *value) pythonRepr() string {
+func (v *yamlValue) pythonRepr() string {
 	var parts []string
 	switch v.kind {
 	case kindList:
@@ -132,7 +132,7 @@ func (v *value) pythonRepr() string {
 }
 
 // keyName returns the text of a mapping key as written, or "null" for a null key.
-func (v *value) keyName() string {
+func (v *yamlValue) keyName() string {
 	if v.kind == kindNull {
 		return "null"
 	}
@@ -140,7 +140,7 @@ func (v *value) keyName() string {
 }
 
 // jsonKeyName returns a mapping key as Python's json module would write it.
-func (v *value) jsonKeyName() string {
+func (v *yamlValue) jsonKeyName() string {
 	switch v.kind {
 	case kindNull, kindBool:
 		return string(v.toJSON())
@@ -151,13 +151,13 @@ func (v *value) jsonKeyName() string {
 }
 
 // toJSON returns v as JSON, keeping the YAML types. Numbers that JSON can't represent (.inf, .nan) become strings.
-func (v *value) toJSON() json.RawMessage {
+func (v *yamlValue) toJSON() json.RawMessage {
 	var b bytes.Buffer
 	v.writeJSON(&b)
 	return b.Bytes()
 }
 
-func (v *value) writeJSON(b *bytes.Buffer) {
+func (v *yamlValue) writeJSON(b *bytes.Buffer) {
 	switch v.kind {
 	case kindNull:
 		b.WriteString("null")
@@ -176,7 +176,7 @@ func (v *value) writeJSON(b *bytes.Buffer) {
 	}
 }
 
-func (v *value) writeJSONFloat(b *bytes.Buffer) {
+func (v *yamlValue) writeJSONFloat(b *bytes.Buffer) {
 	if math.IsInf(v.floatVal, 0) || math.IsNaN(v.floatVal) {
 		writeJSONString(b, v.text)
 		return
@@ -184,7 +184,7 @@ func (v *value) writeJSONFloat(b *bytes.Buffer) {
 	b.WriteString(formatPythonFloat(v.floatVal))
 }
 
-func (v *value) writeJSONArray(b *bytes.Buffer) {
+func (v *yamlValue) writeJSONArray(b *bytes.Buffer) {
 	b.WriteByte('[')
 	for i, item := range v.list {
 		if i > 0 {
@@ -195,7 +195,7 @@ func (v *value) writeJSONArray(b *bytes.Buffer) {
 	b.WriteByte(']')
 }
 
-func (v *value) writeJSONObject(b *bytes.Buffer) {
+func (v *yamlValue) writeJSONObject(b *bytes.Buffer) {
 	b.WriteByte('{')
 	for i, f := range v.fields {
 		if i > 0 {

@@ -27,8 +27,8 @@ const (
 // ErrStopped is returned by [Watcher.Reload] after [Watcher.Run] has returned.
 var ErrStopped = errors.New("configuration watcher has stopped")
 
-// Watcher loads a configuration directory, and reloads it once a change has been stable for two polls. It delivers a
-// result even if the result has errors, so its user is responsible for keeping the last good configuration active.
+// Watcher loads a configuration directory, and reloads it once a change has been stable for two polls. Results with
+// errors are delivered too, so the caller is responsible for keeping the last good configuration active.
 type Watcher struct {
 	dir     string
 	deliver func(*Result)
@@ -65,7 +65,7 @@ func newWatcher(dir string, log *slog.Logger, deliver func(*Result), loadDir fun
 		reload:  make(chan chan *Result),
 		stopped: make(chan struct{}),
 	}
-	w.load(true)
+	w.loadAndDeliver(true)
 	return w
 }
 
@@ -79,7 +79,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case reply := <-w.reload:
-			reply <- w.load(true)
+			reply <- w.loadAndDeliver(true)
 		case <-ticker.C:
 			w.poll()
 			ticker.Reset(max(minPollInterval, time.Duration(w.fileCount)*pollIntervalPerFile))
@@ -102,7 +102,7 @@ func (w *Watcher) Reload(ctx context.Context) (*Result, error) {
 
 // poll checks the directory for changes, and loads it once a change has been stable for minQuietPolls polls.
 func (w *Watcher) poll() {
-	stamp := dirChangeStamp(w.dir)
+	stamp := dirFingerprint(w.dir)
 	switch {
 	case stamp == w.loadedStamp:
 		w.polledStamp, w.quietPolls = stamp, 0
@@ -113,21 +113,21 @@ func (w *Watcher) poll() {
 	}
 	w.quietPolls++
 	if w.quietPolls >= minQuietPolls {
-		w.load(false)
+		w.loadAndDeliver(false)
 	}
 }
 
-// load reads the whole directory and delivers the result. Unless alwaysDeliver is true, it skips the delivery in two
-// cases:
+// loadAndDeliver reads the whole directory and passes the result to the deliver callback. Unless alwaysDeliver is true,
+// it skips the callback in two cases:
 //   - The result is the same as the last one.
 //   - The directory changed during the read, so the result may mix old and new files. A later poll loads it again.
-func (w *Watcher) load(alwaysDeliver bool) *Result {
-	w.loadedStamp = dirChangeStamp(w.dir)
+func (w *Watcher) loadAndDeliver(alwaysDeliver bool) *Result {
+	w.loadedStamp = dirFingerprint(w.dir)
 	w.polledStamp = w.loadedStamp
 	w.quietPolls = 0
 	result := w.loadDir(w.dir)
 	w.fileCount = len(result.Files)
-	if stampAfter := dirChangeStamp(w.dir); stampAfter != w.loadedStamp && !alwaysDeliver {
+	if stampAfter := dirFingerprint(w.dir); stampAfter != w.loadedStamp && !alwaysDeliver {
 		w.loadedStamp = ""
 		w.polledStamp = stampAfter
 		return result
@@ -168,8 +168,8 @@ func resultFingerprint(r *Result) string {
 	return b.String()
 }
 
-// dirChangeStamp returns a string that changes whenever a relevant file in dir changes.
-func dirChangeStamp(dir string) string {
+// dirFingerprint returns a string that changes whenever a relevant file in dir changes.
+func dirFingerprint(dir string) string {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return "unreadable: " + stripPathFromError(err).Error()
@@ -177,7 +177,7 @@ func dirChangeStamp(dir string) string {
 	b := make([]byte, 0, 100*len(entries))
 	for _, e := range entries {
 		if name := e.Name(); isConfigFile(name) {
-			b = appendFileStamp(b, dir+"/"+name, name)
+			b = appendFileFingerprint(b, dir+"/"+name, name)
 		} else if p, ok := ignoredEntryWarning(dir, e); ok {
 			b = append(b, p.String()+"\n"...)
 		}
@@ -185,9 +185,9 @@ func dirChangeStamp(dir string) string {
 	return string(b)
 }
 
-// appendFileStamp appends a file's name and metadata to b. It must be cheap, because it runs for thousands of files
-// every two seconds.
-func appendFileStamp(b []byte, path, name string) []byte {
+// appendFileFingerprint appends a file's name and metadata to b. It must be cheap, because it runs for thousands of
+// files every two seconds.
+func appendFileFingerprint(b []byte, path, name string) []byte {
 	b = append(b, name...)
 	// Follow symlinks, because /etc may link to files in a checkout.
 	info, err := os.Stat(path)

@@ -24,8 +24,8 @@ var clientIDPattern = regexp.MustCompile(`^[^\x00-\x20\x7f]{1,256}$`)
 func (r settingsReader) readWebSettings() {
 	s := r.settings
 	s.ClusterName = r.readString("cluster_name", "")
-	if f, ok := r.get("cluster_name"); ok && len(s.ClusterName) > 64 {
-		r.fail(f, "at most 64 bytes", "is too long")
+	if f, ok := r.lookUpKey("cluster_name"); ok && len(s.ClusterName) > 64 {
+		r.reportError(f, "at most 64 bytes", "is too long")
 	}
 	s.APITLSCert, s.APITLSKey = r.readAbsolutePath("api_tls_cert"), r.readAbsolutePath("api_tls_key")
 	if (s.APITLSCert == "") != (s.APITLSKey == "") {
@@ -34,8 +34,8 @@ func (r settingsReader) readWebSettings() {
 		if s.APITLSCert == "" {
 			present, missing = missing, present
 		}
-		if f, ok := r.get(present); ok {
-			r.fail(f, "write both or neither", "%s is missing", missing)
+		if f, ok := r.lookUpKey(present); ok {
+			r.reportError(f, "write both or neither", "%s is missing", missing)
 		}
 	}
 	r.readOIDC()
@@ -43,15 +43,15 @@ func (r settingsReader) readWebSettings() {
 
 // readOIDC reads the settings for single sign-on with OpenID Connect.
 func (r settingsReader) readOIDC() {
-	f, ok := r.get("oidc")
+	f, ok := r.lookUpKey("oidc")
 	if !ok {
 		return
 	}
 	if f.val.kind != kindMap {
-		r.fail(f, oidcHint, "is %s, expected a mapping with issuer, client_id and roles", f.val.kind)
+		r.reportError(f, oidcHint, "is %s, expected a mapping with issuer, client_id and roles", f.val.kind)
 		return
 	}
-	sub := r.subReader(f, oidcKeys)
+	sub := r.nestedMapReader(f, oidcKeys)
 	sub.secret = true
 	out := &saltpeter.OIDC{
 		Issuer: sub.readWebURL("issuer", true),
@@ -65,7 +65,7 @@ func (r settingsReader) readOIDC() {
 		GroupsClaim: sub.readString("groups_claim", "groups"),
 		Roles:       sub.readRoles(),
 	}
-	if _, ok := sub.get("client_secret_env"); ok {
+	if _, ok := sub.lookUpKey("client_secret_env"); ok {
 		out.SecretEnv = sub.readRequiredMatchingString("client_secret_env", variableNamePattern,
 			"write the name of an environment variable on the nodes")
 	}
@@ -74,7 +74,7 @@ func (r settingsReader) readOIDC() {
 	}
 	sub.warnWildcardRoles(out.Issuer)
 	if publicURL, err := url.Parse(out.URL); err == nil && strings.Trim(publicURL.Path, "/") != "" {
-		f, _ := sub.get("url")
+		f, _ := sub.lookUpKey("url")
 		sub.warn(f, "write "+publicURL.Scheme+"://"+publicURL.Host+", and give Saltpeter a host name of its own",
 			"the web pages don't work under a path, such as %s", publicURL.Path)
 	}
@@ -85,7 +85,7 @@ func (r settingsReader) readOIDC() {
 // readRoles reads the mapping from the identity provider's groups to Saltpeter roles.
 func (r *mapReader) readRoles() map[string]string {
 	const hint = "write roles: {GROUP: viewer, operator, operator:GROUP-OF-JOBS or admin}; '*' is everybody"
-	f, ok := r.get("roles")
+	f, ok := r.lookUpKey("roles")
 	if !ok || f.val.kind != kindMap || len(f.val.fields) == 0 {
 		r.errorf(r.mapping.pos(), r.keyPath("roles"), hint, "roles is missing or not a mapping: nobody could sign in")
 		return nil
@@ -143,7 +143,7 @@ const (
 //   - The group '*' gives a role to everybody, and anyone on the internet can get an account at the issuer.
 //   - A group name contains *, although names are not treated as patterns.
 func (r *mapReader) warnWildcardRoles(issuer string) {
-	f, ok := r.get("roles")
+	f, ok := r.lookUpKey("roles")
 	if !ok || f.val.kind != kindMap {
 		return
 	}
@@ -176,7 +176,7 @@ func (r *mapReader) warnWildcardRoles(issuer string) {
 // secrets.
 func (r *mapReader) readWebURL(key string, required bool) string {
 	const hint = "for example, https://sso.example"
-	f, ok := r.get(key)
+	f, ok := r.lookUpKey(key)
 	if !ok {
 		if required {
 			r.errorf(r.mapping.pos(), r.keyPath(key), hint, "%s is missing", key)
@@ -185,7 +185,7 @@ func (r *mapReader) readWebURL(key string, required bool) string {
 	}
 	text := r.readString(key, "")
 	if err := checkWebURL(text); err != nil {
-		r.fail(f, hint, "%v", err)
+		r.reportError(f, hint, "%v", err)
 		return ""
 	}
 	return text

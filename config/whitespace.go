@@ -31,12 +31,12 @@ func normalizeYAMLLine(line string) string {
 // normalizeWhitespace replaces non-ASCII spaces and colons that would break the YAML syntax, and warns about invisible
 // line separators.
 //
-// It changes only lines where the fix is certainly right: top-level lines, lines with a known key, and lines that begin
-// with such a character. The other lines are left to tryNormalizeWhitespace, which runs after a syntax error.
-func (s *source) normalizeWhitespace(original *source, rep *report) {
+// It changes a line only if the fix is certainly right: the line is at the top level, has a known key, or begins with
+// the offending character. Other lines are fixed only after a syntax error, by tryNormalizeWhitespace.
+func (s *sourceFile) normalizeWhitespace(original *sourceFile, rep *problemReport) {
 	for i, line := range s.lines {
 		if strings.Trim(s.lineEnds[i], "\r\n") != "" {
-			rep.warnf(position{src: original, line: i + 1, col: len(line) + 1}, "", "retype the two lines as one",
+			rep.warnf(sourcePosition{src: original, line: i + 1, col: len(line) + 1}, "", "retype the two lines as one",
 				"this line ends with an invisible line separator")
 		}
 		offset, found := findLookalikeChar(line)
@@ -57,9 +57,9 @@ func (s *source) normalizeWhitespace(original *source, rep *report) {
 
 // applyNormalizedLine replaces lines[i] with its normalized form, and warns about the non-ASCII character that was
 // replaced.
-func (s *source) applyNormalizedLine(i int, normalized string, original *source, rep *report) {
+func (s *sourceFile) applyNormalizedLine(i int, normalized string, original *sourceFile, rep *problemReport) {
 	offset, found := findLookalikeChar(original.lines[i])
-	pos := position{
+	pos := sourcePosition{
 		src:    original,
 		line:   i + 1,
 		col:    offset + 1,
@@ -73,10 +73,10 @@ func (s *source) applyNormalizedLine(i int, normalized string, original *source,
 
 func isLookalike(c rune) bool { _, ok := lookalikes[c]; return ok }
 
-// tryNormalizeWhitespace tries to fix a syntax error by replacing non-ASCII spaces and colons, and reports whether that
-// helped. It starts at the line with the error and works backward through the entry, undoing each change that doesn't
-// help.
-func (r *syntaxRecovery) tryNormalizeWhitespace(from, to, line int) bool {
+// tryNormalizeWhitespace tries to fix a syntax error by replacing non-ASCII spaces and colons, and reports whether it
+// succeeded. It tries one line at a time, from the error back to the start of the top-level entry. A change that
+// doesn't help is undone.
+func (r *syntaxErrorRecoverer) tryNormalizeWhitespace(from, to, line int) bool {
 	if r.asciiOnly {
 		return false
 	}

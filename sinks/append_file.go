@@ -10,9 +10,9 @@ import (
 // errDirUnwritable means that no file can be created in the log directory.
 var errDirUnwritable = errors.New("log directory can't be written to")
 
-// appendFile is a buffered log file that is open for the duration of one batch.
-type appendFile struct {
-	batch *batch
+// bufferedLogFile is a log file that buffers appended records. It stays open while one batch of events is written.
+type bufferedLogFile struct {
+	batch *logWriteBatch
 	path  string
 
 	file      logFile
@@ -23,9 +23,9 @@ type appendFile struct {
 	dirty     bool // written to since the last sync
 }
 
-// open opens the file, creating it and its directory if necessary. The error wraps errDirUnwritable unless the problem
-// is specific to this file.
-func (a *appendFile) open() error {
+// open opens the file, creating it and its directory if necessary. An error that is not specific to this file wraps
+// errDirUnwritable.
+func (a *bufferedLogFile) open() error {
 	fileSystem := a.batch.logs.disk
 	f, err := fileSystem.open(a.path, true)
 	if isNotExist(err) {
@@ -53,18 +53,18 @@ func (a *appendFile) open() error {
 }
 
 // markDirUnsynced records that dir may have a new entry, so that the batch syncs the directory.
-func (b *batch) markDirUnsynced(dir string) {
+func (b *logWriteBatch) markDirUnsynced(dir string) {
 	if !slices.Contains(b.unsyncedDirs, dir) {
 		b.unsyncedDirs = append(b.unsyncedDirs, dir)
 	}
 }
 
-func (a *appendFile) checkpoint() checkpoint {
-	return checkpoint{Path: a.path, fileID: a.id, Size: a.size}
+func (a *bufferedLogFile) currentCheckpoint() fileCheckpoint {
+	return fileCheckpoint{Path: a.path, fileID: a.id, Size: a.size}
 }
 
 // Write buffers part of a record, and flushes the buffer once it is large enough.
-func (a *appendFile) Write(p []byte) (int, error) {
+func (a *bufferedLogFile) Write(p []byte) (int, error) {
 	a.buf = append(a.buf, p...)
 	a.batch.byteCount += int64(len(p))
 	if len(a.buf) >= a.batch.logs.limits.flushBytes {
@@ -76,9 +76,9 @@ func (a *appendFile) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// endRecord must be called after each record. If part of the record has already been flushed, it flushes the rest to
-// the same file, so that log rotation never splits a record.
-func (a *appendFile) endRecord() error {
+// endRecord marks the end of a record, and must be called after each one. If the record is already partly written, it
+// flushes the rest to the same file, so that log rotation never splits a record.
+func (a *bufferedLogFile) endRecord() error {
 	if !a.midRecord {
 		return nil
 	}
@@ -88,12 +88,12 @@ func (a *appendFile) endRecord() error {
 }
 
 // flush writes the buffer to the file. At a record boundary, it first checks whether the file was rotated.
-func (a *appendFile) flush() error {
+func (a *bufferedLogFile) flush() error {
 	if len(a.buf) == 0 {
 		return nil
 	}
 	if !a.midRecord {
-		if err := a.handleExternalChanges(); err != nil {
+		if err := a.reopenIfRotated(); err != nil {
 			return err
 		}
 	}
@@ -107,9 +107,9 @@ func (a *appendFile) flush() error {
 	return nil
 }
 
-// handleExternalChanges checks whether the path still refers to the open file, and whether that file has the expected
-// size. It reopens a file that was renamed or removed, and saves a new checkpoint after any change.
-func (a *appendFile) handleExternalChanges() error {
+// reopenIfRotated reopens the log file if another process has renamed or removed it. In that case, or if only the
+// file's size has changed, it saves a new rollback checkpoint.
+func (a *bufferedLogFile) reopenIfRotated() error {
 	id, size, err := a.batch.logs.disk.stat(a.path)
 	switch {
 	case err == nil && id == a.id && size == a.size:
@@ -134,7 +134,7 @@ func (a *appendFile) handleExternalChanges() error {
 	return a.batch.updateCheckpoint(a)
 }
 
-func (a *appendFile) sync() error {
+func (a *bufferedLogFile) sync() error {
 	if !a.dirty {
 		return nil
 	}

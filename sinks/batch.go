@@ -9,26 +9,27 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// batch holds the state for writing one range of events to the log files.
-type batch struct {
+// logWriteBatch holds the state for writing one range of events to the log files.
+type logWriteBatch struct {
 	logs         *LogFiles
 	dir          string
 	onOpenError  func(name string, seq uint64, err error) error
-	files        map[string]*appendFile
-	opened       []*appendFile
+	files        map[string]*bufferedLogFile
+	opened       []*bufferedLogFile
 	byteCount    int64    // bytes rendered so far
 	unsyncedDirs []string // directories that may have new, unsynced entries
 }
 
-// writeBatch writes events to the log files in dir and syncs them. It returns the sequence number of the first event
-// that it did not process. If that event's output is not on this node yet, waitErr is the reason.
+// writeBatch writes events to the log files in dir and syncs them. It returns the sequence number of the first
+// unprocessed event. The waitErr result is set if that event's output has not reached this node yet. After any other
+// error, the files' contents are undefined and must be rolled back.
 //
-// If a file can't be opened, writeBatch calls onOpenError with the file's first event, and skips the file unless
-// onOpenError returns an error. If err is not nil, the files' contents are undefined and must be repaired.
+// If a file can't be opened, onOpenError is called with the sequence number of the file's first event. It returns nil
+// to skip the file, or an error to abort the batch.
 func (l *LogFiles) writeBatch(
 	ctx context.Context, dir string, events eventRange, onOpenError func(string, uint64, error) error,
 ) (next uint64, waitErr, err error) {
-	b := &batch{logs: l, dir: dir, onOpenError: onOpenError, files: make(map[string]*appendFile)}
+	b := &logWriteBatch{logs: l, dir: dir, onOpenError: onOpenError, files: make(map[string]*bufferedLogFile)}
 	defer func() { err = errors.Join(err, b.close()) }()
 	if err := b.openFiles(events.items); err != nil {
 		return 0, nil, err
@@ -43,14 +44,15 @@ func (l *LogFiles) writeBatch(
 	return next, waitErr, err
 }
 
-// openFiles opens the log file of every item, and saves a cursor with a checkpoint for each file.
-func (b *batch) openFiles(items []logItem) error {
+// openFiles opens the log file of every item. It then saves the cursor with each file's current size, so that the batch
+// can be rolled back.
+func (b *logWriteBatch) openFiles(items []eventWithLogName) error {
 	for i := range items {
 		name := items[i].name
 		if _, seen := b.files[name]; seen {
 			continue
 		}
-		file := &appendFile{batch: b, path: filepath.Join(b.dir, name+logSuffix)}
+		file := &bufferedLogFile{batch: b, path: filepath.Join(b.dir, name+logSuffix)}
 		err := file.open()
 		if errors.Is(err, errDirUnwritable) {
 			return err
@@ -62,7 +64,7 @@ func (b *batch) openFiles(items []logItem) error {
 			b.files[name] = nil
 			continue
 		}
-		file.buf = b.logs.getBuffer()
+		file.buf = b.logs.getWriteBuffer()
 		b.files[name] = file
 		b.opened = append(b.opened, file)
 	}
@@ -72,14 +74,14 @@ func (b *batch) openFiles(items []logItem) error {
 	updated := b.logs.current.clone()
 	updated.Files = nil
 	for _, file := range b.opened {
-		updated.Files = append(updated.Files, file.checkpoint()) // b.opened has no duplicates
+		updated.Files = append(updated.Files, file.currentCheckpoint()) // b.opened has no duplicates
 	}
-	return b.logs.save(updated)
+	return b.logs.persistCursor(updated)
 }
 
-// writeRecords renders events into the open files until all are done, the batch is full, or an event's output is not
-// available yet. Its results are the same as those of writeBatch.
-func (b *batch) writeRecords(ctx context.Context, events eventRange) (next uint64, waitErr, err error) {
+// writeRecords renders events into the open log files, and returns the sequence number of the first unprocessed event.
+// It stops early if the batch is full, or with waitErr if an event's output is not available yet.
+func (b *logWriteBatch) writeRecords(ctx context.Context, events eventRange) (next uint64, waitErr, err error) {
 	for i := range events.items {
 		e := &events.items[i].event
 		file := b.files[events.items[i].name]
@@ -105,7 +107,7 @@ func (b *batch) writeRecords(ctx context.Context, events eventRange) (next uint6
 }
 
 // sync flushes the batch's files, and makes their contents and directory entries durable.
-func (b *batch) sync() error {
+func (b *logWriteBatch) sync() error {
 	for _, file := range b.opened {
 		if err := file.flush(); err != nil {
 			return err
@@ -129,13 +131,13 @@ func (b *batch) sync() error {
 }
 
 // updateCheckpoint saves a new checkpoint for a file that another process changed during the batch.
-func (b *batch) updateCheckpoint(file *appendFile) error {
+func (b *logWriteBatch) updateCheckpoint(file *bufferedLogFile) error {
 	updated := b.logs.saved.clone()
-	updated.setCheckpoint(file.checkpoint())
-	return b.logs.save(updated)
+	updated.setCheckpoint(file.currentCheckpoint())
+	return b.logs.persistCursor(updated)
 }
 
-func (b *batch) close() error {
+func (b *logWriteBatch) close() error {
 	var errs []error
 	for _, file := range b.opened {
 		if cap(file.buf) <= 8*b.logs.limits.flushBytes && len(b.logs.freeBuffers) < maxFreeBuffers {

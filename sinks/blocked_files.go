@@ -16,22 +16,23 @@ var errStillBlocked = errors.New("log still can't be opened")
 
 const blockedWarning = "a job log can't be opened: its records wait in the change feed"
 
-// markBlocked records that a log file can't be opened although its directory is writable. It returns nil, so that the
-// batch continues with the other files.
-func (l *LogFiles) markBlocked(name string, seq uint64, err error) error {
-	l.current.markBlocked(name, seq)
+// skipBlockedFile marks a log file as blocked, which means that it can't be opened although its directory is writable.
+// It always returns nil, so that the batch continues with the other files.
+func (l *LogFiles) skipBlockedFile(name string, seq uint64, err error) error {
+	l.current.markFileBlocked(name, seq)
 	l.warnThrottled(blockedWarning, "err", err)
 	return nil
 }
 
-// retryBlocked tries to write the missing records of every blocked log file, at most once per blockedRetryInterval.
-func (l *LogFiles) retryBlocked(ctx context.Context, dir string) error {
+// retryBlockedFiles tries to write the missing records of every log file that could not be opened earlier. It does so
+// at most once per blockedRetryInterval.
+func (l *LogFiles) retryBlockedFiles(ctx context.Context, dir string) error {
 	if len(l.current.Blocked) == 0 || time.Since(l.lastBlockedRetry) < blockedRetryInterval {
 		return nil
 	}
 	l.lastBlockedRetry = time.Now()
 	for _, name := range slices.Sorted(maps.Keys(l.current.Blocked)) {
-		err := l.catchUp(ctx, dir, name)
+		err := l.backfillBlockedFile(ctx, dir, name)
 		if errors.Is(err, errStillBlocked) {
 			l.warnThrottled(blockedWarning, "err", err)
 			continue
@@ -44,13 +45,13 @@ func (l *LogFiles) retryBlocked(ctx context.Context, dir string) error {
 	return nil
 }
 
-// catchUp writes the records that a blocked log file missed, up to the cursor.
-func (l *LogFiles) catchUp(ctx context.Context, dir, name string) error {
-	if err := l.rollBackTorn(name); err != nil {
+// backfillBlockedFile writes the records that a log file missed while it could not be opened, up to the cursor.
+func (l *LogFiles) backfillBlockedFile(ctx context.Context, dir, name string) error {
+	if err := l.rollBackPartialWrites(name); err != nil {
 		return err
 	}
 	for from := l.current.Blocked[name]; from < l.current.Next; from = l.current.Blocked[name] {
-		events, err := l.readRange(from, l.current.Next, name, func(n string) bool { return n == name })
+		events, err := l.readEventRange(from, l.current.Next, name, func(n string) bool { return n == name })
 		if err != nil {
 			return fmt.Errorf("read change feed: %w", err)
 		}
@@ -60,7 +61,7 @@ func (l *LogFiles) catchUp(ctx context.Context, dir, name string) error {
 		if dir == "" {
 			events.items = nil
 		}
-		next, waitErr, err := l.writeBatch(ctx, dir, events, failStillBlocked)
+		next, waitErr, err := l.writeBatch(ctx, dir, events, abortBatchOnOpenError)
 		switch {
 		case errors.Is(err, errStillBlocked):
 			return err
@@ -76,10 +77,12 @@ func (l *LogFiles) catchUp(ctx context.Context, dir, name string) error {
 	return nil
 }
 
-func (l *LogFiles) rollBackTorn(name string) error {
+// rollBackPartialWrites truncates the named log file to the checkpoints that an earlier rollback failed to restore. It
+// forgets each checkpoint once it is restored.
+func (l *LogFiles) rollBackPartialWrites(name string) error {
 	for i := 0; i < len(l.current.Torn); {
 		torn := &l.current.Torn[i]
-		if torn.name() != name {
+		if torn.escapedJobName() != name {
 			i++
 			continue
 		}
@@ -91,7 +94,8 @@ func (l *LogFiles) rollBackTorn(name string) error {
 	return nil
 }
 
-// failStillBlocked is the onOpenError callback for a blocked file that is being retried. It aborts the batch.
-func failStillBlocked(_ string, _ uint64, err error) error {
+// abortBatchOnOpenError wraps err in errStillBlocked. It is passed to writeBatch when a blocked log file is retried, so
+// that another failure to open the file aborts the batch.
+func abortBatchOnOpenError(_ string, _ uint64, err error) error {
 	return fmt.Errorf("%w: %w", errStillBlocked, err)
 }

@@ -22,26 +22,28 @@ const (
 	maxFreeBuffers   = 256     // buffers kept for reuse by the next batch
 )
 
-// logItem is an event together with the name of the log file that it is written to.
-type logItem struct {
+// eventWithLogName pairs an event with the name of the log file that it belongs in.
+type eventWithLogName struct {
 	name  string
 	event saltpeter.Event
 }
 
-// eventRange is a range of the change feed that ends before sequence number next. Its items are the events in the range
-// that need a record.
+// eventRange holds the events to be logged from one range of the change feed. The next field is the first sequence
+// number after that range.
 type eventRange struct {
-	items []logItem
+	items []eventWithLogName
 	next  uint64
 }
 
-// readRange reads the events in [from, to) from the change feed, or as many of them as fit in one batch. It omits
-// events whose log file wantsFile rejects. If the feed has dropped events, it adds a gap record for the log file
+// readEventRange reads one batch of the change feed's events with sequence numbers in [from, to). It keeps an event
+// only if includeFile returns true for the event's log file.
+//
+// If events are missing because the feed has dropped them, it adds a record about the gap to the log file named by
 // gapLogName.
-func (l *LogFiles) readRange(from, to uint64, gapLogName string, wantsFile func(name string) bool) (eventRange, error) {
+func (l *LogFiles) readEventRange(from, to uint64, gapLogName string, includeFile func(name string) bool) (eventRange, error) {
 	// Preallocate, because a busy node's batches take several MiB. Growing them by doubling caused an eighth of all
 	// allocations in the cluster-runs benchmark.
-	events := eventRange{next: from, items: make([]logItem, 0, l.lastItemCount)}
+	events := eventRange{next: from, items: make([]eventWithLogName, 0, l.lastItemCount)}
 	defer func() { l.lastItemCount = len(events.items) }()
 	names := make(map[string]bool)
 	textBytes, scanned := 0, 0
@@ -55,14 +57,14 @@ func (l *LogFiles) readRange(from, to uint64, gapLogName string, wantsFile func(
 		// The gap gets the last dropped number, so that writing the gap record does not move the cursor past e.
 		if e.Seq > events.next {
 			gap := saltpeter.Event{Seq: e.Seq - 1, Millis: e.Millis, Type: gapEvent, Code: int(e.Seq - events.next)}
-			events.items = append(events.items, logItem{gapLogName, gap})
+			events.items = append(events.items, eventWithLogName{gapLogName, gap})
 			names[gapLogName] = true
 		}
 		events.next = e.Seq + 1
 		scanned++
 		if isLogged(e.Type) && e.Job != "" {
-			if name := fileutil.SafeName(e.Job); wantsFile(name) {
-				events.items = append(events.items, logItem{name, e})
+			if name := fileutil.SafeName(e.Job); includeFile(name) {
+				events.items = append(events.items, eventWithLogName{name, e})
 				names[name] = true
 				textBytes += len(e.Text)
 			}

@@ -9,7 +9,7 @@ import (
 const maxSegmentBytes = 64 << 10
 
 // ApplyCarriageReturns removes the text that carriage returns overwrite. Of each line, it keeps the last non-empty
-// segment between carriage returns. crFilter does the same for a stream.
+// segment between carriage returns. To do the same for a stream, use carriageReturnFilter.
 func ApplyCarriageReturns(text string) string {
 	if !strings.Contains(text, "\r") {
 		return text
@@ -24,13 +24,13 @@ func ApplyCarriageReturns(text string) string {
 
 var newline = []byte{'\n'}
 
-// segment is a range of a stream that contains no carriage return or newline.
-type segment struct {
+// lineSegment is a run of bytes in a stream that contains no carriage return or newline.
+type lineSegment struct {
 	start, size int64
 	data        []byte // the segment's bytes, if size is within the limit
 }
 
-func (s *segment) add(p []byte, offset, limit int64) {
+func (s *lineSegment) appendBytes(p []byte, offset, limit int64) {
 	if s.size == 0 {
 		s.start, s.data = offset, s.data[:0]
 	}
@@ -40,29 +40,30 @@ func (s *segment) add(p []byte, offset, limit int64) {
 	}
 }
 
-// crFilter is a streaming filter that removes the text that carriage returns overwrite. Of each line, it keeps the last
-// non-empty segment between carriage returns, which is roughly what a terminal ends up showing. Memory use is bounded
-// for lines of any length, because a segment above the limit is reread from the source.
-type crFilter struct {
+// carriageReturnFilter removes the text that carriage returns overwrite from a stream, roughly as a terminal would. Of
+// each line, it keeps the last non-empty segment between carriage returns.
+//
+// Memory use is bounded for lines of any length: a segment that is too long to buffer is reread from the source.
+type carriageReturnFilter struct {
 	emit   func(p []byte) error
 	reread func(start, size int64) error // reads a range of the stream again and emits it
 	limit  int64                         // maxSegmentBytes, except in tests
 
 	offset            int64 // position in the stream
-	previous, current segment
+	previous, current lineSegment
 }
 
 // reset prepares the filter for a new stream.
-func (f *crFilter) reset() {
+func (f *carriageReturnFilter) reset() {
 	f.offset = 0
 	f.previous.size = 0
 	f.current.size = 0
 }
 
 // write filters the next bytes of the stream.
-func (f *crFilter) write(p []byte) error {
+func (f *carriageReturnFilter) write(p []byte) error {
 	if i := bytes.LastIndexByte(p, '\n'); i >= 0 && f.previous.size == 0 && bytes.IndexByte(p[:i], '\r') < 0 {
-		if err := f.writePlainLines(p[:i+1]); err != nil {
+		if err := f.writeLinesWithoutCR(p[:i+1]); err != nil {
 			return err
 		}
 		p = p[i+1:]
@@ -70,13 +71,13 @@ func (f *crFilter) write(p []byte) error {
 	for len(p) > 0 {
 		i := bytes.IndexAny(p, "\r\n")
 		if i < 0 {
-			f.add(p)
+			f.appendToSegment(p)
 			return nil
 		}
-		f.add(p[:i])
+		f.appendToSegment(p[:i])
 		f.offset++
 		if p[i] == '\r' {
-			f.endSegment()
+			f.handleCarriageReturn()
 		} else if err := f.endLine(); err != nil {
 			return err
 		}
@@ -85,9 +86,9 @@ func (f *crFilter) write(p []byte) error {
 	return nil
 }
 
-// writePlainLines is the fast path for complete lines without carriage returns. It first emits the start of the first
-// line, which an earlier write may have buffered.
-func (f *crFilter) writePlainLines(p []byte) error {
+// writeLinesWithoutCR is the fast path for complete lines that contain no carriage return. It emits any text buffered
+// by an earlier write, and then p unchanged.
+func (f *carriageReturnFilter) writeLinesWithoutCR(p []byte) error {
 	if err := f.flush(); err != nil {
 		return err
 	}
@@ -95,31 +96,32 @@ func (f *crFilter) writePlainLines(p []byte) error {
 	return f.emit(p)
 }
 
-func (f *crFilter) add(p []byte) {
+func (f *carriageReturnFilter) appendToSegment(p []byte) {
 	if len(p) > 0 {
-		f.current.add(p, f.offset, f.limit)
+		f.current.appendBytes(p, f.offset, f.limit)
 		f.offset += int64(len(p))
 	}
 }
 
-// endSegment handles a carriage return: a non-empty current segment replaces the previous segment.
-func (f *crFilter) endSegment() {
+// handleCarriageReturn ends the current segment of the line. Unless that segment is empty, it overwrites the previous
+// one.
+func (f *carriageReturnFilter) handleCarriageReturn() {
 	if f.current.size > 0 {
 		f.previous, f.current = f.current, f.previous
 		f.current.size = 0
 	}
 }
 
-func (f *crFilter) endLine() error {
+func (f *carriageReturnFilter) endLine() error {
 	if err := f.flush(); err != nil {
 		return err
 	}
 	return f.emit(newline)
 }
 
-// flush emits the surviving segment of the current line, without a newline.
-func (f *crFilter) flush() error {
-	f.endSegment()
+// flush emits the part of the current line that no carriage return has overwritten. It adds no newline.
+func (f *carriageReturnFilter) flush() error {
+	f.handleCarriageReturn()
 	s := &f.previous
 	defer func() { s.size = 0 }()
 	switch {

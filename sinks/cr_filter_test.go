@@ -24,7 +24,7 @@ func referenceFilter(text string) string {
 // filterInChunks passes text through a crFilter, in writes of the given sizes followed by the remainder.
 func filterInChunks(text string, limit int64, chunkSizes []byte) string {
 	var out bytes.Buffer
-	c := crFilter{limit: limit}
+	c := carriageReturnFilter{limit: limit}
 	c.emit = func(p []byte) error { out.Write(p); return nil }
 	c.reread = func(start, size int64) error { out.WriteString(text[start : start+size]); return nil }
 	rest := []byte(text)
@@ -90,7 +90,7 @@ func FuzzCRFilter(f *testing.F) {
 
 func TestCRFilterBoundsMemory(t *testing.T) {
 	var size int64
-	c := crFilter{limit: maxSegmentBytes}
+	c := carriageReturnFilter{limit: maxSegmentBytes}
 	c.emit = func(p []byte) error { size += int64(len(p)); return nil }
 	c.reread = func(_, n int64) error { size += n; return nil }
 	chunk := bytes.Repeat([]byte("x"), 1<<20)

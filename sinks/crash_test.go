@@ -38,7 +38,7 @@ func drawEvents(t *rapid.T, n *fakeNode, count int) []saltpeter.Event {
 }
 
 // newSmallLogFiles returns a LogFiles with batches and buffers so small that the generated events exceed them.
-func newSmallLogFiles(n *fakeNode, d disk) *LogFiles {
+func newSmallLogFiles(n *fakeNode, d fileSystem) *LogFiles {
 	l := n.newLogFiles()
 	l.disk = d
 	l.limits = batchLimits{flushBytes: 256, maxBytes: 2048, maxSyncs: 1}
@@ -49,7 +49,7 @@ func newSmallLogFiles(n *fakeNode, d disk) *LogFiles {
 func runUntilIdle(l *LogFiles) error {
 	for {
 		l.lastBlockedRetry = time.Time{}
-		more, err := l.step(context.Background())
+		more, err := l.processNewEvents(context.Background())
 		if err != nil || !more {
 			return err
 		}
@@ -161,7 +161,7 @@ func TestLogFilesWriteNoDuplicatesDuringReplay(t *testing.T) {
 	n, l := setUpLogFiles(t)
 	n.add(claimedEvent("a"), finishedEvent("a"))
 	drain(t, l)
-	if err := l.stop(); err != nil {
+	if err := l.saveCursorOnShutdown(); err != nil {
 		t.Fatal(err)
 	}
 	var tail []saltpeter.Event

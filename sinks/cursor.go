@@ -12,37 +12,41 @@ import (
 	"syscall"
 )
 
-// cursor records how far the log files have been written. It is stored as JSON in the node's data directory.
-type cursor struct {
+// logFilesCursor records how far the log files have been written. It is stored as JSON in the node's data directory.
+type logFilesCursor struct {
 	// Next is the sequence number of the next event to write.
 	Next uint64 `json:"next"`
 	// Files has a checkpoint for each log file that may already contain records of event Next or later events.
-	Files []checkpoint `json:"files,omitempty"`
+	Files []fileCheckpoint `json:"files,omitempty"`
 	// Blocked lists the log files that can't be opened although their directory is writable. It maps each file's
 	// escaped job name to the sequence number of the first event that the file lacks.
 	Blocked map[string]uint64 `json:"held,omitempty"`
 	// Torn has the checkpoints of blocked files that could not be rolled back, and so may end in extra data.
-	Torn []checkpoint `json:"torn,omitempty"`
+	Torn []fileCheckpoint `json:"torn,omitempty"`
 }
 
-// checkpoint is the identity and size of a log file before a batch wrote to it.
-type checkpoint struct {
+// fileCheckpoint records a log file's identity and size before a batch of writes, so that the writes can be rolled
+// back.
+type fileCheckpoint struct {
 	Path string `json:"path"`
 	fileID
 	Size int64 `json:"size"`
 }
 
-// name returns the escaped job name that the file is named after.
-func (c *checkpoint) name() string { return strings.TrimSuffix(filepath.Base(c.Path), logSuffix) }
+// escapedJobName returns the log file's name without its directory and suffix, which is the job's name in escaped form.
+func (c *fileCheckpoint) escapedJobName() string {
+	return strings.TrimSuffix(filepath.Base(c.Path), logSuffix)
+}
 
-func (c *cursor) clone() cursor {
-	return cursor{
+func (c *logFilesCursor) clone() logFilesCursor {
+	return logFilesCursor{
 		Next: c.Next, Files: slices.Clone(c.Files), Blocked: maps.Clone(c.Blocked), Torn: slices.Clone(c.Torn),
 	}
 }
 
-// markBlocked records seq as the first event that the named file lacks, unless the file is already blocked.
-func (c *cursor) markBlocked(name string, seq uint64) {
+// markFileBlocked records that the named log file can't be written, and that seq is the first event missing from it. It
+// does nothing if the file is already blocked.
+func (c *logFilesCursor) markFileBlocked(name string, seq uint64) {
 	if c.Blocked == nil {
 		c.Blocked = make(map[string]uint64)
 	}
@@ -51,26 +55,26 @@ func (c *cursor) markBlocked(name string, seq uint64) {
 	}
 }
 
-// setCheckpoint adds a checkpoint, replacing any earlier checkpoint for the same path and file ID.
-func (c *cursor) setCheckpoint(updated checkpoint) {
-	isSameFile := func(other checkpoint) bool { return other.Path == updated.Path && other.fileID == updated.fileID }
+// setCheckpoint adds a file checkpoint to the cursor, replacing any earlier one with the same path and file ID.
+func (c *logFilesCursor) setCheckpoint(updated fileCheckpoint) {
+	isSameFile := func(other fileCheckpoint) bool { return other.Path == updated.Path && other.fileID == updated.fileID }
 	c.Files = append(slices.DeleteFunc(c.Files, isSameFile), updated)
 }
 
 // loadCursor reads the cursor file. The error wraps fs.ErrNotExist if there is none.
-func loadCursor(d disk, path string) (cursor, error) {
-	var c cursor
+func loadCursor(d fileSystem, path string) (logFilesCursor, error) {
+	var c logFilesCursor
 	data, err := d.read(path)
 	if err == nil {
 		err = json.Unmarshal(data, &c)
 	}
 	if err != nil {
-		return cursor{}, fmt.Errorf("read log cursor: %w", err)
+		return logFilesCursor{}, fmt.Errorf("read log cursor: %w", err)
 	}
 	return c, nil
 }
 
-func saveCursor(d disk, path string, c *cursor) error {
+func saveCursor(d fileSystem, path string, c *logFilesCursor) error {
 	data, err := json.Marshal(c)
 	if err == nil {
 		err = d.replace(path, append(data, '\n'))
@@ -86,9 +90,9 @@ func isNotExist(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
 }
 
-// rollBack truncates the file to its size at the checkpoint. It does nothing if the file is missing, was replaced, or
-// is now shorter, because that means the file was rotated.
-func (c *checkpoint) rollBack(d disk) error {
+// rollBack truncates the log file to its size at the checkpoint. It leaves a rotated file alone: one that is missing,
+// was replaced, or has shrunk.
+func (c *fileCheckpoint) rollBack(d fileSystem) error {
 	id, size, err := d.stat(c.Path)
 	wasRotated := err == nil && (id != c.fileID || size < c.Size)
 	if isNotExist(err) || wasRotated {

@@ -16,8 +16,9 @@ type fileID struct {
 	Inode uint64 `json:"inode"`
 }
 
-// disk is the set of file system operations that LogFiles needs. Tests use an implementation that loses unsynced data.
-type disk interface {
+// fileSystem is the set of file system operations that LogFiles needs. Tests use an implementation that loses unsynced
+// data.
+type fileSystem interface {
 	// open opens a log file for appending. If create is true, a missing file is created.
 	open(path string, create bool) (logFile, error)
 	// stat returns the ID of the file that is now at path, and its size in bytes.
@@ -42,13 +43,13 @@ type logFile interface {
 	stat() (fileID, int64, error)
 }
 
-type osDisk struct{}
+type osFileSystem struct{}
 
 type osFile struct{ *os.File }
 
 var errNotRegular = errors.New("not a regular file")
 
-func (osDisk) open(path string, create bool) (logFile, error) {
+func (osFileSystem) open(path string, create bool) (logFile, error) {
 	extraFlags := syscall.O_NONBLOCK // don't block on a named pipe without a reader
 	if create {
 		extraFlags |= os.O_CREATE
@@ -67,7 +68,7 @@ func (osDisk) open(path string, create bool) (logFile, error) {
 	return osFile{f}, nil
 }
 
-func (osDisk) stat(path string) (fileID, int64, error) { return fileIDAndSize(os.Stat(path)) }
+func (osFileSystem) stat(path string) (fileID, int64, error) { return fileIDAndSize(os.Stat(path)) }
 
 func (f osFile) stat() (fileID, int64, error) { return fileIDAndSize(f.Stat()) }
 
@@ -83,9 +84,9 @@ func fileIDAndSize(info fs.FileInfo, err error) (fileID, int64, error) {
 	return id, info.Size(), nil
 }
 
-func (osDisk) mkdir(dir string) error { return os.MkdirAll(dir, 0o755) }
+func (osFileSystem) mkdir(dir string) error { return os.MkdirAll(dir, 0o755) }
 
-func (osDisk) checkWritable(dir string) error {
+func (osFileSystem) checkWritable(dir string) error {
 	f, err := os.CreateTemp(dir, ".saltpeter-*")
 	if err != nil {
 		return err
@@ -93,8 +94,8 @@ func (osDisk) checkWritable(dir string) error {
 	return errors.Join(f.Close(), os.Remove(f.Name()))
 }
 
-func (osDisk) syncDir(dir string) error { return fileutil.SyncDir(dir) }
+func (osFileSystem) syncDir(dir string) error { return fileutil.SyncDir(dir) }
 
-func (osDisk) read(path string) ([]byte, error) { return os.ReadFile(path) }
+func (osFileSystem) read(path string) ([]byte, error) { return os.ReadFile(path) }
 
-func (osDisk) replace(path string, data []byte) error { return fileutil.WriteAtomic(path, data) }
+func (osFileSystem) replace(path string, data []byte) error { return fileutil.WriteAtomic(path, data) }

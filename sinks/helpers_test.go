@@ -140,7 +140,7 @@ func setUpLogFiles(t testing.TB) (*fakeNode, *LogFiles) {
 func drain(t testing.TB, l *LogFiles) {
 	t.Helper()
 	for i := 0; ; i++ {
-		more, err := l.step(context.Background())
+		more, err := l.processNewEvents(context.Background())
 		if err != nil {
 			t.Fatalf("step: %v", err)
 		}

@@ -32,7 +32,7 @@ func runChild(dir string) {
 	_, l := setUpKillTest(dir)
 	for more := true; more; {
 		var err error
-		if more, err = l.step(context.Background()); err != nil {
+		if more, err = l.processNewEvents(context.Background()); err != nil {
 			fmt.Println(err)
 			return
 		}

@@ -53,14 +53,14 @@ type batchLimits struct {
 type LogFiles struct {
 	opts     Options
 	log      *slog.Logger
-	disk     disk
+	disk     fileSystem
 	renderer *Renderer
 	limits   batchLimits
 
 	// The remaining fields are owned by the goroutine that calls Run.
-	consistent bool   // the files match saved, plus any batches completed since
-	saved      cursor // the cursor on disk
-	current    cursor // the cursor once all writes are durable; Files is unused
+	consistent bool           // the files match saved, plus any batches completed since
+	saved      logFilesCursor // the cursor on disk
+	current    logFilesCursor // the cursor once all writes are durable; Files is unused
 	// saveFailed is true after a failed save, when the cursor on disk may be newer than saved.
 	saveFailed       bool
 	freeBuffers      [][]byte
@@ -77,7 +77,7 @@ func NewLogFiles(o Options) *LogFiles {
 	return &LogFiles{
 		opts:       o,
 		log:        o.Logger,
-		disk:       osDisk{},
+		disk:       osFileSystem{},
 		renderer:   NewRenderer(o.Outputs),
 		limits:     batchLimits{flushBytes: 16 << 10, maxBytes: 8 << 20, maxSyncs: 16},
 		lastWarned: make(map[string]time.Time),
@@ -90,40 +90,41 @@ func (l *LogFiles) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		moved := l.opts.Feed.Moved()
 		start := time.Now()
-		more, err := l.step(ctx)
+		more, err := l.processNewEvents(ctx)
 		if ctx.Err() != nil {
 			break
 		}
 		switch {
 		case err != nil:
 			l.warnThrottled("job logs are behind: trying again", "err", err)
-			waitFor(ctx, nil, l.opts.Retry)
+			waitForWakeOrTimeout(ctx, nil, l.opts.Retry)
 		case !more:
-			waitFor(ctx, nil, l.idleDelay(time.Since(start)))
-			waitFor(ctx, moved, l.feedTimeout())
+			waitForWakeOrTimeout(ctx, nil, l.pauseAfterBatch(time.Since(start)))
+			waitForWakeOrTimeout(ctx, moved, l.maxWaitForEvents())
 		}
 	}
-	if err := l.stop(); err != nil {
+	if err := l.saveCursorOnShutdown(); err != nil {
 		l.log.Warn("job log cursor not saved: the last records are written again at the next start", "err", err)
 	}
 	return nil
 }
 
-// idleDelay returns the minimum pause after a batch that took the given time.
-func (l *LogFiles) idleDelay(elapsed time.Duration) time.Duration {
+// pauseAfterBatch returns the minimum pause before the next batch, given how long the last batch took.
+func (l *LogFiles) pauseAfterBatch(elapsed time.Duration) time.Duration {
 	return min(max((dutyCycleDivisor-1)*elapsed, l.opts.Interval), maxIdleIntervals*l.opts.Interval)
 }
 
-// feedTimeout returns how long to wait for new events before blocked files are retried, or 0 to wait indefinitely.
-func (l *LogFiles) feedTimeout() time.Duration {
+// maxWaitForEvents returns how long to wait for new events, or 0 for no limit. The wait is limited only while blocked
+// log files need to be retried.
+func (l *LogFiles) maxWaitForEvents() time.Duration {
 	if len(l.current.Blocked) > 0 {
 		return blockedRetryInterval
 	}
 	return 0
 }
 
-// waitFor blocks until wake is closed, d has elapsed or ctx is done. A d of 0 means no timeout.
-func waitFor(ctx context.Context, wake <-chan struct{}, d time.Duration) {
+// waitForWakeOrTimeout blocks until wake is closed, d has elapsed or ctx is done. A d of 0 means no timeout.
+func waitForWakeOrTimeout(ctx context.Context, wake <-chan struct{}, d time.Duration) {
 	var timeout <-chan time.Time
 	if d > 0 {
 		timeout = time.After(d)
@@ -135,10 +136,10 @@ func waitFor(ctx context.Context, wake <-chan struct{}, d time.Duration) {
 	}
 }
 
-// step writes at most one batch of new events, and reports whether more are ready. Once it has caught up, it also
-// retries blocked files and saves the cursor if necessary.
-func (l *LogFiles) step(ctx context.Context) (more bool, err error) {
-	if err := l.repair(); err != nil {
+// processNewEvents writes at most one batch of new events, and reports whether more are ready. If none are, it also
+// retries the log files that could not be opened, and saves the cursor if necessary.
+func (l *LogFiles) processNewEvents(ctx context.Context) (more bool, err error) {
+	if err := l.rollBackUnfinishedBatch(); err != nil {
 		return false, err
 	}
 	first, next := l.opts.Feed.Bounds()
@@ -154,18 +155,18 @@ func (l *LogFiles) step(ctx context.Context) (more bool, err error) {
 		more, err = l.writeNextBatch(ctx, dir, next)
 	}
 	if err == nil && !more {
-		if err = l.retryBlocked(ctx, dir); err == nil {
-			err = l.saveIfNeeded(maxUnsavedEvents)
+		if err = l.retryBlockedFiles(ctx, dir); err == nil {
+			err = l.saveCursorIfNeeded(maxUnsavedEvents)
 		}
 	}
 	return more, err
 }
 
-// writeNextBatch writes one batch of the events between the cursor and sequence number to. It reports whether more
+// writeNextBatch writes one batch of events, starting at the cursor and stopping before endSeq. It reports whether more
 // events are ready.
-func (l *LogFiles) writeNextBatch(ctx context.Context, dir string, to uint64) (more bool, err error) {
+func (l *LogFiles) writeNextBatch(ctx context.Context, dir string, endSeq uint64) (more bool, err error) {
 	from := l.current.Next
-	events, err := l.readRange(from, to, systemLogName, func(name string) bool {
+	events, err := l.readEventRange(from, endSeq, systemLogName, func(name string) bool {
 		_, blocked := l.current.Blocked[name]
 		return !blocked
 	})
@@ -175,45 +176,47 @@ func (l *LogFiles) writeNextBatch(ctx context.Context, dir string, to uint64) (m
 	if dir == "" {
 		events.items = nil
 	}
-	next, waitErr, err := l.writeBatch(ctx, dir, events, l.markBlocked)
+	next, waitErr, err := l.writeBatch(ctx, dir, events, l.skipBlockedFile)
 	if err != nil {
 		l.consistent = false
 		return false, err
 	}
 	l.current.Next = next
-	return next > from && next < to && waitErr == nil, waitErr
+	return next > from && next < endSeq && waitErr == nil, waitErr
 }
 
-// saveIfNeeded saves the cursor without file checkpoints. It does so only if the saved cursor still has checkpoints, if
-// the blocked or torn files have changed, or if the cursor has advanced by at least minAdvance events.
-func (l *LogFiles) saveIfNeeded(minAdvance uint64) error {
+// saveCursorIfNeeded saves the cursor, omitting its file checkpoints, in any of these cases:
+//   - The saved cursor still has file checkpoints.
+//   - The set of blocked or partly written files has changed.
+//   - The cursor has advanced by at least minAdvance events.
+func (l *LogFiles) saveCursorIfNeeded(minAdvance uint64) error {
 	sameBlockedFiles := maps.Equal(l.saved.Blocked, l.current.Blocked) && len(l.saved.Torn) == len(l.current.Torn)
 	if len(l.saved.Files) == 0 && sameBlockedFiles && l.current.Next-l.saved.Next < minAdvance {
 		return nil
 	}
 	c := l.current.clone()
 	c.Files = nil
-	if err := l.save(c); err != nil {
+	if err := l.persistCursor(c); err != nil {
 		l.consistent = false
 		return err
 	}
 	return nil
 }
 
-func (l *LogFiles) stop() error {
+func (l *LogFiles) saveCursorOnShutdown() error {
 	if !l.consistent {
 		return nil // the next start repairs the files
 	}
-	return l.saveIfNeeded(1)
+	return l.saveCursorIfNeeded(1)
 }
 
-// repair rolls the log files back to the checkpoints in the saved cursor. It does so at startup and after every failed
-// write. A file that can't be rolled back becomes blocked.
-func (l *LogFiles) repair() error {
+// rollBackUnfinishedBatch truncates the log files to the sizes recorded in the saved cursor. This is needed at startup
+// and after every failed write. A file that can't be truncated is marked as blocked, to be retried later.
+func (l *LogFiles) rollBackUnfinishedBatch() error {
 	if l.consistent {
 		return nil
 	}
-	if err := l.load(); err != nil {
+	if err := l.ensureCursorLoaded(); err != nil {
 		return err
 	}
 	current := l.saved.clone()
@@ -226,7 +229,7 @@ func (l *LogFiles) repair() error {
 		if probeErr := l.disk.checkWritable(filepath.Dir(f.Path)); probeErr != nil {
 			return fmt.Errorf("%w: %w", errDirUnwritable, probeErr)
 		}
-		current.markBlocked(f.name(), current.Next)
+		current.markFileBlocked(f.escapedJobName(), current.Next)
 		current.Torn = append(current.Torn, f)
 		l.warnThrottled(blockedWarning, "err", err)
 	}
@@ -235,10 +238,11 @@ func (l *LogFiles) repair() error {
 	return nil
 }
 
-// load makes l.saved match the cursor on disk. It reads the cursor at startup, and rewrites it after a failed save.
-func (l *LogFiles) load() error {
+// ensureCursorLoaded makes sure that l.saved and the cursor file agree. At startup it reads the file. After a failed
+// save it rewrites the file from l.saved.
+func (l *LogFiles) ensureCursorLoaded() error {
 	if l.saveFailed {
-		return l.save(l.saved)
+		return l.persistCursor(l.saved)
 	}
 	if l.saved.Next > 0 {
 		return nil
@@ -258,7 +262,7 @@ func (l *LogFiles) load() error {
 	return nil
 }
 
-func (l *LogFiles) save(c cursor) error {
+func (l *LogFiles) persistCursor(c logFilesCursor) error {
 	l.saveFailed = true
 	if err := saveCursor(l.disk, l.opts.Cursor, &c); err != nil {
 		return err
@@ -276,9 +280,9 @@ func (l *LogFiles) warnThrottled(msg string, args ...any) {
 	l.log.Warn(msg, args...)
 }
 
-// getBuffer returns an empty write buffer for a file, reusing an old one if possible. A new buffer is nil and grows as
-// needed, because most files receive only a few records.
-func (l *LogFiles) getBuffer() []byte {
+// getWriteBuffer returns an empty write buffer for a file, reusing an old one if possible. Otherwise it returns nil
+// instead of preallocating, because most files receive only a few records.
+func (l *LogFiles) getWriteBuffer() []byte {
 	n := len(l.freeBuffers)
 	if n == 0 {
 		return nil

@@ -42,7 +42,7 @@ func TestLogFilesResumeAfterRestart(t *testing.T) {
 		n.add(claimedEvent("a"), claimedEvent("b/c"))
 		drain(t, l)
 		if stopped {
-			if err := l.stop(); err != nil {
+			if err := l.saveCursorOnShutdown(); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -126,7 +126,7 @@ func TestLogFilesWaitForPendingOutput(t *testing.T) {
 		}
 		n.add(claimedEvent("a"), result, finishedEvent("a"))
 		for range 3 {
-			if more, err := l.step(t.Context()); !errors.Is(err, ErrOutputPending) || more {
+			if more, err := l.processNewEvents(t.Context()); !errors.Is(err, ErrOutputPending) || more {
 				t.Fatalf("step: %v, %v", more, err)
 			}
 		}
@@ -194,7 +194,7 @@ func TestLogFilesHandleBadCursor(t *testing.T) {
 	if err := os.Mkdir(l.opts.Cursor, 0o755); err != nil { // an unreadable cursor is not a missing cursor
 		t.Fatal(err)
 	}
-	if _, err := n.newLogFiles().step(t.Context()); err == nil {
+	if _, err := n.newLogFiles().processNewEvents(t.Context()); err == nil {
 		t.Error("a cursor that can't be read counts as none")
 	}
 }
@@ -203,7 +203,7 @@ func TestLogFilesRecoverFromFeedError(t *testing.T) {
 	n, l := setUpLogFiles(t)
 	n.add(claimedEvent("a"))
 	n.feedErr = io.ErrUnexpectedEOF
-	if _, err := l.step(t.Context()); !errors.Is(err, io.ErrUnexpectedEOF) {
+	if _, err := l.processNewEvents(t.Context()); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Fatalf("step: %v", err)
 	}
 	n.feedErr = nil
@@ -319,7 +319,7 @@ func TestIdleDelayGrowsWithBatchDuration(t *testing.T) {
 		{300 * time.Millisecond, 2700 * time.Millisecond},
 		{time.Minute, 5 * time.Second},
 	} {
-		if got := l.idleDelay(c.elapsed); got != c.want {
+		if got := l.pauseAfterBatch(c.elapsed); got != c.want {
 			t.Errorf("after a batch of %v it rests %v, want %v", c.elapsed, got, c.want)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 type Renderer struct {
 	outputs Outputs
 
-	filter crFilter
+	filter carriageReturnFilter
 	// These fields describe the current record: its writer, the target whose output is read, and the check for
 	// cancellation.
 	w        io.Writer
@@ -27,7 +27,7 @@ type Renderer struct {
 // NewRenderer returns a Renderer that reads command output from o.
 func NewRenderer(o Outputs) *Renderer {
 	r := &Renderer{outputs: o, readBuf: make([]byte, maxSegmentBytes), rereadBuf: make([]byte, maxSegmentBytes)}
-	r.filter = crFilter{emit: r.write, reread: r.copyRange, limit: maxSegmentBytes}
+	r.filter = carriageReturnFilter{emit: r.write, reread: r.copyOutputRange, limit: maxSegmentBytes}
 	return r
 }
 
@@ -48,9 +48,9 @@ func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *saltpeter.Ev
 		dropped.Bytes = e.Stored + e.LeftOut
 		return true, r.write([]byte(dropped.Placeholder()))
 	}
-	gaps = gapsAtEvent(gaps, e.LeftOut)
+	gaps = gapsAtEventTime(gaps, e.LeftOut)
 	if err == nil {
-		err = r.filterOutput(gaps, int64(e.Stored))
+		err = r.writeFilteredOutput(gaps, int64(e.Stored))
 	}
 	if err == nil || r.writeErr != nil || errors.Is(err, ErrOutputPending) || ctx.Err() != nil {
 		return true, err
@@ -58,14 +58,14 @@ func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	return true, r.writeReadError(err, r.filter.offset > 0 || len(gaps) > 0)
 }
 
-// gapsAtEvent returns the first gaps, which add up to the event's leftOut bytes. Any later gaps appeared after the
-// event.
-func gapsAtEvent(gaps []saltpeter.Gap, leftOut uint64) []saltpeter.Gap {
+// gapsAtEventTime returns the gaps in a command's output that already existed when an event was recorded. These are the
+// leading gaps whose sizes add up to omittedBytes, the event's count of omitted bytes.
+func gapsAtEventTime(gaps []saltpeter.Gap, omittedBytes uint64) []saltpeter.Gap {
 	for i, g := range gaps {
-		if leftOut == 0 {
+		if omittedBytes == 0 {
 			return gaps[:i]
 		}
-		leftOut -= min(leftOut, g.Bytes)
+		omittedBytes -= min(omittedBytes, g.Bytes)
 	}
 	return gaps
 }
@@ -80,7 +80,7 @@ func (r *Renderer) writeReadError(readErr error, hasOutput bool) error {
 		text = "output is gone: the limits of the history have dropped this run"
 	}
 	if hasOutput {
-		return r.write([]byte(bracketedLine(text, "")))
+		return r.write([]byte(noteInBrackets(text, "")))
 	}
 	return r.write([]byte("[" + text + "]"))
 }
@@ -90,10 +90,11 @@ func (r *Renderer) write(p []byte) error {
 	return r.writeErr
 }
 
-// filterOutput passes the first stored bytes of the output through the filter, and writes a note at each gap.
-func (r *Renderer) filterOutput(gaps []saltpeter.Gap, stored int64) error {
+// writeFilteredOutput writes the command's output up to offset storedBytes, without the text that carriage returns
+// overwrite. At each gap, where bytes were omitted, it writes a note.
+func (r *Renderer) writeFilteredOutput(gaps []saltpeter.Gap, storedBytes int64) error {
 	for _, g := range gaps {
-		err := r.readRange(r.readBuf, r.filter.offset, g.Offset-r.filter.offset, r.filter.write)
+		err := r.readOutputRange(r.readBuf, r.filter.offset, g.Offset-r.filter.offset, r.filter.write)
 		if err == nil {
 			err = r.filter.flush()
 		}
@@ -104,20 +105,20 @@ func (r *Renderer) filterOutput(gaps []saltpeter.Gap, stored int64) error {
 			return err
 		}
 	}
-	if err := r.readRange(r.readBuf, r.filter.offset, stored-r.filter.offset, r.filter.write); err != nil {
+	if err := r.readOutputRange(r.readBuf, r.filter.offset, storedBytes-r.filter.offset, r.filter.write); err != nil {
 		return err
 	}
 	return r.filter.flush()
 }
 
-// copyRange rereads a range of the output and writes it unfiltered.
-func (r *Renderer) copyRange(start, size int64) error {
-	return r.readRange(r.rereadBuf, start, size, r.write)
+// copyOutputRange rereads a range of the output and writes it unfiltered.
+func (r *Renderer) copyOutputRange(start, size int64) error {
+	return r.readOutputRange(r.rereadBuf, start, size, r.write)
 }
 
-// readRange reads size bytes of output from offset start and passes them to consume. It returns io.ErrUnexpectedEOF if
-// the output ends early.
-func (r *Renderer) readRange(buf []byte, start, size int64, consume func([]byte) error) error {
+// readOutputRange reads size bytes of output from offset start and passes them to consume. It returns
+// io.ErrUnexpectedEOF if the output ends early.
+func (r *Renderer) readOutputRange(buf []byte, start, size int64, consume func([]byte) error) error {
 	for off := start; off < start+size; {
 		if err := r.ctxErr(); err != nil {
 			return err

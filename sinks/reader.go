@@ -32,14 +32,14 @@ const (
 	coalesceSaveInterval = time.Minute            // between cursor saves while there is nothing to deliver
 )
 
-// Record is an event together with its stored encoding, which is the same on every node.
+// Record is an event from the change feed, together with its encoded bytes. Those bytes are the same on every node.
 type Record struct {
 	saltpeter.Event
 	Stored []byte
 }
 
-// ID returns an identifier that is the same for every delivery of the event, from any node. It is a hash of the cluster
-// ID and the stored event, because a sequence number may be reused after a cluster recovery.
+// ID returns an identifier for the event that stays the same when any node delivers it again. It hashes the cluster ID
+// and the encoded event. A sequence number would not do, because it may be reused after a cluster recovery.
 func (r *Record) ID(cluster string) string {
 	h := sha256.New()
 	h.Write([]byte(cluster))
@@ -131,10 +131,10 @@ func (r *Reader) Run(ctx context.Context) error {
 	}
 	for ctx.Err() == nil {
 		moved := r.Feed.Moved()
-		events, next, dropped, err := r.readBatch()
+		events, next, dropped, err := r.readWantedEvents()
 		if err != nil {
 			r.reportProblem(ctx, "the change feed can't be read: "+err.Error())
-			waitFor(ctx, nil, minRetryDelay)
+			waitForWakeOrTimeout(ctx, nil, minRetryDelay)
 			continue
 		}
 		if dropped > 0 {
@@ -153,34 +153,34 @@ func (r *Reader) Run(ctx context.Context) error {
 		delay, resolved := r.doBackgroundWork(ctx, len(events) > 0)
 		r.cursor.Next = next
 		if r.Every > 0 {
-			isSaveDue := r.resumeCursor() != r.saved && time.Since(r.savedAt) >= coalesceSaveInterval
+			isSaveDue := r.cursorForNextLeader() != r.saved && time.Since(r.savedAt) >= coalesceSaveInterval
 			if len(events) > 0 || resolved || isSaveDue {
-				r.save(ctx)
+				r.replicateCursor(ctx)
 			}
-			r.waitToCoalesce(ctx, moved, delay, len(events) > 0, more)
+			r.waitToBatchEvents(ctx, moved, delay, len(events) > 0, more)
 			continue
 		}
 		if more && time.Since(r.savedAt) < busySaveInterval {
 			continue
 		}
 		if !more {
-			if r.resumeCursor() == r.saved {
-				waitFor(ctx, moved, delay)
+			if r.cursorForNextLeader() == r.saved {
+				waitForWakeOrTimeout(ctx, moved, delay)
 				continue
 			}
-			waitFor(ctx, moved, idleSaveDelay)
+			waitForWakeOrTimeout(ctx, moved, idleSaveDelay)
 			if time.Since(r.savedAt) < idleSaveDelay {
 				continue
 			}
 		}
-		r.save(ctx)
+		r.replicateCursor(ctx)
 	}
 	return nil
 }
 
-// doBackgroundWork lets a BackgroundWorker do the work that is due, and updates the problem in the cursor. It returns
-// the delay that the worker requested. resolved is true if the worker's pending events or its problem have just gone
-// away.
+// doBackgroundWork lets the destination do its pending work, if it is a BackgroundWorker, and records any problem in
+// the cursor. It returns the delay until the worker wants to run again. The resolved result is true if this call
+// finished the worker's pending events or cleared its problem.
 func (r *Reader) doBackgroundWork(ctx context.Context, delivered bool) (delay time.Duration, resolved bool) {
 	var status WorkStatus
 	if worker, ok := r.Place.(BackgroundWorker); ok {
@@ -205,17 +205,18 @@ func (r *Reader) doBackgroundWork(ctx context.Context, delivered bool) (delay ti
 	return status.Again, resolved
 }
 
-// waitToCoalesce waits until a Reader with Every set should read the feed again.
+// waitToBatchEvents pauses before the next read of the feed, so that events accumulate into one delivery. It is used
+// only if r.Every is set.
 //
-// Such a Reader saves its cursor after each delivery, so a change of leader repeats at most one delivery. It rarely
-// saves otherwise, because rescanning unwanted events is harmless.
-func (r *Reader) waitToCoalesce(ctx context.Context, moved <-chan struct{}, delay time.Duration, delivered, more bool) {
+// In that mode the cursor is saved after each delivery, so a new leader repeats at most one delivery. It is rarely
+// saved at other times, because rescanning unwanted events is harmless.
+func (r *Reader) waitToBatchEvents(ctx context.Context, moved <-chan struct{}, delay time.Duration, delivered, more bool) {
 	switch {
 	case delivered:
-		waitFor(ctx, nil, r.Every)
+		waitForWakeOrTimeout(ctx, nil, r.Every)
 	case !more:
-		waitFor(ctx, moved, delay)
-		waitFor(ctx, nil, coalesceDelay)
+		waitForWakeOrTimeout(ctx, moved, delay)
+		waitForWakeOrTimeout(ctx, nil, coalesceDelay)
 	}
 }
 
@@ -248,14 +249,14 @@ func (r *Reader) initCursor(ctx context.Context) error {
 			warned = true
 		}
 		if err != nil {
-			waitFor(ctx, nil, busySaveInterval) // Move fails until the last node is upgraded
+			waitForWakeOrTimeout(ctx, nil, busySaveInterval) // Move fails until the last node is upgraded
 		}
 	}
 }
 
-// readBatch reads the next events that the destination wants. It also returns the sequence number after the last event
-// that it scanned, and the number of events that the feed dropped before they were read.
-func (r *Reader) readBatch() (events []Record, next, dropped uint64, err error) {
+// readWantedEvents reads the next events that the destination wants. It also returns the sequence number after the last
+// event that it scanned, and the number of events that the feed dropped before they were read.
+func (r *Reader) readWantedEvents() (events []Record, next, dropped uint64, err error) {
 	next = r.cursor.Next
 	scanned := 0
 	size := 0
@@ -282,9 +283,9 @@ func (r *Reader) readBatch() (events []Record, next, dropped uint64, err error) 
 	return events, next, dropped, err
 }
 
-// resumeCursor returns the cursor from which the next leader must resume. It does not pass any event that a
-// BackgroundWorker still has pending.
-func (r *Reader) resumeCursor() saltpeter.FeedReader {
+// cursorForNextLeader returns the position in the feed from which the next leader must resume. That is never later than
+// the oldest event that a BackgroundWorker has yet to finish.
+func (r *Reader) cursorForNextLeader() saltpeter.FeedReader {
 	resume := r.cursor
 	if r.oldestPending != 0 {
 		resume.Next = min(resume.Next, r.oldestPending)
@@ -292,11 +293,11 @@ func (r *Reader) resumeCursor() saltpeter.FeedReader {
 	return resume
 }
 
-// save replicates the cursor to all nodes. If that fails, the only consequence is that some events may be delivered
-// twice.
-func (r *Reader) save(ctx context.Context) {
+// replicateCursor saves the cursor on all nodes. If that fails, the only consequence is that some events may be
+// delivered twice.
+func (r *Reader) replicateCursor(ctx context.Context) {
 	r.cursor.Millis = time.Now().UnixMilli()
-	r.saved = r.resumeCursor()
+	r.saved = r.cursorForNextLeader()
 	r.savedAt = time.Now()
 	if err := r.Marks.Move(ctx, r.saved); err != nil && ctx.Err() == nil {
 		r.Log.Debug("save how far events were brought", "reader", r.Name, "err", err)
@@ -315,5 +316,5 @@ func (r *Reader) reportProblem(ctx context.Context, text string) {
 	r.cursor.Problem = text
 	r.Log.Warn("event delivery failed",
 		"reader", r.Name, "problem", strings.NewReplacer("\t", ": ", "\n", "; ").Replace(text))
-	r.save(ctx)
+	r.replicateCursor(ctx)
 }

@@ -35,13 +35,14 @@ func isLogged(t saltpeter.EventType) bool {
 	}
 }
 
-// formatTimestamp formats Unix milliseconds in UTC, like Python's str(datetime). It always writes six fractional
-// digits, because the fraction was never zero in the Python Saltpeter's logs.
+// formatTimestamp formats Unix milliseconds in UTC, like Python's str(datetime). Unlike Python, it also writes a
+// fraction of zero, because timestamps in the Python Saltpeter's logs always had six fractional digits.
 func formatTimestamp(millis int64) string {
 	return time.UnixMilli(millis).UTC().Format("2006-01-02 15:04:05.000000-07:00")
 }
 
-// writeRecord writes the record for one event to w. It returns w's error, ErrOutputPending or ctx's error.
+// writeRecord writes the log record for one event to w. The error is a write error, ErrOutputPending or the context's
+// error.
 func (r *Renderer) writeRecord(ctx context.Context, w io.Writer, e *saltpeter.Event) error {
 	timestamp := formatTimestamp(e.Millis)
 	var err error
@@ -90,9 +91,10 @@ func (r *Renderer) writeResult(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	return err
 }
 
-// WriteResultBody writes the body of a machine's result to w. The body is the output, without text that carriage
-// returns overwrite, followed by the reason if the command did not exit by itself. It returns w's error,
-// ErrOutputPending or ctx's error.
+// WriteResultBody writes a command's output on one machine to w, without the text that carriage returns overwrite. If
+// the command did not exit by itself, the reason follows.
+//
+// The error is a write error, ErrOutputPending or the context's error.
 func (r *Renderer) WriteResultBody(ctx context.Context, w io.Writer, e *saltpeter.Event) error {
 	switch {
 	case e.Type == saltpeter.EventMachineMaintenance:
@@ -106,28 +108,29 @@ func (r *Renderer) WriteResultBody(ctx context.Context, w io.Writer, e *saltpete
 	if err != nil {
 		return err
 	}
-	_, err = io.WriteString(w, exitNote(e, hasOutput))
+	_, err = io.WriteString(w, exitReasonNote(e, hasOutput))
 	return err
 }
 
-// exitNote returns the note that follows the output. It explains why the command ended, if it did not exit by itself.
-func exitNote(e *saltpeter.Event, hasOutput bool) string {
+// exitReasonNote returns the text that is logged after a command's output. If the command did not exit by itself, the
+// text says why it ended.
+func exitReasonNote(e *saltpeter.Event, hasOutput bool) string {
 	text := ApplyCarriageReturns(e.Text)
 	switch e.State {
 	case saltpeter.Killed.String():
-		return bracketedLine(text, textKilled)
+		return noteInBrackets(text, textKilled)
 	case saltpeter.TimedOut.String():
-		return bracketedLine(text, textTimeout)
+		return noteInBrackets(text, textTimeout)
 	case saltpeter.Lost.String():
 		if text != "" {
 			text = textLost + " - " + text
 		}
-		return bracketedLine(text, textLost)
+		return noteInBrackets(text, textLost)
 	}
 	if text == "" || !hasOutput {
 		return text
 	}
-	return bracketedLine(text, "")
+	return noteInBrackets(text, "")
 }
 
-func bracketedLine(text, fallback string) string { return "\n[" + cmp.Or(text, fallback) + "]\n" }
+func noteInBrackets(text, fallback string) string { return "\n[" + cmp.Or(text, fallback) + "]\n" }

@@ -76,7 +76,7 @@ func assertRotated(t *testing.T, n *fakeNode, path, rotatedSuffix string, keepsR
 // hookDisk is the real disk with two hooks. It calls beforeStat before each stat of a path, and wraps opened files with
 // wrapFile.
 type hookDisk struct {
-	osDisk
+	osFileSystem
 	beforeStat func() error
 	wrapFile   func(logFile) logFile
 }
@@ -85,11 +85,11 @@ func (d *hookDisk) stat(path string) (fileID, int64, error) {
 	if err := d.beforeStat(); err != nil {
 		return fileID{}, 0, err
 	}
-	return d.osDisk.stat(path)
+	return d.osFileSystem.stat(path)
 }
 
 func (d *hookDisk) open(path string, create bool) (logFile, error) {
-	f, err := d.osDisk.open(path, create)
+	f, err := d.osFileSystem.open(path, create)
 	if err == nil && d.wrapFile != nil {
 		f = d.wrapFile(f)
 	}
@@ -117,7 +117,7 @@ func TestRotateDuringBatch(t *testing.T) {
 				}}
 				l.limits.flushBytes = 1 // every write is a flush
 				n.add(claimedEvent("a"), finishedEvent("a"), finishedEvent("a"))
-				_, err := l.step(t.Context())
+				_, err := l.processNewEvents(t.Context())
 				if killed != (err != nil) {
 					t.Fatalf("step: %v", err)
 				}

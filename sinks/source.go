@@ -14,8 +14,8 @@ var (
 	ErrOutputPending = errors.New("output not on this node yet")
 )
 
-// Feed is the part of the change feed that LogFiles needs. After a restart, the feed may be shorter than before until
-// the Raft log has been replayed.
+// Feed is the part of the change feed (the cluster's ordered event log) that LogFiles needs. After a restart, the
+// newest events may be missing until the Raft log has been replayed.
 type Feed interface {
 	// Events calls yield in order for each event from sequence number from on, until yield returns false. It sees the
 	// feed as of the time of the call. If event from was dropped, it starts with the oldest remaining event.
@@ -26,7 +26,8 @@ type Feed interface {
 	Moved() <-chan struct{}
 }
 
-// Outputs reads stored command output. Its methods return ErrOutputGone, ErrOutputPending or a disk error.
+// Outputs gives access to the stored output of commands. Its methods can fail with ErrOutputGone, ErrOutputPending or a
+// disk error.
 type Outputs interface {
 	// Output reads a target's output from offset off, like io.ReaderAt. It returns io.EOF at the end, which is at
 	// offset 0 for a target that exists in the replicated state but never stored any output.

@@ -26,8 +26,8 @@ type Alertmanager struct {
 	Authorize func(*http.Request) error
 }
 
-// alert is an alert in the format of the Alertmanager API.
-type alert struct {
+// alertmanagerAlert is an alert in the format of the Alertmanager API.
+type alertmanagerAlert struct {
 	Labels      map[string]string `json:"labels"`
 	Annotations map[string]string `json:"annotations"`
 	StartsAt    string            `json:"startsAt,omitempty"`
@@ -51,14 +51,14 @@ var alertNames = map[saltpeter.AlertKind]string{
 	saltpeter.AlertHistory:     "SaltpeterHistoryDeleted",
 }
 
-// Send implements Sender. It posts the alerts to all instances concurrently. Because alerts are repeated, it succeeds
-// if at least one instance accepts them. For a test message, it returns the error of every instance that failed.
+// Send posts the message's alerts to all Alertmanager instances concurrently. One accepting instance counts as success,
+// because alerts are resent periodically. A test message, however, must be accepted by every instance.
 func (a *Alertmanager) Send(ctx context.Context, m *Message) error {
 	var bodies [][]byte
 	for changes := range slices.Chunk(m.Changes, maxAlertsPerRequest) {
-		alerts := make([]alert, len(changes))
+		alerts := make([]alertmanagerAlert, len(changes))
 		for i := range changes {
-			alerts[i] = toAlert(m.Cluster, &changes[i], time.Now())
+			alerts[i] = toAlertmanagerAlert(m.Cluster, &changes[i], time.Now())
 		}
 		body, err := encodeJSON(alerts)
 		if err != nil {
@@ -86,8 +86,8 @@ func (a *Alertmanager) Send(ctx context.Context, m *Message) error {
 	return nil
 }
 
-func toAlert(cluster string, c *Change, now time.Time) alert {
-	out := alert{
+func toAlertmanagerAlert(cluster string, c *Change, now time.Time) alertmanagerAlert {
+	out := alertmanagerAlert{
 		Labels: map[string]string{
 			"alertname": alertNames[c.Kind], "cluster": cluster, "job_name": c.Job, "group": c.Group, "name": c.Name,
 		},

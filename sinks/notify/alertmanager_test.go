@@ -17,7 +17,7 @@ import (
 )
 
 func TestAlertmanagerUsesOneAlertPerJob(t *testing.T) {
-	var got []alert
+	var got []alertmanagerAlert
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := json.NewDecoder(r.Body).Decode(&got); err != nil || r.URL.Path != "/api/v2/alerts" {
 			t.Errorf("%s: %v", r.URL.Path, err)

@@ -61,8 +61,8 @@ type Channel struct {
 	resolved   []sinks.Record // recently resolved alerts, which are still repeated
 }
 
-// Keep implements sinks.BackgroundWorker. If Active is set, it repeats the open and recently resolved alerts once per
-// repeatInterval.
+// Keep implements sinks.BackgroundWorker. It resends the open and recently resolved alerts once per repeatInterval. It
+// does nothing if c.Active is nil.
 func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.WorkStatus {
 	if c.Active == nil {
 		return sinks.WorkStatus{}
@@ -79,16 +79,17 @@ func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.WorkSt
 	c.resolved = c.resolved[max(len(c.resolved)-maxResolvedAlerts, 0):]
 	if events := slices.Concat(c.resolved, c.Active()); len(events) > 0 {
 		// An alert that has reopened must not be sent as resolved.
-		c.repeat(ctx, latestPerSubject(c.Composer.compose(events).Changes))
+		c.resendAlerts(ctx, latestChangePerJobOrAlert(c.Composer.compose(events).Changes))
 	}
 	c.lastRepeat = time.Now()
 	return sinks.WorkStatus{Again: repeatInterval}
 }
 
-// repeat sends changes again. If the receiver rejects their content, it splits them, so that one rejected alert does
-// not cause the others to expire. It ignores other errors, because Bring reports them and the next repetition follows
-// in a minute.
-func (c *Channel) repeat(ctx context.Context, changes []Change) {
+// resendAlerts sends alerts again so that they don't expire at the receiver. A message whose content is rejected is
+// split, so that one bad alert does not hold back the others.
+//
+// Other errors are ignored: regular deliveries report them, and the alerts are resent a minute later.
+func (c *Channel) resendAlerts(ctx context.Context, changes []Change) {
 	parts := [][]Change{changes}
 	for splits := 0; len(parts) > 0; {
 		part := parts[0]
@@ -105,14 +106,14 @@ func (c *Channel) repeat(ctx context.Context, changes []Change) {
 func (c *Channel) Wants(e *saltpeter.Event) bool { return slices.Contains(e.Channels, c.Name) }
 
 // Bring implements sinks.Destination. It sends one message for all events, and retries with backoff until the message
-// is delivered or its events are a day old. See the delivery type for how rejected messages are handled.
+// is delivered or the events are a day old. A rejected message is shortened or split, as described at messageDelivery.
 func (c *Channel) Bring(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
 	for i := range events {
 		if c.Active != nil && events[i].Type == saltpeter.EventAlertEnded {
 			c.resolved = append(c.resolved, events[i])
 		}
 	}
-	d := &delivery{channel: c, reporter: reporter, attempts: 1, retryDelay: minRetryDelay}
-	d.restart(events)
-	return d.run(ctx)
+	d := &messageDelivery{channel: c, reporter: reporter, attempts: 1, retryDelay: minRetryDelay}
+	d.restartAsOneMessage(events)
+	return d.sendAll(ctx)
 }

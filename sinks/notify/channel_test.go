@@ -149,7 +149,7 @@ func TestComposeLimitsSize(t *testing.T) {
 	if len(m.Text) > maxChatTextBytes || len(m.Changes) != 5000 || !strings.HasSuffix(last, " more") {
 		t.Errorf("%d bytes, %d changes:\n%s", len(m.Text), len(m.Changes), m.Text)
 	}
-	if short := newTestComposer("x").inForm(m, formNoOutput); len(short.Changes) != maxDetailedChanges ||
+	if short := newTestComposer("x").shortenMessage(m, formNoOutput); len(short.Changes) != maxDetailedChanges ||
 		short.LeftOut != 5000-maxDetailedChanges || short.ID != m.ID || short.Title != m.Title {
 		t.Errorf("%+v", short)
 	}

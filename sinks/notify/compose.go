@@ -30,7 +30,8 @@ const (
 	kindRejected saltpeter.AlertKind = "refused"
 )
 
-// RunHistory provides the details of a run that its event lacks. They are available while the run is in the history.
+// RunHistory looks up details of a run that events don't carry. They are available until the run is removed from the
+// history.
 type RunHistory interface {
 	// Wrong returns the first targets of a run that failed, up to limit.
 	Wrong(run uint64, limit int) []saltpeter.Target
@@ -68,7 +69,7 @@ func (c *Composer) newMessage(changes []Change) *Message {
 		Link:    c.Page("", ""),
 		Changes: changes,
 	}
-	for _, change := range latestPerSubject(changes) {
+	for _, change := range latestChangePerJobOrAlert(changes) {
 		if !change.Over {
 			m.State = "problem"
 		}
@@ -105,8 +106,9 @@ func (c *Composer) TestMessage(node, channel string) *Message {
 // isTest reports whether m is a test message that an operator requested.
 func (m *Message) isTest() bool { return len(m.Changes) == 1 && m.Changes[0].Kind == kindTest }
 
-// inForm returns m in the given form, from formFull to formNotice. It does not modify m.
-func (c *Composer) inForm(m *Message, form int) *Message {
+// shortenMessage returns m reduced to the given level of detail, from formFull (unchanged) to formNotice (only a notice
+// that delivery failed). It does not modify m.
+func (c *Composer) shortenMessage(m *Message, form int) *Message {
 	if form == formFull {
 		return m
 	}
@@ -171,15 +173,15 @@ func (c *Composer) toChange(r *sinks.Record, detailed bool) Change {
 	}
 	switch {
 	case e.Job == "":
-		change.describeClusterAlert(e)
+		change.fillFromClusterAlertEvent(e)
 	case change.Over:
-		change.describeResolved(e)
+		change.fillFromResolvedEvent(e)
 	case change.Kind == saltpeter.AlertLate:
-		change.describeLate(e)
+		change.fillFromLateRunEvent(e)
 	case change.Kind == saltpeter.AlertFailed:
 		c.describeFailure(&change, e, detailed)
 	case change.Kind == saltpeter.AlertMissed:
-		change.describeMissed(e)
+		change.fillFromMissedRunEvent(e)
 	}
 	return change
 }
@@ -189,7 +191,7 @@ func formatTimestamp(millis int64) string { return time.UnixMilli(millis).UTC().
 // formatTimeOfDay formats Unix seconds as a time of day for use in titles.
 func formatTimeOfDay(seconds int64) string { return time.Unix(seconds, 0).UTC().Format("15:04 UTC") }
 
-func (c *Change) describeResolved(e *saltpeter.Event) {
+func (c *Change) fillFromResolvedEvent(e *saltpeter.Event) {
 	c.Title = fmt.Sprintf("%s is ok again, after %s",
 		e.Job, units.FormatRoundedDuration(time.Duration(e.Millis-e.Since)*time.Millisecond))
 	if e.Run == "" {
@@ -198,8 +200,8 @@ func (c *Change) describeResolved(e *saltpeter.Event) {
 	}
 }
 
-// describeFailure fills in change for a failed run. It records on how many machines the run failed, and the reason on
-// the first of them. If detailed is true, it adds an excerpt of that machine's output.
+// describeFailure fills in change with the details of a failed run: how many machines failed, and why the first one
+// did. If detailed is true, it adds an excerpt of that machine's output.
 func (c *Composer) describeFailure(change *Change, e *saltpeter.Event, detailed bool) {
 	change.Machines = e.Counted
 	change.Failed = e.Counted - e.OK
@@ -248,7 +250,7 @@ func failureReason(t *saltpeter.Target) string {
 	return text
 }
 
-func (c *Change) describeMissed(e *saltpeter.Event) {
+func (c *Change) fillFromMissedRunEvent(e *saltpeter.Event) {
 	c.Title = fmt.Sprintf("%s was not started at %s", e.Job, formatTimeOfDay(int64(e.Code)))
 	c.Command = "spctl why " + plain.ShellQuote(e.Job)
 	if e.Counted > 1 {
@@ -260,7 +262,7 @@ func (c *Change) describeMissed(e *saltpeter.Event) {
 	}
 }
 
-func (c *Change) describeLate(e *saltpeter.Event) {
+func (c *Change) fillFromLateRunEvent(e *saltpeter.Event) {
 	due := time.Unix(int64(e.Code), 0)
 	c.Command = "spctl why " + plain.ShellQuote(e.Job)
 	if e.Text != "" { // the run has finished by now
@@ -283,7 +285,7 @@ var clusterAlertTexts = map[saltpeter.AlertKind]struct{ command, resolvedTitle s
 	saltpeter.AlertMaintenance: {"spctl maintenance", "Ended or given an end time: the maintenance of "},
 }
 
-func (c *Change) describeClusterAlert(e *saltpeter.Event) {
+func (c *Change) fillFromClusterAlertEvent(e *saltpeter.Event) {
 	texts := clusterAlertTexts[c.Kind]
 	c.Title = c.Reason
 	c.Reason = ""
@@ -302,7 +304,7 @@ func (c *Composer) outputExcerpt(t *saltpeter.Target) string {
 		if len(lines) <= excerptHeadLines+excerptTailLines+1 {
 			return strings.Join(lines, "\n")
 		}
-		return joinHeadAndTail(lines, lines)
+		return joinFirstAndLastLines(lines, lines)
 	}
 	head := c.readOutput(t, 0, outputReadBytes)
 	lastLineStart := strings.LastIndexByte(head, '\n') + 1
@@ -310,33 +312,32 @@ func (c *Composer) outputExcerpt(t *saltpeter.Target) string {
 		head = head[:lastLineStart] // a later carriage return may overwrite the partial line
 	}
 	tail := c.readOutput(t, int64(t.Stored)-outputReadBytes, outputReadBytes) //nolint:gosec // a size of output
-	return joinHeadAndTail(visibleLines(head), visibleLines(trimPartialLine(tail)))
+	return joinFirstAndLastLines(visibleLines(head), visibleLines(trimPartialLine(tail)))
 }
 
-// readOutput returns up to size bytes of a target's output from offset from. A note on its own line marks each gap in
-// the output.
-func (c *Composer) readOutput(t *saltpeter.Target, from int64, size uint64) string {
+// readOutput returns up to size bytes of a machine's command output, beginning at offset start. Wherever output was
+// omitted, it inserts a line that says so.
+func (c *Composer) readOutput(t *saltpeter.Target, start int64, size uint64) string {
 	b := make([]byte, size)
-	n, _ := c.Outputs.Output(t.Ref, from, b)
+	n, _ := c.Outputs.Output(t.Ref, start, b)
 	text := string(b[:n])
 	gaps, _ := c.Outputs.Gaps(t.Ref)
 	for _, g := range slices.Backward(gaps) {
-		if offset := g.Offset - from; offset >= 0 && offset <= int64(n) {
+		if offset := g.Offset - start; offset >= 0 && offset <= int64(n) {
 			text = fmt.Sprintf("%s\n%s\n%s", text[:offset], g.Placeholder(), text[offset:])
 		}
 	}
 	return text
 }
 
-func joinHeadAndTail(head, tail []string) string {
+func joinFirstAndLastLines(head, tail []string) string {
 	head = head[:min(len(head), excerptHeadLines)]
 	tail = tail[max(len(tail)-excerptTailLines, 0):]
 	return strings.Join(slices.Concat(head, []string{"[…]"}, tail), "\n")
 }
 
-// trimPartialLine removes the incomplete first line from text that starts in the middle of a line. It cuts through the
-// first carriage return or newline. If there is none, or only white space follows it, it returns the end of the text
-// after an ellipsis.
+// trimPartialLine drops the incomplete first line of text, including the carriage return or newline that ends it. If
+// only white space would remain, it instead returns an ellipsis followed by the end of text.
 func trimPartialLine(text string) string {
 	if i := strings.IndexAny(text, "\r\n"); i >= 0 && strings.TrimSpace(text[i:]) != "" {
 		return text[i+1:]
@@ -345,7 +346,7 @@ func trimPartialLine(text string) string {
 	return "…" + strings.ToValidUTF8(text[max(len(text)-maxLineBytes+len("…"), 0):], "")
 }
 
-// visibleLines returns the non-blank lines of command output, as a terminal would finally show them.
+// visibleLines returns the non-blank lines of command output as a terminal would show them, without overwritten text.
 func visibleLines(text string) (lines []string) {
 	for line := range strings.SplitSeq(sinks.ApplyCarriageReturns(plain.StripEscapes(text)), "\n") {
 		line = plain.SingleLine(applyBackspaces(line), maxLineBytes)

@@ -21,13 +21,15 @@ const (
 	maxSmallMessageChanges = 5
 )
 
-// delivery sends the events of one call of Channel.Bring, in order.
+// messageDelivery sends one batch of events to a channel, in order. If the receiver rejects a message, for example
+// because of its length or a word in it, these steps follow:
+//   - The message is shortened, as long as it still names every alert change.
+//   - Otherwise it is split in half.
+//   - If a single change is rejected at every length, a short failure notice is sent instead.
 //
-// A receiver may reject a message because of its length or a word in it. The message is then shortened as long as it
-// still names every change, and otherwise split in half. If a single change is rejected in every form, a notice is sent
-// instead. A delivered notice proves that the receiver works, so the change is dropped. If the notice is rejected too,
-// nothing is dropped, and the remaining events are retried as one message.
-type delivery struct {
+// If the notice arrives, the receiver evidently works, so the change is dropped. If the notice is rejected too, nothing
+// is dropped, and the remaining events are retried as one message.
+type messageDelivery struct {
 	channel  *Channel
 	reporter sinks.StatusReporter
 
@@ -45,23 +47,23 @@ type delivery struct {
 	rejectionErr    error
 }
 
-// run returns when every event has been delivered or dropped. It returns an error only if ctx is done.
-func (d *delivery) run(ctx context.Context) error {
+// sendAll sends messages until every event has been delivered or dropped. It returns an error only if ctx is done.
+func (d *messageDelivery) sendAll(ctx context.Context) error {
 	for len(d.parts) > 0 {
 		if d.form == formNotice && d.isRejectionConfirmed() {
-			d.dropPart()
+			d.dropRejectedMessage()
 			continue
 		}
-		err := d.channel.Sender.Send(ctx, d.channel.Composer.inForm(d.message, d.form))
+		err := d.channel.Sender.Send(ctx, d.channel.Composer.shortenMessage(d.message, d.form))
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if d.advance(err) {
+		if d.prepareNextAttempt(err) {
 			continue
 		}
 		d.reporter.Problem(err.Error())
-		d.dropExpired(err)
-		if len(d.parts) > 0 && !sleep.For(ctx, max(d.retryDelay, requestedDelay(err))) {
+		d.dropExpiredEvents(err)
+		if len(d.parts) > 0 && !sleep.For(ctx, max(d.retryDelay, requestedRetryDelay(err))) {
 			return ctx.Err()
 		}
 		d.attempts++
@@ -70,9 +72,9 @@ func (d *delivery) run(ctx context.Context) error {
 	return nil
 }
 
-// advance chooses what to send after an attempt that returned err. It reports whether the next attempt can be made
-// immediately.
-func (d *delivery) advance(err error) bool {
+// prepareNextAttempt chooses what to send next, given the error of the last attempt. It reports whether the next
+// attempt can be made immediately.
+func (d *messageDelivery) prepareNextAttempt(err error) bool {
 	switch {
 	case err == nil && d.form == formNotice:
 		d.receiverWorks = true
@@ -80,17 +82,17 @@ func (d *delivery) advance(err error) bool {
 		d.form = d.formAfterNotice
 	case err == nil && d.form == formTitleOnly && len(d.parts[0]) > 1:
 		// The title only counted the changes, without naming them.
-		d.dropPart()
+		d.dropRejectedMessage()
 	case err == nil:
-		d.setParts(d.parts[1:])
-	case requestedDelay(err) > 0: // the receiver is busy, regardless of the message
+		d.setPendingMessages(d.parts[1:])
+	case requestedRetryDelay(err) > 0: // the receiver is busy, regardless of the message
 		return false
 	case d.form == formNotice:
-		d.mergeParts()
+		d.recombineSplitMessages()
 		return false
 	case d.receiverWorks || isContentRejection(err):
 		d.rejectionErr = err
-		d.shrinkMessage()
+		d.shortenOrSplitMessage()
 	case d.attempts%probeAfterFailures == 0:
 		d.rejectionErr = err
 		d.form = formNotice
@@ -102,50 +104,53 @@ func (d *delivery) advance(err error) bool {
 	return true
 }
 
-// shrinkMessage replaces the rejected message with a shorter form, its two halves, or the notice.
-func (d *delivery) shrinkMessage() {
+// shortenOrSplitMessage makes a rejected message smaller for the next attempt. It shortens the message, splits it in
+// half, or as a last resort replaces it with a failure notice.
+func (d *messageDelivery) shortenOrSplitMessage() {
 	d.form++
 	d.formAfterNotice = formNotice
 	if d.channel.Active != nil { // a shorter message would lack alerts
 		d.form = formNotice
 	}
 	part := d.parts[0]
-	if len(part) == 1 || d.splits == maxSplits || d.isFormSufficient() {
+	if len(part) == 1 || d.splits == maxSplits || d.canShortenWithoutSplitting() {
 		return
 	}
 	d.splits++
 	half := len(part) / 2
-	d.setParts(slices.Replace(d.parts, 0, 1, part[:half], part[half:]))
+	d.setPendingMessages(slices.Replace(d.parts, 0, 1, part[:half], part[half:]))
 }
 
-// isFormSufficient reports whether a message with several changes should be sent in its current form instead of being
-// split. That requires the form to name every change.
-func (d *delivery) isFormSufficient() bool {
+// canShortenWithoutSplitting reports whether a rejected message should be resent at its current level of detail instead
+// of being split. The shortened text must still name every alert change.
+func (d *messageDelivery) canShortenWithoutSplitting() bool {
 	changes := d.message.Changes
 	if d.form > formNoOutput || (d.form == formNoOutput && len(changes) <= maxSmallMessageChanges) {
 		return false
 	}
-	short := d.channel.Composer.inForm(d.message, d.form)
+	short := d.channel.Composer.shortenMessage(d.message, d.form)
 	isOmitted := func(c Change) bool { return !strings.Contains(short.Text, c.Title) }
 	return short.LeftOut == 0 && !slices.ContainsFunc(changes, isOmitted)
 }
 
-// isRejectionConfirmed reports whether the current part can be dropped without sending another notice. The notice for
-// an earlier part is not enough if the last error could also mean that the receiver went down.
-func (d *delivery) isRejectionConfirmed() bool {
+// isRejectionConfirmed reports whether the receiver is known to work and to reject only the current message, which can
+// then be dropped. A failure notice that was delivered for this message proves that. One delivered for an earlier
+// message counts only if the last error blames the content.
+func (d *messageDelivery) isRejectionConfirmed() bool {
 	return d.noticeDelivered || (d.receiverWorks && isContentRejection(d.rejectionErr))
 }
 
-// dropPart reports the events of the current part as rejected, and continues with the next part.
-func (d *delivery) dropPart() {
+// dropRejectedMessage reports the events of the current message as rejected, and moves on to the next message.
+func (d *messageDelivery) dropRejectedMessage() {
 	for i := range d.parts[0] {
 		d.reporter.Refused(d.parts[0][i].Seq, fmt.Sprintf("%q was refused: %v", d.message.Title, d.rejectionErr))
 	}
-	d.setParts(d.parts[1:])
+	d.setPendingMessages(d.parts[1:])
 }
 
-// dropExpired drops the events that are older than maxEventAge, and reports them with err, the last attempt's error.
-func (d *delivery) dropExpired(err error) {
+// dropExpiredEvents drops the events that are older than maxEventAge. It reports each as undelivered, giving err as the
+// reason.
+func (d *messageDelivery) dropExpiredEvents(err error) {
 	events := slices.Concat(d.parts...)
 	count := len(events)
 	events = slices.DeleteFunc(events, func(r sinks.Record) bool {
@@ -156,14 +161,14 @@ func (d *delivery) dropExpired(err error) {
 		return expired
 	})
 	if len(events) < count {
-		d.restart(events)
+		d.restartAsOneMessage(events)
 	}
 }
 
-// mergeParts starts over with one message for all remaining events.
-func (d *delivery) mergeParts() {
+// recombineSplitMessages starts over with one message for all remaining events.
+func (d *messageDelivery) recombineSplitMessages() {
 	if d.splits > 0 {
-		d.restart(slices.Concat(d.parts...))
+		d.restartAsOneMessage(slices.Concat(d.parts...))
 		return
 	}
 	// Reuse the message, because composing it again is expensive.
@@ -172,18 +177,20 @@ func (d *delivery) mergeParts() {
 	d.noticeDelivered = false
 }
 
-// restart starts over with one message for events, and forgets what was learned about the receiver.
-func (d *delivery) restart(events []sinks.Record) {
+// restartAsOneMessage starts the delivery over, with all of the given events in one message. It forgets whether the
+// receiver was found to work.
+func (d *messageDelivery) restartAsOneMessage(events []sinks.Record) {
 	d.splits, d.receiverWorks = 0, false
 	if len(events) == 0 {
-		d.setParts(nil)
+		d.setPendingMessages(nil)
 		return
 	}
-	d.setParts([][]sinks.Record{events})
+	d.setPendingMessages([][]sinks.Record{events})
 }
 
-// setParts replaces the parts still to send, and composes the message for the first part.
-func (d *delivery) setParts(parts [][]sinks.Record) {
+// setPendingMessages replaces the queue of unsent messages. Each element of parts holds the events of one message. The
+// first message is composed right away.
+func (d *messageDelivery) setPendingMessages(parts [][]sinks.Record) {
 	d.parts = parts
 	d.form, d.noticeDelivered = formFull, false
 	if len(parts) > 0 {
@@ -197,9 +204,9 @@ func isContentRejection(err error) bool {
 	return ok && rejection.Content
 }
 
-// requestedDelay returns the retry delay that the receiver requested, capped at maxRequestedDelay, or 0 if there is
-// none.
-func requestedDelay(err error) time.Duration {
+// requestedRetryDelay returns the retry delay that the receiver requested, capped at maxRequestedDelay, or 0 if there
+// is none.
+func requestedRetryDelay(err error) time.Duration {
 	if rejection, ok := errors.AsType[*RejectionError](err); ok {
 		return min(rejection.Wait, maxRequestedDelay)
 	}

@@ -77,7 +77,7 @@ func (e *Email) Send(ctx context.Context, m *Message) error {
 		recipients = append(recipients, address)
 	}
 	err = client.DialAndSendWithContext(ctx, mails...)
-	if err := e.recordResults(m.ID, mails, recipients, err); err != nil {
+	if err := e.recordRecipientResults(m.ID, mails, recipients, err); err != nil {
 		return err
 	}
 	err = undeliveredError(mails, recipients)
@@ -108,9 +108,9 @@ func undeliveredError(mails []*mail.Msg, recipients []string) error {
 
 var messageIDPattern = regexp.MustCompile(`, affected message ID: \S+`)
 
-// recordResults records the outcome for each recipient. It returns an error if an email must be retried, or if no
-// recipient has the message.
-func (e *Email) recordResults(id string, mails []*mail.Msg, recipients []string, err error) error {
+// recordRecipientResults records which recipients accepted or rejected the message. It returns an error if sending must
+// be retried, or if nobody has received the message.
+func (e *Email) recordRecipientResults(id string, mails []*mail.Msg, recipients []string, err error) error {
 	delivered := len(mails) < len(e.To)
 	mustRetry := false
 	contentRejected := false
@@ -129,7 +129,7 @@ func (e *Email) recordResults(id string, mails []*mail.Msg, recipients []string,
 			e.done[id+recipients[i]] = true
 			contentRejected = contentRejected || isContentErr
 		default:
-			if e.recordDeferral(recipients[i]) {
+			if e.recordTemporaryFailure(recipients[i]) {
 				mustRetry = true
 			}
 		}
@@ -153,9 +153,9 @@ func (e *Email) recordResults(id string, mails []*mail.Msg, recipients []string,
 	return rejection
 }
 
-// recordDeferral records a temporary failure for address. It reports whether the message should still be retried for
-// that recipient.
-func (e *Email) recordDeferral(address string) bool {
+// recordTemporaryFailure notes that sending to address failed temporarily. It reports whether that recipient should
+// still be retried.
+func (e *Email) recordTemporaryFailure(address string) bool {
 	if e.deferredSince == nil {
 		e.deferredSince = map[string]time.Time{}
 	}

@@ -33,12 +33,12 @@ type Heartbeats struct {
 	// that the previous leader reported.
 	Failing saltpeter.JobProblems
 
-	pending map[string]*heartbeat // by job name
-	lastURL map[string]string     // the URL last requested, by job name
+	pending map[string]*pendingHeartbeat // by job name
+	lastURL map[string]string            // the URL last requested, by job name
 }
 
-// heartbeat is a pending request to a job's heartbeat URL.
-type heartbeat struct {
+// pendingHeartbeat is a pending request to a job's heartbeat URL.
+type pendingHeartbeat struct {
 	seq          uint64 // sequence number of the event that caused it
 	pendingSince time.Time
 	nextAttempt  time.Time
@@ -46,8 +46,8 @@ type heartbeat struct {
 	lastErr      error // result of the last attempt
 }
 
-// Wants implements sinks.Destination. For jobs with a heartbeat URL, it selects the end of a successful run, and any
-// late result, which may have made a run successful.
+// Wants implements sinks.Destination. It selects two kinds of events for jobs with a heartbeat URL: the end of a
+// successful run, and a machine's late result. The latter may have turned a run into a success.
 func (h *Heartbeats) Wants(e *saltpeter.Event) bool {
 	ok := e.Success == "yes" || (e.Success == "" && e.State == saltpeter.RunOK.String())
 	succeeded := e.Type == saltpeter.EventRunFinished && ok
@@ -55,17 +55,17 @@ func (h *Heartbeats) Wants(e *saltpeter.Event) bool {
 	return (succeeded || isLateResult) && h.Address(e.Job) != ""
 }
 
-// Bring implements sinks.Destination. It queues one heartbeat for each job's newest success, and sends the heartbeats
-// that are due.
+// Bring implements sinks.Destination. It queues a heartbeat request for each job's newest successful run, and then
+// sends the requests that are due.
 func (h *Heartbeats) Bring(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
 	if h.pending == nil {
-		h.pending = map[string]*heartbeat{}
+		h.pending = map[string]*pendingHeartbeat{}
 		h.lastURL = map[string]string{}
 	}
 	for i := range events {
 		e := &events[i].Event
 		if e.Type == saltpeter.EventRunFinished || h.OK(e.Run) {
-			beat := &heartbeat{seq: e.Seq, pendingSince: time.Now(), retryDelay: minHeartbeatRetryDelay}
+			beat := &pendingHeartbeat{seq: e.Seq, pendingSince: time.Now(), retryDelay: minHeartbeatRetryDelay}
 			if previous := h.pending[e.Job]; previous != nil { // the URL has been failing since the earlier heartbeat
 				beat.pendingSince = previous.pendingSince
 			}

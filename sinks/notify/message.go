@@ -66,8 +66,8 @@ const (
 // 1,024.
 var maxTextBytesByForm = map[int]int{formBrief: 1400, formNoOutput: 900}
 
-// formatChanges renders changes in at most maxBytes. The first changes appear in full, later ones only as titles, and
-// the rest as a count.
+// formatChanges renders alert changes as text of at most maxBytes. As space runs out, it switches from full details to
+// titles only, and finally to a count of the remaining changes.
 func formatChanges(changes []Change, maxBytes int) string {
 	var b strings.Builder
 	for i := range changes {
@@ -91,7 +91,7 @@ func (c *Change) format() string {
 	if c.Output != "" {
 		output = "  " + strings.ReplaceAll(c.Output, "\n", "\n  ")
 	}
-	for _, line := range []string{c.formatTime(), c.Reason, output, c.Link, c.Command} {
+	for _, line := range []string{c.formatTimeAndRetries(), c.Reason, output, c.Link, c.Command} {
 		if line != "" {
 			lines = append(lines, line)
 		}
@@ -103,9 +103,9 @@ func (c *Change) format() string {
 	return text
 }
 
-// formatTime returns the line that states when the change happened and after how many retries. The time is included
+// formatTimeAndRetries returns a line with the time of the change and the number of retries, if any. The time is needed
 // because a message may arrive hours later.
-func (c *Change) formatTime() string {
+func (c *Change) formatTimeAndRetries() string {
 	at, err := time.Parse(time.RFC3339, c.Time)
 	if err != nil || c.Kind == kindTest || c.Kind == kindRejected {
 		return ""
@@ -120,8 +120,8 @@ func (c *Change) formatTime() string {
 	return text
 }
 
-// latestPerSubject returns only the last change for each job and for each cluster alert.
-func latestPerSubject(changes []Change) []Change {
+// latestChangePerJobOrAlert returns only the last change for each job and for each cluster alert.
+func latestChangePerJobOrAlert(changes []Change) []Change {
 	type subject struct{ job, name, kind string }
 	subjectOf := func(c *Change) subject {
 		if c.Job != "" {
@@ -155,9 +155,9 @@ var countFormats = []struct {
 	{saltpeter.AlertLate, "1 job is not done in time", "%d jobs are not done in time"},
 }
 
-// summaryTitle returns a title that summarizes the latest change for each job and cluster alert.
+// summaryTitle returns one title for several changes. Only the latest change of each job or cluster alert counts.
 func summaryTitle(changes []Change) string {
-	changes = latestPerSubject(changes)
+	changes = latestChangePerJobOrAlert(changes)
 	if len(changes) == 1 {
 		return changes[0].Title
 	}

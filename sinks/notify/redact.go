@@ -14,9 +14,9 @@ import (
 // escapes the rest.
 var longToken = regexp.MustCompile(`[A-Za-z0-9]{8,}`)
 
-// redactEcho hides the request's path, query and credentials in a response. Many error pages quote them, and users with
-// the viewer role can read a channel's last error.
-func redactEcho(req *http.Request, response string) string {
+// redactRequestSecrets hides the request's path, query and credentials wherever the response text repeats them. Error
+// pages often do so, and even users with the viewer role can read a channel's last error.
+func redactRequestSecrets(req *http.Request, response string) string {
 	// If the query is malformed, its raw form is still hidden.
 	query, _ := url.QueryUnescape(req.URL.RawQuery)
 	_, credential, _ := strings.Cut(req.Header.Get("Authorization"), " ")

@@ -28,14 +28,14 @@ func TestWebhookErrorHidesEchoedSecrets(t *testing.T) {
 func TestRedactEchoHidesEncodedCredentials(t *testing.T) {
 	req := httptest.NewRequest(http.MethodPost, "http://u:hunter@host/", nil)
 	req.Header.Set("Authorization", "Bearer ab/cd")
-	if got := redactEcho(req, `Basic dTpodW50ZXI= Bearer ab\/cd a/b`); got != "Basic *** Bearer *** a/b" {
+	if got := redactRequestSecrets(req, `Basic dTpodW50ZXI= Bearer ab\/cd a/b`); got != "Basic *** Bearer *** a/b" {
 		t.Errorf("got %q", got)
 	}
 }
 
 func TestMalformedResponseHidesEchoedPath(t *testing.T) {
 	req := httptest.NewRequest(http.MethodPost, "http://host/hunter", nil)
-	err := noResponseError(req, errors.New(`malformed HTTP status code "/hunter"`))
+	err := redactTransportError(req, errors.New(`malformed HTTP status code "/hunter"`))
 	if strings.Contains(err.Error(), "hunter") {
 		t.Errorf("got %v", err)
 	}

@@ -114,7 +114,7 @@ func doRequest(client *http.Client, req *http.Request) error {
 	req.Header.Set("User-Agent", "saltpeter")
 	resp, err := client.Do(req)
 	if err != nil {
-		return noResponseError(req, err)
+		return redactTransportError(req, err)
 	}
 	defer resp.Body.Close()
 	// A read error is harmless, because the body only adds details.
@@ -125,8 +125,8 @@ func doRequest(client *http.Client, req *http.Request) error {
 // errInvalidAddress omits the URL, because it may be a secret.
 var errInvalidAddress = errors.New("the address can't be used")
 
-// noResponseError converts the error of an HTTP client into a short error that contains no secrets.
-func noResponseError(r *http.Request, err error) error {
+// redactTransportError converts the error of an HTTP client into a short error that contains no secrets.
+func redactTransportError(r *http.Request, err error) error {
 	if urlErr, ok := errors.AsType[*url.Error](err); ok {
 		err = urlErr.Err
 	}
@@ -137,7 +137,7 @@ func noResponseError(r *http.Request, err error) error {
 		}
 	}
 	// The error may quote a malformed response.
-	if redacted := redactEcho(r, err.Error()); redacted != err.Error() {
+	if redacted := redactRequestSecrets(r, err.Error()); redacted != err.Error() {
 		err = errors.New(redacted)
 	}
 	return fmt.Errorf("%s does not answer: %w%s", r.URL.Host, bounded.ShortenError(err), certificateHint(err))
@@ -155,10 +155,10 @@ func certificateHint(err error) string {
 // otherwise.
 func checkResponse(req *http.Request, resp *http.Response, body []byte) error {
 	host := req.URL.Host
-	excerpt := plain.SingleLine(redactEcho(req, string(body)), maxLineBytes)
+	excerpt := plain.SingleLine(redactRequestSecrets(req, string(body)), maxLineBytes)
 	switch resp.StatusCode / 100 {
 	case 2:
-		if reason := rejectionInBody(body, excerpt); reason != "" {
+		if reason := rejectionReasonInBody(body, excerpt); reason != "" {
 			return &RejectionError{Err: fmt.Errorf("%s answers: %s", host, reason), Content: true}
 		}
 		return nil
@@ -181,10 +181,12 @@ func checkResponse(req *http.Request, resp *http.Response, body []byte) error {
 	return rejection
 }
 
-// rejectionInBody returns the rejection that the body of a 2xx response reports, or "" if there is none.
-// Healthchecks responds with "OK (not found)", Slack and Uptime Kuma with {"ok": false, …}, and DingTalk and WeCom
-// with {"errcode": 310000, …}.
-func rejectionInBody(body []byte, excerpt string) string {
+// rejectionReasonInBody returns the error text in the body of a 2xx response, or "" if there is none. It recognizes the
+// formats of these services:
+//   - Healthchecks: "OK (not found)"
+//   - Slack and Uptime Kuma: {"ok": false, …}
+//   - DingTalk and WeCom: {"errcode": 310000, …}
+func rejectionReasonInBody(body []byte, excerpt string) string {
 	if reason, found := strings.CutPrefix(excerpt, "OK ("); found {
 		return strings.TrimSuffix(reason, ")")
 	}

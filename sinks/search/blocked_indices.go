@@ -18,16 +18,16 @@ const (
 	maxClockSkew         = 10 * time.Minute // between the clocks of successive leaders
 )
 
-// blockedIndex is the state of an index that accepts no documents. Its events stay in the change feed, while documents
-// for other indices continue to be sent.
+// blockedIndex tracks a search index that currently accepts no documents. The events for that index wait in the change
+// feed, while other indices continue to receive theirs.
 type blockedIndex struct {
 	firstSeq uint64 // sequence number of the first waiting event
 	reason   string
 }
 
-// postpone marks the item's index as blocked, so that the document is retried later. It drops the document instead if
-// the event is older than maxBlockedAge.
-func (w *Writer) postpone(item *bulkItem, reason string, reporter sinks.StatusReporter) {
+// postponeUntilIndexUnblocks marks the item's index as blocked (not accepting documents), so that the item is retried
+// later. If the item's event is older than maxBlockedAge, it is reported as rejected instead.
+func (w *Writer) postponeUntilIndexUnblocks(item *bulkItem, reason string, reporter sinks.StatusReporter) {
 	if time.Since(time.UnixMilli(item.event.Millis)) > maxBlockedAge {
 		w.reportRejected(item, reason, reporter)
 		return
@@ -47,7 +47,7 @@ func (w *Writer) postpone(item *bulkItem, reason string, reporter sinks.StatusRe
 func (w *Writer) Keep(ctx context.Context, reporter sinks.StatusReporter) (status sinks.WorkStatus) {
 	if len(w.blockedIndices) > 0 && time.Since(w.lastBlockedRetry) >= blockedRetryInterval {
 		for _, index := range slices.Sorted(maps.Keys(w.blockedIndices)) {
-			if err := w.retryIndex(ctx, index, reporter); err != nil && ctx.Err() == nil {
+			if err := w.retryBlockedIndex(ctx, index, reporter); err != nil && ctx.Err() == nil {
 				w.Log.Warn("read events again", "index", index, "err", err)
 			}
 		}
@@ -64,12 +64,12 @@ func (w *Writer) Keep(ctx context.Context, reporter sinks.StatusReporter) (statu
 	return status
 }
 
-// retryIndex resends the documents that are waiting for a blocked index, in batches. It stops early if the index
-// accepts nothing from a batch.
-func (w *Writer) retryIndex(ctx context.Context, index string, reporter sinks.StatusReporter) error {
+// retryBlockedIndex resends, in batches, the documents that an index did not accept earlier. It stops early if the
+// index rejects a whole batch again.
+func (w *Writer) retryBlockedIndex(ctx context.Context, index string, reporter sinks.StatusReporter) error {
 	previous := w.blockedIndices[index]
 	for from := previous.firstSeq; ; {
-		events, first, next, err := w.readIndexEvents(index, from)
+		events, first, next, err := w.readEventsForIndex(index, from)
 		if err != nil {
 			if w.blockedIndices[index] == nil {
 				w.blockedIndices[index] = &blockedIndex{from, previous.reason}
@@ -77,7 +77,7 @@ func (w *Writer) retryIndex(ctx context.Context, index string, reporter sinks.St
 			return err
 		}
 		if from == previous.firstSeq {
-			delete(w.blockedIndices, index) // postpone blocks the index again if it still rejects documents
+			delete(w.blockedIndices, index) // the index is blocked again if it still rejects documents
 			if first != from {
 				w.Log.Warn("documents were dropped before their index accepted them: feed_total was too small",
 					"index", index)
@@ -96,16 +96,17 @@ func (w *Writer) retryIndex(ctx context.Context, index string, reporter sinks.St
 	}
 }
 
-// readIndexEvents returns up to retryBatchSize events for index, starting at sequence number from. first is the first
-// sequence number at or after from that is still in the feed, and next is the number after the last event scanned.
-func (w *Writer) readIndexEvents(index string, from uint64) (events []sinks.Record, first, next uint64, err error) {
-	next = from
-	err = w.Feed.Records(from, func(r sinks.Record) bool {
+// readEventsForIndex reads up to retryBatchSize events that belong in the given index, beginning at startSeq. It also
+// returns the range [first, next) of sequence numbers that it scanned. If the feed has already dropped startSeq, first
+// is greater than startSeq.
+func (w *Writer) readEventsForIndex(index string, startSeq uint64) (events []sinks.Record, first, next uint64, err error) {
+	next = startSeq
+	err = w.Feed.Records(startSeq, func(r sinks.Record) bool {
 		next = max(next, r.Seq+1)
-		if first == 0 && r.Seq >= from {
+		if first == 0 && r.Seq >= startSeq {
 			first = r.Seq
 		}
-		if r.Seq >= from && w.Wants(&r.Event) && indexName(w.Server.Index, r.Millis) == index {
+		if r.Seq >= startSeq && w.Wants(&r.Event) && indexName(w.Server.Index, r.Millis) == index {
 			r.Stored = bytes.Clone(r.Stored)
 			events = append(events, r)
 		}

@@ -15,9 +15,9 @@ import (
 // maxOutputBytes limits the command output in one document. By default, servers accept requests of up to 100 MB.
 const maxOutputBytes = 16 << 20
 
-// document is the JSON document for one event. It starts with the fields of the Python Saltpeter in their original
-// order, because users' dashboards depend on them. The last three fields are additions.
-type document struct {
+// eventDocument is the JSON that is indexed for one event. It starts with the fields that the Python Saltpeter wrote,
+// in their original order, because users' dashboards depend on them. The last three fields are new.
+type eventDocument struct {
 	Job     string `json:"job_name"`
 	Group   string `json:"group"`
 	Run     string `json:"job_instance"`
@@ -44,16 +44,18 @@ var documentTypes = map[saltpeter.EventType]string{
 	saltpeter.EventOverlap:            "overlap",
 }
 
-// History provides the details of a run that its events lack, while the run is in the history.
+// History looks up details of a run that events don't carry. They are available until the run is removed from the
+// history.
 type History interface {
 	// Took returns what started the event's run, and how long the command ran on the event's machine or how long the
 	// whole run took. The duration is negative if it is unknown.
 	Took(e *saltpeter.Event) (cause string, elapsed time.Duration)
 }
 
-// newDocument builds the document for an event. It returns sinks.ErrOutputPending or ctx's error.
-func (w *Writer) newDocument(ctx context.Context, e *saltpeter.Event) (*document, error) {
-	doc := &document{
+// newEventDocument builds the search document for an event. It can fail with sinks.ErrOutputPending or the context's
+// error.
+func (w *Writer) newEventDocument(ctx context.Context, e *saltpeter.Event) (*eventDocument, error) {
+	doc := &eventDocument{
 		Job:     e.Job,
 		Group:   e.Group,
 		Run:     e.Run,
@@ -78,7 +80,7 @@ func (w *Writer) newDocument(ctx context.Context, e *saltpeter.Event) (*document
 		}
 	case saltpeter.EventMachineResult, saltpeter.EventMachineMaintenance:
 		doc.Code = e.Code
-		var out outputBuffer
+		var out limitedOutputBuffer
 		if err := w.renderer.WriteResultBody(ctx, &out, e); err != nil && !errors.Is(err, errDocumentFull) {
 			return nil, err
 		}
@@ -89,13 +91,13 @@ func (w *Writer) newDocument(ctx context.Context, e *saltpeter.Event) (*document
 
 var errDocumentFull = errors.New("the document is full")
 
-// outputBuffer collects up to maxOutputBytes of output, and then fails with errDocumentFull.
-type outputBuffer struct {
+// limitedOutputBuffer collects up to maxOutputBytes of output, and then fails with errDocumentFull.
+type limitedOutputBuffer struct {
 	bytes.Buffer
 	truncated bool
 }
 
-func (b *outputBuffer) Write(p []byte) (int, error) {
+func (b *limitedOutputBuffer) Write(p []byte) (int, error) {
 	if remaining := maxOutputBytes - b.Len(); len(p) > remaining {
 		b.truncated = true
 		b.Buffer.Write(p[:remaining])
@@ -104,7 +106,7 @@ func (b *outputBuffer) Write(p []byte) (int, error) {
 	return b.Buffer.Write(p)
 }
 
-func (b *outputBuffer) text() string {
+func (b *limitedOutputBuffer) text() string {
 	if b.truncated {
 		return b.String() + "\n[cut: a document holds 16 MiB]\n"
 	}
@@ -116,13 +118,13 @@ type bulkItem struct {
 	index            string
 	id               string
 	event            *saltpeter.Event
-	doc              *document
+	doc              *eventDocument
 	encoded          []byte // action line and document line for the _bulk API
 	legacyFieldsOnly bool   // the document has only the Python Saltpeter's fields
 }
 
 func (w *Writer) newBulkItem(ctx context.Context, indexPrefix string, r *sinks.Record) (*bulkItem, error) {
-	doc, err := w.newDocument(ctx, &r.Event)
+	doc, err := w.newEventDocument(ctx, &r.Event)
 	if err != nil {
 		return nil, err
 	}
@@ -150,8 +152,8 @@ func (item *bulkItem) encode() error {
 	return nil
 }
 
-// stripNewFields removes the fields that the Python Saltpeter did not have.
-func (item *bulkItem) stripNewFields() error {
+// keepOnlyLegacyFields reduces the document to the fields that the Python Saltpeter wrote.
+func (item *bulkItem) keepOnlyLegacyFields() error {
 	item.legacyFieldsOnly = true
 	item.doc.State = ""
 	item.doc.Cause = ""

@@ -51,22 +51,22 @@ const indexMappings = `{"mappings":{"date_detection":false,"properties":{"@times
 // createIndex tries to create a daily index. It returns false if the request should be repeated later. An existing
 // index or a missing permission counts as done, because documents can be sent anyway.
 func (s *Server) createIndex(ctx context.Context, index string) bool {
-	status, _, err := s.request(ctx, http.MethodPut, "/"+index, "application/json", []byte(indexMappings))
+	status, _, err := s.requestWithFailover(ctx, http.MethodPut, "/"+index, "application/json", []byte(indexMappings))
 	return err == nil && status < http.StatusInternalServerError && status != http.StatusTooManyRequests
 }
 
-// itemResult is the server's response to one document of a bulk request.
-type itemResult struct {
+// bulkItemResult is the server's response to one document of a bulk request.
+type bulkItemResult struct {
 	Status int
 	Error  *struct{ Type, Reason string }
 }
 
-func (s *Server) sendBulk(ctx context.Context, batch []*bulkItem) ([]itemResult, error) {
+func (s *Server) sendBulk(ctx context.Context, batch []*bulkItem) ([]bulkItemResult, error) {
 	var body bytes.Buffer
 	for _, item := range batch {
 		body.Write(item.encoded)
 	}
-	status, response, err := s.request(ctx, http.MethodPost, "/_bulk", "application/x-ndjson", body.Bytes())
+	status, response, err := s.requestWithFailover(ctx, http.MethodPost, "/_bulk", "application/x-ndjson", body.Bytes())
 	switch {
 	case err != nil:
 		return nil, err
@@ -76,27 +76,27 @@ func (s *Server) sendBulk(ctx context.Context, batch []*bulkItem) ([]itemResult,
 		return nil, fmt.Errorf("the server answers %d: %s",
 			status, plain.SingleLine(errorReason(response), maxReasonBytes))
 	}
-	var decoded struct{ Items []map[string]itemResult }
+	var decoded struct{ Items []map[string]bulkItemResult }
 	if err := json.Unmarshal(response, &decoded); err != nil || len(decoded.Items) != len(batch) {
 		excerpt := plain.SingleLine(string(response[:min(len(response), maxErrorResponseBytes)]), maxReasonBytes)
 		return nil, fmt.Errorf("the server's answer does not match the %d documents sent: %s", len(batch), excerpt)
 	}
-	results := make([]itemResult, len(batch))
+	results := make([]bulkItemResult, len(batch))
 	for i := range decoded.Items {
 		results[i] = decoded.Items[i]["create"]
 	}
 	return results, nil
 }
 
-// request sends a request to the current address. After a connection error or a 5xx status, it tries each other address
-// in turn.
-func (s *Server) request(
+// requestWithFailover sends an HTTP request to the current server address. After a connection error or a 5xx status, it
+// tries the other addresses in turn.
+func (s *Server) requestWithFailover(
 	ctx context.Context, method, path, contentType string, body []byte,
 ) (status int, response []byte, err error) {
 	var errs []error
 	for range s.Addresses {
 		address := s.Addresses[s.failovers%len(s.Addresses)]
-		status, response, err = s.requestAt(ctx, address, method, path, contentType, body)
+		status, response, err = s.requestOneAddress(ctx, address, method, path, contentType, body)
 		if err == nil && status < http.StatusInternalServerError {
 			return status, response, nil
 		}
@@ -114,7 +114,7 @@ func (s *Server) request(
 	return 0, nil, errors.Join(errs...)
 }
 
-func (s *Server) requestAt(
+func (s *Server) requestOneAddress(
 	ctx context.Context, address, method, path, contentType string, body []byte,
 ) (int, []byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -167,7 +167,7 @@ var documentErrorTypes = []string{
 // a missing pipeline.
 var documentErrorPrefixes = []string{"Document contains at least one immense term", "Limit of total fields"}
 
-func (r *itemResult) isDocumentError() bool {
+func (r *bulkItemResult) isDocumentError() bool {
 	if r.Status != http.StatusBadRequest || r.Error == nil {
 		return false
 	}
@@ -177,17 +177,17 @@ func (r *itemResult) isDocumentError() bool {
 		})
 }
 
-// outcome classifies the server's response to one document.
-type outcome int
+// bulkItemOutcome classifies the server's response to one document.
+type bulkItemOutcome int
 
 const (
-	outcomeStored       outcome = iota
-	outcomeRejected             // the server will never accept the document
-	outcomeIndexBlocked         // the index is read-only, closed or can't be created; needs an administrator
-	outcomeRetry                // the server is busy
+	outcomeStored       bulkItemOutcome = iota
+	outcomeRejected                     // the server will never accept the document
+	outcomeIndexBlocked                 // the index is read-only, closed or can't be created; needs an administrator
+	outcomeRetry                        // the server is busy
 )
 
-func (r *itemResult) outcome() outcome {
+func (r *bulkItemResult) outcome() bulkItemOutcome {
 	isClientError := r.Status/100 == 4 && r.Status != http.StatusTooManyRequests
 	switch {
 	case r.Status == http.StatusConflict || r.Status/100 == 2:
@@ -200,7 +200,7 @@ func (r *itemResult) outcome() outcome {
 	return outcomeRetry
 }
 
-func (r *itemResult) reason() string {
+func (r *bulkItemResult) reason() string {
 	if r.Error == nil {
 		return fmt.Sprintf("the server answers %d", r.Status)
 	}

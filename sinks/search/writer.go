@@ -66,7 +66,7 @@ func (w *Writer) Bring(ctx context.Context, events []sinks.Record, reporter sink
 				}
 			}
 			if err == nil && w.strictIndices[item.index] {
-				err = item.stripNewFields()
+				err = item.keepOnlyLegacyFields()
 			}
 			if err != nil {
 				return err
@@ -75,27 +75,28 @@ func (w *Writer) Bring(ctx context.Context, events []sinks.Record, reporter sink
 			size += len(item.encoded)
 			events = events[1:]
 		}
-		if err := w.send(ctx, batch, reporter); err != nil {
+		if err := w.sendWithRetries(ctx, batch, reporter); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// send retries batch until each document is stored, permanently rejected, or postponed because its index is blocked.
-func (w *Writer) send(ctx context.Context, batch []*bulkItem, reporter sinks.StatusReporter) error {
+// sendWithRetries sends batch until each document is stored, permanently rejected, or postponed because its index
+// accepts no documents.
+func (w *Writer) sendWithRetries(ctx context.Context, batch []*bulkItem, reporter sinks.StatusReporter) error {
 	for len(batch) > 0 {
-		w.createIndices(ctx, batch)
+		w.createMissingIndices(ctx, batch)
 		results, err := w.Server.sendBulk(ctx, batch)
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case errors.Is(err, errTooLarge):
-			return w.sendSmaller(ctx, batch, reporter)
+			return w.resendOversizedBatch(ctx, batch, reporter)
 		case err != nil:
 			reporter.Problem(err.Error())
 		default:
-			remaining, busy := w.handleResults(batch, results, reporter)
+			remaining, busy := w.handleBulkResults(batch, results, reporter)
 			if len(remaining) < len(batch) {
 				w.retryDelay = 0
 			}
@@ -111,8 +112,8 @@ func (w *Writer) send(ctx context.Context, batch []*bulkItem, reporter sinks.Sta
 	return nil
 }
 
-// createIndices makes one attempt to create each index that batch needs and that has not been created yet.
-func (w *Writer) createIndices(ctx context.Context, batch []*bulkItem) {
+// createMissingIndices tries once to create each missing index that the batch needs.
+func (w *Writer) createMissingIndices(ctx context.Context, batch []*bulkItem) {
 	lastIndex := ""
 	for _, item := range batch {
 		if !w.createdIndices[item.index] && item.index != lastIndex {
@@ -122,14 +123,14 @@ func (w *Writer) createIndices(ctx context.Context, batch []*bulkItem) {
 	}
 }
 
-// sendSmaller resends a batch that was too large in two halves. If the batch is a single document, it shortens the
-// document's output instead.
-func (w *Writer) sendSmaller(ctx context.Context, batch []*bulkItem, reporter sinks.StatusReporter) error {
+// resendOversizedBatch splits a batch that the server rejected as too large, and sends each half. If the batch is a
+// single document, it shortens that document's command output instead.
+func (w *Writer) resendOversizedBatch(ctx context.Context, batch []*bulkItem, reporter sinks.StatusReporter) error {
 	if half := len(batch) / 2; half > 0 {
-		if err := w.send(ctx, batch[:half], reporter); err != nil {
+		if err := w.sendWithRetries(ctx, batch[:half], reporter); err != nil {
 			return err
 		}
-		return w.send(ctx, batch[half:], reporter)
+		return w.sendWithRetries(ctx, batch[half:], reporter)
 	}
 	halved, err := batch[0].halveOutput()
 	if err != nil {
@@ -139,14 +140,16 @@ func (w *Writer) sendSmaller(ctx context.Context, batch []*bulkItem, reporter si
 		w.reportRejected(batch[0], "it is too large", reporter)
 		return nil
 	}
-	return w.send(ctx, batch, reporter)
+	return w.sendWithRetries(ctx, batch, reporter)
 }
 
-// handleResults processes the results of a bulk request and returns the documents to send again. busy reports whether
-// the caller should back off first. A rejected document is retried once without the newer fields, because a strict
-// mapping may allow only the fields of the Python Saltpeter.
-func (w *Writer) handleResults(
-	batch []*bulkItem, results []itemResult, reporter sinks.StatusReporter,
+// handleBulkResults processes the results of a bulk request. It returns the documents to send again, and whether the
+// caller should back off first.
+//
+// A rejected document is retried once with only the fields that the Python Saltpeter wrote, because a strict index
+// mapping may allow no others.
+func (w *Writer) handleBulkResults(
+	batch []*bulkItem, results []bulkItemResult, reporter sinks.StatusReporter,
 ) (remaining []*bulkItem, busy bool) {
 	reason := ""
 	for i, item := range batch {
@@ -155,13 +158,13 @@ func (w *Writer) handleResults(
 			w.strictIndices[item.index] = w.strictIndices[item.index] || item.legacyFieldsOnly
 			w.storedCount++
 		case outcomeRejected:
-			if !item.legacyFieldsOnly && item.stripNewFields() == nil {
+			if !item.legacyFieldsOnly && item.keepOnlyLegacyFields() == nil {
 				remaining = append(remaining, item)
 				continue
 			}
 			w.reportRejected(item, result.reason(), reporter)
 		case outcomeIndexBlocked:
-			w.postpone(item, result.reason(), reporter)
+			w.postponeUntilIndexUnblocks(item, result.reason(), reporter)
 		case outcomeRetry:
 			remaining = append(remaining, item)
 			reason = fmt.Sprintf("%s: %s", item.index, result.reason())
@@ -180,7 +183,7 @@ func (w *Writer) reportRejected(item *bulkItem, reason string, reporter sinks.St
 	reporter.Refused(item.event.Seq, fmt.Sprintf("%s of %s: %s", item.doc.Type, item.doc.Run, reason))
 }
 
-// backOff sleeps before the next attempt, with exponential backoff. It returns ctx's error.
+// backOff sleeps before the next attempt, with exponential backoff. It returns an error only if ctx is done.
 func (w *Writer) backOff(ctx context.Context) error {
 	w.retryDelay = min(max(2*w.retryDelay, minRetryDelay), maxRetryDelay)
 	sleep.For(ctx, w.retryDelay)

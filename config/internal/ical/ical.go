@@ -49,13 +49,15 @@ const maxSteps = 20_000_000
 
 var errTooMuchWork = errors.New("the calendar files have too many repeating events")
 
-// Reader reads calendar files. All files read by one Reader share a work budget. The zero value is ready for use.
+// Reader reads iCalendar files. It limits the total work spent on all the files that it reads. The zero value is ready
+// for use.
 type Reader struct {
 	steps int64
 }
 
-// spendSteps charges n steps to the Reader's work budget. It returns errTooMuchWork if the budget is exceeded.
-func (r *Reader) spendSteps(n int64) error {
+// chargeWorkBudget counts n steps of work against the Reader's limit. It returns errTooMuchWork if the limit is
+// exceeded.
+func (r *Reader) chargeWorkBudget(n int64) error {
 	r.steps += n
 	if r.steps > maxSteps {
 		return errTooMuchWork
@@ -66,10 +68,10 @@ func (r *Reader) spendSteps(n int64) error {
 // Read returns the days off in text, which holds one or more calendars. Its errors are of type *Error.
 func (r *Reader) Read(text string) (*Calendar, error) {
 	c := &daysOffCollector{reader: r, deltas: make([]int32, maxDay+2)}
-	if err := parse(text, c.addCalendar); err != nil {
+	if err := parseCalendars(text, c.addCalendar); err != nil {
 		return nil, err
 	}
-	return &Calendar{Spans: c.buildSpans(), Warnings: c.warnings.toWarnings()}, nil
+	return &Calendar{Spans: c.mergedDayRanges(), Warnings: c.warnings.toWarnings()}, nil
 }
 
 // daysOffCollector accumulates the days off and the warnings of one file.
@@ -138,9 +140,10 @@ func eventError(e *component, err error) error {
 	return &Error{e.line, fmt.Sprintf("event %s: %v", e.displayName(), err), hint}
 }
 
-// addEvent adds all occurrences of e, except those that other events replace.
+// addEvent records the days off of every occurrence of e. It skips the occurrences in replacedStarts, which other
+// events override.
 func (c *daysOffCollector) addEvent(
-	e *component, zone *time.Location, replaced []dateTime, calendarMarksDaysOff bool,
+	e *component, zone *time.Location, replacedStarts []dateTime, calendarMarksDaysOff bool,
 ) error {
 	t, err := readTiming(e, zone)
 	if err != nil {
@@ -150,20 +153,20 @@ func (c *daysOffCollector) addEvent(
 		c.warnings.add(t.warning, e)
 	}
 	lacksDayOffMark := calendarMarksDaysOff && !isMarkedDayOff(e)
-	if t.days > 0 && (looksLikeWorkingDay(e) || lacksDayOffMark) {
+	if t.days > 0 && (isCommonObservance(e) || lacksDayOffMark) {
 		c.warnings.add(warnLikelyWorkingDay, e)
 	}
-	removed, err := c.excludedStartDays(e, t, replaced)
+	removed, err := c.excludedStartDays(e, t, replacedStarts)
 	if err != nil {
 		return err
 	}
 	add := func(day int64) {
 		if !removed[day] {
-			c.addSpan(day+t.offset, t.days)
+			c.addDayRange(day+t.offset, t.days)
 		}
 	}
 	for item := range splitListProperties(e.properties["RDATE"]) {
-		extra, err := t.rdateTiming(item)
+		extra, err := t.timingForRDATE(item)
 		if err != nil {
 			return fmt.Errorf("RDATE: %w", err)
 		}
@@ -171,7 +174,7 @@ func (c *daysOffCollector) addEvent(
 			c.warnings.add(extra.warning, e)
 		}
 		if !removed[extra.day] {
-			c.addSpan(extra.day+extra.offset, extra.days)
+			c.addDayRange(extra.day+extra.offset, extra.days)
 		}
 	}
 	if _, isReplacement := e.property("RECURRENCE-ID"); isReplacement {
@@ -185,8 +188,8 @@ func (c *daysOffCollector) addEvent(
 	return err
 }
 
-// excludedStartDays returns the days on which an occurrence of e must not start, because an EXDATE or EXRULE excludes
-// it or another event replaces it.
+// excludedStartDays returns the start days of the occurrences of e that must be skipped. An occurrence is skipped if an
+// EXDATE or EXRULE excludes it, or if another event replaces it.
 func (c *daysOffCollector) excludedStartDays(e *component, t eventTiming, replaced []dateTime) (map[int64]bool, error) {
 	removed := make(map[int64]bool)
 	for _, at := range replaced {
@@ -203,12 +206,11 @@ func (c *daysOffCollector) excludedStartDays(e *component, t eventTiming, replac
 		return nil, err
 	}
 	// Charge for this work, because many events may share a UID and thus one long list of replacements.
-	return removed, c.reader.spendSteps(int64(len(replaced) + 3*len(removed)))
+	return removed, c.reader.chargeWorkBudget(int64(len(replaced) + 3*len(removed)))
 }
 
-// expandRules calls visit with each day that matches one of the event's recurrence rules. propertyName is RRULE or
-// EXRULE. The ended result is true if a rule ends before the event starts, which is how some applications delete a
-// recurring event.
+// expandRules calls visit for each day that matches one of the event's rules of type propertyName (RRULE or EXRULE). It
+// also reports whether any rule ends before the event starts. Some applications delete a recurring event that way.
 func (c *daysOffCollector) expandRules(
 	e *component, propertyName string, t eventTiming, visit func(day int64),
 ) (ended bool, _ error) {
@@ -219,11 +221,11 @@ func (c *daysOffCollector) expandRules(
 		if p.value == "" {
 			continue
 		}
-		r, err := parseRule(p.value, t)
+		r, err := parseRecurrenceRule(p.value, t)
 		if err != nil {
 			return false, fmt.Errorf("%s: %w", propertyName, err)
 		}
-		matches, err := r.expand(c.reader, visit)
+		matches, err := r.forEachMatchingDay(c.reader, visit)
 		if err != nil {
 			return false, err
 		}
@@ -240,7 +242,7 @@ func (c *daysOffCollector) expandRules(
 	return ended, nil
 }
 
-func (c *daysOffCollector) addSpan(first, days int64) {
+func (c *daysOffCollector) addDayRange(first, days int64) {
 	from := max(first, 0)
 	end := min(first+days, maxDay+1)
 	if from < end {
@@ -249,7 +251,7 @@ func (c *daysOffCollector) addSpan(first, days int64) {
 	}
 }
 
-func (c *daysOffCollector) buildSpans() (spans [][2]int64) {
+func (c *daysOffCollector) mergedDayRanges() (spans [][2]int64) {
 	var active int32
 	for day, delta := range c.deltas {
 		if active == 0 && delta > 0 {

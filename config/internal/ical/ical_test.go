@@ -27,7 +27,7 @@ func readSummary(t *testing.T, text string) (spans, warnings string) {
 		t.Errorf("%q: %v", text, err)
 		return "", ""
 	}
-	format := func(day int64) string { return strings.TrimPrefix(dateOf(day).Format(time.DateOnly), "2031-") }
+	format := func(day int64) string { return strings.TrimPrefix(dayNumberToTime(day).Format(time.DateOnly), "2031-") }
 	for _, span := range cal.Spans[:min(len(cal.Spans), 3)] {
 		spans += " " + format(span[0])
 		if span[1] > span[0] {

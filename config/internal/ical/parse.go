@@ -122,8 +122,8 @@ func unfoldedLines(text string) iter.Seq2[int, string] {
 	}
 }
 
-// parseProperty parses an iCalendar line by splitting it at the first colon outside quotes. If there is no such colon,
-// it returns false, and a property named after the line's first word.
+// parseProperty parses an iCalendar line, splitting it at the first colon outside quotes. If there is no such colon,
+// the boolean is false and only the property's name is set.
 func parseProperty(line string) (property, bool) {
 	nameEnd := strings.IndexAny(line+":", ";: \t")
 	p := property{name: strings.ToUpper(line[:nameEnd])}
@@ -140,8 +140,8 @@ func parseProperty(line string) (property, bool) {
 	return p, false
 }
 
-// parse calls visit with each VCALENDAR in text.
-func parse(text string, visit func(*component) error) error {
+// parseCalendars calls visit with each VCALENDAR in text.
+func parseCalendars(text string, visit func(*component) error) error {
 	if before, rest, found := strings.Cut(text, "\x00"); found && strings.Trim(rest, "\x00\r\n") != "" {
 		return &Error{1 + strings.Count(before, "\n"), "is damaged: it has NUL bytes", downloadHint}
 	}
@@ -191,19 +191,19 @@ func (p *parser) readLine(lineNumber int, line string) error {
 	case !ok:
 		return nil // usually the rest of a description that wasn't folded
 	case prop.name == "BEGIN":
-		return p.begin(lineNumber, strings.ToUpper(prop.value))
+		return p.beginComponent(lineNumber, strings.ToUpper(prop.value))
 	case prop.name == "END":
-		return p.end(lineNumber, strings.ToUpper(prop.value))
+		return p.endComponent(lineNumber, strings.ToUpper(prop.value))
 	case len(p.open) == 1:
-		p.storeProperty(p.calendar, prop)
+		p.storePropertyIfUsed(p.calendar, prop)
 	case len(p.open) == 2 && p.event != nil:
-		p.storeProperty(p.event, prop)
+		p.storePropertyIfUsed(p.event, prop)
 	}
 	return nil
 }
 
-// storeProperty adds prop to c, unless the package has no use for it.
-func (p *parser) storeProperty(c *component, prop property) {
+// storePropertyIfUsed adds prop to the component if it is one of the properties that this package reads.
+func (p *parser) storePropertyIfUsed(c *component, prop property) {
 	if slices.Contains(dateProperties, prop.name) {
 		p.entries++
 	} else if !slices.Contains(otherProperties, prop.name) || c.properties[prop.name] != nil {
@@ -212,7 +212,7 @@ func (p *parser) storeProperty(c *component, prop property) {
 	c.properties[prop.name] = append(c.properties[prop.name], prop)
 }
 
-func (p *parser) begin(lineNumber int, name string) error {
+func (p *parser) beginComponent(lineNumber int, name string) error {
 	nestedCalendar := name == "VCALENDAR" && len(p.open) > 0
 	nestedEvent := name == "VEVENT" && len(p.open) > 1
 	if nestedCalendar || nestedEvent {
@@ -230,7 +230,7 @@ func (p *parser) begin(lineNumber int, name string) error {
 	return nil
 }
 
-func (p *parser) end(lineNumber int, name string) error {
+func (p *parser) endComponent(lineNumber int, name string) error {
 	if name != p.open[len(p.open)-1] {
 		return p.missingEndError(lineNumber)
 	}

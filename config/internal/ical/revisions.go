@@ -24,8 +24,8 @@ func sequenceOf(e *component) int {
 	return n
 }
 
-// removeSupersededEvents removes each event that a later revision replaces, or deletes with an EXDATE. A later revision
-// is one with a higher SEQUENCE.
+// removeSupersededEvents removes the events that a later revision (an event with a higher SEQUENCE) has replaced or has
+// deleted with an EXDATE.
 func removeSupersededEvents(events []*component) []*component {
 	newest := make(map[revisionKey]int)
 	for _, e := range events {
@@ -46,9 +46,9 @@ func removeSupersededEvents(events []*component) []*component {
 	})
 }
 
-// removeMovedEvents removes each event that a later revision (one with a higher SEQUENCE) moved to another date, and
-// warns about it. Two events count as revisions only if both UID and summary are equal, because a shared UID alone is
-// weak evidence.
+// removeMovedEvents removes the old revision of each event that was moved to another date, and warns about it. The
+// revision with the highest SEQUENCE is kept. Revisions must have the same summary as well as the same UID, because a
+// shared UID alone is weak evidence.
 func (c *daysOffCollector) removeMovedEvents(events []*component) []*component {
 	keyOf := func(e *component) (key [2]string, ok bool) {
 		_, isReplacement := e.property("RECURRENCE-ID")

@@ -10,9 +10,10 @@ import (
 	"github.com/teambition/rrule-go"
 )
 
-// rule is a recurrence rule, reduced to whole days. Its intSet fields are filters, and a nil filter allows every day.
-// Negative values in a filter count from the end of the month, year or other period.
-type rule struct {
+// recurrenceRule is an iCalendar RRULE or EXRULE, evaluated in whole days. Each intSet field filters the days, and
+// allows all of them if it is nil. Negative values in a filter count back from the end of the month, year or other
+// period.
+type recurrenceRule struct {
 	freq         rrule.Frequency
 	interval     int64
 	count        int // 0 means no limit
@@ -53,15 +54,15 @@ func newIntSet(members ...int) intSet {
 // allows reports whether s is nil or contains n.
 func (s intSet) allows(n int) bool { return s == nil || s[n+maxSetValue] }
 
-// allowsPosition reports whether s allows position n in a sequence of the given total length. s may list the position
-// counted from the start, or as a negative number counted from the end.
+// allowsPosition reports whether the set allows the nth of total items. The set may list that position as n, or as a
+// negative number that counts from the end (-1 is the last item).
 func (s intSet) allowsPosition(n, total int) bool { return s.allows(n) || s.allows(n-total-1) }
 
 var badLimitPattern = regexp.MustCompile(`^(COUNT=(0*|-\d+)|INTERVAL=0*|UNTIL=)$`)
 
-// parseRule parses an RRULE or EXRULE value of an event with the given timing.
-func parseRule(text string, t eventTiming) (*rule, error) {
-	r := &rule{first: t.day, last: maxDay}
+// parseRecurrenceRule parses an RRULE or EXRULE value of an event with the given timing.
+func parseRecurrenceRule(text string, t eventTiming) (*recurrenceRule, error) {
+	r := &recurrenceRule{first: t.day, last: maxDay}
 	var parts []string
 	for part := range strings.SplitSeq(strings.ToUpper(removeSpaces(unescaper.Replace(text))), ";") {
 		key, value, _ := strings.Cut(part, "=")
@@ -82,7 +83,7 @@ func parseRule(text string, t eventTiming) (*rule, error) {
 	}
 	opts, err := rrule.StrToROption(strings.Join(parts, ";"))
 	if err == nil {
-		opts.Dtstart = dateOf(t.day)
+		opts.Dtstart = dayNumberToTime(t.day)
 		_, err = rrule.NewRRule(*opts) // validates the ranges of the numbers
 	}
 	if err != nil {
@@ -96,7 +97,7 @@ func parseRule(text string, t eventTiming) (*rule, error) {
 	}
 	// The rule of an event in UTC may refer either to UTC days or to local days. Use the interpretation that matches
 	// the event's start.
-	if writtenDay := dayAt(t.start.wall); writtenDay != t.day && !r.matches(t.day) && r.matches(writtenDay) {
+	if writtenDay := dayOfWallTime(t.start.wall); writtenDay != t.day && !r.matches(t.day) && r.matches(writtenDay) {
 		r.shift = t.day - writtenDay
 		r.first, r.last = writtenDay, r.last-r.shift
 	}
@@ -105,7 +106,7 @@ func parseRule(text string, t eventTiming) (*rule, error) {
 
 // setFilters copies the day filters, such as BYMONTH and BYDAY, from opts into r. It derives omitted filters from the
 // rule's first day.
-func (r *rule) setFilters(opts *rrule.ROption) error {
+func (r *recurrenceRule) setFilters(opts *rrule.ROption) error {
 	r.freq = opts.Freq
 	r.interval = int64(max(opts.Interval, 1))
 	r.count = opts.Count
@@ -122,12 +123,12 @@ func (r *rule) setFilters(opts *rrule.ROption) error {
 		if r.freq > rrule.MONTHLY {
 			n = 0
 		}
-		if r.weekdayPositionIsInMonth() && (n > 5 || n < -5) {
+		if r.countsWeekdaysWithinMonth() && (n > 5 || n < -5) {
 			return fmt.Errorf("BYDAY=%s: a month has at most five of each weekday", day)
 		}
 		positions[day.Day()] = append(positions[day.Day()], n)
 	}
-	start := dateOf(r.first)
+	start := dayNumberToTime(r.first)
 	if len(opts.Byyearday)+len(opts.Byweekno)+len(opts.Byeaster)+len(opts.Byweekday) == 0 {
 		if r.freq == rrule.YEARLY && r.months == nil {
 			r.months = newIntSet(int(start.Month()))
@@ -147,17 +148,19 @@ func (r *rule) setFilters(opts *rrule.ROption) error {
 	return nil
 }
 
-// weekdayPositionIsInMonth reports whether a numbered weekday, such as 2MO for the second Monday, is counted within the
-// month instead of the year.
-func (r *rule) weekdayPositionIsInMonth() bool { return r.freq == rrule.MONTHLY || r.months != nil }
+// countsWeekdaysWithinMonth reports whether a numbered weekday, such as 2MO for the second Monday, is counted within
+// the month instead of the year.
+func (r *recurrenceRule) countsWeekdaysWithinMonth() bool {
+	return r.freq == rrule.MONTHLY || r.months != nil
+}
 
 // stepsPerRule is the number of steps charged to the budget for parsing a rule.
 const stepsPerRule = 200
 
-// expand calls visit with each matching day in order, and returns the number of matches. It doesn't use the rrule
-// library's iterator, because that iterator panics on some rules and can't be interrupted during a search.
-func (r *rule) expand(budget *Reader, visit func(day int64)) (int, error) {
-	if err := budget.spendSteps(stepsPerRule); err != nil {
+// forEachMatchingDay calls visit for each day that matches the rule, in order, and returns the number of matches. It
+// avoids the rrule library's iterator, which panics on some rules and can't be interrupted during a search.
+func (r *recurrenceRule) forEachMatchingDay(budget *Reader, visit func(day int64)) (int, error) {
+	if err := budget.chargeWorkBudget(stepsPerRule); err != nil {
 		return 0, err
 	}
 	found := 0
@@ -170,8 +173,8 @@ func (r *rule) expand(budget *Reader, visit func(day int64)) (int, error) {
 			return found, nil
 		}
 		var steps int64
-		days, steps = r.appendMatches(days[:0], from, to)
-		if err := budget.spendSteps(steps); err != nil {
+		days, steps = r.appendMatchingDays(days[:0], from, to)
+		if err := budget.chargeWorkBudget(steps); err != nil {
 			return found, err
 		}
 		for i, day := range days {
@@ -188,14 +191,14 @@ func (r *rule) expand(budget *Reader, visit func(day int64)) (int, error) {
 }
 
 // periodBounds returns the first and last day of the rule's nth period. A period is a year, month, week or day,
-// depending on the rule's frequency. Period 0 contains r.first.
-func (r *rule) periodBounds(n int64) (from, to int64) {
+// depending on the rule's frequency. Period 0 contains the rule's first day.
+func (r *recurrenceRule) periodBounds(n int64) (from, to int64) {
 	switch r.freq {
 	case rrule.YEARLY:
-		year := dateOf(r.first).Year() + int(n)
+		year := dayNumberToTime(r.first).Year() + int(n)
 		return firstOfMonth(year, 1), firstOfMonth(year+1, 1) - 1
 	case rrule.MONTHLY:
-		year, month, _ := dateOf(r.first).Date()
+		year, month, _ := dayNumberToTime(r.first).Date()
 		month += time.Month(n)
 		return firstOfMonth(year, month), firstOfMonth(year, month+1) - 1
 	case rrule.WEEKLY:
@@ -206,13 +209,13 @@ func (r *rule) periodBounds(n int64) (from, to int64) {
 	}
 }
 
-// appendMatches appends the matching days from firstDay to lastDay. It also returns the number of steps to charge to
-// the work budget.
-func (r *rule) appendMatches(days []int64, firstDay, lastDay int64) (_ []int64, steps int64) {
+// appendMatchingDays appends to days each day from firstDay to lastDay that matches the rule. It also returns the
+// number of steps this took, which the caller counts against its work limit.
+func (r *recurrenceRule) appendMatchingDays(days []int64, firstDay, lastDay int64) (_ []int64, steps int64) {
 	for day := firstDay; day <= lastDay; day++ {
 		steps++
 		if r.months != nil {
-			if year, month, _ := dateOf(day).Date(); !r.months.allows(int(month)) {
+			if year, month, _ := dayNumberToTime(day).Date(); !r.months.allows(int(month)) {
 				day = firstOfMonth(year, month+1) - 1
 				continue
 			}
@@ -225,12 +228,12 @@ func (r *rule) appendMatches(days []int64, firstDay, lastDay int64) (_ []int64, 
 }
 
 // matches reports whether day passes all filters except BYSETPOS.
-func (r *rule) matches(day int64) bool {
+func (r *recurrenceRule) matches(day int64) bool {
 	positions := r.weekdays[weekdayOf(day)]
 	if r.hasWeekdays && positions == nil {
 		return false
 	}
-	year, month, monthDay := dateOf(day).Date()
+	year, month, monthDay := dayNumberToTime(day).Date()
 	monthLength := int(firstOfMonth(year, month+1)-day) + monthDay - 1
 	if !r.months.allows(int(month)) || !r.monthDays.allowsPosition(monthDay, monthLength) {
 		return false
@@ -238,15 +241,15 @@ func (r *rule) matches(day int64) bool {
 	yearDay, yearLength := positionInYear(day)
 	if !positions.allows(0) {
 		n, length := yearDay, yearLength
-		if r.weekdayPositionIsInMonth() {
+		if r.countsWeekdaysWithinMonth() {
 			n, length = monthDay, monthLength
 		}
-		if !positions.allowsPosition(weekdayPosition(n, length)) {
+		if !positions.allowsPosition(nthWeekdayInPeriod(n, length)) {
 			return false
 		}
 	}
 	// A week belongs to the year that contains its fourth day.
-	if r.weeks != nil && !r.weeks.allowsPosition(weekdayPosition(positionInYear(r.startOfWeek(day)+3))) {
+	if r.weeks != nil && !r.weeks.allowsPosition(nthWeekdayInPeriod(positionInYear(r.startOfWeek(day)+3))) {
 		return false
 	}
 	if r.easterDays != nil && !r.easterDays.allows(int(day-easterSunday(year))) {
@@ -255,22 +258,23 @@ func (r *rule) matches(day int64) bool {
 	return r.yearDays.allowsPosition(yearDay, yearLength)
 }
 
-func (r *rule) startOfWeek(day int64) int64 { return day - (weekdayOf(day)-r.weekStart+7)%7 }
+func (r *recurrenceRule) startOfWeek(day int64) int64 { return day - (weekdayOf(day)-r.weekStart+7)%7 }
 
-// weekdayPosition returns which occurrence of its weekday a day is within a month or year, such as 2 for the second
-// Monday. It also returns how often that weekday occurs in the period. dayInPeriod counts from 1.
-func weekdayPosition(dayInPeriod, periodLength int) (position, total int) {
+// nthWeekdayInPeriod returns a day's position among the days with the same weekday in a month or year, and the total
+// number of such days. For example, the second of four Mondays gives 2 and 4. The first day of the period has
+// dayInPeriod 1.
+func nthWeekdayInPeriod(dayInPeriod, periodLength int) (position, total int) {
 	position = (dayInPeriod + 6) / 7
 	return position, position + (periodLength-dayInPeriod)/7
 }
 
 func positionInYear(day int64) (yearDay, yearLength int) {
-	year := dateOf(day).Year()
+	year := dayNumberToTime(day).Year()
 	first := firstOfMonth(year, 1)
 	return int(day-first) + 1, int(firstOfMonth(year+1, 1) - first)
 }
 
-// easterSunday returns the first Sunday after the Gregorian calendar's paschal full moon.
+// easterSunday returns the day of Easter Sunday in the given year of the Gregorian calendar.
 func easterSunday(year int) int64 {
 	golden, century := year%19, year/100
 	moon := (19*golden + 15 + century - century/4 - (8*century+13)/25) % 30 // days after March 21
@@ -281,11 +285,11 @@ func easterSunday(year int) int64 {
 	return next + 6 - weekdayOf(next)
 }
 
-func dateOf(day int64) time.Time { return time.Unix(day*secondsPerDay, 0).UTC() }
+func dayNumberToTime(day int64) time.Time { return time.Unix(day*secondsPerDay, 0).UTC() }
 
 func firstOfMonth(year int, month time.Month) int64 {
 	return time.Date(year, month, 1, 0, 0, 0, 0, time.UTC).Unix() / secondsPerDay
 }
 
-// weekdayOf returns 0 for a Monday and 6 for a Sunday.
+// weekdayOf returns the weekday of a day number, from 0 for Monday to 6 for Sunday.
 func weekdayOf(day int64) int64 { return (day%7 + 10) % 7 }

@@ -26,22 +26,22 @@ func TestExpandAgreesWithLibrary(t *testing.T) {
 			text := fmt.Sprintf("FREQ=%s;INTERVAL=%d;WKST=%s;COUNT=%d",
 				base, 1+random.IntN(3), []string{"MO", "SU"}[random.IntN(2)], 1+random.IntN(200))
 			first := random.Int64N(30_000)
-			r, err := parseRule(text, eventTiming{day: first, start: dateTime{wall: first * secondsPerDay}})
+			r, err := parseRecurrenceRule(text, eventTiming{day: first, start: dateTime{wall: first * secondsPerDay}})
 			if err != nil {
 				t.Fatalf("%s: %v", text, err)
 			}
 			var got, want []int64
-			if _, err := r.expand(new(Reader), func(day int64) { got = append(got, day) }); err != nil {
+			if _, err := r.forEachMatchingDay(new(Reader), func(day int64) { got = append(got, day) }); err != nil {
 				t.Fatal(err)
 			}
 			options, _ := rrule.StrToROption(text)
-			options.Dtstart, options.Until = dateOf(first), dateOf(maxDay)
+			options.Dtstart, options.Until = dayNumberToTime(first), dayNumberToTime(maxDay)
 			reference, _ := rrule.NewRRule(*options)
 			for _, at := range reference.All() {
 				want = append(want, at.Unix()/secondsPerDay)
 			}
 			if !slices.Equal(got, want) {
-				t.Fatalf("%s from %s:\ngot  %v\nwant %v", text, dateOf(first), got, want)
+				t.Fatalf("%s from %s:\ngot  %v\nwant %v", text, dayNumberToTime(first), got, want)
 			}
 		}
 	}

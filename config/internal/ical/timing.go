@@ -69,21 +69,21 @@ func readTiming(e *component, calendarZone *time.Location) (eventTiming, error) 
 
 // setCoveredDays computes the days that an occurrence covers, given its start and end.
 func (t *eventTiming) setCoveredDays(start, end dateTime) {
-	from := t.wallTime(start)
-	to := t.wallTime(end)
-	t.day = dayAt(from)
+	from := t.toEventWallTime(start)
+	to := t.toEventWallTime(end)
+	t.day = dayOfWallTime(from)
 	t.offset = 0
 	t.warning = nil
 	if t.allDay {
 		// The times of an all-day event are midnights in the author's zone, which may not be the zone that they are
 		// written in. The length can be off by an hour across a daylight saving change.
 		length := to - from
-		t.days = dayAt(length + secondsPerDay/2)
+		t.days = dayOfWallTime(length + secondsPerDay/2)
 		deviation := max(length-t.days*secondsPerDay, t.days*secondsPerDay-length)
 		if length == 0 || (t.days > 0 && deviation <= secondsPerHour+60) {
 			t.day = dayOfLocalMidnight(from)
 		} else {
-			t.days = dayAt(to-1) - t.day + 1
+			t.days = dayOfWallTime(to-1) - t.day + 1
 		}
 		t.days = max(t.days, 1)
 		if length < 0 {
@@ -96,8 +96,8 @@ func (t *eventTiming) setCoveredDays(start, end dateTime) {
 	if from == to && from%secondsPerDay == 0 {
 		to += secondsPerDay
 	}
-	first := dayAt(from-61) + 1
-	next := dayAt(to + 60)
+	first := dayOfWallTime(from-61) + 1
+	next := dayOfWallTime(to + 60)
 	t.offset = first - t.day
 	t.days = max(next-first, 0)
 	if t.days == 0 {
@@ -107,8 +107,8 @@ func (t *eventTiming) setCoveredDays(start, end dateTime) {
 	}
 }
 
-// wallTime returns s as a wall time in the event's zone.
-func (t *eventTiming) wallTime(s dateTime) int64 {
+// toEventWallTime converts s to a wall-clock time in the event's time zone.
+func (t *eventTiming) toEventWallTime(s dateTime) int64 {
 	if s.zone == nil || t.zone == nil || s.zone == t.zone {
 		return s.wall
 	}
@@ -118,23 +118,23 @@ func (t *eventTiming) wallTime(s dateTime) int64 {
 	return at.Unix() + int64(offset)
 }
 
-// occurrenceStartDay returns the start day of the occurrence that the date or time s identifies.
+// occurrenceStartDay returns the start day of the event's occurrence at s, which is a date or a date and time.
 func (t *eventTiming) occurrenceStartDay(s dateTime) int64 {
-	wall := t.wallTime(s)
+	wall := t.toEventWallTime(s)
 	if s.isDate {
-		return dayAt(wall)
+		return dayOfWallTime(wall)
 	}
 	if t.allDay && !t.start.isDate {
 		// Occurrences start at about the same time of day as the first one, which may be the evening before.
-		return t.day + dayAt(wall-t.start.wall+3*secondsPerHour)
+		return t.day + dayOfWallTime(wall-t.start.wall+3*secondsPerHour)
 	}
 	// Outlook refers to a day by its local midnight converted to UTC, and uses zone names that only Windows knows.
-	clock := wall - dayAt(wall)*secondsPerDay
+	clock := wall - dayOfWallTime(wall)*secondsPerDay
 	mayBeMidnight := s.zone == time.UTC && clock%(secondsPerHour/4) == 0 && clock != secondsPerDay/2
 	if t.zone == nil && t.start.wall%secondsPerDay == 0 && mayBeMidnight {
 		return dayOfLocalMidnight(wall)
 	}
-	return dayAt(wall)
+	return dayOfWallTime(wall)
 }
 
 // lastStartDay returns the last day on which an occurrence may start, given the UNTIL value of its recurrence rule.
@@ -146,9 +146,9 @@ func (t *eventTiming) lastStartDay(until dateTime) int64 {
 	return t.occurrenceStartDay(until)
 }
 
-// rdateTiming returns the timing of the extra occurrence that an RDATE item adds. The item is either a start time or a
-// period.
-func (t eventTiming) rdateTiming(item property) (eventTiming, error) {
+// timingForRDATE returns the timing of the extra occurrence that one RDATE value adds to an event. The value is either
+// a start time or a period.
+func (t eventTiming) timingForRDATE(item property) (eventTiming, error) {
 	var rest string
 	item.value, rest, _ = strings.Cut(item.value, "/")
 	start, err := parseDateTime(item)
@@ -168,17 +168,17 @@ func (t eventTiming) rdateTiming(item property) (eventTiming, error) {
 	return t, err
 }
 
-// dayAt returns the day that contains a wall time.
-func dayAt(wall int64) int64 {
+// dayOfWallTime returns the number of the day that contains a wall-clock time, given in seconds.
+func dayOfWallTime(wall int64) int64 {
 	if wall < 0 {
 		wall -= secondsPerDay - 1
 	}
 	return wall / secondsPerDay
 }
 
-// dayOfLocalMidnight takes a local midnight that was written in UTC, and returns the day that begins then. It assumes a
-// time zone between Hawaii (UTC-10) and New Zealand (UTC+13).
-func dayOfLocalMidnight(wall int64) int64 { return dayAt(wall + 13*secondsPerHour) }
+// dayOfLocalMidnight returns the day that begins at a local midnight, given that midnight as a UTC time. The local zone
+// is unknown, and is assumed to lie between UTC-10 (Hawaii) and UTC+13 (New Zealand).
+func dayOfLocalMidnight(wall int64) int64 { return dayOfWallTime(wall + 13*secondsPerHour) }
 
 var separatorRemover = strings.NewReplacer("-", "", ":", "", " ", "", "\t", "")
 

@@ -8,7 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// warningReason is a reason to warn about an event. In the message, its text follows a count such as "3 events".
+// warningReason holds the text and hint for one kind of warning about events. The text continues a count of events,
+// such as "3 events".
 type warningReason struct{ text, hint string }
 
 const (

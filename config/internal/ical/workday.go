@@ -37,6 +37,6 @@ func isMarkedDayOff(e *component) bool {
 	return strings.EqualFold(e.value(appleSpecialDay), "WORK-HOLIDAY")
 }
 
-// looksLikeWorkingDay reports whether e is named after a well-known observance that is not a day off, such as
-// Halloween. Such an event suggests that the calendar lists observances without marking them.
-func looksLikeWorkingDay(e *component) bool { return commonObservance.MatchString(e.value("SUMMARY")) }
+// isCommonObservance reports whether e is named after a well-known occasion that is not a day off, such as Halloween.
+// Such an event suggests that the calendar mixes working days with days off without marking them.
+func isCommonObservance(e *component) bool { return commonObservance.MatchString(e.value("SUMMARY")) }
