@@ -38,8 +38,8 @@ var (
 	ErrNewerFormat = errors.New("the backup's format is newer than this program")
 )
 
-// Kind is the type of a part. The values are stored in backup files and the Raft log, so existing values must never
-// change.
+// Kind is the type of a part (section) of a backup file. The values are stored in backup files and the Raft log, so
+// existing values must never change.
 type Kind byte
 
 // The kinds of parts.
@@ -105,8 +105,8 @@ var decMode = mustDecMode(cbor.DecOptions{
 	UTF8:             cbor.UTF8DecodeInvalid,
 })
 
-// mustDecMode returns the CBOR decoding mode for constant options. It panics if they are invalid, a bug that any test
-// would reveal.
+// mustDecMode returns the CBOR decoding mode for the given options, and panics if they are invalid. The options are
+// constant, so any test would reveal that.
 func mustDecMode(o cbor.DecOptions) cbor.DecMode {
 	m, err := o.DecMode()
 	if err != nil {

@@ -44,12 +44,12 @@ func (r *reader) readMetadata() (about Metadata, err error) {
 		err = fmt.Errorf("%w: it has no description", ErrDamaged)
 	}
 	if err == nil {
-		err = wrapDamaged(decMode.Unmarshal(body, &about))
+		err = wrapInErrDamaged(decMode.Unmarshal(body, &about))
 	}
 	return about, err
 }
 
-func wrapDamaged(err error) error {
+func wrapInErrDamaged(err error) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
@@ -84,7 +84,7 @@ func (r *reader) readHeader() error {
 
 func isEOF(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) }
 
-func wrapTruncated(err error) error {
+func eofToErrDamaged(err error) error {
 	if isEOF(err) {
 		return fmt.Errorf("%w: it is cut short", ErrDamaged)
 	}
@@ -105,9 +105,9 @@ func (r *reader) readPart() (Kind, []byte, error) {
 	n, err := binary.ReadUvarint(r)
 	switch {
 	case err != nil && !isEOF(err):
-		return 0, nil, wrapDamaged(err)
+		return 0, nil, wrapInErrDamaged(err)
 	case err != nil:
-		return 0, nil, wrapTruncated(err)
+		return 0, nil, eofToErrDamaged(err)
 	case n == 0 || n > MaxPartSize:
 		return 0, nil, fmt.Errorf("%w: a part of %d bytes", ErrDamaged, n)
 	}
@@ -116,7 +116,7 @@ func (r *reader) readPart() (Kind, []byte, error) {
 	}
 	b := r.buf[:n]
 	if _, err := io.ReadFull(r.src, b); err != nil {
-		return 0, nil, wrapTruncated(err)
+		return 0, nil, eofToErrDamaged(err)
 	}
 	r.checksum.Write(b)
 	return Kind(b[0]), b[1:], nil
@@ -132,7 +132,7 @@ func (r *reader) readParts(visit func(Kind, []byte) error) (Totals, error) {
 		}
 		switch kind {
 		case KindEnd:
-			if err := wrapDamaged(decMode.Unmarshal(body, &declared)); err != nil {
+			if err := wrapInErrDamaged(decMode.Unmarshal(body, &declared)); err != nil {
 				return declared, err
 			}
 			return r.verifyTrailer(counted, declared)
@@ -166,7 +166,7 @@ func (r *reader) verifyTrailer(counted, declared Totals) (Totals, error) {
 	want := r.checksum.Sum(nil)
 	got := make([]byte, checksumSize)
 	if _, err := io.ReadFull(r.src, got); err != nil {
-		return declared, wrapTruncated(err)
+		return declared, eofToErrDamaged(err)
 	}
 	if string(got) != string(want) || counted != declared {
 		return declared, fmt.Errorf("%w: the checksum is wrong", ErrDamaged)

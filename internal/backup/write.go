@@ -31,7 +31,7 @@ func NewWriter(dst io.Writer, about Metadata) *Writer {
 	w.buffered = bufio.NewWriterSize(io.MultiWriter(dst, w.checksum), 64<<10)
 	w.writeRaw([]byte(magic))
 	w.writeRaw([]byte{formatVersion})
-	w.encodePart(KindMetadata, about)
+	w.writeCBORPart(KindMetadata, about)
 	return w
 }
 
@@ -41,7 +41,7 @@ func (w *Writer) writeRaw(b []byte) {
 	}
 }
 
-func (w *Writer) encodePart(kind Kind, v any) {
+func (w *Writer) writeCBORPart(kind Kind, v any) {
 	body, err := cbor.Marshal(v)
 	if err != nil && w.err == nil {
 		w.err = err
@@ -105,7 +105,7 @@ func (w *Writer) WriteFrame(f Frame) error {
 
 func (w *Writer) flushFrames() {
 	if len(w.frames) > 0 {
-		w.encodePart(KindOutput, w.frames)
+		w.writeCBORPart(KindOutput, w.frames)
 		w.frames, w.frameBytes = w.frames[:0], 0
 	}
 }
@@ -114,7 +114,7 @@ func (w *Writer) flushFrames() {
 func (w *Writer) Close() (Totals, error) {
 	w.flushFrames()
 	w.flushSnapshot()
-	w.encodePart(KindEnd, w.totals)
+	w.writeCBORPart(KindEnd, w.totals)
 	if w.err == nil {
 		w.err = w.buffered.Flush()
 	}

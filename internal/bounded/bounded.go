@@ -71,13 +71,13 @@ func ShortenError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &shortError{text: plain.SingleLine(err.Error(), maxErrorBytes), cause: err}
+	return &shortenedError{text: plain.SingleLine(err.Error(), maxErrorBytes), cause: err}
 }
 
-type shortError struct {
+type shortenedError struct {
 	text  string
 	cause error
 }
 
-func (e *shortError) Error() string { return e.text }
-func (e *shortError) Unwrap() error { return e.cause }
+func (e *shortenedError) Error() string { return e.text }
+func (e *shortenedError) Unwrap() error { return e.cause }

@@ -8,27 +8,28 @@ import (
 	"github.com/adhocore/gronx"
 )
 
-// buildBitSets compiles the parsed fields into the schedule's bit sets, and validates the items with gronx.
-func (s *Schedule) buildBitSets(items [7][]fieldItem, eitherDay bool) Errors {
+// compileFieldsToBitSets compiles the parsed fields into the schedule's bit sets. It also cross-checks them with the
+// gronx cron library.
+func (s *Schedule) compileFieldsToBitSets(items [7][]fieldItem, eitherDay bool) Errors {
 	s.sec = matchingValueBits(&fieldSpecs[0], items[0])[0]
 	s.min = matchingValueBits(&fieldSpecs[1], items[1])[0]
 	s.hour = uint32(matchingValueBits(&fieldSpecs[2], items[2])[0])
 	s.mon = uint16(matchingValueBits(&fieldSpecs[4], items[4])[0] << 1)
 	s.years = matchingValueBits(&fieldSpecs[6], items[6])
-	eitherDay = s.matchesEitherDay(eitherDay)
+	eitherDay = s.combinesDayFieldsWithOr(eitherDay)
 	for i := range s.days {
 		for firstWeekday := range s.days[i] {
 			dom := matchingDayBits(items[posDom], false, 28+i, firstWeekday, 0)
 			dow := matchingDayBits(items[posDow], true, 28+i, firstWeekday, 0)
-			s.days[i][firstWeekday] = combineDays(dom, dow, eitherDay)
+			s.days[i][firstWeekday] = combineDayFieldBits(dom, dow, eitherDay)
 		}
 	}
 	return validateWithGronx(items)
 }
 
-// matchesEitherDay reports whether a day needs to match only one of the day-of-month and day-of-week fields.
+// combinesDayFieldsWithOr reports whether a day needs to match only one of the day-of-month and day-of-week fields.
 // orRequested is the value of Options.Or.
-func (s *Schedule) matchesEitherDay(orRequested bool) bool {
+func (s *Schedule) combinesDayFieldsWithOr(orRequested bool) bool {
 	return orRequested && !startsWithWildcard(s.fields.Dom) && !startsWithWildcard(s.fields.Dow)
 }
 
@@ -49,9 +50,9 @@ func matchingValueBits(spec *fieldSpec, items []fieldItem) (set [3]uint64) {
 	return set
 }
 
-// matchingDayBits returns a bit set of the days in a month that a day field's items match. Bit d stands for day d.
-// firstWeekday is the weekday on which the month starts. excludedDays is a bit set of days that don't count as working
-// days.
+// matchingDayBits returns the days of a month that a day-of-month or day-of-week field matches, with bit d set for day
+// d. firstWeekday is the weekday on which the month starts. excludedDays has a bit for each day that doesn't count as a
+// working day.
 func matchingDayBits(items []fieldItem, isDow bool, monthLength, firstWeekday int, excludedDays uint32) (set uint32) {
 	monthMask := uint32(1<<(monthLength+1) - 2)
 	for _, it := range items {
@@ -61,7 +62,7 @@ func matchingDayBits(items []fieldItem, isDow bool, monthLength, firstWeekday in
 		case kindSpan:
 			for v := it.lo; v <= it.hi; v += it.step {
 				if isDow {
-					set |= everyWeekBits << firstDayOnWeekday(v, firstWeekday)
+					set |= everyWeekBits << firstDateOfWeekdayInMonth(v, firstWeekday)
 				} else {
 					set |= 1 << v
 				}
@@ -76,11 +77,11 @@ func matchingDayBits(items []fieldItem, isDow bool, monthLength, firstWeekday in
 			set |= 1 << lastWorkday(monthLength, firstWeekday, excludedDays)
 		case kindLastDow:
 			for v := it.lo; v <= it.hi; v++ {
-				day := firstDayOnWeekday(v, firstWeekday)
+				day := firstDateOfWeekdayInMonth(v, firstWeekday)
 				set |= 1 << (day + (monthLength-day)/7*7)
 			}
 		case kindNthDow:
-			set |= 1 << (firstDayOnWeekday(it.lo, firstWeekday) + 7*(it.hi-1))
+			set |= 1 << (firstDateOfWeekdayInMonth(it.lo, firstWeekday) + 7*(it.hi-1))
 		}
 	}
 	return set & monthMask
@@ -89,9 +90,10 @@ func matchingDayBits(items []fieldItem, isDow bool, monthLength, firstWeekday in
 // everyWeekBits is the bit set of days 0, 7, 14, 21 and 28.
 const everyWeekBits = 1 | 1<<7 | 1<<14 | 1<<21 | 1<<28
 
-// firstDayOnWeekday returns the day of the month on which the given weekday first occurs. firstWeekday is the weekday
-// on which the month starts.
-func firstDayOnWeekday(weekday, firstWeekday int) int { return 1 + (weekday-firstWeekday+7)%7 }
+// firstDateOfWeekdayInMonth returns the day of the month (1 to 7) on which the given weekday first occurs.
+func firstDateOfWeekdayInMonth(weekday, monthStartWeekday int) int {
+	return 1 + (weekday-monthStartWeekday+7)%7
+}
 
 // nearestWorkday returns the working day that is closest to targetDay within the same month, preferring the earlier of
 // two. It returns 0 if the month doesn't contain targetDay or has no working day.
@@ -126,9 +128,11 @@ func isWorkday(day, monthLength, firstWeekday int, excludedDays uint32) bool {
 	return day >= 1 && day <= monthLength && dow > 0 && dow < 6 && excludedDays>>day&1 == 0
 }
 
-// validateWithGronx checks that the gronx cron library also accepts each item, because a schedule that two parsers read
-// differently is not reliable. It skips the forms Zn and LW, which gronx does not support. It checks one item at a
-// time, because gronx stops parsing a list at the first item that is due.
+// validateWithGronx cross-checks each item with a second parser, the gronx cron library, because a schedule that two
+// parsers read differently is unreliable.
+//
+// Items are checked one at a time, because gronx stops parsing a list at the first item that is due. The forms Zn and
+// LW (days before the month's end, last working day) are skipped, because gronx lacks them.
 func validateWithGronx(items [7][]fieldItem) (errs Errors) {
 	var checker gronx.SegmentChecker
 	checker.SetRef(time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC))
@@ -170,5 +174,5 @@ func (it fieldItem) gronxSyntax() string {
 	case it.lo == it.hi:
 		return strconv.Itoa(it.lo)
 	}
-	return withStep(formatRange(it.lo, it.hi), it.step)
+	return addStepSuffix(formatRange(it.lo, it.hi), it.step)
 }

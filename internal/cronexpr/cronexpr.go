@@ -86,7 +86,7 @@ func Compile(fields Fields, opts Options) (*Schedule, error) {
 		return nil, errs
 	}
 	s := &Schedule{fields: fields, fixedTime: !isIntervalSchedule(fields)}
-	if errs := s.buildBitSets(parsed, opts.Or); len(errs) > 0 {
+	if errs := s.compileFieldsToBitSets(parsed, opts.Or); len(errs) > 0 {
 		return nil, errs
 	}
 	if errs := s.compileDayFilter(parsed, opts); len(errs) > 0 {
@@ -98,7 +98,7 @@ func Compile(fields Fields, opts Options) (*Schedule, error) {
 	}
 	s.setZone(opts.Location)
 	s.firstTimeOfDay = int64(s.nextTimeOfDay(0))
-	s.lastWallSecond = s.findLastWallSecond()
+	s.lastWallSecond = s.endOfLastMatchingDay()
 	s.description = s.describe()
 	return s, nil
 }

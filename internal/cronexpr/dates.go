@@ -14,18 +14,18 @@ import (
 // Dates is a set of named lists of days, such as holiday calendars. It is parsed from text such as `holidays(25
 // dec,2027-03-26),2026-12-24`. Days outside parentheses belong to no named list.
 type Dates struct {
-	lists   []dateList
+	lists   []namedDateList
 	allDays daySet // union of all lists
 }
 
-type dateList struct {
+type namedDateList struct {
 	name   string
-	items  []dateItem
+	items  []dateSpan
 	packed []*daySet // see FormatSpans
 }
 
-// dateItem is a span of days that occurs either once or every year.
-type dateItem struct {
+// dateSpan is a range of days that occurs either once or every year.
+type dateSpan struct {
 	from, to int64 // days since 1970-01-01
 	yearly   bool  // if set, first and last are used instead of from and to
 	first    annualDay
@@ -46,7 +46,7 @@ const DateHint = `examples: 2026-12-24, 2026-12-28..2026-12-31, 25 dec or 4th th
 
 // NormalizeDate parses one item of a list of days and returns it in the canonical form that Dates uses.
 func NormalizeDate(text string) (string, error) {
-	it, err := parseDateItem(text)
+	it, err := parseDateSpan(text)
 	if err != nil {
 		return "", err
 	}
@@ -92,20 +92,20 @@ func ParseDates(text string) (*Dates, error) {
 }
 
 func (d *Dates) addList(name, items string) error {
-	list := dateList{name: name}
+	list := namedDateList{name: name}
 	for text := range strings.SplitSeq(items, ",") {
 		if text == "" {
 			continue // an empty calendar
 		}
 		if packed, ok := strings.CutPrefix(text, packedPrefix); ok && name != "" {
-			set, err := unpackDays(packed)
+			set, err := decompressDaySet(packed)
 			if err != nil {
 				return err
 			}
 			list.packed = append(list.packed, set)
 			continue
 		}
-		it, err := parseDateItem(text)
+		it, err := parseDateSpan(text)
 		if err != nil {
 			return err
 		}
@@ -115,7 +115,7 @@ func (d *Dates) addList(name, items string) error {
 	return nil
 }
 
-func (d *Dates) addToAllDays(it dateItem) {
+func (d *Dates) addToAllDays(it dateSpan) {
 	if !it.yearly {
 		d.allDays.addSpan(it.from, it.to)
 		return
@@ -156,13 +156,13 @@ func (d *Dates) Names() (names []string) {
 	return names
 }
 
-// contains reports whether the item includes epochDay, a day counted from 1970-01-01. The caller also passes the year
-// of that day. A yearly span may have started in the previous year.
-func (it dateItem) contains(epochDay int64, year int) bool {
+// contains reports whether the span includes epochDay, which is counted from 1970-01-01 and must lie in yearOfDay. It
+// also considers a yearly span that began in the previous year.
+func (it dateSpan) contains(epochDay int64, yearOfDay int) bool {
 	if !it.yearly {
 		return it.from <= epochDay && epochDay <= it.to
 	}
-	for _, y := range [...]int{year - 1, year} {
+	for _, y := range [...]int{yearOfDay - 1, yearOfDay} {
 		if from, to := it.spanInYear(y); from <= epochDay && epochDay <= to {
 			return true
 		}
@@ -170,7 +170,7 @@ func (it dateItem) contains(epochDay int64, year int) bool {
 	return false
 }
 
-func (it dateItem) String() string {
+func (it dateSpan) String() string {
 	from := formatDate(it.from)
 	to := formatDate(it.to)
 	if it.yearly {
@@ -199,7 +199,7 @@ var weekdayOrdinals = []string{"1st", "2nd", "3rd", "4th", "last"}
 
 func formatDate(day int64) string { return time.Unix(day*daySeconds, 0).UTC().Format(time.DateOnly) }
 
-func parseDateItem(text string) (it dateItem, err error) {
+func parseDateSpan(text string) (it dateSpan, err error) {
 	from, to, isSpan := strings.Cut(text, "..")
 	if !isSpan {
 		to = from
@@ -208,7 +208,7 @@ func parseDateItem(text string) (it dateItem, err error) {
 	toDay, toErr := parseDay(to)
 	if fromErr == nil && toErr == nil {
 		it.from, it.to = fromDay, toDay
-		return it, checkOrdered(it.from <= it.to, text)
+		return it, errIfRangeReversed(it.from <= it.to, text)
 	}
 	first, firstOK := parseAnnualDay(from)
 	last, lastOK := parseAnnualDay(to)
@@ -224,8 +224,8 @@ func parseDateItem(text string) (it dateItem, err error) {
 	}
 }
 
-func checkOrdered(ok bool, text string) error {
-	if ok {
+func errIfRangeReversed(isAscending bool, text string) error {
+	if isAscending {
 		return nil
 	}
 	return fmt.Errorf("%q ends before it begins", truncateText(text))
@@ -279,7 +279,7 @@ func indexOfMonthOrWeekday(names []string, token string) int {
 	if len(token) < 3 {
 		return -1
 	}
-	if i := slices.Index(names, token[:3]); i >= 0 && (len(token) == 3 || token == fullName(names, i)) {
+	if i := slices.Index(names, token[:3]); i >= 0 && (len(token) == 3 || token == fullMonthOrWeekdayName(names, i)) {
 		return i
 	}
 	return -1
@@ -322,8 +322,8 @@ func (r *recurrence) String() string {
 	return "every " + units.Count(r.n, strings.TrimSuffix(r.unit, "s")) + " from " + formatDate(r.from)
 }
 
-// dayMask returns the days of d's month that the recurrence selects, as a bit set.
-func (r *recurrence) dayMask(d date) (set uint32) {
+// selectedDaysInMonth returns the days of d's month that the recurrence selects, as a bit set.
+func (r *recurrence) selectedDaysInMonth(d date) (set uint32) {
 	start := dateFromEpochDay(r.from)
 	months := (d.year-start.year)*12 + d.month - start.month
 	if months < 0 || (r.unit == "months" && months%r.n != 0) {
@@ -359,8 +359,8 @@ type dayFilter struct {
 	matchEither bool
 }
 
-// apply filters dayBitSet, the days of d's month that match the schedule's fields, and returns the days that remain.
-func (f *dayFilter) apply(d date, dayBitSet uint32) uint32 {
+// apply filters a bit set of the days in d's month that match the cron fields, and returns the days that remain.
+func (f *dayFilter) apply(d date, matchingDays uint32) uint32 {
 	if f.except != nil {
 		excluded := f.except.allDays[(d.year-minYear)*12+d.month-1]
 		if f.dayItems != nil && excluded != 0 {
@@ -368,14 +368,14 @@ func (f *dayFilter) apply(d date, dayBitSet uint32) uint32 {
 			firstWeekday := weekday(d.monthStart)
 			dom := matchingDayBits(f.dayItems[0], false, length, firstWeekday, excluded)
 			dow := matchingDayBits(f.dayItems[1], true, length, firstWeekday, excluded)
-			dayBitSet = combineDays(dom, dow, f.matchEither)
+			matchingDays = combineDayFieldBits(dom, dow, f.matchEither)
 		}
-		dayBitSet &^= excluded
+		matchingDays &^= excluded
 	}
-	if f.every != nil && dayBitSet != 0 {
-		dayBitSet &= f.every.dayMask(d)
+	if f.every != nil && matchingDays != 0 {
+		matchingDays &= f.every.selectedDaysInMonth(d)
 	}
-	return dayBitSet
+	return matchingDays
 }
 
 // compileDayFilter sets s.filter from opts.Every and opts.Except.
@@ -383,7 +383,7 @@ func (s *Schedule) compileDayFilter(items [7][]fieldItem, opts Options) (errs Er
 	if opts.Every == "" && opts.Except == "" {
 		return nil
 	}
-	s.filter = &dayFilter{matchEither: s.matchesEitherDay(opts.Or)}
+	s.filter = &dayFilter{matchEither: s.combinesDayFieldsWithOr(opts.Or)}
 	var err error
 	if opts.Every != "" {
 		if s.filter.every, err = parseRecurrence(opts.Every); err != nil {
@@ -402,7 +402,7 @@ func (s *Schedule) compileDayFilter(items [7][]fieldItem, opts Options) (errs Er
 	return errs
 }
 
-func combineDays(dom, dow uint32, or bool) uint32 {
+func combineDayFieldBits(dom, dow uint32, or bool) uint32 {
 	if or {
 		return dom | dow
 	}
@@ -430,7 +430,7 @@ func (s *Schedule) SkipReason(t time.Time) string {
 		return ""
 	}
 	// The recurrence takes precedence, because the day would be skipped even without the calendar.
-	if s.filter.every != nil && s.filter.every.dayMask(d)>>day&1 == 0 {
+	if s.filter.every != nil && s.filter.every.selectedDaysInMonth(d)>>day&1 == 0 {
 		return s.filter.every.String()
 	}
 	if s.filter.except != nil {

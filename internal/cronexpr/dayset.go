@@ -50,7 +50,7 @@ func FormatSpans(spans [][2]int64) string {
 	if len(spans) <= maxListedSpans {
 		items := make([]string, len(spans))
 		for i, span := range spans {
-			items[i] = dateItem{from: span[0], to: span[1]}.String()
+			items[i] = dateSpan{from: span[0], to: span[1]}.String()
 		}
 		return strings.Join(items, ",")
 	}
@@ -69,8 +69,8 @@ func FormatSpans(spans [][2]int64) string {
 // HasPackedDays reports whether text, in the syntax of [Dates], contains a list of days that [FormatSpans] compressed.
 func HasPackedDays(text string) bool { return strings.Contains(text, packedPrefix) }
 
-// unpackDays decodes the text that follows packedPrefix.
-func unpackDays(text string) (*daySet, error) {
+// decompressDaySet decodes a set of days that FormatSpans compressed. text must not include the "packed:" prefix.
+func decompressDaySet(text string) (*daySet, error) {
 	set := new(daySet)
 	r := flate.NewReader(base64.NewDecoder(base64.RawURLEncoding, strings.NewReader(text)))
 	if err := binary.Read(r, binary.LittleEndian, set[:]); err != nil {

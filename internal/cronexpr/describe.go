@@ -18,7 +18,7 @@ func (s *Schedule) describe() string {
 	if s.fields == macros[Never] {
 		return Never
 	}
-	description := s.describeSimple()
+	description := s.describeInWordsIfSimple()
 	description = cmp.Or(description, s.fields.shortestExpr())
 	if s.filter != nil {
 		description += s.filter.describe()
@@ -45,7 +45,7 @@ func (f Fields) shortestExpr() string {
 	return strings.Join(texts[1:6], " ")
 }
 
-func (s *Schedule) describeSimple() string {
+func (s *Schedule) describeInWordsIfSimple() string {
 	if trimSpace(s.fields.Year) != "*" || trimSpace(s.fields.Mon) != "*" {
 		return ""
 	}
@@ -97,9 +97,9 @@ func (s *Schedule) describeInterval() string {
 	return ""
 }
 
-// describeStep describes an evenly spaced field, such as "every 5 min" for `*/5`. The field must be `*`, or `*/n` where
-// n divides valueCount (60 for minutes), so that the spacing stays even when the field wraps around. It returns "" for
-// other fields.
+// describeStep describes an evenly spaced cron field, such as "every 5 min" for `*/5`, and returns "" for any other
+// field. Only `*` and `*/n` qualify. n must divide valueCount (60 for minutes), or the spacing is uneven where the
+// field wraps around.
 func describeStep(text string, valueCount int, unit string) string {
 	if text == "*" {
 		return "every 1 " + unit

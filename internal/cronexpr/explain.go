@@ -29,8 +29,8 @@ type SkippedDay struct {
 	For string `json:"for"`
 }
 
-// SkippedByEvery reports whether the day is skipped because of a recurrence such as "every 2 weeks". That is true of
-// most skipped days.
+// SkippedByEvery reports whether the day is skipped because of a recurrence such as "every 2 weeks", the most common
+// reason.
 func (d SkippedDay) SkippedByEvery() bool { return strings.HasPrefix(d.For, "every ") }
 
 // Definition is a schedule as the user writes it. Zone is an IANA time zone name, or "" for UTC. Match is the day_match

@@ -41,22 +41,22 @@ const (
 	maxDaysBeforeLast = 7
 )
 
-type itemKind int
+type fieldItemKind int
 
 const (
-	kindAny            itemKind = iota // `*` or `?`
-	kindSpan                           // lo, lo+step … hi
-	kindLast                           // dom: L
-	kindBeforeLast                     // dom: Zlo-hi
-	kindNearestWorkday                 // dom: loW
-	kindLastWorkday                    // dom: LW
-	kindLastDow                        // dow: Llo-hi
-	kindNthDow                         // dow: lo#hi
+	kindAny            fieldItemKind = iota // `*` or `?`
+	kindSpan                                // lo, lo+step … hi
+	kindLast                                // dom: L
+	kindBeforeLast                          // dom: Zlo-hi
+	kindNearestWorkday                      // dom: loW
+	kindLastWorkday                         // dom: LW
+	kindLastDow                             // dow: Llo-hi
+	kindNthDow                              // dow: lo#hi
 )
 
 // fieldItem is one element of a cron field's comma-separated list.
 type fieldItem struct {
-	kind         itemKind
+	kind         fieldItemKind
 	lo, hi, step int
 	offset       int // byte offset of text within the field
 	text         string
@@ -156,15 +156,15 @@ func (p *fieldParser) parseItem(text string, offset int) (fieldItem, bool) {
 	case p.pos == posDow && isSpecialDayOfWeek(lower):
 		return p.parseSpecialDayOfWeek(lower, text, offset)
 	}
-	return p.parseSpan(text, offset)
+	return p.parseRangeWithStep(text, offset)
 }
 
 func (p *fieldParser) isDayField() bool { return p.pos == posDom || p.pos == posDow }
 
-// parseSpan parses `a`, `a-b`, `a/n`, `a-b/n` or `*/n`.
-func (p *fieldParser) parseSpan(text string, offset int) (fieldItem, bool) {
+// parseRangeWithStep parses a value or range with an optional step: `a`, `a-b`, `a/n`, `a-b/n` or `*/n`.
+func (p *fieldParser) parseRangeWithStep(text string, offset int) (fieldItem, bool) {
 	body, stepText, hasStep := strings.Cut(text, "/")
-	it, isRange, ok := p.parseBounds(body, offset)
+	it, isRange, ok := p.parseValueOrRange(body, offset)
 	if hasStep {
 		step, stepOK := p.parseStep(stepText, text, offset)
 		it.step, ok = step, ok && stepOK
@@ -184,7 +184,7 @@ func (p *fieldParser) parseSpan(text string, offset int) (fieldItem, bool) {
 	return it, true
 }
 
-func (p *fieldParser) parseBounds(body string, offset int) (it fieldItem, isRange, ok bool) {
+func (p *fieldParser) parseValueOrRange(body string, offset int) (it fieldItem, isRange, ok bool) {
 	if body == "*" {
 		return fieldItem{kind: kindSpan, lo: p.min, hi: p.wildcardMax, step: 1}, true, true
 	}
@@ -246,9 +246,9 @@ func (p *fieldParser) checkRangeAscending(it fieldItem, text string, offset int)
 func (p *fieldParser) suggestForBackwardRange(it fieldItem) string {
 	switch {
 	case p.wildcardMax == maxYear:
-		return withStep(formatRange(it.hi, it.lo), it.step)
+		return addStepSuffix(formatRange(it.hi, it.lo), it.step)
 	case p.pos == posDow && it.lo == 7:
-		return withStep(formatRange(0, it.hi), it.step)
+		return addStepSuffix(formatRange(0, it.hi), it.step)
 	case it.step > 1:
 		var values []string
 		size := p.wildcardMax - p.min + 1
@@ -267,22 +267,22 @@ func formatRange(lo, hi int) string {
 	return fmt.Sprintf("%d-%d", lo, hi)
 }
 
-func withStep(text string, step int) string {
+func addStepSuffix(text string, step int) string {
 	if step > 1 {
 		return fmt.Sprintf("%s/%d", text, step)
 	}
 	return text
 }
 
-// parseStep parses the step of an item, such as the 5 in `*/5`. text is the step, and itemText is the whole item.
-func (p *fieldParser) parseStep(text, itemText string, offset int) (int, bool) {
-	stepOffset := offset + len(itemText) - len(text)
-	n, ok := parseDigits(text)
+// parseStep parses the step of a cron item. For `*/5`, stepText is "5" and itemText is "*/5".
+func (p *fieldParser) parseStep(stepText, itemText string, offset int) (int, bool) {
+	stepOffset := offset + len(itemText) - len(stepText)
+	n, ok := parseDigits(stepText)
 	switch {
 	case !ok:
-		p.addError(stepOffset, text, "the step is not a whole number", `write one step in digits, such as "*/2"`)
+		p.addError(stepOffset, stepText, "the step is not a whole number", `write one step in digits, such as "*/2"`)
 	case n == 0:
-		p.addError(stepOffset, text, "the step can't be 0", `write "*" for every value, or a step from 1`)
+		p.addError(stepOffset, stepText, "the step can't be 0", `write "*" for every value, or a step from 1`)
 	case n > p.max:
 		first, _, _ := strings.Cut(itemText, "/")
 		first, _, _ = strings.Cut(first, "-")

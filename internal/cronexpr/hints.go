@@ -49,7 +49,7 @@ func (p *fieldParser) explainBadValue(lower string) (msg, hint string) {
 		return "n#k is for dow only", `write it in dow, such as "5#2" for the second Friday`
 	}
 	return "this is not a value of the field",
-		fmt.Sprintf("write a whole decimal number from %d to %d%s", p.min, p.max, p.namesHint())
+		fmt.Sprintf("write a whole decimal number from %d to %d%s", p.min, p.max, p.allowedNamesHint())
 }
 
 // explainBadName returns the error message and hint for a month or weekday name that is too long or belongs to another
@@ -61,7 +61,7 @@ func (p *fieldParser) explainBadName(lower string) (msg, hint string) {
 	short := lower[:3]
 	for _, other := range []*fieldSpec{&fieldSpecs[4], &fieldSpecs[5]} {
 		i := slices.Index(other.names, short)
-		if i < 0 || !strings.HasPrefix(fullName(other.names, i), lower) {
+		if i < 0 || !strings.HasPrefix(fullMonthOrWeekdayName(other.names, i), lower) {
 			continue
 		}
 		if other.name == p.name {
@@ -74,15 +74,16 @@ func (p *fieldParser) explainBadName(lower string) (msg, hint string) {
 	return "", ""
 }
 
-// fullName returns the full lowercase name of names[i]. names must be monthNames or dayNames.
-func fullName(names []string, i int) string {
+// fullMonthOrWeekdayName returns the full lowercase form of the abbreviation names[i]. The slice must be monthNames or
+// dayNames.
+func fullMonthOrWeekdayName(names []string, i int) string {
 	if len(names) == len(monthNames) {
 		return strings.ToLower(time.Month(i + 1).String())
 	}
 	return strings.ToLower(time.Weekday(i).String())
 }
 
-func (p *fieldParser) namesHint() string {
+func (p *fieldParser) allowedNamesHint() string {
 	if len(p.names) == 0 {
 		return ""
 	}

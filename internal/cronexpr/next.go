@@ -4,15 +4,15 @@ import "math/bits"
 
 // A wall second is a local date and time, expressed as seconds since 1970-01-01 00:00:00 as if the local time were UTC.
 
-// nextWallSecond returns the first matching local time at or after startWall. Both are wall seconds: seconds since
-// 1970-01-01 00:00 on the local clock.
-func (s *Schedule) nextWallSecond(startWall int64) (int64, bool) {
-	if startWall > s.lastWallSecond {
+// nextMatchingLocalTime returns the first local time at or after startLocal that the schedule matches. Both times are
+// in seconds since 1970-01-01 00:00 on the local clock.
+func (s *Schedule) nextMatchingLocalTime(startLocal int64) (int64, bool) {
+	if startLocal > s.lastWallSecond {
 		return 0, false
 	}
-	startWall = max(startWall, 0)
-	day := startWall / daySeconds
-	timeOfDay := startWall % daySeconds
+	startLocal = max(startLocal, 0)
+	day := startLocal / daySeconds
+	timeOfDay := startLocal % daySeconds
 	d := dateFromEpochDay(day)
 	if s.dayMatches(d) {
 		if t := s.nextTimeOfDay(int(timeOfDay)); t >= 0 {
@@ -23,9 +23,9 @@ func (s *Schedule) nextWallSecond(startWall int64) (int64, bool) {
 	return day*daySeconds + s.firstTimeOfDay, ok
 }
 
-// matchesWallSecond reports whether the schedule matches a local time, given in seconds since 1970-01-01 00:00 on the
+// matchesLocalTime reports whether the schedule matches a local time, given in seconds since 1970-01-01 00:00 on the
 // local clock.
-func (s *Schedule) matchesWallSecond(wall int64) bool {
+func (s *Schedule) matchesLocalTime(wall int64) bool {
 	if wall < 0 || wall > s.lastWallSecond {
 		return false
 	}
@@ -104,9 +104,9 @@ func (s *Schedule) nextMatchingDay(d date) (int64, bool) {
 	}
 }
 
-// findLastWallSecond returns the last second of the last matching day, or -1 if no day matches. It lets queries return
-// immediately for a schedule that has ended or is never due.
-func (s *Schedule) findLastWallSecond() int64 {
+// endOfLastMatchingDay returns the last second of the last day that the schedule matches, in local time, or -1 if no
+// day matches. The result lets queries return immediately for a schedule that has ended or is never due.
+func (s *Schedule) endOfLastMatchingDay() int64 {
 	for y := maxYear; y >= minYear; y-- {
 		for m := 12; m >= 1; m-- {
 			monthStart := monthStartDay(y, m)

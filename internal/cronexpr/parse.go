@@ -43,7 +43,7 @@ const (
 // The error is of type Errors, and its offsets are relative to the start of expr.
 func Parse(expr string, opts Options) (Fields, *Schedule, error) {
 	if len(expr) > maxExprLen {
-		return Fields{}, nil, exprError(expr, fmt.Sprintf("the expression is longer than %d bytes", maxExprLen),
+		return Fields{}, nil, errorForWholeExpr(expr, fmt.Sprintf("the expression is longer than %d bytes", maxExprLen),
 			"write ranges and steps instead of long lists")
 	}
 	body := trimSpace(expr)
@@ -88,7 +88,7 @@ func parseMacro(expr, text string, opts Options) (Fields, *Schedule, error) {
 		} else if lower == "@"+Never {
 			hint = fmt.Sprintf("write %q", Never)
 		}
-		errs := exprError(text, "there is no such macro", hint)
+		errs := errorForWholeExpr(text, "there is no such macro", hint)
 		errs[0].Offset = strings.Index(expr, text)
 		return Fields{}, nil, errs
 	}
@@ -123,7 +123,7 @@ func splitFields(expr string) (Fields, map[string]int, error) {
 		firstField = 1
 	case 6, 7:
 	default:
-		return Fields{}, nil, exprError(expr, "the expression has "+units.Count(len(texts), "field"),
+		return Fields{}, nil, errorForWholeExpr(expr, "the expression has "+units.Count(len(texts), "field"),
 			`write 5 (min hour dom mon dow), 6 (sec first) or 7 (sec min hour dom mon dow year), or one of `+macroNames)
 	}
 	all := [7]string{0: "0", 6: "*"}
@@ -136,6 +136,6 @@ func splitFields(expr string) (Fields, map[string]int, error) {
 	return fields, offsets, nil
 }
 
-func exprError(expr, msg, hint string) Errors {
+func errorForWholeExpr(expr, msg, hint string) Errors {
 	return Errors{{Field: scheduleField, Len: len(expr), Text: truncateText(expr), Msg: msg, Hint: hint}}
 }

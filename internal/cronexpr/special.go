@@ -89,7 +89,7 @@ func (p *fieldParser) parseSpecialDayOfWeek(lower, text string, offset int) (fie
 		p.addError(offset, text, "days after the L are numbers", dowHint)
 		return fieldItem{}, false
 	}
-	it, isRange, ok := p.parseBounds(body, bodyOffset)
+	it, isRange, ok := p.parseValueOrRange(body, bodyOffset)
 	it.kind = kindLastDow
 	if !ok || !p.checkRangeAscending(it, body, bodyOffset) {
 		return fieldItem{}, false

@@ -10,8 +10,8 @@ const weekdayCycleYears = 28
 //
 // The span crosses into the next year only if lastDay comes before firstDay in all years. Without this rule, "4th thu
 // nov..4th fri nov" would last a whole year whenever November starts on a Friday.
-func newYearlySpan(firstDay, lastDay annualDay) dateItem {
-	it := dateItem{yearly: true, first: firstDay, last: lastDay, wraps: lastDay.month < firstDay.month}
+func newYearlySpan(firstDay, lastDay annualDay) dateSpan {
+	it := dateSpan{yearly: true, first: firstDay, last: lastDay, wraps: lastDay.month < firstDay.month}
 	if firstDay.month != lastDay.month || firstDay == lastDay {
 		return it
 	}
@@ -26,7 +26,7 @@ func newYearlySpan(firstDay, lastDay annualDay) dateItem {
 
 // spanInYear returns the first and last day of a yearly span that begins in the given year. If the last day precedes
 // the first, the span is empty.
-func (it dateItem) spanInYear(year int) (from, to int64) {
+func (it dateSpan) spanInYear(year int) (from, to int64) {
 	from = it.first.epochDayInYear(year)
 	if it.wraps {
 		year++
@@ -42,13 +42,13 @@ func (it dateItem) spanInYear(year int) (from, to int64) {
 	return from, to
 }
 
-// epochDayInYear returns the date of y in the given year, as days since 1970-01-01. Outside leap years, February 29
-// becomes March 1.
+// epochDayInYear returns the date on which the annual day falls in the given year, as days since 1970-01-01. Outside
+// leap years, February 29 becomes March 1.
 func (y annualDay) epochDayInYear(year int) int64 {
 	monthStart := monthStartDay(year, y.month)
 	day := y.day
 	if y.nth > 0 {
-		day = firstDayOnWeekday(y.day, (int(monthStart%7)+11)%7)
+		day = firstDateOfWeekdayInMonth(y.day, (int(monthStart%7)+11)%7)
 		if y.nth == 5 {
 			day += (monthLen(year, y.month) - day) / 7 * 7
 		} else {
@@ -62,7 +62,7 @@ func (y annualDay) epochDayInYear(year int) int64 {
 // Otherwise it returns "". If the problem occurs only in some years, the warning names the first such year, searching
 // from fromYear.
 func DateWarning(text string, fromYear int) string {
-	it, err := parseDateItem(text)
+	it, err := parseDateSpan(text)
 	if err != nil || !it.yearly || it.first == it.last || it.first.month != it.last.month {
 		return ""
 	}

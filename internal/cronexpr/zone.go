@@ -29,15 +29,15 @@ const (
 	maxOffsetDiff = 32 * 60 * 60
 )
 
-// NextUnix returns the first time after the given time at which the schedule is due, both in Unix seconds. It returns
-// false if there is no such time. It allocates only when it enters a zonePeriod that is not cached.
+// NextUnix is like Next, but takes and returns Unix seconds. It returns false if the schedule is never due again. It
+// allocates only to look up a UTC offset that is not cached.
 func (s *Schedule) NextUnix(after int64) (int64, bool) {
 	if after > s.lastWallSecond+maxOffsetDiff {
 		return 0, false
 	}
 	candidate := max(after, -maxOffsetDiff) + 1
 	if s.constantOffset {
-		wall, ok := s.nextWallSecond(candidate + s.offset)
+		wall, ok := s.nextMatchingLocalTime(candidate + s.offset)
 		return wall - s.offset, ok
 	}
 	for period := s.cachedZonePeriodAt(candidate); ; period = zonePeriodAt(s.loc, candidate) {
@@ -45,9 +45,9 @@ func (s *Schedule) NextUnix(after int64) (int64, bool) {
 			if candidate == period.start && s.matchesTimeSkippedByClockChange(period) {
 				return candidate, true
 			}
-			candidate = max(candidate, period.start+period.repeatedSeconds())
+			candidate = max(candidate, period.start+period.secondsRepeatedByClockChange())
 		}
-		wall, ok := s.nextWallSecond(candidate + period.offset)
+		wall, ok := s.nextMatchingLocalTime(candidate + period.offset)
 		if ok && wall-period.offset < period.end {
 			return wall - period.offset, true
 		}
@@ -73,18 +73,18 @@ func (s *Schedule) Due(unix int64) bool {
 		return false
 	}
 	if s.constantOffset {
-		return s.matchesWallSecond(unix + s.offset)
+		return s.matchesLocalTime(unix + s.offset)
 	}
 	period := s.cachedZonePeriodAt(unix)
 	if s.fixedTime {
 		if unix == period.start && s.matchesTimeSkippedByClockChange(period) {
 			return true
 		}
-		if unix < period.start+period.repeatedSeconds() {
+		if unix < period.start+period.secondsRepeatedByClockChange() {
 			return false
 		}
 	}
-	return s.matchesWallSecond(unix + period.offset)
+	return s.matchesLocalTime(unix + period.offset)
 }
 
 // matchesTimeSkippedByClockChange reports whether the schedule matches a local time that was skipped when clocks went
@@ -93,13 +93,13 @@ func (s *Schedule) matchesTimeSkippedByClockChange(period zonePeriod) bool {
 	if shift := period.offset - period.prevOffset; shift <= 0 || shift > maxClockShift {
 		return false
 	}
-	wall, ok := s.nextWallSecond(period.start + period.prevOffset)
+	wall, ok := s.nextMatchingLocalTime(period.start + period.prevOffset)
 	return ok && wall < period.start+period.offset
 }
 
-// repeatedSeconds returns how many seconds of local time repeat because clocks went back at the start of the period. It
-// returns 0 if they went back by more than maxClockShift.
-func (z zonePeriod) repeatedSeconds() int64 {
+// secondsRepeatedByClockChange returns how many seconds of local time repeat because clocks went back at the start of
+// the period. It returns 0 if they went back by more than maxClockShift.
+func (z zonePeriod) secondsRepeatedByClockChange() int64 {
 	if shift := z.prevOffset - z.offset; shift > 0 && shift <= maxClockShift {
 		return shift
 	}
@@ -116,18 +116,17 @@ func (s *Schedule) cachedZonePeriodAt(unix int64) zonePeriod {
 	return period
 }
 
-// zonePeriodAt returns a period with a constant UTC offset that contains the given time. The neighboring periods may
-// have the same offset, because the time package also ends a period at the end of a year, or when only the zone's name
-// changes.
+// zonePeriodAt returns the period around the given time during which loc's UTC offset is constant. Adjacent periods may
+// have the same offset, because the time package also splits them at year ends and at changes of the zone's name.
 func zonePeriodAt(loc *time.Location, unix int64) zonePeriod {
 	t := time.Unix(unix, 0).In(loc)
 	start, end := t.ZoneBounds()
 	period := zonePeriod{start: math.MinInt64, end: math.MaxInt64}
-	period.offset = offsetAt(loc, unix)
+	period.offset = utcOffsetSecondsAt(loc, unix)
 	period.prevOffset = period.offset
 	if !start.IsZero() {
 		period.start = start.Unix()
-		period.prevOffset = offsetAt(loc, period.start-1)
+		period.prevOffset = utcOffsetSecondsAt(loc, period.start-1)
 	}
 	if !end.IsZero() {
 		period.end = end.Unix()
@@ -139,7 +138,7 @@ func zonePeriodAt(loc *time.Location, unix int64) zonePeriod {
 	return period
 }
 
-func offsetAt(loc *time.Location, unix int64) int64 {
+func utcOffsetSecondsAt(loc *time.Location, unix int64) int64 {
 	_, offset := time.Unix(unix, 0).In(loc).Zone()
 	return int64(offset)
 }

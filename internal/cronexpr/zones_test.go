@@ -31,7 +31,7 @@ func offsetChanges(t testing.TB, loc *time.Location) (changes []zonePeriod) {
 	end := monthStartDay(2100, 1) * daySeconds
 	for unix := int64(-maxOffsetDiff); unix < end; {
 		period := zonePeriodAt(loc, unix)
-		if period.start > unix || period.end <= unix || period.offset != offsetAt(loc, unix) {
+		if period.start > unix || period.end <= unix || period.offset != utcOffsetSecondsAt(loc, unix) {
 			t.Fatalf("%s: the stretch at %d is %+v", loc, unix, period)
 		}
 		if period.start == unix && period.offset != period.prevOffset {
@@ -110,7 +110,7 @@ func assertDueAroundChange(t *testing.T, loc *time.Location, period zonePeriod, 
 		}
 	}
 	for i := 0; i < len(offsets); i += 900 {
-		if unix := first + int64(i); offsetAt(loc, unix) != offsets[i] {
+		if unix := first + int64(i); utcOffsetSecondsAt(loc, unix) != offsets[i] {
 			t.Fatalf("%s: another change near %d", loc, period.start)
 		}
 	}
@@ -139,11 +139,11 @@ func referenceDue(s *Schedule, period zonePeriod, unix, offset int64) bool {
 	interval := texts[0][0] == '*' || texts[1][0] == '*' || texts[2][0] == '*'
 	shift := period.offset - period.prevOffset
 	if interval || max(shift, -shift) > 3*3600 {
-		return s.matchesWallSecond(unix + offset)
+		return s.matchesLocalTime(unix + offset)
 	}
 	if unix == period.start {
 		for wall := unix + period.prevOffset; wall < unix+period.offset; wall++ {
-			if s.matchesWallSecond(wall) {
+			if s.matchesLocalTime(wall) {
 				return true
 			}
 		}
@@ -151,7 +151,7 @@ func referenceDue(s *Schedule, period zonePeriod, unix, offset int64) bool {
 	if wall := unix + offset; unix >= period.start && wall < period.start+period.prevOffset {
 		return false
 	}
-	return s.matchesWallSecond(unix + offset)
+	return s.matchesLocalTime(unix + offset)
 }
 
 // TestNextBeyondZoneTable covers the last day of leap years beyond the zone's transition table, for which the time

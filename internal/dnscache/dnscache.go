@@ -117,8 +117,8 @@ func (c *Cache) Addresses(ctx context.Context, name string) ([]string, error) {
 	return nil, fmt.Errorf("look up %s: no address", name)
 }
 
-// getOrRefresh returns the cached addresses of a host. If they are stale or missing, it also starts a lookup unless one
-// is running, and returns a channel that is closed when the lookup ends.
+// getOrRefresh returns the cached addresses of a host. If they are stale or missing, it also makes sure that a lookup
+// is running. lookupDone is then closed when that lookup ends.
 func (c *Cache) getOrRefresh(name string) (addrs []string, lookupDone <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -149,14 +149,14 @@ func (c *Cache) refresh(name string, entry *hostEntry, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(c.ctx, timeout)
 	defer cancel()
 	addrs, err := c.lookup(ctx, name)
-	if c.recordResult(entry, addrs, err) {
+	if c.recordLookupResult(entry, addrs, err) {
 		c.save()
 	}
 }
 
-// recordResult stores the result of a lookup, and reports whether the addresses have changed. After a failure, the old
-// addresses count as fresh again, so that a caller that dials repeatedly does not wait for the DNS server each time.
-func (c *Cache) recordResult(entry *hostEntry, addrs []string, err error) (changed bool) {
+// recordLookupResult stores the result of a lookup, and reports whether the addresses have changed. A failed lookup
+// renews the old addresses, so that repeated dials don't each wait for the DNS server.
+func (c *Cache) recordLookupResult(entry *hostEntry, addrs []string, err error) (changed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err == nil && len(addrs) > 0 {
@@ -214,8 +214,8 @@ func (c *Cache) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return dialAny(ctx, hostPorts, new(net.Dialer).DialContext)
 }
 
-// dialAny returns the first connection to any of addrs that succeeds, and closes any others. It starts the attempts in
-// order, each one dialDelay after the previous one, or immediately after a failure.
+// dialAny dials addrs in order, returns the first connection that succeeds, and closes any others. It starts the next
+// attempt after dialDelay, or as soon as an attempt fails.
 func dialAny(
 	ctx context.Context, addrs []string, dial func(ctx context.Context, network, addr string) (net.Conn, error),
 ) (net.Conn, error) {

@@ -22,8 +22,8 @@ const Version = 1
 // ErrMalformed is wrapped by the error that Split returns for data that Append did not produce.
 var ErrMalformed = errors.New("malformed log entry")
 
-// Append adds cmd to the entry in dst and returns the extended slice. An empty dst starts a new entry. A nil cmd adds
-// no command, so Append(nil, nil) returns an entry without commands.
+// Append adds a command to the Raft log entry in dst, and returns the extended slice. An empty dst starts a new entry.
+// A nil cmd adds nothing, so Append(nil, nil) returns an entry without commands.
 func Append(dst, cmd []byte) []byte {
 	if len(dst) == 0 {
 		dst = append(dst, Version)
@@ -44,8 +44,8 @@ func Overhead(n int) int {
 	return size
 }
 
-// Split returns the commands of an entry in order. The slices alias data, which must not change while they are in use.
-// Any error wraps ErrMalformed.
+// Split returns the commands in a Raft log entry, in order. The results point into data, so the caller must not modify
+// it while they are in use. Any error wraps ErrMalformed.
 func Split(data []byte) ([][]byte, error) {
 	if len(data) == 0 {
 		return nil, fmt.Errorf("%w: empty", ErrMalformed)

@@ -34,8 +34,8 @@ func userStateDir(program string) string {
 
 // MakeStateDir creates dir and its parents, accessible only to this user.
 //
-// It fails if dir is inside the program's StateDir, and the StateDir belongs to another user. Under /tmp, any user
-// could create the StateDir first, and then use links to choose which of this user's files are overwritten or removed.
+// It fails if dir is inside StateDir(program) and another user owns that directory. Such a user could have created it
+// first under /tmp, with links that make this user overwrite or remove other files.
 func MakeStateDir(program, dir string) error {
 	return makePrivateDir(StateDir(program), dir, os.Geteuid())
 }

@@ -58,9 +58,10 @@ func minNeedleLength(needles []needle) int {
 	return len(slices.MinFunc(needles, func(a, b needle) int { return len(a.text) - len(b.text) }).text)
 }
 
-// newNeedle returns a needle (a byte string to search for) for a literal. When case is ignored, a needle can't hold
-// characters whose upper and lower case differ in byte length. It then covers the longest part of the literal without
-// such characters.
+// newNeedle returns a needle (a byte string to search for) that finds the given literal.
+//
+// A case-insensitive needle can't hold a character whose upper and lower case differ in byte length. If the literal has
+// any, the needle covers only its longest stretch without them.
 func newNeedle(literal []rune, ignoreCase bool) needle {
 	var best needle
 	part := needle{exact: true}
@@ -80,8 +81,8 @@ func newNeedle(literal []rune, ignoreCase bool) needle {
 	return best
 }
 
-// encodeWithCaseMask prepares r for a case-insensitive comparison of bytes. mask has the bits in which the case
-// variants of r differ, and text is r in UTF-8 with those bits set. ok is false if a mask can't represent r.
+// encodeWithCaseMask encodes r so that a byte b of any case variant satisfies b|mask[i] == text[i]. The mask holds the
+// bits in which the variants differ. ok is false if no mask can represent r.
 //
 // The Kelvin sign and the long s are not treated as variants of k and s.
 func encodeWithCaseMask(r rune, ignoreCase bool) (text, mask []byte, ok bool) {
@@ -132,8 +133,8 @@ func (n *needle) index(s []byte) int {
 	return -1
 }
 
-// findCandidateOffset quickly finds the first offset at which a search string might match, by comparing only its first
-// and last byte. For each offset i, startBytes[i] and endBytes[i] are the two input bytes to compare.
+// findCandidateOffset returns the first offset i at which a search string might match: startBytes[i] matches its first
+// byte, and endBytes[i] matches its last.
 //
 // It tests 16 offsets at a time. If it finds no candidate, it returns the first untested offset, and the caller must
 // check the rest.

@@ -125,11 +125,11 @@ func startsWithDate(s string) bool {
 	return false
 }
 
-// appendNumberPlaceholder appends "#" in place of a number to the line that begins at dst[start]. Numbers that are
+// appendNumberPlaceholder appends "#", which stands for a number, to the line in dst[lineStart:]. Numbers that are
 // separated only by punctuation share one placeholder, so "5.25", "1,024" and "10.0.0.1:443" each become a single "#".
-func appendNumberPlaceholder(dst []byte, start int) []byte {
-	if before := bytes.TrimRight(dst[start:], ".,:/+- "); bytes.HasSuffix(before, []byte{'#'}) {
-		return dst[:start+len(before)]
+func appendNumberPlaceholder(dst []byte, lineStart int) []byte {
+	if before := bytes.TrimRight(dst[lineStart:], ".,:/+- "); bytes.HasSuffix(before, []byte{'#'}) {
+		return dst[:lineStart+len(before)]
 	}
 	return append(dst, '#')
 }

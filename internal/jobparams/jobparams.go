@@ -16,13 +16,13 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Problem describes a value that is unknown, invalid or missing.
+// Problem describes a job parameter that is unknown, invalid or missing.
 type Problem struct {
 	Message string
 	Hint    string // how to correct the value
 }
 
-// Check returns the first problem with values, or nil if job accepts them.
+// Check validates parameter values against the parameters that the job declares. It returns the first problem, or nil.
 func Check(job *saltpeter.Job, values map[string]string) *Problem {
 	known := slices.Sorted(maps.Keys(job.Parameters))
 	for _, name := range slices.Sorted(maps.Keys(values)) {

@@ -22,13 +22,13 @@ var (
 
 // Keyring holds the secrets and CAs derived from each of a cluster's keys, newest first. It is safe for concurrent use.
 type Keyring struct {
-	sets []keySet
+	sets []derivedSecrets
 	// Exposed reports whether Load found the key file accessible to all users, and restricted it to its owner.
 	Exposed bool
 }
 
-// keySet holds the secrets and CAs derived from one cluster key.
-type keySet struct {
+// derivedSecrets holds the secrets and CAs derived from one cluster key.
+type derivedSecrets struct {
 	id            string
 	nodeCA        certAuthority
 	gatewayCA     certAuthority
@@ -51,7 +51,7 @@ func NewKeyring(keys ...Key) (*Keyring, error) {
 	}
 	r := &Keyring{}
 	for _, k := range keys {
-		ks, err := deriveKeySet(k)
+		ks, err := deriveSecrets(k)
 		if err != nil {
 			return nil, fmt.Errorf("derive from %v: %w", k, err)
 		}
@@ -60,14 +60,14 @@ func NewKeyring(keys ...Key) (*Keyring, error) {
 	return r, nil
 }
 
-func deriveKeySet(k Key) (keySet, error) {
+func deriveSecrets(k Key) (derivedSecrets, error) {
 	var errs []error
 	secret := func(label string) []byte {
 		out, err := k.derive(label, Size)
 		errs = append(errs, err)
 		return out
 	}
-	ks := keySet{
+	ks := derivedSecrets{
 		id:            k.id(),
 		tokenKey:      secret("saltpeter start token v1"),
 		gossipKey:     secret("saltpeter gossip v1"),
@@ -154,18 +154,18 @@ func (r *Keyring) NewestID() string { return r.sets[0].id }
 
 // HasKey reports whether the keyring has the key with the given ID. An empty ID selects the newest key.
 func (r *Keyring) HasKey(id string) bool {
-	_, ok := r.findKeySet(id)
+	_, ok := r.findSecrets(id)
 	return ok
 }
 
-// findKeySet returns the keySet for a key ID. An empty ID selects the newest key.
-func (r *Keyring) findKeySet(id string) (keySet, bool) {
+// findSecrets returns the secrets derived from the cluster key with the given ID. An empty ID selects the newest key.
+func (r *Keyring) findSecrets(id string) (derivedSecrets, bool) {
 	for _, ks := range r.sets {
 		if ks.id == id || id == "" {
 			return ks, true
 		}
 	}
-	return keySet{}, false
+	return derivedSecrets{}, false
 }
 
 // LaunchCredentials returns what a wrapper needs for a launch: a start token, and the pin with which to verify the
@@ -174,18 +174,19 @@ func (r *Keyring) findKeySet(id string) (keySet, bool) {
 func (r *Keyring) LaunchCredentials(
 	keyID string, epoch uint64, cluster, launch string,
 ) (token string, pin Pin, ok bool) {
-	ks, ok := r.findKeySet(keyID)
+	ks, ok := r.findSecrets(keyID)
 	if !ok {
 		return "", Pin{}, false
 	}
 	return ks.startToken(epoch, cluster, launch), Pin(ks.gatewayCA.spkiHash()), true
 }
 
-// Pin returns the public key hash of the gateway CA that derives from the newest key. Launches include the hash so that
-// wrappers can verify the gateway.
+// Pin returns the hash of the gateway CA's public key, for the newest cluster key. Wrappers receive the hash when they
+// are launched, and use it to verify the gateway.
 func (r *Keyring) Pin() Pin { return Pin(r.sets[0].gatewayCA.spkiHash()) }
 
-// Pin is the SHA-256 of the public key (SPKI) of the CA that must have signed a gateway's certificate.
+// Pin identifies the CA that a client trusts to sign gateway certificates. It is the SHA-256 of the CA's public key
+// (SPKI).
 type Pin [sha256.Size]byte
 
 // String returns the pin as 64 hex digits, the form used in launches.
@@ -203,8 +204,8 @@ func ParsePin(s string) (Pin, error) {
 	return p, nil
 }
 
-// ServerName returns the TLS server name (SNI) with which a client asks the gateway for a certificate signed by the
-// pinned CA. The name is 40 hex digits of a hash of the pin, followed by a suffix that does not exist in DNS.
+// ServerName returns the TLS server name (SNI) that a client sends to select a gateway certificate from the pinned CA.
+// It consists of 40 hex digits derived from the pin, and a suffix that does not exist in DNS.
 func (p Pin) ServerName() string {
 	sum := sha256.Sum256(append([]byte("saltpeter sni v1 "), p[:]...))
 	return hex.EncodeToString(sum[:20]) + wrapperServerNameSuffix

@@ -12,7 +12,7 @@ import (
 //
 // All nodes derive the same machine key, so any node can simulate the machine.
 func (r *Keyring) MachineKey(keyID, cluster, machine string) (key ed25519.PrivateKey, ok bool) {
-	ks, ok := r.findKeySet(keyID)
+	ks, ok := r.findSecrets(keyID)
 	if !ok {
 		return nil, false
 	}
@@ -28,7 +28,7 @@ func (r *Keyring) MachineKeys(cluster, machine string) []ed25519.PublicKey {
 	return publicKeys
 }
 
-func (ks keySet) machineKey(cluster, machine string) ed25519.PrivateKey {
+func (ks derivedSecrets) machineKey(cluster, machine string) ed25519.PrivateKey {
 	h := hmac.New(sha256.New, ks.machineSecret)
 	// Prefix each string with its length, so that different pairs never have the same encoding.
 	for _, s := range []string{cluster, machine} {

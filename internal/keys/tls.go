@@ -27,9 +27,9 @@ var ErrPeer = errors.New("certificate refused")
 // ErrOtherKey means that a peer's certificate does not derive from any key in this keyring. It wraps ErrPeer.
 var ErrOtherKey = fmt.Errorf("%w: not from a key that is listed here", ErrPeer)
 
-// NodeTLS provides a node's configuration for mutual TLS with other nodes. It presents a certificate with the node's
-// ID, and accepts only certificates with the server role from the cluster's node CA. The caller must check whether the
-// peer is a member.
+// NodeTLS provides a node's configuration for mutual TLS with other nodes. The node presents a certificate with its ID.
+// A peer's certificate must come from the cluster's node CA and have the server role. The caller must still check that
+// the peer is a cluster member.
 type NodeTLS struct {
 	keyring *Keyring
 	certs   []tls.Certificate // one per key, in the keyring's order
@@ -110,8 +110,8 @@ func (n *NodeTLS) Client(wantID string) *tls.Config {
 // PeerID returns the node ID of the peer on a connection whose handshake is complete.
 func (n *NodeTLS) PeerID(cs tls.ConnectionState) (string, error) { return n.keyring.verifyPeer(cs) }
 
-// certForServerName picks this node's certificate for a client. The client's TLS server name lists its key IDs, and the
-// newest key that both sides have is used. If they share none, this node's newest key is used.
+// certForServerName picks this node's certificate for a client, which lists the IDs of its cluster keys in serverName.
+// It uses the newest key that both sides have, or this node's newest key if they share none.
 func (n *NodeTLS) certForServerName(serverName string) *tls.Certificate {
 	clientKeyIDs := strings.Split(strings.TrimSuffix(serverName, nodeServerNameSuffix), ".")
 	for i, ks := range n.keyring.sets {

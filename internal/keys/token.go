@@ -12,14 +12,15 @@ import (
 // launch.
 var ErrToken = errors.New("start token refused")
 
-// StartToken returns the token with which a wrapper requests permission to start a launch. The token is valid only for
-// the given launch, cluster and cluster epoch. It is signed with the newest key, and consists of 43 characters of
-// URL-safe base64. It has no expiry time, because the launch itself expires.
+// StartToken returns the token that a wrapper presents to get permission to start its command. The token is signed with
+// the newest key, and is valid only for the given epoch, cluster and launch ID.
+//
+// It consists of 43 characters of URL-safe base64. It has no expiry time, because the launch itself expires.
 func (r *Keyring) StartToken(epoch uint64, cluster, launch string) string {
 	return r.sets[0].startToken(epoch, cluster, launch)
 }
 
-func (ks keySet) startToken(epoch uint64, cluster, launch string) string {
+func (ks derivedSecrets) startToken(epoch uint64, cluster, launch string) string {
 	return base64.RawURLEncoding.EncodeToString(ks.tokenMAC(epoch, cluster, launch))
 }
 
@@ -43,7 +44,7 @@ func (r *Keyring) VerifyStartToken(token string, epoch uint64, cluster, launch s
 
 // tokenMAC returns the HMAC of a start token's fields. The strings are prefixed with their lengths, so that different
 // fields never have the same encoding.
-func (ks keySet) tokenMAC(epoch uint64, cluster, launch string) []byte {
+func (ks derivedSecrets) tokenMAC(epoch uint64, cluster, launch string) []byte {
 	h := hmac.New(sha256.New, ks.tokenKey)
 	var fields []byte
 	fields = binary.BigEndian.AppendUint64(fields, epoch)

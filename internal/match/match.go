@@ -31,9 +31,9 @@ func Machines(simulatedMachines []string, targetType string, targets []string) (
 			}
 			return nil, nil
 		}
-		return filterByPattern(simulatedMachines, targetType, expr, globToRegexp(expr)+`$`)
+		return filterMachinesByRegexp(simulatedMachines, targetType, expr, globToRegexp(expr)+`$`)
 	case "pcre":
-		return filterByPattern(simulatedMachines, targetType, expr, expr)
+		return filterMachinesByRegexp(simulatedMachines, targetType, expr, expr)
 	default:
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid,
 			"the local launcher can't match target_type %s", targetType).
@@ -54,9 +54,9 @@ func parseList(expr string) []string {
 	return slices.Compact(names)
 }
 
-// filterByPattern returns the machines whose ID matches the regular expression pattern at its beginning. targetType and
-// expr are used only in the error message.
-func filterByPattern(machines []string, targetType, expr, pattern string) ([]string, error) {
+// filterMachinesByRegexp returns the machines whose ID starts with a match of the regular expression in pattern.
+// targetType and expr appear only in the error message.
+func filterMachinesByRegexp(machines []string, targetType, expr, pattern string) ([]string, error) {
 	re, err := regexp.Compile(pattern)
 	if err != nil {
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "the local launcher can't read %q as %s: %w",

@@ -128,7 +128,7 @@ func measureIndexMiB() float64 {
 		return m.HeapAlloc
 	}
 	before := heapBytes()
-	idx := newIndex()
+	idx := newFrameIndex()
 	payload := make([]byte, 100)
 	for i := range 1_000_000 {
 		r := record{key: Key{Run: uint64(i)}, Frame: Frame{Seq: 1, Kind: Data, Data: payload}, size: 120}

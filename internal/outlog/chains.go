@@ -7,11 +7,12 @@ import (
 	"sync"
 )
 
-// frameChain links each frame in a segment to the next frame with the same key.
+// frameChain links each frame in a segment to the next frame with the same key, so that a read can jump over other
+// keys' frames.
 //
-// The in-memory index records only extents, which are ranges that may also contain other keys' frames. If many keys are
-// finely interleaved, every read of one key would have to read the frames of all keys. Instead the whole segment is
-// scanned once, and the resulting chain is kept in a chainCache.
+// The in-memory index records only byte ranges, in which many keys may be interleaved. Without the links, each read of
+// one key would read the frames of all those keys. The links are built by scanning the segment once, and are then
+// cached.
 type frameChain struct {
 	// mu guards the fields below. One reader builds the chain while the others wait.
 	mu        sync.Mutex
@@ -21,8 +22,8 @@ type frameChain struct {
 	scannedTo int64 // file offset at which the next scan starts
 }
 
-// extend adds the frames of the segment that have not been scanned yet to the chain.
-func (c *frameChain) extend(v *segmentView) error {
+// linkNewFrames adds to the chain any frames in v that it has not scanned yet.
+func (c *frameChain) linkNewFrames(v *segmentView) error {
 	c.scannedTo = max(c.scannedTo, magicLen)
 	if c.lastByKey == nil {
 		c.lastByKey = make(map[Key]int32)
@@ -37,7 +38,7 @@ func (c *frameChain) extend(v *segmentView) error {
 			return err
 		}
 		c.scannedTo = scan.off
-		if r.isDrop() {
+		if r.isDeletionMarker() {
 			continue
 		}
 		pos := int32(len(c.offsets))
@@ -50,13 +51,12 @@ func (c *frameChain) extend(v *segmentView) error {
 	}
 }
 
-// offsetsAfter returns the offsets of the next frames that have the same key as the frame at offset off. It returns at
-// most limit offsets.
-func (c *frameChain) offsetsAfter(v *segmentView, off int64, limit int, sealed bool) ([]uint32, error) {
+// nextOffsetsOfSameKey returns the offsets of up to limit frames that follow the frame at off and have the same key.
+func (c *frameChain) nextOffsetsOfSameKey(v *segmentView, off int64, limit int, sealed bool) ([]uint32, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.scannedTo < v.info.Bytes {
-		if err := c.extend(v); err != nil {
+		if err := c.linkNewFrames(v); err != nil {
 			return nil, err
 		}
 		if sealed {
@@ -74,15 +74,15 @@ func (c *frameChain) offsetsAfter(v *segmentView, off int64, limit int, sealed b
 	return offsets, nil
 }
 
-// chainCache holds the frameChains of the most recently used segments. A chain costs 8 bytes per frame. The chain of
-// the segment that is still growing also costs a few dozen bytes per key.
-type chainCache struct {
+// frameChainCache caches the frameChain (links between frames with the same key) of each recently used segment. A chain
+// costs 8 bytes per frame. For the newest segment, it also costs a few dozen bytes per key.
+type frameChainCache struct {
 	// mu guards entries.
 	mu      sync.Mutex
-	entries []*cachedChain // most recently used last
+	entries []*cachedFrameChain // most recently used last
 }
 
-type cachedChain struct {
+type cachedFrameChain struct {
 	frameChain
 	name  string
 	epoch uint64
@@ -90,15 +90,15 @@ type cachedChain struct {
 
 const maxCachedChains = 4
 
-// get returns the chain for a segment file, adding an empty chain if none is cached. The epoch is the store's restore
-// counter, so chains from before a Restore are not reused.
-func (c *chainCache) get(name string, epoch uint64) *frameChain {
+// get returns the cached chain for a segment file, or adds an empty one. restoreCount is part of the cache key, so that
+// no chain is reused after a Restore.
+func (c *frameChainCache) get(fileName string, restoreCount uint64) *frameChain {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	i := slices.IndexFunc(c.entries, func(other *cachedChain) bool {
-		return other.name == name && other.epoch == epoch
+	i := slices.IndexFunc(c.entries, func(other *cachedFrameChain) bool {
+		return other.name == fileName && other.epoch == restoreCount
 	})
-	cached := &cachedChain{name: name, epoch: epoch}
+	cached := &cachedFrameChain{name: fileName, epoch: restoreCount}
 	switch {
 	case i >= 0:
 		cached = c.entries[i]

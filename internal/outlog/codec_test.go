@@ -100,7 +100,7 @@ func FuzzDecodeSummary(f *testing.F) {
 	s := mustOpen(f, NewCrashFS(1), testDir, testOpts, nil)
 	appendUntilSegment(f, s, 2, 60, Key{1, 1}, Key{2, 1})
 	info := s.Manifest().Segments[0]
-	summary, err := s.loadSummary(s.viewOf(s.segs[0]))
+	summary, err := s.loadSummary(s.viewOfSegment(s.segs[0]))
 	must(f, err)
 	f.Add(encodeSummary(info, summary))
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -25,7 +25,7 @@ func (s *Store) NextCompaction() (firstNo, lastNo uint64, ok bool) {
 	// Until a segment with dead frames is found, drop frames have nothing to delete and can be reclaimed too.
 	earlierSegmentsClean := true
 	for i, seg := range sealed {
-		if !seg.isEmpty() && s.isHalfDead(seg, earlierSegmentsClean) {
+		if !seg.isEmpty() && s.isAtLeastHalfReclaimable(seg, earlierSegmentsClean) {
 			firstNo, lastNo = s.widenCompactionRange(sealed, i, earlierSegmentsClean)
 			return firstNo, lastNo, true
 		}
@@ -37,11 +37,11 @@ func (s *Store) NextCompaction() (firstNo, lastNo uint64, ok bool) {
 	return 0, 0, false
 }
 
-// NextDropCleanup returns a segment to compact so that drop frames, which are deletion markers, can be freed. It is the
-// oldest segment with deleted frames, because all later drop frames must be kept until those frames are gone. ok is
-// false unless the drop frames in sealed segments add up to more than one segment.
+// NextDropCleanup returns the oldest segment with deleted frames. Compacting it helps to free later deletion markers,
+// which must be kept while those frames exist. ok is false unless the markers in sealed segments take more space than
+// one segment.
 //
-// Compact the result once instead of looping until ok is false, because the next segment may then become the oldest.
+// Do not loop until ok is false: after each compaction, the next segment may become the oldest one with deleted frames.
 func (s *Store) NextDropCleanup() (firstNo, lastNo uint64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -62,13 +62,13 @@ func (s *Store) NextDropCleanup() (firstNo, lastNo uint64, ok bool) {
 	return oldest.No, oldest.Last, true
 }
 
-// deadBytes returns the total size of the frames in seg that have been dropped or replaced by a pack.
+// deadBytes returns the total size of the frames in seg that were deleted, or replaced by their run's merged output.
 func (s *Store) deadBytes(seg *segment) int64 {
 	return seg.dataBytes - s.index.liveBytes[uint32(seg.No)]
 }
 
-// reclaimableBytes returns how many bytes compacting seg would free. That is the size of its dead (deleted) frames. If
-// no earlier segment has dead frames, the deletion markers in seg count too.
+// reclaimableBytes returns how many bytes compacting seg would free. Deleted frames always count. Deletion markers
+// count only if earlierSegmentsClean is true, which means that no earlier segment has deleted frames.
 func (s *Store) reclaimableBytes(seg *segment, earlierSegmentsClean bool) int64 {
 	if earlierSegmentsClean {
 		return s.deadBytes(seg) + seg.dropBytes
@@ -76,7 +76,7 @@ func (s *Store) reclaimableBytes(seg *segment, earlierSegmentsClean bool) int64 
 	return s.deadBytes(seg)
 }
 
-func (s *Store) isHalfDead(seg *segment, earlierSegmentsClean bool) bool {
+func (s *Store) isAtLeastHalfReclaimable(seg *segment, earlierSegmentsClean bool) bool {
 	return seg.compactErr == nil && s.reclaimableBytes(seg, earlierSegmentsClean)*2 >= seg.Bytes
 }
 
@@ -88,7 +88,7 @@ func (s *Store) isHalfDead(seg *segment, earlierSegmentsClean bool) bool {
 func (s *Store) widenCompactionRange(sealed []*segment, i int, earlierSegmentsClean bool) (from, to uint64) {
 	j := i
 	for keptBytes, readBytes := int64(0), int64(0); j < len(sealed) &&
-		s.isHalfDead(sealed[j], earlierSegmentsClean); j++ {
+		s.isAtLeastHalfReclaimable(sealed[j], earlierSegmentsClean); j++ {
 		seg := sealed[j]
 		keptBytes += seg.Bytes - s.reclaimableBytes(seg, earlierSegmentsClean)
 		if !seg.isFullyReclaimable(s.index, earlierSegmentsClean) {
@@ -106,13 +106,13 @@ func (s *Store) widenCompactionRange(sealed []*segment, i int, earlierSegmentsCl
 
 // isFullyReclaimable reports whether compaction would keep no frame of seg, so that seg need not be read.
 // earlierSegmentsClean means that no earlier segment has dead (deleted) frames.
-func (seg *segment) isFullyReclaimable(idx *index, earlierSegmentsClean bool) bool {
+func (seg *segment) isFullyReclaimable(idx *frameIndex, earlierSegmentsClean bool) bool {
 	return idx.liveBytes[uint32(seg.No)] == 0 && (earlierSegmentsClean || seg.dropBytes == 0)
 }
 
-// countMergeableSegments returns how many leading segments of the list would fit together into half a segment after
-// compaction. It stops before more than one segment's worth of bytes would have to be read, because reading blocks the
-// writer.
+// countMergeableSegments returns how many segments from the start of the list are small enough to merge. After
+// compaction they must fit into half a segment. Their current total size is also limited to one segment, because
+// appends are blocked while they are read.
 func (s *Store) countMergeableSegments(sealed []*segment) int {
 	var keptBytes, readBytes int64
 	for i, seg := range sealed {
@@ -138,7 +138,7 @@ func (s *Store) Compact(firstNo, lastNo uint64) error {
 		return err
 	}
 	s.mu.RLock()
-	start, end := s.segs.sealedRange(firstNo, lastNo)
+	start, end := s.segs.findSealedSegments(firstNo, lastNo)
 	sources := s.segs[start:end:end]
 	complete := s.complete
 	idx := s.index
@@ -158,7 +158,7 @@ func (s *Store) Compact(firstNo, lastNo uint64) error {
 		s.replaceSegments(sources, out, nil)
 		return nil
 	}
-	c := compactor{store: s, out: out, index: idx, relocations: make(map[Key]*keyRelocation)}
+	c := compactor{store: s, out: out, index: idx, relocations: make(map[Key]*newFrameLocations)}
 	defer c.close()
 	for _, seg := range s.segs[:start] {
 		if seg.dataBytes > c.index.liveBytes[uint32(seg.No)] {
@@ -169,7 +169,7 @@ func (s *Store) Compact(firstNo, lastNo uint64) error {
 		return s.abortCompaction(sources, out, err)
 	}
 	s.replaceSegments(sources, out, c.relocations)
-	return s.reindexIgnoringMismatch() // a source may have been marked as missing in the meantime
+	return s.reindexToleratingDamage() // a source may have been marked as missing in the meantime
 }
 
 // abortCompaction handles an error during compaction:
@@ -198,8 +198,8 @@ func (s *Store) abortCompaction(sources []*segment, out *segment, err error) err
 	return nil
 }
 
-// CompactionErr returns the errors that prevented compactions from reading their source segments, or nil. They are
-// reported here because a replicated command must not fail for that reason.
+// CompactionErr returns the read errors that made earlier compactions give up, or nil. Compact does not return them
+// itself, because it runs in a Raft command, which must not fail over such an error.
 func (s *Store) CompactionErr() error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -211,13 +211,13 @@ func (s *Store) CompactionErr() error {
 }
 
 // replaceSegments replaces the source segments of a compaction with the merged segment, and updates the index.
-func (s *Store) replaceSegments(sources []*segment, merged *segment, relocations map[Key]*keyRelocation) {
+func (s *Store) replaceSegments(sources []*segment, merged *segment, relocations map[Key]*newFrameLocations) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.replaceSegmentsLocked(sources, merged, relocations)
 }
 
-func (s *Store) replaceSegmentsLocked(sources []*segment, merged *segment, relocations map[Key]*keyRelocation) {
+func (s *Store) replaceSegmentsLocked(sources []*segment, merged *segment, relocations map[Key]*newFrameLocations) {
 	i := slices.Index(s.segs, sources[0])
 	s.segs = slices.Concat(s.segs[:i], []*segment{merged}, s.segs[i+len(sources):])
 	s.retired = append(s.retired, sources...)
@@ -234,8 +234,8 @@ func (s *Store) replaceSegmentsLocked(sources []*segment, merged *segment, reloc
 	}
 }
 
-// keyRelocation collects the new locations of one key's frames in the segment that a compaction writes.
-type keyRelocation struct {
+// newFrameLocations records where a compaction has written one key's frames in the new segment.
+type newFrameLocations struct {
 	pos     uint64 // position of the next frame's data in the key's stream
 	extents []extent
 }
@@ -243,9 +243,9 @@ type keyRelocation struct {
 // compactor copies the frames that are still needed from several segments into one new segment.
 type compactor struct {
 	store       *Store
-	index       *index
+	index       *frameIndex
 	earlierDead []segmentStats // stats of the segments before the range that have dead frames
-	relocations map[Key]*keyRelocation
+	relocations map[Key]*newFrameLocations
 	out         *segment
 	outFile     *fileHandle
 	buf         []byte
@@ -279,11 +279,11 @@ func (c *compactor) copySegment(seg *segment) error {
 		if err != nil {
 			return err
 		}
-		if r.isDrop() {
-			if !c.needsDropFrame(r.key.Run) {
+		if r.isDeletionMarker() {
+			if !c.mustKeepDeletionMarker(r.key.Run) {
 				continue
 			}
-		} else if !c.relocateIfLive(&r, uint32(seg.No), off) {
+		} else if !c.recordNewLocationIfLive(&r, uint32(seg.No), off) {
 			continue
 		}
 		if err := c.writeRecord(&r, scan.rawBytes(&r)); err != nil {
@@ -292,15 +292,15 @@ func (c *compactor) copySegment(seg *segment) error {
 	}
 }
 
-// needsDropFrame reports whether a deletion marker for the given run must be kept. That is the case if earlier segments
-// may still contain frames that the marker deletes.
-func (c *compactor) needsDropFrame(run uint64) bool {
+// mustKeepDeletionMarker reports whether a deletion marker for the given run is still needed, because an earlier
+// segment may contain frames that it deletes.
+func (c *compactor) mustKeepDeletionMarker(run uint64) bool {
 	return slices.ContainsFunc(c.earlierDead, func(s segmentStats) bool { return s.minRun <= run && run <= s.maxRun })
 }
 
-// relocateIfLive reports whether frame r is live, that is, not deleted. If so, it records the frame's location in the
-// new segment. seg and off are the frame's old segment number and offset.
-func (c *compactor) relocateIfLive(r *record, seg uint32, off int64) bool {
+// recordNewLocationIfLive records where frame r will be in the new segment, and returns true. If the frame has been
+// deleted, it returns false instead.
+func (c *compactor) recordNewLocationIfLive(r *record, oldSeg uint32, oldOff int64) bool {
 	reloc := c.relocations[r.key]
 	if reloc == nil {
 		e, ok := c.index.find(r.key)
@@ -309,11 +309,11 @@ func (c *compactor) relocateIfLive(r *record, seg uint32, off int64) bool {
 		}
 		var buf [1]extent
 		exts := c.index.extents(&e, buf[:0])
-		if first := exts[0]; seg < first.seg || (seg == first.seg && off < int64(first.off)) {
+		if first := exts[0]; oldSeg < first.seg || (oldSeg == first.seg && oldOff < int64(first.off)) {
 			return false // the key was dropped after this frame and then reused
 		}
-		i := slices.IndexFunc(exts, func(ext extent) bool { return ext.seg >= seg })
-		reloc = &keyRelocation{pos: exts[i].pos}
+		i := slices.IndexFunc(exts, func(ext extent) bool { return ext.seg >= oldSeg })
+		reloc = &newFrameLocations{pos: exts[i].pos}
 		c.relocations[r.key] = reloc
 	}
 	outSeg := uint32(c.out.No)

@@ -6,17 +6,17 @@ import (
 	"slices"
 )
 
-// compactEntry is a 16-byte form of an index entry. It is for a key whose frames form one small extent and include no
-// Skip frames.
-type compactEntry struct {
+// smallIndexEntry is a 16-byte form of indexEntry. It can describe a key whose frames are all in one small range of a
+// segment and omit no output.
+type smallIndexEntry struct {
 	seg, off                        uint32
 	diskBytes, storedBytes, lastSeq uint16
 	target                          int16 // -1 represents packTarget
 }
 
-// toCompactEntry converts e to a compactEntry and reports whether e fits in that form.
-func toCompactEntry(e *indexEntry) (compactEntry, bool) {
-	compact := compactEntry{
+// toSmallIndexEntry converts e to its 16-byte form, and reports whether e fits in that form.
+func toSmallIndexEntry(e *indexEntry) (smallIndexEntry, bool) {
+	compact := smallIndexEntry{
 		e.seg, e.off, uint16(e.diskBytes), uint16(e.storedBytes), uint16(e.lastSeq), int16(e.target),
 	}
 	fits := e.overflowID == 0 && uint32(compact.target) == e.target &&
@@ -24,7 +24,7 @@ func toCompactEntry(e *indexEntry) (compactEntry, bool) {
 	return compact, fits
 }
 
-func (c compactEntry) expand(run uint64) indexEntry {
+func (c smallIndexEntry) toIndexEntry(run uint64) indexEntry {
 	return indexEntry{
 		run:         run,
 		target:      uint32(c.target),
@@ -36,40 +36,41 @@ func (c compactEntry) expand(run uint64) indexEntry {
 	}
 }
 
-// compactIndex is a memory-saving index that holds at most one key per run. Most runs have only one key, because they
-// ran on one machine or their outputs were merged into a pack. Run numbers are close together, so 64 consecutive runs
-// share a page, and a key costs little more than its compactEntry.
-type compactIndex struct {
-	pages map[uint64]compactPage // keyed by run / 64
+// singleKeyRunIndex saves memory by indexing at most one key per run. That is enough for most runs, which either ran on
+// one machine or had their outputs merged. Run numbers are dense, so 64 consecutive runs share a page, and a key costs
+// little more than its 16-byte entry.
+type singleKeyRunIndex struct {
+	pages map[uint64]runIndexPage // keyed by run / 64
 	count int
 }
 
-// compactPage holds the entries of up to 64 consecutive runs, in run order.
-type compactPage struct {
+// runIndexPage holds the index entries of up to 64 consecutive runs, in run order.
+type runIndexPage struct {
 	runBits uint64 // bit run%64 is set if the run has an entry
-	entries []compactEntry
+	entries []smallIndexEntry
 }
 
-// locate returns the page for run, the run's position in that page, and whether the run has an entry.
-func (ci *compactIndex) locate(run uint64) (compactPage, int, bool) {
+// findPageAndPosition returns the page that covers the given run, the run's position in it, and whether the run has an
+// entry.
+func (ci *singleKeyRunIndex) findPageAndPosition(run uint64) (runIndexPage, int, bool) {
 	page := ci.pages[run/64]
 	bit := uint64(1) << (run % 64)
 	return page, bits.OnesCount64(page.runBits & (bit - 1)), page.runBits&bit != 0
 }
 
-func (ci *compactIndex) get(run uint64) (indexEntry, bool) {
-	page, i, ok := ci.locate(run)
+func (ci *singleKeyRunIndex) get(run uint64) (indexEntry, bool) {
+	page, i, ok := ci.findPageAndPosition(run)
 	if !ok {
 		return indexEntry{}, false
 	}
-	return page.entries[i].expand(run), true
+	return page.entries[i].toIndexEntry(run), true
 }
 
-// put stores e and reports whether it succeeded. It fails if the run already has another key here, or if e does not fit
-// in a compactEntry. After a failure, the compactIndex has no entry for e's key.
-func (ci *compactIndex) put(e *indexEntry) bool {
-	page, i, occupied := ci.locate(e.run)
-	compact, fits := toCompactEntry(e)
+// put stores e and reports whether it succeeded. It fails if e is too large for a smallIndexEntry, or if another key of
+// the same run is already stored. After a failure, ci has no entry for e's key.
+func (ci *singleKeyRunIndex) put(e *indexEntry) bool {
+	page, i, occupied := ci.findPageAndPosition(e.run)
+	compact, fits := toSmallIndexEntry(e)
 	switch {
 	case occupied && uint32(page.entries[i].target) != e.target:
 		return false
@@ -78,16 +79,16 @@ func (ci *compactIndex) put(e *indexEntry) bool {
 	case occupied:
 		ci.remove(e.run)
 	case fits:
-		ci.pages[e.run/64] = compactPage{page.runBits | 1<<(e.run%64), slices.Insert(page.entries, i, compact)}
+		ci.pages[e.run/64] = runIndexPage{page.runBits | 1<<(e.run%64), slices.Insert(page.entries, i, compact)}
 		ci.count++
 	}
 	return fits
 }
 
 // remove deletes the entry of run, which must exist.
-func (ci *compactIndex) remove(run uint64) {
-	page, i, _ := ci.locate(run)
-	page = compactPage{page.runBits &^ (1 << (run % 64)), slices.Delete(page.entries, i, i+1)}
+func (ci *singleKeyRunIndex) remove(run uint64) {
+	page, i, _ := ci.findPageAndPosition(run)
+	page = runIndexPage{page.runBits &^ (1 << (run % 64)), slices.Delete(page.entries, i, i+1)}
 	ci.count--
 	if page.runBits == 0 {
 		delete(ci.pages, run/64)

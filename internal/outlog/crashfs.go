@@ -20,10 +20,10 @@ type CrashFS struct {
 	// mu guards the fields below and all files.
 	mu             sync.Mutex
 	rand           *rand.Rand
-	names          map[string]*inode // directory entries as the running process sees them
-	durable        map[string]*inode // directory entries as of the last sync
-	pendingChanges []dirChange       // directory changes that are not synced yet
-	crashCount     int               // files opened before the latest crash are invalid
+	names          map[string]*inode   // directory entries as the running process sees them
+	durable        map[string]*inode   // directory entries as of the last sync
+	pendingChanges []unsyncedDirChange // directory changes that are not synced yet
+	crashCount     int                 // files opened before the latest crash are invalid
 	writeFaults    faultInjector
 	syncFaults     faultInjector
 }
@@ -33,8 +33,8 @@ type faultInjector struct {
 	remaining int // number of operations that succeed before the failures start
 }
 
-// nextErr counts one operation and returns the error that the operation must fail with, or nil.
-func (f *faultInjector) nextErr() error {
+// errForNextOperation counts one operation and returns the error to inject into it, or nil.
+func (f *faultInjector) errForNextOperation() error {
 	if f.err == nil {
 		return nil
 	}
@@ -58,7 +58,7 @@ type fileWrite struct {
 	truncate bool
 }
 
-type dirChange struct {
+type unsyncedDirChange struct {
 	name string
 	node *inode // nil if the name was removed
 }
@@ -183,18 +183,18 @@ func (c *CrashFS) Open(name string, create bool) (File, error) {
 	case node == nil && !create:
 		return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
 	case create:
-		if err := c.writeFaults.nextErr(); err != nil {
+		if err := c.writeFaults.errForNextOperation(); err != nil {
 			return nil, &fs.PathError{Op: "create", Path: name, Err: err}
 		}
 	}
 	if node == nil {
 		node = &inode{}
 		c.names[name] = node
-		c.pendingChanges = append(c.pendingChanges, dirChange{name, node})
+		c.pendingChanges = append(c.pendingChanges, unsyncedDirChange{name, node})
 	}
-	f := &crashFile{fs: c, node: node, crashCountAtOpen: c.crashCount}
+	f := &crashFSFile{fs: c, node: node, crashCountAtOpen: c.crashCount}
 	if create && len(node.data) > 0 {
-		f.write(fileWrite{truncate: true})
+		f.applyUnsyncedWrite(fileWrite{truncate: true})
 	}
 	return f, nil
 }
@@ -208,7 +208,7 @@ func (c *CrashFS) Remove(name string) error {
 		return &fs.PathError{Op: "remove", Path: name, Err: fs.ErrNotExist}
 	}
 	delete(c.names, name)
-	c.pendingChanges = append(c.pendingChanges, dirChange{name, nil})
+	c.pendingChanges = append(c.pendingChanges, unsyncedDirChange{name, nil})
 	return nil
 }
 
@@ -233,11 +233,11 @@ func (c *CrashFS) MkdirAll(string) error { return nil }
 func (c *CrashFS) SyncDir(dir string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.syncFaults.nextErr(); err != nil {
+	if err := c.syncFaults.errForNextOperation(); err != nil {
 		return &fs.PathError{Op: "sync", Path: dir, Err: err}
 	}
 	prefix := filepath.Clean(dir) + string(filepath.Separator)
-	c.pendingChanges = slices.DeleteFunc(c.pendingChanges, func(change dirChange) bool {
+	c.pendingChanges = slices.DeleteFunc(c.pendingChanges, func(change unsyncedDirChange) bool {
 		if !strings.HasPrefix(change.name, prefix) {
 			return false
 		}
@@ -250,26 +250,26 @@ func (c *CrashFS) SyncDir(dir string) error {
 	return nil
 }
 
-type crashFile struct {
+type crashFSFile struct {
 	fs               *CrashFS
 	node             *inode
 	crashCountAtOpen int
 }
 
 // checkValid returns fs.ErrClosed if f was opened before the last crash. The caller must hold f.fs.mu.
-func (f *crashFile) checkValid() error {
+func (f *crashFSFile) checkValid() error {
 	if f.crashCountAtOpen != f.fs.crashCount {
 		return fs.ErrClosed
 	}
 	return nil
 }
 
-func (f *crashFile) write(w fileWrite) {
+func (f *crashFSFile) applyUnsyncedWrite(w fileWrite) {
 	f.node.data = w.apply(f.node.data)
 	f.node.pending = append(f.node.pending, w)
 }
 
-func (f *crashFile) ReadAt(p []byte, off int64) (int, error) {
+func (f *crashFSFile) ReadAt(p []byte, off int64) (int, error) {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	if err := f.checkValid(); err != nil {
@@ -285,47 +285,47 @@ func (f *crashFile) ReadAt(p []byte, off int64) (int, error) {
 	return n, nil
 }
 
-func (f *crashFile) WriteAt(p []byte, off int64) (int, error) {
+func (f *crashFSFile) WriteAt(p []byte, off int64) (int, error) {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	if err := f.checkValid(); err != nil {
 		return 0, err
 	}
-	if err := f.fs.writeFaults.nextErr(); err != nil {
+	if err := f.fs.writeFaults.errForNextOperation(); err != nil {
 		n := f.fs.rand.IntN(len(p) + 1)
-		f.write(fileWrite{off: off, data: slices.Clone(p[:n])})
+		f.applyUnsyncedWrite(fileWrite{off: off, data: slices.Clone(p[:n])})
 		return n, err
 	}
-	f.write(fileWrite{off: off, data: slices.Clone(p)})
+	f.applyUnsyncedWrite(fileWrite{off: off, data: slices.Clone(p)})
 	return len(p), nil
 }
 
-func (f *crashFile) Truncate(size int64) error {
+func (f *crashFSFile) Truncate(size int64) error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	if err := f.checkValid(); err != nil {
 		return err
 	}
-	if err := f.fs.writeFaults.nextErr(); err != nil {
+	if err := f.fs.writeFaults.errForNextOperation(); err != nil {
 		return err
 	}
-	f.write(fileWrite{off: size, truncate: true})
+	f.applyUnsyncedWrite(fileWrite{off: size, truncate: true})
 	return nil
 }
 
-func (f *crashFile) Size() (int64, error) {
+func (f *crashFSFile) Size() (int64, error) {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	return int64(len(f.node.data)), f.checkValid()
 }
 
-func (f *crashFile) Sync() error {
+func (f *crashFSFile) Sync() error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	if err := f.checkValid(); err != nil {
 		return err
 	}
-	if err := f.fs.syncFaults.nextErr(); err != nil {
+	if err := f.fs.syncFaults.errForNextOperation(); err != nil {
 		return err
 	}
 	for _, w := range f.node.pending {
@@ -335,4 +335,4 @@ func (f *crashFile) Sync() error {
 	return nil
 }
 
-func (f *crashFile) Close() error { return nil }
+func (f *crashFSFile) Close() error { return nil }

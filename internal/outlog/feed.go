@@ -36,7 +36,7 @@ func (f *Feed) Append(seq uint64, rec []byte, maxBytes int64) error {
 	if err := f.writeFrame(Key{}, Frame{Seq: seq, Kind: Data, Data: rec}); err != nil {
 		return err
 	}
-	if f.countFeedRecord(seq) > maxBytes {
+	if f.updateStatsAfterFeedAppend(seq) > maxBytes {
 		return f.trimOldestSegments(maxBytes)
 	}
 	return nil
@@ -63,9 +63,11 @@ func (f *Feed) Bounds() Bounds {
 	return bounds
 }
 
-// Read calls yield for each record numbered fromSeq or higher, in order, until yield returns false. If that record was
-// dropped, Read starts at the oldest one. It sees the records that exist at the time of the call, and a record's bytes
-// are valid only during the call to yield. It returns the same errors as Store.Frames, except ErrNoOutput.
+// Read calls yield for each record numbered fromSeq or higher, in order, until yield returns false. It starts at the
+// oldest record if fromSeq was already dropped.
+//
+// Records appended during the call are not included, and rec is valid only until yield returns. The errors are those of
+// Store.Frames, except ErrNoOutput.
 func (f *Feed) Read(fromSeq uint64, yield func(seq uint64, rec []byte) bool) error {
 	bounds := f.Bounds()
 	if fromSeq >= bounds.Next || bounds.First == bounds.Next {
@@ -74,11 +76,12 @@ func (f *Feed) Read(fromSeq uint64, yield func(seq uint64, rec []byte) bool) err
 	return f.Frames(Key{}, fromSeq, func(frame Frame) bool { return yield(frame.Seq, frame.Data) })
 }
 
-// countFeedRecord counts a newly appended feed record in the newest segment. It returns the total size of all segments.
-func (s *Store) countFeedRecord(seq uint64) int64 {
+// updateStatsAfterFeedAppend adds record number seq to the newest segment's record count and sequence range. It returns
+// the total size of all segments.
+func (s *Store) updateStatsAfterFeedAppend(seq uint64) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	seg := s.segs.head()
+	seg := s.segs.newest()
 	if seg.Records == 0 {
 		seg.FirstSeq = seq
 	}
@@ -107,19 +110,19 @@ func (s *Store) trimOldestSegments(maxBytes int64) error {
 	s.retired = append(s.retired, s.segs[:n]...)
 	s.segs = slices.Clone(s.segs[n:])
 	if s.complete {
-		s.index.trimExtents(Key{}, uint32(s.segs[0].No))
+		s.index.dropExtentsBeforeSegment(Key{}, uint32(s.segs[0].No))
 	}
 	s.mu.Unlock()
-	return s.reindexIgnoringMismatch() // the missing segments may be the ones that were just dropped
+	return s.reindexToleratingDamage() // the missing segments may be the ones that were just dropped
 }
 
-// trimExtents removes the extents of k that are in segments numbered below firstKeptSeg.
-func (idx *index) trimExtents(k Key, firstKeptSeg uint32) {
+// dropExtentsBeforeSegment removes the extents (frame ranges) of k that are in segments numbered below firstKeptSeg.
+func (idx *frameIndex) dropExtentsBeforeSegment(k Key, firstKeptSeg uint32) {
 	e, ok := idx.find(k)
 	if !ok {
 		return
 	}
-	o := idx.ensureOverflow(&e)
+	o := idx.getOrCreateOverflow(&e)
 	idx.save(&e)
 	i := slices.IndexFunc(o.extents, func(ext extent) bool { return ext.seg >= firstKeptSeg })
 	if i < 0 {

@@ -34,8 +34,8 @@ func newFileCache(fs FS, dir string, maxIdle int) *fileCache {
 	return &fileCache{fs: fs, dir: dir, maxIdle: maxIdle, open: make(map[string]*fileHandle), idle: list.New()}
 }
 
-// acquire returns an open file, which the caller must later pass to the release method. If create is true, the file is
-// created or truncated, and nothing may have used its name yet.
+// acquire returns an open file, which the caller must later pass to c.release. If create is true, the file is created
+// or truncated, and the name must not have been used before.
 func (c *fileCache) acquire(name string, create bool) (*fileHandle, error) {
 	if h := c.acquireCached(name, create); h != nil {
 		return h, nil

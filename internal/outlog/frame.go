@@ -23,7 +23,7 @@ const (
 	kindDropRun Kind = 4
 )
 
-// Key identifies the output stream of one target of a run.
+// Key identifies the output stream of one run on one target machine.
 type Key struct {
 	Run    uint64
 	Target uint32
@@ -66,7 +66,7 @@ type record struct {
 	size int // bytes on disk
 }
 
-func (r *record) isDrop() bool { return r.Kind == kindDropKey || r.Kind == kindDropRun }
+func (r *record) isDeletionMarker() bool { return r.Kind == kindDropKey || r.Kind == kindDropRun }
 
 // appendRecord appends the on-disk encoding of f to dst.
 func appendRecord(dst []byte, k Key, f Frame) []byte {
@@ -129,7 +129,7 @@ func decodeRecord(b []byte) (record, error) {
 	d := varintDecoder{buf: b[frameHeaderLen:]}
 	r.key.Run = d.uvarint()
 	r.key.Target = d.uint32()
-	if !r.isDrop() {
+	if !r.isDeletionMarker() {
 		r.Seq = d.uvarint()
 		r.AtMillis = d.uvarint()
 	}

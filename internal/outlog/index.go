@@ -2,8 +2,8 @@ package outlog
 
 import "slices"
 
-// extent locates consecutive frames of one key in a segment. The first frame is at offset off, and together the frames
-// occupy diskBytes() bytes. Frames of other keys may be stored between them.
+// extent is a range of a segment that holds consecutive frames of one key, possibly interleaved with other keys'
+// frames. It starts at offset off. diskBytes returns the size of the key's own frames.
 type extent struct {
 	pos        uint64 // position of the first frame's data in the key's stream
 	seqAndSize uint64 // first frame's Seq (upper 40 bits, saturating) and size on disk (lower 24 bits)
@@ -41,7 +41,8 @@ func (e extent) canExtend(seg uint32, off int64, size int) bool {
 	return total <= maxSparseExtent || (contiguous && total <= maxDenseExtent)
 }
 
-// indexEntry is the index's record of one key. It occupies 48 bytes, unless it is stored as a compactEntry.
+// indexEntry records the size and location of one key's output. It occupies 48 bytes, unless it is stored as a
+// smallIndexEntry.
 type indexEntry struct {
 	run, lastSeq, storedBytes uint64
 	target                    uint32
@@ -50,9 +51,9 @@ type indexEntry struct {
 	overflowID                uint32 // position in index.overflows plus 1, or 0 for none
 }
 
-// entryOverflow holds the data that does not fit in an indexEntry. A key needs it if it has several extents or has Skip
-// frames.
-type entryOverflow struct {
+// indexEntryOverflow holds the data that does not fit in an indexEntry. A key needs one if it has several extents
+// (frame ranges) or some of its output was omitted.
+type indexEntryOverflow struct {
 	skippedBytes uint64
 	extents      []extent
 }
@@ -61,41 +62,42 @@ func (e *indexEntry) key() Key { return Key{Run: e.run, Target: e.target} }
 
 const entriesPerSlabBlock = 4096
 
-// index maps each key to the locations of its frames, and counts the live bytes of each segment. A key's entry is
-// stored either in the compactIndex or in a slab. Two hash tables find slab entries, one by key and one by run. Entries
-// contain no pointers, so the garbage collector does not scan them.
-type index struct {
-	compact       compactIndex
+// frameIndex maps each key to the locations of its frames, and counts the undeleted bytes of each segment.
+//
+// An entry is stored either in the singleKeyRunIndex or in a slab. Two hash tables find the slab's entries, one by key
+// and one by run. Entries contain no pointers, so the garbage collector does not scan them.
+type frameIndex struct {
+	compact       singleKeyRunIndex
 	slab          [][]indexEntry
 	slabUsed      uint32 // number of slab entries allocated so far, including freed ones
 	freeIDs       []uint32
 	byKey         hashTable
 	byRun         hashTable
-	overflows     []entryOverflow
+	overflows     []indexEntryOverflow
 	freeOverflows []uint32
 	liveBytes     map[uint32]int64 // total size of the live frames, by segment number
 }
 
-func newIndex() *index {
-	return &index{compact: compactIndex{pages: make(map[uint64]compactPage)}, liveBytes: make(map[uint32]int64)}
+func newFrameIndex() *frameIndex {
+	return &frameIndex{compact: singleKeyRunIndex{pages: make(map[uint64]runIndexPage)}, liveBytes: make(map[uint32]int64)}
 }
 
-func (idx *index) entryAt(id uint32) *indexEntry {
+func (idx *frameIndex) entryAt(id uint32) *indexEntry {
 	return &idx.slab[id/entriesPerSlabBlock][id%entriesPerSlabBlock]
 }
 
-func (idx *index) len() int { return idx.byKey.count + idx.compact.count }
+func (idx *frameIndex) len() int { return idx.byKey.count + idx.compact.count }
 
-func (idx *index) findKeySlot(k Key) (int, bool) {
+func (idx *frameIndex) findKeySlot(k Key) (int, bool) {
 	return idx.byKey.find(hashKey(k), func(id uint32) bool { return idx.entryAt(id).key() == k })
 }
 
-func (idx *index) findRunSlot(run uint64) (int, bool) {
+func (idx *frameIndex) findRunSlot(run uint64) (int, bool) {
 	return idx.byRun.find(hashRun(run), func(id uint32) bool { return idx.entryAt(id).run == run })
 }
 
 // find returns a copy of the entry for k.
-func (idx *index) find(k Key) (indexEntry, bool) {
+func (idx *frameIndex) find(k Key) (indexEntry, bool) {
 	if e, ok := idx.compact.get(k.Run); ok && e.target == k.Target {
 		return e, true
 	}
@@ -106,16 +108,16 @@ func (idx *index) find(k Key) (indexEntry, bool) {
 	return *idx.entryAt(idx.byKey.slots[slot] - 1), true
 }
 
-// findOrNew returns a copy of the entry for k, or a new entry if there is none. The caller modifies the result and
-// stores it with idx.save. No other key may change in between.
-func (idx *index) findOrNew(k Key) indexEntry {
+// findOrNew returns a copy of the entry for k, or a new entry if there is none. The caller must pass the modified entry
+// to idx.save before it changes any other key.
+func (idx *frameIndex) findOrNew(k Key) indexEntry {
 	e, _ := idx.find(k)
 	e.run, e.target = k.Run, k.Target
 	return e
 }
 
 // save stores an entry that findOrNew returned.
-func (idx *index) save(e *indexEntry) {
+func (idx *frameIndex) save(e *indexEntry) {
 	k := e.key()
 	if slot, ok := idx.findKeySlot(k); ok {
 		*idx.entryAt(idx.byKey.slots[slot] - 1) = *e
@@ -136,7 +138,7 @@ func (idx *index) save(e *indexEntry) {
 	idx.byRun.insert(hashRun(k.Run), id, func(id uint32) uint64 { return hashRun(idx.entryAt(id).run) })
 }
 
-func (idx *index) allocEntry() uint32 {
+func (idx *frameIndex) allocEntry() uint32 {
 	if n := len(idx.freeIDs); n > 0 {
 		id := idx.freeIDs[n-1]
 		idx.freeIDs = idx.freeIDs[:n-1]
@@ -150,7 +152,7 @@ func (idx *index) allocEntry() uint32 {
 }
 
 // drop removes k from the index.
-func (idx *index) drop(k Key) {
+func (idx *frameIndex) drop(k Key) {
 	if e, ok := idx.compact.get(k.Run); ok && e.target == k.Target {
 		idx.releaseEntry(&e)
 		idx.compact.remove(k.Run)
@@ -183,7 +185,7 @@ func (idx *index) drop(k Key) {
 }
 
 // dropRun removes all keys of run from the index.
-func (idx *index) dropRun(run uint64) {
+func (idx *frameIndex) dropRun(run uint64) {
 	if e, ok := idx.compact.get(run); ok {
 		idx.drop(e.key())
 	}
@@ -207,8 +209,9 @@ func (idx *index) dropRun(run uint64) {
 	}
 }
 
-// unpackedTargets returns the run's targets that have frames outside a pack, in no particular order.
-func (idx *index) unpackedTargets(run uint64) (targets []uint32) {
+// unpackedTargets returns the targets of a run that have frames outside its pack (merged output), in no particular
+// order.
+func (idx *frameIndex) unpackedTargets(run uint64) (targets []uint32) {
 	if e, ok := idx.compact.get(run); ok {
 		targets = append(targets, e.target)
 	}
@@ -226,9 +229,9 @@ func (idx *index) unpackedTargets(run uint64) (targets []uint32) {
 	return slices.DeleteFunc(targets, func(t uint32) bool { return t == packTarget })
 }
 
-// dropKeysReplacedByPack removes the per-target keys of a run once its pack is complete. It does nothing unless k and
-// seq identify the last part of a pack.
-func (idx *index) dropKeysReplacedByPack(k Key, seq uint64) {
+// dropKeysReplacedByPack removes a run's per-target keys once its pack (merged output) is complete. It does nothing
+// unless k and seq identify the pack's last frame.
+func (idx *frameIndex) dropKeysReplacedByPack(k Key, seq uint64) {
 	if !isLastPackPart(k, seq) {
 		return
 	}
@@ -238,31 +241,32 @@ func (idx *index) dropKeysReplacedByPack(k Key, seq uint64) {
 }
 
 // isPacked reports whether the outputs of the given run have been merged into a complete pack.
-func (idx *index) isPacked(run uint64) bool {
+func (idx *frameIndex) isPacked(run uint64) bool {
 	e, ok := idx.find(PackKey(run))
 	return ok && e.lastSeq == LastPart
 }
 
-// releaseEntry subtracts the extents of a dropped entry from the live bytes and frees the entry's overflow.
-func (idx *index) releaseEntry(e *indexEntry) {
+// releaseEntry frees the overflow storage of a deleted entry, and subtracts the entry's frames from each segment's
+// count of live bytes.
+func (idx *frameIndex) releaseEntry(e *indexEntry) {
 	for _, ext := range idx.extents(e, nil) {
 		idx.liveBytes[ext.seg] -= int64(ext.diskBytes())
 	}
 	if e.overflowID != 0 {
-		idx.overflows[e.overflowID-1] = entryOverflow{}
+		idx.overflows[e.overflowID-1] = indexEntryOverflow{}
 		idx.freeOverflows = append(idx.freeOverflows, e.overflowID-1)
 	}
 }
 
 // extents returns the extents of e in order. The result aliases either the index's memory or buf.
-func (idx *index) extents(e *indexEntry, buf []extent) []extent {
+func (idx *frameIndex) extents(e *indexEntry, buf []extent) []extent {
 	if e.overflowID != 0 {
 		return idx.overflows[e.overflowID-1].extents
 	}
 	return append(buf[:0], newExtent(0, 0, e.seg, int64(e.off), int(e.diskBytes)))
 }
 
-func (idx *index) firstExtent(e *indexEntry) extent {
+func (idx *frameIndex) firstExtent(e *indexEntry) extent {
 	var buf [1]extent
 	if exts := idx.extents(e, buf[:0]); len(exts) > 0 {
 		return exts[0]
@@ -270,15 +274,16 @@ func (idx *index) firstExtent(e *indexEntry) extent {
 	return extent{} // a trimmed feed may have no extents
 }
 
-func (idx *index) skippedBytes(e *indexEntry) uint64 {
+func (idx *frameIndex) omittedOutputBytes(e *indexEntry) uint64 {
 	if e.overflowID == 0 {
 		return 0
 	}
 	return idx.overflows[e.overflowID-1].skippedBytes
 }
 
-// ensureOverflow returns the overflow of e. If e has none, it allocates one and copies e's inline extent into it.
-func (idx *index) ensureOverflow(e *indexEntry) *entryOverflow {
+// getOrCreateOverflow returns the extra storage of entry e. If e has none, it allocates some and copies e's only extent
+// (frame range) there.
+func (idx *frameIndex) getOrCreateOverflow(e *indexEntry) *indexEntryOverflow {
 	if e.overflowID != 0 {
 		return &idx.overflows[e.overflowID-1]
 	}
@@ -286,7 +291,7 @@ func (idx *index) ensureOverflow(e *indexEntry) *entryOverflow {
 		e.overflowID = idx.freeOverflows[n-1] + 1
 		idx.freeOverflows = idx.freeOverflows[:n-1]
 	} else {
-		idx.overflows = append(idx.overflows, entryOverflow{})
+		idx.overflows = append(idx.overflows, indexEntryOverflow{})
 		e.overflowID = uint32(len(idx.overflows))
 	}
 	o := &idx.overflows[e.overflowID-1]
@@ -297,7 +302,7 @@ func (idx *index) ensureOverflow(e *indexEntry) *entryOverflow {
 }
 
 // addRecord indexes the Data or Skip frame r, which is stored at offset off of segment seg.
-func (idx *index) addRecord(r *record, seg uint32, off int64) {
+func (idx *frameIndex) addRecord(r *record, seg uint32, off int64) {
 	idx.dropKeysReplacedByPack(r.key, r.Seq)
 	e := new(idx.findOrNew(r.key))
 	defer idx.save(e)
@@ -320,11 +325,11 @@ func (idx *index) addRecord(r *record, seg uint32, off int64) {
 	} else {
 		idx.appendExtent(e, newExtent(e.storedBytes, r.Seq, seg, off, r.size))
 	}
-	idx.updateEntryTotals(e, r.Seq, uint64(len(r.Data)), r.Skipped)
+	idx.addFrameSizesToEntry(e, r.Seq, uint64(len(r.Data)), r.Skipped)
 }
 
 // appendExtent adds ext as the last extent of e.
-func (idx *index) appendExtent(e *indexEntry, ext extent) {
+func (idx *frameIndex) appendExtent(e *indexEntry, ext extent) {
 	idx.liveBytes[ext.seg] += int64(ext.diskBytes())
 	if e.overflowID == 0 && e.diskBytes == 0 && ext.pos == 0 {
 		e.seg = ext.seg
@@ -332,20 +337,20 @@ func (idx *index) appendExtent(e *indexEntry, ext extent) {
 		e.diskBytes = uint32(ext.diskBytes())
 		return
 	}
-	o := idx.ensureOverflow(e)
+	o := idx.getOrCreateOverflow(e)
 	o.extents = append(o.extents, ext)
 }
 
-func (idx *index) updateEntryTotals(e *indexEntry, seq, stored, skipped uint64) {
+func (idx *frameIndex) addFrameSizesToEntry(e *indexEntry, seq, stored, skipped uint64) {
 	e.lastSeq = seq
 	e.storedBytes += stored
 	if skipped > 0 {
-		idx.ensureOverflow(e).skippedBytes += skipped
+		idx.getOrCreateOverflow(e).skippedBytes += skipped
 	}
 }
 
 // replaceExtents replaces the extents of k that are in the segments numbered firstSeg to lastSeg.
-func (idx *index) replaceExtents(k Key, firstSeg, lastSeg uint32, newExtents []extent) {
+func (idx *frameIndex) replaceExtents(k Key, firstSeg, lastSeg uint32, newExtents []extent) {
 	e := new(idx.findOrNew(k))
 	defer idx.save(e)
 	if e.overflowID == 0 && len(newExtents) == 1 {
@@ -354,7 +359,7 @@ func (idx *index) replaceExtents(k Key, firstSeg, lastSeg uint32, newExtents []e
 		e.diskBytes = uint32(newExtents[0].diskBytes())
 		return
 	}
-	o := idx.ensureOverflow(e)
+	o := idx.getOrCreateOverflow(e)
 	kept := make([]extent, 0, len(o.extents))
 	i := 0
 	for ; i < len(o.extents) && o.extents[i].seg < firstSeg; i++ {

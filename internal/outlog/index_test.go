@@ -13,7 +13,7 @@ import (
 // TestIndexMatchesMap compares the index with a Go map after random inserts and drops of keys that often collide.
 func TestIndexMatchesMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		idx, m := newIndex(), make(map[Key]uint64)
+		idx, m := newFrameIndex(), make(map[Key]uint64)
 		for i := range rapid.IntRange(0, 400).Draw(t, "n") {
 			k := Key{rapid.Uint64Range(0, 12).Draw(t, "run"), rapid.Uint32Range(0, 12).Draw(t, "target")}
 			switch rapid.IntRange(0, 9).Draw(t, "op") {

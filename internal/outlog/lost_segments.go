@@ -2,9 +2,9 @@ package outlog
 
 import "errors"
 
-// DiscardLost gives up on segments that no node has. It replaces each with an empty segment, and discards any part of
-// it that is on this disk. Reads work again once no other segment is missing. A given segment is ignored unless the
-// store lists it with the same generation.
+// DiscardLost replaces segments that no node has with empty ones, and discards any local remains of them. Reads work
+// again once no other segment is missing. It ignores a segment that the store does not list with the same generation
+// (compaction count).
 //
 // DiscardLost is called from a replicated command, so all nodes end up with the same segment list.
 //
@@ -15,19 +15,19 @@ func (s *Store) DiscardLost(lost []SegmentInfo) error {
 		return err
 	}
 	for _, info := range lost {
-		if err := s.sealIfHeadSegment(info); err != nil {
+		if err := s.sealIfNewestSegment(info); err != nil {
 			return err
 		}
 		s.replaceWithEmptySegment(info)
 	}
-	return s.reindexIgnoringMismatch()
+	return s.reindexToleratingDamage()
 }
 
-// sealIfHeadSegment starts a new segment if info describes the head, the segment that frames are appended to. A lost
-// segment becomes empty, and the head must not be empty.
-func (s *Store) sealIfHeadSegment(info SegmentInfo) error {
+// sealIfNewestSegment starts a new segment if info describes the newest one. The caller is about to replace that
+// segment with an empty one, which is not allowed for the newest segment.
+func (s *Store) sealIfNewestSegment(info SegmentInfo) error {
 	s.mu.RLock()
-	isHead := s.segs.head().isSameGeneration(info)
+	isHead := s.segs.newest().isSameGeneration(info)
 	s.mu.RUnlock()
 	if !isHead {
 		return nil
@@ -67,7 +67,7 @@ func (f *Feed) DiscardLost(lost []SegmentInfo) error {
 	}
 	var lastLost uint64
 	for _, info := range lost {
-		if err := s.sealIfHeadSegment(info); err != nil {
+		if err := s.sealIfNewestSegment(info); err != nil {
 			return err
 		}
 		s.mu.RLock()
@@ -87,12 +87,12 @@ func (f *Feed) DiscardLost(lost []SegmentInfo) error {
 		s.complete, s.index = false, nil
 	}
 	s.mu.Unlock()
-	return s.reindexIgnoringMismatch()
+	return s.reindexToleratingDamage()
 }
 
-// reindexIgnoringMismatch rebuilds the index, if necessary, for the goroutine that applies Raft entries. A segment that
-// turns out to be damaged is marked as missing, and does not cause an error.
-func (s *Store) reindexIgnoringMismatch() error {
+// reindexToleratingDamage rebuilds the index if necessary. A damaged segment is marked as missing and causes no error.
+// It is meant for the goroutine that applies Raft entries.
+func (s *Store) reindexToleratingDamage() error {
 	if err := s.reindex(); err != nil && !errors.Is(err, ErrMismatch) {
 		return err
 	}

@@ -6,8 +6,8 @@ import (
 
 const manifestVersion = 1
 
-// Manifest lists the segments of a Store or Feed at one point in time, and is stored in a Raft snapshot. Nodes that
-// have made the same calls have equal manifests, apart from Origin and the fields that describe missing segments.
+// Manifest lists the segments of a Store or Feed at one point in time, and is stored in a Raft snapshot. After the same
+// calls, all nodes have equal manifests, except for Origin and the fields about missing segments.
 type Manifest struct {
 	Version uint `cbor:"1,keyasint"`
 	// Origin is the Options.Origin of the store that created the manifest. A store expects the segments of its own
@@ -41,8 +41,10 @@ type SegmentInfo struct {
 	Records  uint64 `cbor:"11,keyasint,omitempty"`
 }
 
-// isEmpty reports whether compaction left no frames in the segment. An empty segment has no file but stays in the
-// segment list. All nodes must have the same list, and a node with missing segments can't know which ones are empty.
+// isEmpty reports whether compaction left no frames in the segment.
+//
+// An empty segment has no file. It still stays in the segment list, because the list must be the same on all nodes,
+// including those that lack the data to tell that the segment is empty.
 func (i SegmentInfo) isEmpty() bool { return i.Bytes == 0 && !i.Unknown }
 
 func (i SegmentInfo) isMissing() bool { return i.Hole > 0 || i.Unknown }

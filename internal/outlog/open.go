@@ -36,7 +36,7 @@ func (s *Store) open(m *Manifest) error {
 	if err := s.removeUnusedFiles(nil); err != nil {
 		return err
 	}
-	s.index, s.complete = newIndex(), true
+	s.index, s.complete = newFrameIndex(), true
 	return s.startSegment(1)
 }
 
@@ -76,7 +76,7 @@ func (s *Store) loadManifest(m Manifest) error {
 	}
 	ownManifest := m.Origin != "" && m.Origin == s.opts.Origin
 	segs := make(segmentList, 0, len(m.Segments))
-	idx := newIndex()
+	idx := newFrameIndex()
 	for n, info := range m.Segments {
 		sealed := n < len(m.Segments)-1
 		seg, summary, err := s.loadSegment(info, sealed, ownManifest)
@@ -107,9 +107,9 @@ func (s *Store) loadManifest(m Manifest) error {
 	return nil
 }
 
-// loadSegment checks a segment's file against its manifest entry, and returns the segment and its summary. If the file
-// is absent or different, the segment is marked as missing. If this node's own manifest says that it had the segment,
-// an error is returned instead.
+// loadSegment checks a segment's file against its manifest entry, and returns the segment and its summary. An absent or
+// different file is an error if this node wrote the manifest and had the segment then. Otherwise the segment is only
+// marked as missing.
 func (s *Store) loadSegment(info SegmentInfo, sealed, ownManifest bool) (*segment, *segmentSummary, error) {
 	want := info
 	if !ownManifest && !info.Unknown {
@@ -134,10 +134,10 @@ func (s *Store) loadSegment(info SegmentInfo, sealed, ownManifest bool) (*segmen
 		return nil, nil, fmt.Errorf("examine segment %d: %w", seg.No, err)
 	}
 	if ownManifest && want.Hole == 0 {
-		return nil, nil, mismatchError(seg.No, err)
+		return nil, nil, segmentMismatchError(seg.No, err)
 	}
 	if ownManifest && want.Hole < want.Bytes {
-		return seg, nil, s.verifyBytesAfterHole(seg)
+		return seg, nil, s.verifyPartlyMissingSegment(seg)
 	}
 	seg.Hole, seg.HoleCRC = seg.Bytes, seg.CRC
 	if sealed {
@@ -152,7 +152,7 @@ func isMissingOrCorrupt(err error) bool {
 		errors.Is(err, io.ErrUnexpectedEOF)
 }
 
-func mismatchError(segNo uint64, err error) error {
+func segmentMismatchError(segNo uint64, err error) error {
 	return fmt.Errorf("segment %d: %w: %w", segNo, ErrMismatch, err)
 }
 
@@ -196,12 +196,12 @@ func (s *Store) recoverSegmentFile(seg *segment, sealed bool) (*segmentSummary, 
 	return summary, s.writeIndexFile(seg.SegmentInfo, summary, false)
 }
 
-// verifyBytesAfterHole verifies a segment whose beginning is missing on this node (see SegmentInfo.Hole). It checks the
-// CRC of the remaining bytes, and truncates the file to seg.Bytes.
-func (s *Store) verifyBytesAfterHole(seg *segment) error {
+// verifyPartlyMissingSegment verifies a segment whose beginning is missing on this node (see SegmentInfo.Hole). It
+// checks the CRC of the remaining bytes, and truncates the file to seg.Bytes.
+func (s *Store) verifyPartlyMissingSegment(seg *segment) error {
 	h, err := s.files.acquire(seg.fileName(), false)
 	if err != nil {
-		return mismatchError(seg.No, err)
+		return segmentMismatchError(seg.No, err)
 	}
 	defer s.files.release(h)
 	rest := io.NewSectionReader(h, seg.Hole, seg.Bytes-seg.Hole)
@@ -218,13 +218,13 @@ func (s *Store) verifyBytesAfterHole(seg *segment) error {
 		}
 	}
 	if crc != seg.CRC {
-		return mismatchError(seg.No, errChecksum)
+		return segmentMismatchError(seg.No, errChecksum)
 	}
 	return h.Truncate(seg.Bytes)
 }
 
-// createEmptySegmentFile creates the file for the newest segment when all of its contents so far are missing on this
-// node.
+// createEmptySegmentFile creates an empty file for seg. It is used for the newest segment, if this node has none of
+// that segment's contents yet.
 func (s *Store) createEmptySegmentFile(seg *segment) error {
 	h, err := s.files.acquire(seg.fileName(), true)
 	if err != nil {

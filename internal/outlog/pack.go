@@ -39,7 +39,7 @@ const (
 // PackKey returns the key of a run's pack, which holds the merged outputs of all its targets.
 func PackKey(run uint64) Key { return Key{Run: run, Target: packTarget} }
 
-// isLastPackPart reports whether the frame with the given key and sequence number is the last part of a pack.
+// isLastPackPart reports whether k and seq identify the final frame of a pack, which holds a run's merged outputs.
 func isLastPackPart(k Key, seq uint64) bool { return k.Target == packTarget && seq == LastPart }
 
 // Pack merges the outputs of all of a run's targets into an encoded pack, which stores identical texts only once. It
@@ -57,18 +57,18 @@ func (s *Store) Pack(run uint64) ([]byte, error) {
 		if w.size() > maxPackSize {
 			return nil, nil
 		}
-		w.finishTarget(target)
-		if w.size() > packEarlyCheckSize && !w.isWorthwhile() {
+		w.finishTargetOutput(target)
+		if w.size() > packEarlyCheckSize && !w.isPackingWorthwhile() {
 			return nil, nil
 		}
 	}
-	if !w.isWorthwhile() {
+	if !w.isPackingWorthwhile() {
 		return nil, nil
 	}
 	return w.encode(), nil
 }
 
-// packWriter builds a pack, one target at a time.
+// packWriter merges the outputs of a run's targets, one at a time, into a pack that stores identical texts only once.
 type packWriter struct {
 	texts       []string
 	textIDs     map[string]int // position of each text in texts
@@ -86,7 +86,7 @@ type packWriter struct {
 
 func (w *packWriter) size() int { return w.textBytes + len(w.entries) + len(w.text) + len(w.frames) }
 
-func (w *packWriter) isWorthwhile() bool {
+func (w *packWriter) isPackingWorthwhile() bool {
 	return w.size() <= max(w.inputBytes/2, w.targetCount*maxAlwaysPackedOutputSize)
 }
 
@@ -103,7 +103,7 @@ func (w *packWriter) addFrame(f Frame) bool {
 	return w.size() <= maxPackSize
 }
 
-func (w *packWriter) finishTarget(target uint32) {
+func (w *packWriter) finishTargetOutput(target uint32) {
 	textID, known := w.textIDs[string(w.text)]
 	if !known {
 		text := string(w.text)
@@ -148,49 +148,49 @@ func appendUvarints(b []byte, numbers ...uint64) []byte {
 // errIncompletePack means that the bytes are not a whole pack, because some of its parts were in lost segments.
 var errIncompletePack = errors.New("pack incomplete")
 
-// parsePackHeader returns the offset at which a pack's texts start, and whether the pack has Skip frames. b holds the
-// first bytes of the pack, and size is the pack's total size.
-func parsePackHeader(b []byte, size uint64) (textsStart int, hasSkips bool, err error) {
-	if len(b) < packHeaderLen || uint64(binary.LittleEndian.Uint32(b)) != size {
+// parsePackHeader parses the header of a pack (a run's merged outputs), given its first bytes and its total size. It
+// returns the offset at which the output texts start, and whether any output was omitted.
+func parsePackHeader(prefix []byte, packSize uint64) (textsStart int, hasSkips bool, err error) {
+	if len(prefix) < packHeaderLen || uint64(binary.LittleEndian.Uint32(prefix)) != packSize {
 		return 0, false, errIncompletePack
 	}
-	end := packHeaderLen + uint64(binary.LittleEndian.Uint32(b[4:]))
-	if end > size {
+	end := packHeaderLen + uint64(binary.LittleEndian.Uint32(prefix[4:]))
+	if end > packSize {
 		return 0, false, errIncompletePack
 	}
-	return int(end), b[8] != 0, nil
+	return int(end), prefix[8] != 0, nil
 }
 
-// pack is the parsed directory of a run's merged outputs. It locates each target's text and frames, and is immutable.
-type pack struct {
-	data        []byte         // the first bytes of the pack, including the whole directory
-	textOffsets []uint32       // start of each text, followed by the end of the last text
-	outputs     []packedOutput // sorted by target
+// packDirectory locates each target's text and frames in a pack, which holds a run's merged outputs. It is immutable.
+type packDirectory struct {
+	data        []byte               // the first bytes of the pack, including the whole directory
+	textOffsets []uint32             // start of each text, followed by the end of the last text
+	outputs     []packDirectoryEntry // sorted by target
 }
 
-// packedOutput locates one target's output in a pack.
-type packedOutput struct {
+// packDirectoryEntry locates one target's output within the merged outputs of a run.
+type packDirectoryEntry struct {
 	target, textID         uint32
 	framesStart, framesEnd uint32 // byte range in pack.data that describes the frames
 }
 
-// parsePack parses and validates a pack's directory. b holds the first bytes of the pack, and size is the pack's total
-// size. The result retains b.
-func parsePack(b []byte, size uint64) (*pack, error) {
-	end, _, err := parsePackHeader(b, size)
-	if err != nil || end > len(b) {
+// parsePackDirectory parses and validates the directory of a pack (a run's merged outputs), given its first bytes and
+// its total size. The result retains the prefix slice.
+func parsePackDirectory(prefix []byte, packSize uint64) (*packDirectory, error) {
+	end, _, err := parsePackHeader(prefix, packSize)
+	if err != nil || end > len(prefix) {
 		return nil, errIncompletePack
 	}
-	d := varintDecoder{buf: b[packHeaderLen:end]}
-	p := &pack{data: b, textOffsets: []uint32{uint32(end)}}
+	d := varintDecoder{buf: prefix[packHeaderLen:end]}
+	p := &packDirectory{data: prefix, textOffsets: []uint32{uint32(end)}}
 	textOffset := uint64(end)
-	for n := d.uvarint(); n > 0 && !d.failed && textOffset <= size; n-- {
+	for n := d.uvarint(); n > 0 && !d.failed && textOffset <= packSize; n-- {
 		textOffset += uint64(d.uint32()) + 1
 		p.textOffsets = append(p.textOffsets, uint32(textOffset))
 	}
 	for target := uint32(0); len(d.buf) > 0; {
 		target += d.uint32()
-		output := packedOutput{target: target, textID: d.uint32()}
+		output := packDirectoryEntry{target: target, textID: d.uint32()}
 		count, stored := d.uvarint(), uint64(0)
 		output.framesStart = uint32(end - len(d.buf))
 		for ; count > 0 && !d.failed; count-- {
@@ -203,14 +203,14 @@ func parsePack(b []byte, size uint64) (*pack, error) {
 		output.framesEnd = uint32(end - len(d.buf))
 		p.outputs = append(p.outputs, output)
 	}
-	if d.failed || textOffset != size {
+	if d.failed || textOffset != packSize {
 		return nil, errIncompletePack
 	}
 	return p, nil
 }
 
-// decodePackFrame decodes the next frame from a pack's directory. It returns the frame without its data, and the length
-// of that data. prevSeq is the Seq of the previous frame.
+// decodePackFrame decodes the next frame from the directory of a pack (a run's merged outputs). It returns the frame
+// without its data, and the length of that data. prevSeq is the previous frame's sequence number.
 func (d *varintDecoder) decodePackFrame(prevSeq uint64) (Frame, int) {
 	seqDelta := d.uvarint()
 	f := Frame{Seq: prevSeq + seqDelta/2, Kind: Data, AtMillis: d.uvarint()}
@@ -221,26 +221,26 @@ func (d *varintDecoder) decodePackFrame(prevSeq uint64) (Frame, int) {
 	return f, 0
 }
 
-// find returns the output of target. A nil pack has no outputs.
-func (p *pack) find(target uint32) (packedOutput, bool) {
+// findTarget returns the directory entry of the given target. A nil directory has no entries.
+func (p *packDirectory) findTarget(target uint32) (packDirectoryEntry, bool) {
 	if p == nil {
-		return packedOutput{}, false
+		return packDirectoryEntry{}, false
 	}
 	i := sort.Search(len(p.outputs), func(i int) bool { return p.outputs[i].target >= target })
 	if i == len(p.outputs) || p.outputs[i].target != target {
-		return packedOutput{}, false
+		return packDirectoryEntry{}, false
 	}
 	return p.outputs[i], true
 }
 
 // textLen returns the length of the output's text in bytes.
-func (p *pack) textLen(output packedOutput) int {
+func (p *packDirectory) textLen(output packDirectoryEntry) int {
 	return int(p.textOffsets[output.textID+1]-p.textOffsets[output.textID]) - 1
 }
 
-// forEachFrame calls yield for each frame of a packed output until yield returns false. The frames have no Data.
-// Instead, textStart and textEnd locate the data in the output's text.
-func (p *pack) forEachFrame(output packedOutput, yield func(f Frame, textStart, textEnd int) bool) {
+// forEachFrame calls yield for each frame of one target's output, until yield returns false. A frame's Data is not
+// filled in: it is the range [textStart, textEnd) of the target's text.
+func (p *packDirectory) forEachFrame(output packDirectoryEntry, yield func(f Frame, textStart, textEnd int) bool) {
 	d := varintDecoder{buf: p.data[output.framesStart:output.framesEnd]}
 	var prevSeq uint64
 	pos := 0
@@ -254,8 +254,8 @@ func (p *pack) forEachFrame(output packedOutput, yield func(f Frame, textStart, 
 	}
 }
 
-// UnpackedTargets returns the sorted targets of run that have frames outside a pack. The only possible error is
-// ErrSegmentsMissing.
+// UnpackedTargets returns the sorted targets of a run that have frames outside its pack (merged output). The only
+// possible error is ErrSegmentsMissing.
 func (s *Store) UnpackedTargets(run uint64) ([]uint32, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

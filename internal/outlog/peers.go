@@ -62,7 +62,7 @@ func (s *Store) segmentViewByNumber(segNo uint64) (*segmentView, error) {
 	case s.segs[i].isMissing():
 		return nil, ErrSegmentsMissing
 	}
-	return s.viewOf(s.segs[i]), nil
+	return s.viewOfSegment(s.segs[i]), nil
 }
 
 // Verify checks the segment whose first number is segNo by reading it from disk, before it is sent to a peer. If the
@@ -165,9 +165,9 @@ func (s *Store) receiveSegment(want, offered SegmentInfo, r io.Reader) error {
 	}
 	wholeFile := want.Unknown || want.Hole == want.Bytes
 	if offered.isMissing() || offered.Bytes < size || size < magicLen || size > maxOffset {
-		return mismatchError(want.No, errTruncated)
+		return segmentMismatchError(want.No, errTruncated)
 	}
-	isHead := s.isHead(want)
+	isHead := s.isNewestSegment(want)
 	h, err := s.files.acquire(want.fileName(), wholeFile && !isHead)
 	if err != nil {
 		return s.fail(fmt.Errorf("open segment %d: %w", want.No, err))
@@ -178,12 +178,12 @@ func (s *Store) receiveSegment(want, offered SegmentInfo, r io.Reader) error {
 		return fmt.Errorf("supply segment %d: %w", want.No, err)
 	}
 	if got.off != size || got.crc != crc {
-		return mismatchError(want.No, errChecksum)
+		return segmentMismatchError(want.No, errChecksum)
 	}
 	// The manifest has no checksum for an Unknown segment, so verify each of its frames.
 	if want.Unknown {
 		if _, err := summarizeSegment(&segmentView{info: offered, flushed: size, file: h}); err != nil {
-			return mismatchError(want.No, err)
+			return segmentMismatchError(want.No, err)
 		}
 	}
 	err = h.Sync()
@@ -197,10 +197,10 @@ func (s *Store) receiveSegment(want, offered SegmentInfo, r io.Reader) error {
 	return nil
 }
 
-func (s *Store) isHead(info SegmentInfo) bool {
+func (s *Store) isNewestSegment(info SegmentInfo) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.segs.head().isSameGeneration(info)
+	return s.segs.newest().isSameGeneration(info)
 }
 
 // copyToFile copies r to the start of f. The result holds the CRC and the number of bytes copied.
@@ -223,8 +223,8 @@ func (s *Store) copyToFile(f File, r io.Reader) (checksumReader, error) {
 	}
 }
 
-// Reindex retries building the index after the last Supply failed to build it. In that state no segment is missing, but
-// reads still fail.
+// Reindex retries building the index. It is needed if all missing segments have been fetched but indexing them failed,
+// so that reads still fail.
 func (s *Store) Reindex() error {
 	s.supplyMu.Lock()
 	defer s.supplyMu.Unlock()
@@ -241,7 +241,7 @@ func (s *Store) reindex() error {
 		if done {
 			return nil
 		}
-		idx := newIndex()
+		idx := newFrameIndex()
 		allStats := make([]segmentStats, 0, len(sealed))
 		for _, seg := range sealed {
 			summary, err := s.loadSummary(s.viewWithReadLock(seg))
@@ -260,7 +260,7 @@ func (s *Store) reindex() error {
 func (s *Store) viewWithReadLock(seg *segment) *segmentView {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.viewOf(seg)
+	return s.viewOfSegment(seg)
 }
 
 func (s *Store) loadSummary(v *segmentView) (*segmentSummary, error) {
@@ -300,22 +300,22 @@ func (s *Store) markMissingIfDamaged(seg *segment, err error) error {
 	seg.HoleCRC = seg.CRC
 	seg.synced = false
 	s.complete, s.index = false, nil
-	return mismatchError(seg.No, err)
+	return segmentMismatchError(seg.No, err)
 }
 
-// finishReindex completes idx, which so far covers only indexedSegs, with the later segments, and makes it the current
-// index. It returns false if the indexed segments have changed in the meantime.
+// finishReindex adds the segments after indexedSegs to idx, and makes idx the store's index. It returns false if
+// indexedSegs have changed in the meantime.
 //
-// It holds s.mu while it reads the newest segment, which blocks appends for that long. This happens once after a node
-// is restored from a snapshot.
-func (s *Store) finishReindex(idx *index, indexedSegs []*segment, allStats []segmentStats) (bool, error) {
+// Appends are blocked while it reads the newest segment under s.mu. That happens once after a node is restored from a
+// snapshot.
+func (s *Store) finishReindex(idx *frameIndex, indexedSegs []*segment, allStats []segmentStats) (bool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.segs) <= len(indexedSegs) || !slices.Equal(s.segs[:len(indexedSegs)], indexedSegs) || s.segs.anyMissing() {
 		return false, nil
 	}
 	for _, seg := range s.segs[len(indexedSegs):] {
-		summary, err := s.loadSummary(s.viewOf(seg))
+		summary, err := s.loadSummary(s.viewOfSegment(seg))
 		if err != nil {
 			return false, fmt.Errorf("read segment %d: %w", seg.No, err)
 		}

@@ -6,23 +6,23 @@ import (
 	"sort"
 )
 
-// plannedExtent is one extent to read, with a view of its segment from the time when the read was planned.
-type plannedExtent struct {
+// extentToRead is a range of frames that a read will visit, with a snapshot of the segment that holds them.
+type extentToRead struct {
 	ext  extent
 	view *segmentView
 }
 
-// readPlan is a copy of the index data that one read needs.
+// readPlan lists the segment ranges that one read must visit. It is copied from the index.
 type readPlan struct {
-	parts   []plannedExtent
+	parts   []extentToRead
 	lastSeq uint64 // Seq of the key's last frame
 	size    uint64 // length of the key's stream in bytes
 	epoch   uint64
 }
 
-// lookupEntry returns the index entry for k. wantPacked is whether the caller expects the key's run to have a pack. If
-// that expectation is wrong, the error is errPackChanged. The caller must hold s.mu.
-func (s *Store) lookupEntry(k Key, wantPacked bool) (indexEntry, error) {
+// lookupIndexEntry returns the index entry for k. wantPacked says whether the caller expects the run's outputs to be
+// merged already; a wrong expectation returns errPackChanged. The caller must hold s.mu.
+func (s *Store) lookupIndexEntry(k Key, wantPacked bool) (indexEntry, error) {
 	if !s.complete {
 		return indexEntry{}, ErrSegmentsMissing
 	}
@@ -36,40 +36,40 @@ func (s *Store) lookupEntry(k Key, wantPacked bool) (indexEntry, error) {
 	return e, nil
 }
 
-// planRead returns a plan for reading some of the extents of k. The pick function selects them, as the half-open range
-// [i, j).
-func (s *Store) planRead(k Key, wantPacked bool, pick func([]extent) (i, j int)) (*readPlan, error) {
+// planRead returns a plan for reading part of k's output. selectRange receives all of k's extents (frame ranges), and
+// returns the half-open range [i, j) of those to read.
+func (s *Store) planRead(k Key, wantPacked bool, selectRange func([]extent) (i, j int)) (*readPlan, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	e, err := s.lookupEntry(k, wantPacked)
+	e, err := s.lookupIndexEntry(k, wantPacked)
 	if err != nil {
 		return nil, err
 	}
 	var buf [1]extent
 	exts := s.index.extents(&e, buf[:0])
-	i, j := pick(exts)
-	plan := &readPlan{parts: make([]plannedExtent, 0, j-i), lastSeq: e.lastSeq, size: e.storedBytes, epoch: s.epoch}
+	i, j := selectRange(exts)
+	plan := &readPlan{parts: make([]extentToRead, 0, j-i), lastSeq: e.lastSeq, size: e.storedBytes, epoch: s.epoch}
 	var v *segmentView
 	for _, ext := range exts[i:j] {
 		if v == nil || v.info.No != uint64(ext.seg) {
-			v = s.viewOf(s.segs.find(uint64(ext.seg)))
+			v = s.viewOfSegment(s.segs.find(uint64(ext.seg)))
 		}
-		plan.parts = append(plan.parts, plannedExtent{ext, v})
+		plan.parts = append(plan.parts, extentToRead{ext, v})
 	}
 	return plan, nil
 }
 
-// isPlanStale reports whether v's segment was compacted, or the store restored, after plan was made. If so, a read
-// error is meaningless and the read must resume with a new plan.
-func (s *Store) isPlanStale(plan *readPlan, v *segmentView) bool {
+// isReadPlanStale reports whether the store was restored or v's segment was compacted since the plan was made. If so,
+// the caller must ignore its read error and continue with a new plan.
+func (s *Store) isReadPlanStale(plan *readPlan, v *segmentView) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.epoch != plan.epoch || s.segs.findSameGeneration(v.info) == nil
 }
 
-// forEachUnpackedFrame is like Frames, but reads only the frames that are stored directly under k. It does not look in
-// the run's pack.
-func (s *Store) forEachUnpackedFrame(k Key, wantPacked bool, fromSeq uint64, yield func(Frame) bool) error {
+// forEachFrameIgnoringPack is like Frames, but visits only the frames stored under k itself. It does not look for k in
+// the run's pack (merged output).
+func (s *Store) forEachFrameIgnoringPack(k Key, wantPacked bool, fromSeq uint64, yield func(Frame) bool) error {
 	nextSeq, stopped := fromSeq, false
 	visit := func(r *record) bool {
 		if r.Seq < nextSeq {
@@ -86,7 +86,7 @@ func (s *Store) forEachUnpackedFrame(k Key, wantPacked bool, fromSeq uint64, yie
 		if err != nil {
 			return err
 		}
-		replan, err := s.visitPlannedFrames(k, plan, visit)
+		replan, err := s.visitFramesUsingPlan(k, plan, visit)
 		if !replan || stopped {
 			return err
 		}
@@ -101,8 +101,9 @@ func findExtentBySeq(exts []extent, seq uint64) int {
 	return max(i-1, 0)
 }
 
-// readUnpacked is like ReadAt, but reads only the frames that are stored directly under k.
-func (s *Store) readUnpacked(k Key, wantPacked bool, p []byte, off int64) (int, error) {
+// readAtIgnoringPack is like ReadAt, but reads only the frames stored under k itself. It does not look for k in the
+// run's pack (merged output).
+func (s *Store) readAtIgnoringPack(k Key, wantPacked bool, p []byte, off int64) (int, error) {
 	n := 0
 	for {
 		from := uint64(off) + uint64(n)
@@ -113,8 +114,8 @@ func (s *Store) readUnpacked(k Key, wantPacked bool, p []byte, off int64) (int, 
 		if err != nil {
 			return n, err
 		}
-		c := streamCopier{dst: p[n:], startPos: from}
-		replan, err := s.copyPlannedData(k, plan, &c)
+		c := outputRangeCopier{dst: p[n:], startPos: from}
+		replan, err := s.copyOutputUsingPlan(k, plan, &c)
 		n += c.copied
 		switch {
 		case replan:
@@ -135,15 +136,15 @@ func findExtentsByPos(exts []extent, startPos, endPos uint64) (int, int) {
 	return max(i-1, 0), max(j, i)
 }
 
-// streamCopier copies a key's stream into dst, starting at stream position startPos.
-type streamCopier struct {
+// outputRangeCopier fills dst with a key's output, starting at byte startPos of that output.
+type outputRangeCopier struct {
 	dst      []byte
 	startPos uint64
 	pos      uint64 // stream position of the next frame's data
 	copied   int
 }
 
-func (c *streamCopier) copyRecord(r *record) bool {
+func (c *outputRangeCopier) copyRecordData(r *record) bool {
 	start := c.pos
 	c.pos += uint64(len(r.Data))
 	if c.pos > c.startPos {
@@ -156,23 +157,23 @@ func (c *streamCopier) copyRecord(r *record) bool {
 	return c.copied < len(c.dst)
 }
 
-func (s *Store) copyPlannedData(k Key, plan *readPlan, c *streamCopier) (bool, error) {
+func (s *Store) copyOutputUsingPlan(k Key, plan *readPlan, c *outputRangeCopier) (bool, error) {
 	if len(plan.parts) == 0 || len(c.dst) == 0 {
 		return false, nil
 	}
 	c.pos = plan.parts[0].ext.pos
-	return s.visitPlannedFrames(k, plan, c.copyRecord)
+	return s.visitFramesUsingPlan(k, plan, c.copyRecordData)
 }
 
-// visitPlannedFrames calls visit for each frame of the plan, in order. replan is true if the plan is out of date and
-// the remaining frames need a new one.
-func (s *Store) visitPlannedFrames(k Key, plan *readPlan, visit func(*record) bool) (replan bool, err error) {
+// visitFramesUsingPlan calls visit for each frame that the plan covers, in order. It returns replan = true if the plan
+// became outdated, so that the caller needs a new one for the remaining frames.
+func (s *Store) visitFramesUsingPlan(k Key, plan *readPlan, visit func(*record) bool) (replan bool, err error) {
 	buf := s.getBuffer()
 	defer s.bufPool.Put(buf)
 	for _, part := range plan.parts {
 		more, err := s.visitExtentFrames(k, part, plan.epoch, buf, visit)
 		if err != nil {
-			if s.isPlanStale(plan, part.view) {
+			if s.isReadPlanStale(plan, part.view) {
 				return true, nil
 			}
 			return false, err
@@ -198,7 +199,7 @@ const maxScanGap = 32 << 10
 
 // visitExtentFrames calls visit for each frame of k in one extent. It returns false if visit returned false.
 func (s *Store) visitExtentFrames(
-	k Key, part plannedExtent, epoch uint64, buf *[]byte, visit func(*record) bool,
+	k Key, part extentToRead, restoreCount uint64, buf *[]byte, visit func(*record) bool,
 ) (bool, error) {
 	v := *part.view
 	if int64(part.ext.off) < v.flushed {
@@ -221,7 +222,7 @@ func (s *Store) visitExtentFrames(
 		if err != nil {
 			return false, err
 		}
-		if r.key != k || r.isDrop() {
+		if r.key != k || r.isDeletionMarker() {
 			continue
 		}
 		lastOff = off
@@ -243,8 +244,8 @@ func (s *Store) visitExtentFrames(
 		defer s.files.release(h)
 		v.file = h
 	}
-	chain := s.chains.get(v.info.fileName(), epoch)
-	offsets, err := chain.offsetsAfter(&v, lastOff, remaining/frameHeaderLen, !v.isHead)
+	chain := s.chains.get(v.info.fileName(), restoreCount)
+	offsets, err := chain.nextOffsetsOfSameKey(&v, lastOff, remaining/frameHeaderLen, !v.isHead)
 	if err != nil {
 		return false, err
 	}
@@ -264,7 +265,7 @@ func (s *Store) visitFramesAtOffsets(
 		if err != nil {
 			return false, err
 		}
-		if r.key != k || r.isDrop() {
+		if r.key != k || r.isDeletionMarker() {
 			return false, &CorruptError{Segment: scan.seg, Offset: int64(off), Err: errFormat}
 		}
 		remainingBytes -= r.size

@@ -24,9 +24,9 @@ type Stat struct {
 // Stat returns the size of a key's output without reading the output. ok is false if the key has no output, if segments
 // are missing on this node, or if the run's pack cannot be read.
 func (s *Store) Stat(k Key) (st Stat, ok bool) {
-	err := s.withPack(k, func(p *pack) error {
+	err := s.withPackDirectory(k, func(p *packDirectory) error {
 		st = Stat{}
-		output, inPack := p.find(k.Target)
+		output, inPack := p.findTarget(k.Target)
 		ok = inPack
 		if inPack {
 			p.forEachFrame(output, func(f Frame, _, to int) bool {
@@ -38,11 +38,11 @@ func (s *Store) Stat(k Key) (st Stat, ok bool) {
 		}
 		s.mu.RLock()
 		defer s.mu.RUnlock()
-		e, err := s.lookupEntry(k, p != nil)
+		e, err := s.lookupIndexEntry(k, p != nil)
 		if err == nil {
 			st.LastSeq = e.lastSeq
 			st.Stored += e.storedBytes
-			st.Skipped += s.index.skippedBytes(&e)
+			st.Skipped += s.index.omittedOutputBytes(&e)
 			ok = true
 		}
 		return ignoreErr(ErrNoOutput, err)
@@ -64,13 +64,13 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 		fromSeq = f.Seq + 1
 		return more
 	}
-	return s.withPack(k, func(p *pack) error {
-		output, inPack := p.find(k.Target)
+	return s.withPackDirectory(k, func(p *packDirectory) error {
+		output, inPack := p.findTarget(k.Target)
 		if !inPack {
-			return s.forEachUnpackedFrame(k, p != nil, fromSeq, visit)
+			return s.forEachFrameIgnoringPack(k, p != nil, fromSeq, visit)
 		}
 		text := make([]byte, p.textLen(output))
-		if err := s.readPack(k.Run, p.data, text, int(p.textOffsets[output.textID])); err != nil {
+		if err := s.readPackBytes(k.Run, p.data, text, int(p.textOffsets[output.textID])); err != nil {
 			return err
 		}
 		p.forEachFrame(output, func(f Frame, from, to int) bool {
@@ -82,15 +82,16 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 		if !more {
 			return nil
 		}
-		return ignoreErr(ErrNoOutput, s.forEachUnpackedFrame(k, true, fromSeq, visit))
+		return ignoreErr(ErrNoOutput, s.forEachFrameIgnoringPack(k, true, fromSeq, visit))
 	})
 }
 
-// PackedFrames calls yield for the frames that are stored directly under k, which must belong to a packed run. For the
-// run's PackKey, these frames are the parts of the pack. For any other key, they are the frames appended after the run
-// was packed. It returns the same errors as Frames.
+// PackedFrames calls yield for the frames physically stored under k, in a run whose outputs were merged into a pack. If
+// k is the run's PackKey, they are the pieces of the pack. Otherwise they are the frames appended after the merge.
+//
+// It returns the same errors as Frames.
 func (s *Store) PackedFrames(k Key, yield func(Frame) bool) error {
-	return ignoreErr(errPackChanged, s.forEachUnpackedFrame(k, true, 0, yield))
+	return ignoreErr(errPackChanged, s.forEachFrameIgnoringPack(k, true, 0, yield))
 }
 
 // ReadAt reads from the concatenated Data frames of k, like io.ReaderAt. It returns io.EOF if it reaches the current
@@ -99,24 +100,24 @@ func (s *Store) ReadAt(k Key, b []byte, off int64) (n int, err error) {
 	if off < 0 {
 		return 0, errors.New("read output: negative offset")
 	}
-	err = s.withPack(k, func(p *pack) (err error) {
-		output, inPack := p.find(k.Target)
+	err = s.withPackDirectory(k, func(p *packDirectory) (err error) {
+		output, inPack := p.findTarget(k.Target)
 		n = 0
 		if !inPack {
-			n, err = s.readUnpacked(k, p != nil, b, off)
+			n, err = s.readAtIgnoringPack(k, p != nil, b, off)
 			return err
 		}
 		size := int64(p.textLen(output))
 		packedPart := b[:min(int64(len(b)), max(size-off, 0))]
 		packOff := int(int64(p.textOffsets[output.textID]) + min(off, size))
-		if err := s.readPack(k.Run, p.data, packedPart, packOff); err != nil {
+		if err := s.readPackBytes(k.Run, p.data, packedPart, packOff); err != nil {
 			return err
 		}
 		n = len(packedPart)
 		if n == len(b) {
 			return nil
 		}
-		unpackedBytes, err := s.readUnpacked(k, true, b[n:], max(off-size, 0))
+		unpackedBytes, err := s.readAtIgnoringPack(k, true, b[n:], max(off-size, 0))
 		n += unpackedBytes
 		if errors.Is(err, ErrNoOutput) {
 			return io.EOF
@@ -134,13 +135,13 @@ func ignoreErr(expected, err error) error {
 	return err
 }
 
-// withPack calls the given function with the pack (the merged outputs) of k's run, or with nil if the run has none. It
-// retries if the pack changes during the call.
-func (s *Store) withPack(k Key, read func(*pack) error) error {
+// withPackDirectory calls fn with the directory of the merged outputs of k's run, or with nil if they are not merged.
+// It retries if the merged outputs change during the call.
+func (s *Store) withPackDirectory(k Key, fn func(*packDirectory) error) error {
 	for {
-		p, err := s.loadPack(k)
+		p, err := s.loadPackDirectory(k)
 		if err == nil {
-			err = read(p)
+			err = fn(p)
 		}
 		if !errors.Is(err, errPackChanged) {
 			return err
@@ -148,14 +149,14 @@ func (s *Store) withPack(k Key, read func(*pack) error) error {
 	}
 }
 
-// loadPack returns the pack of k's run, or nil if the run has none. A pack that is incomplete or invalid is returned as
-// an empty pack.
-func (s *Store) loadPack(k Key) (*pack, error) {
+// loadPackDirectory returns the directory of the merged outputs of k's run, or nil if they are not merged. It returns
+// an empty directory if the stored data is incomplete or invalid.
+func (s *Store) loadPackDirectory(k Key) (*packDirectory, error) {
 	s.mu.RLock()
-	e, err := s.lookupEntry(PackKey(k.Run), true)
-	var id packID
+	e, err := s.lookupIndexEntry(PackKey(k.Run), true)
+	var id packCacheKey
 	if err == nil {
-		id = packID{k.Run, s.epoch, e.storedBytes, s.index.firstExtent(&e)}
+		id = packCacheKey{k.Run, s.epoch, e.storedBytes, s.index.firstExtent(&e)}
 	}
 	s.mu.RUnlock()
 	if err != nil {
@@ -165,50 +166,50 @@ func (s *Store) loadPack(k Key) (*pack, error) {
 		return p, nil
 	}
 	b := make([]byte, min(id.size, PartBytes))
-	if err := s.readPack(k.Run, nil, b, 0); err != nil {
+	if err := s.readPackBytes(k.Run, nil, b, 0); err != nil {
 		return nil, err
 	}
 	if end, _, _ := parsePackHeader(b, id.size); end > len(b) {
 		b = make([]byte, end)
-		if err := s.readPack(k.Run, nil, b, 0); err != nil {
+		if err := s.readPackBytes(k.Run, nil, b, 0); err != nil {
 			return nil, err
 		}
 	}
-	p, err := parsePack(b, id.size)
+	p, err := parsePackDirectory(b, id.size)
 	if err != nil {
-		p = new(pack)
+		p = new(packDirectory)
 	}
 	s.packs.put(id, p)
 	return p, nil
 }
 
-// readPack fills dst with bytes of the run's pack, starting at offset off. knownPrefix holds the first bytes of the
-// pack if the caller has already read them.
-func (s *Store) readPack(run uint64, knownPrefix, dst []byte, off int) error {
+// readPackBytes fills dst from offset off of a run's pack (merged outputs). knownPrefix is optional, and holds the
+// pack's first bytes if the caller already has them.
+func (s *Store) readPackBytes(run uint64, knownPrefix, dst []byte, off int) error {
 	if len(dst) == 0 || off+len(dst) <= len(knownPrefix) {
 		copy(dst, knownPrefix[min(off, len(knownPrefix)):])
 		return nil
 	}
-	_, err := s.readUnpacked(PackKey(run), true, dst, int64(off))
+	_, err := s.readAtIgnoringPack(PackKey(run), true, dst, int64(off))
 	return err
 }
 
-// packID distinguishes a pack from all other packs that the same run has had.
-type packID struct {
+// packCacheKey identifies one version of a run's pack (merged outputs).
+type packCacheKey struct {
 	run, epoch, size uint64
 	firstExtent      extent
 }
 
-// packCache holds the most recently loaded pack directories, because the targets of a run are usually read one after
-// another.
-type packCache struct {
-	mu      sync.Mutex   // guards entries
-	entries []cachedPack // newest last
+// packDirectoryCache caches the most recently loaded directories of merged run output. It helps because the targets of
+// a run are usually read one after another.
+type packDirectoryCache struct {
+	mu      sync.Mutex            // guards entries
+	entries []cachedPackDirectory // newest last
 }
 
-type cachedPack struct {
-	id packID
-	*pack
+type cachedPackDirectory struct {
+	id packCacheKey
+	*packDirectory
 }
 
 const (
@@ -216,16 +217,16 @@ const (
 	maxCachedPackBytes = 2 << 20 // total size, not counting the newest pack
 )
 
-func (c *packCache) get(id packID) *pack {
+func (c *packDirectoryCache) get(id packCacheKey) *packDirectory {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if i := slices.IndexFunc(c.entries, func(cached cachedPack) bool { return cached.id == id }); i >= 0 {
-		return c.entries[i].pack
+	if i := slices.IndexFunc(c.entries, func(cached cachedPackDirectory) bool { return cached.id == id }); i >= 0 {
+		return c.entries[i].packDirectory
 	}
 	return nil
 }
 
-func (c *packCache) put(id packID, p *pack) {
+func (c *packDirectoryCache) put(id packCacheKey, p *packDirectory) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	keepFrom := len(c.entries)
@@ -238,5 +239,5 @@ func (c *packCache) put(id packID, p *pack) {
 		budget -= size
 		keepFrom--
 	}
-	c.entries = append(slices.Delete(c.entries, 0, keepFrom), cachedPack{id, p})
+	c.entries = append(slices.Delete(c.entries, 0, keepFrom), cachedPackDirectory{id, p})
 }

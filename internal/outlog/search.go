@@ -78,14 +78,14 @@ func (s *Store) Search(ctx context.Context, q *Query) (SearchStats, error) {
 	if s.complete {
 		for i := len(s.segs) - 1; i >= 0; i-- {
 			if seg := s.segs[i]; seg.dataBytes > 0 && (q.Segment == nil || q.Segment(seg.minRun, seg.maxRun)) {
-				sr.views = append(sr.views, s.viewOf(seg))
+				sr.views = append(sr.views, s.viewOfSegment(seg))
 			}
 		}
 	}
 	s.mu.Unlock()
-	defer sr.finish()
+	defer sr.close()
 	for i, v := range sr.views {
-		sr.pinSegmentFiles(i + maxPinnedFiles)
+		sr.keepSegmentFilesOpen(i + maxPinnedFiles)
 		err := sr.searchSegment(ctx, v)
 		switch {
 		case ctx.Err() != nil:
@@ -111,8 +111,8 @@ func (s *Store) Search(ctx context.Context, q *Query) (SearchStats, error) {
 	return sr.stats, nil
 }
 
-// isFrameLive reports whether the frame of k at the given segment and offset is live, that is, not deleted. Once one
-// frame of a key is live, all later ones are too. So an offset of 0 asks whether k has live frames in earlier segments.
+// isFrameLive reports whether the frame of k at the given segment and offset has not been deleted. Deleting removes
+// only a key's oldest frames, so an offset of 0 asks whether k still has frames in earlier segments.
 func (sr *searcher) isFrameLive(k Key, seg uint64, off int64) bool {
 	s := sr.store
 	s.mu.RLock()
@@ -145,7 +145,7 @@ type searcher struct {
 	query       *Query
 	epoch       uint64
 	views       []*segmentView
-	pinnedViews int // number of views whose files pinSegmentFiles has tried to open
+	pinnedViews int // number of views whose files keepSegmentFilesOpen has tried to open
 	stats       SearchStats
 	// packedSince holds the first extent of each key that was packed after the search started. The search does not see
 	// those packs, so it still treats the keys' unpacked frames as live. Store.mu guards the map.
@@ -165,7 +165,7 @@ type searcher struct {
 	continuations, nextContinuations map[Key]Line
 }
 
-// partialLine is the most recent line of a key's output, as far as it has been read in the current segment.
+// partialLine is the last line that a search has read so far for one key in the current segment. It may be incomplete.
 type partialLine struct {
 	Line
 	isContinuation bool // the line may start in an earlier segment
@@ -184,9 +184,9 @@ func (sr *searcher) checkStoreStillSearchable() error {
 	return nil
 }
 
-// pinSegmentFiles opens the files of the search's first count segments, so that they can't be deleted before they are
-// read. It skips the segments that an earlier call has handled.
-func (sr *searcher) pinSegmentFiles(count int) {
+// keepSegmentFilesOpen opens the files of the first count segments to be searched, so that they can't be deleted before
+// they are read. Segments handled by an earlier call are skipped.
+func (sr *searcher) keepSegmentFilesOpen(count int) {
 	for ; sr.pinnedViews < min(count, len(sr.views)); sr.pinnedViews++ {
 		v := sr.views[sr.pinnedViews]
 		// If the file cannot be opened, searchSegment fails for this view.
@@ -196,7 +196,7 @@ func (sr *searcher) pinSegmentFiles(count int) {
 	}
 }
 
-func (sr *searcher) finish() {
+func (sr *searcher) close() {
 	for _, v := range sr.views {
 		sr.releaseFile(v)
 	}
@@ -241,20 +241,20 @@ func (sr *searcher) searchSegment(ctx context.Context, v *segmentView) error {
 			runtime.Gosched()
 			nextYield = off + bytesPerYield
 		}
-		if r.isDrop() {
+		if r.isDeletionMarker() {
 			continue
 		}
 		if sr.query.Run != nil && !sr.query.Run(r.key.Run) {
 			continue
 		}
 		if r.key.Target == packTarget {
-			scanErr = errors.Join(scanErr, sr.addPackPart(&r, off))
+			scanErr = errors.Join(scanErr, sr.collectAndSearchPack(&r, off))
 		} else {
 			sr.searchFrame(&r, off)
 		}
 	}
 	sr.stats.Bytes += scan.off
-	sr.searchTrailingLines()
+	sr.searchLastLinesOfSegment()
 	return scanErr
 }
 
@@ -264,7 +264,7 @@ func (sr *searcher) searchFrame(r *record, off int64) {
 	if r.Kind == Skip {
 		text = []byte{'\n'} // do not join the text around a gap into one line
 	}
-	last := sr.partialLineBefore(r, off)
+	last := sr.lineContinuedByFrame(r, off)
 	if last != nil && (last.isContinuation || len(last.Text) > 0) {
 		end := bytes.IndexByte(text, '\n')
 		if end < 0 {
@@ -290,8 +290,8 @@ func (sr *searcher) searchFrame(r *record, off int64) {
 	sr.extendLine(last, text[end:])
 }
 
-// partialLineBefore returns the unfinished line that frame r continues, or nil if there is none.
-func (sr *searcher) partialLineBefore(r *record, off int64) *partialLine {
+// lineContinuedByFrame returns the unfinished line that frame r continues, or nil if there is none.
+func (sr *searcher) lineContinuedByFrame(r *record, off int64) *partialLine {
 	if i, known := sr.lineByKey[r.key]; known {
 		last := &sr.lastLines[i]
 		// The key was dropped and is being reused.
@@ -342,8 +342,8 @@ func (sr *searcher) extendLine(last *partialLine, text []byte) {
 	last.Text = append(last.Text, text...)
 }
 
-// finishLine searches a line that has ended, clears the line's buffer, and reports whether the line matched. A line
-// that may start in an earlier segment is not searched yet, but saved until that segment is read.
+// finishLine searches a line that has ended, clears its buffer, and reports whether it matched. If the line may begin
+// in an earlier segment, it is saved instead, to be searched when that segment is read.
 func (sr *searcher) finishLine(last *partialLine) bool {
 	reported := last.reported
 	if last.isContinuation {
@@ -357,15 +357,16 @@ func (sr *searcher) finishLine(last *partialLine) bool {
 	return reported
 }
 
-// saveLineContinuation saves a copy of the end of a line that starts in an earlier segment.
+// saveLineContinuation saves a copy of a line's ending, until the search reaches the earlier segment in which the line
+// begins.
 func (sr *searcher) saveLineContinuation(line Line) {
 	line.Text = bytes.Clone(line.Text)
 	sr.nextContinuations[line.Key] = line
 }
 
-// searchTrailingLines searches the last line of each key in the current segment. If a line continues in a later
-// segment, it first appends the continuation that was saved from there.
-func (sr *searcher) searchTrailingLines() {
+// searchLastLinesOfSegment searches the last line of each key in the current segment. If such a line ends in a later
+// segment, it is first joined with its saved ending.
+func (sr *searcher) searchLastLinesOfSegment() {
 	for k, continuation := range sr.continuations {
 		i, inSegment := sr.lineByKey[k]
 		if inSegment && len(sr.lastLines[i].Text) > 0 {
@@ -399,19 +400,20 @@ func (sr *searcher) searchLines(line Line) {
 		end := bytes.IndexByte(rest, '\n')
 		line.Text = rest[:end]
 		if sr.query.Lines.Match(line.Text) {
-			sr.reportIfLive(&line)
+			sr.reportMatchUnlessDeleted(&line)
 		}
 		rest = rest[end+1:]
 		line.Position += int64(end) + 1
 	}
 }
 
-// searchLine passes line to Query.Found if it matches and is live, and reports whether it did so.
+// searchLine calls Query.Found with the line if it matches and has not been deleted. It reports whether it made that
+// call.
 func (sr *searcher) searchLine(line *Line) bool {
-	return sr.query.Lines.May(line.Text) && sr.query.Lines.Match(line.Text) && sr.reportIfLive(line)
+	return sr.query.Lines.May(line.Text) && sr.query.Lines.Match(line.Text) && sr.reportMatchUnlessDeleted(line)
 }
 
-func (sr *searcher) reportIfLive(line *Line) bool {
+func (sr *searcher) reportMatchUnlessDeleted(line *Line) bool {
 	live := sr.isFrameLive(line.Key, line.Segment, line.Position)
 	if live {
 		sr.query.Found(*line)

@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// saveUnpackedExtents records where the output of each of a run's targets starts, just before the run's pack replaces
-// those outputs. The caller must hold Store.mu.
-func (sr *searcher) saveUnpackedExtents(run uint64) {
+// saveStartsOfOutputs records where each target's output in a run starts. It is called just before those outputs are
+// replaced by their merged form. The caller must hold Store.mu.
+func (sr *searcher) saveStartsOfOutputs(run uint64) {
 	idx := sr.store.index
 	for _, target := range idx.unpackedTargets(run) {
 		e, _ := idx.find(Key{run, target})
@@ -15,8 +15,9 @@ func (sr *searcher) saveUnpackedExtents(run uint64) {
 	}
 }
 
-// addPackPart collects one part of a pack. When the last part arrives, it searches the whole pack.
-func (sr *searcher) addPackPart(r *record, off int64) error {
+// collectAndSearchPack buffers one frame of a pack (a run's merged outputs). After the last frame, it searches the
+// whole pack.
+func (sr *searcher) collectAndSearchPack(r *record, off int64) error {
 	if r.Seq == 1 || r.key != sr.packKey {
 		sr.packKey = r.key
 		sr.packBuf = sr.packBuf[:0]
@@ -38,28 +39,30 @@ func (sr *searcher) addPackPart(r *record, off int64) error {
 	if len(b) != size {
 		sr.packBuf = slices.Grow(sr.packBuf, size)
 		b = sr.packBuf[:size]
-		if err := sr.store.readPack(r.key.Run, nil, b, 0); err != nil {
+		if err := sr.store.readPackBytes(r.key.Run, nil, b, 0); err != nil {
 			return ignoreErr(errPackChanged, err)
 		}
 	}
 	return ignoreErr(errIncompletePack, sr.searchPack(r.key.Run, b, off))
 }
 
-// packSize returns the size of the pack whose last part is at offset off of the current segment, or 0 if the pack has
-// been deleted.
+// packSize returns the size of a pack (a run's merged outputs), or 0 if it was deleted. off is the offset of the pack's
+// last frame in the current segment.
 func (sr *searcher) packSize(k Key, off int64) int {
 	if !sr.isFrameLive(k, sr.seg, off) {
 		return 0
 	}
 	sr.store.mu.RLock()
 	defer sr.store.mu.RUnlock()
-	e, _ := sr.store.lookupEntry(k, true)
+	e, _ := sr.store.lookupIndexEntry(k, true)
 	return int(e.storedBytes)
 }
 
-// searchPack searches the complete pack in b. It tests each distinct text once with LineMatcher.May, and searches frame
-// by frame only the targets whose text passes. Targets that have Skip frames or continue outside the pack are always
-// searched, because their lines differ from those of the packed text.
+// searchPack searches b, which holds all the merged outputs of a run. To save time, it tests each distinct text once,
+// and skips the targets whose text can't match.
+//
+// A target is never skipped if some of its output was omitted or is stored outside b, because its lines then differ
+// from those of the text.
 func (sr *searcher) searchPack(run uint64, b []byte, off int64) error {
 	textsStart, hasSkips, err := parsePackHeader(b, uint64(len(b)))
 	unpacked, targetsErr := sr.store.UnpackedTargets(run)
@@ -69,7 +72,7 @@ func (sr *searcher) searchPack(run uint64, b []byte, off int64) error {
 	if !hasSkips && len(unpacked) == 0 && !sr.query.Lines.May(b[textsStart:]) {
 		return nil
 	}
-	p, err := parsePack(b, uint64(len(b)))
+	p, err := parsePackDirectory(b, uint64(len(b)))
 	if err != nil {
 		return err
 	}
@@ -81,15 +84,16 @@ func (sr *searcher) searchPack(run uint64, b []byte, off int64) error {
 	defer func() { sr.inPack = false }()
 	for _, output := range p.outputs {
 		_, hasUnpacked := slices.BinarySearch(unpacked, output.target)
-		if mayMatch[output.textID] || hasUnpacked || (hasSkips && p.hasSkips(output)) {
+		if mayMatch[output.textID] || hasUnpacked || (hasSkips && p.hasOmittedOutput(output)) {
 			sr.searchPackedOutput(Key{run, output.target}, p, output, off, hasUnpacked)
 		}
 	}
 	return nil
 }
 
-// searchPackedOutput searches one target's output in p. p.data must hold the whole pack.
-func (sr *searcher) searchPackedOutput(k Key, p *pack, output packedOutput, off int64, hasUnpacked bool) {
+// searchPackedOutput searches one target's part of a run's merged outputs. p.data must hold all of the merged data, not
+// only the directory.
+func (sr *searcher) searchPackedOutput(k Key, p *packDirectory, output packDirectoryEntry, off int64, hasUnpacked bool) {
 	// Discard a partial line left over from the key's dead frames.
 	if i, known := sr.lineByKey[k]; known {
 		sr.lastLines[i].Text = nil
@@ -111,8 +115,8 @@ func (sr *searcher) searchPackedOutput(k Key, p *pack, output packedOutput, off 
 	sr.lastLines = sr.lastLines[:len(sr.lastLines)-1]
 }
 
-// hasSkips reports whether output has any Skip frames.
-func (p *pack) hasSkips(output packedOutput) (found bool) {
+// hasOmittedOutput reports whether a target's output has any Skip frames, which stand for omitted bytes.
+func (p *packDirectory) hasOmittedOutput(output packDirectoryEntry) (found bool) {
 	p.forEachFrame(output, func(f Frame, _, _ int) bool {
 		found = f.Kind == Skip
 		return !found

@@ -55,7 +55,7 @@ func (v *segmentView) ReadAt(p []byte, off int64) (int, error) {
 // segmentList is a store's segments in ascending order. The last one is the head, to which frames are appended.
 type segmentList []*segment
 
-func (l segmentList) head() *segment { return l[len(l)-1] }
+func (l segmentList) newest() *segment { return l[len(l)-1] }
 
 // find returns the segment whose first number is segNo, or nil.
 func (l segmentList) find(segNo uint64) *segment {
@@ -75,9 +75,9 @@ func (l segmentList) findSameGeneration(info SegmentInfo) *segment {
 
 func (l segmentList) anyMissing() bool { return slices.ContainsFunc(l, (*segment).isMissing) }
 
-// sealedRange finds the sealed segments that are numbered firstNo to lastNo. It returns their list positions as a
-// half-open range.
-func (l segmentList) sealedRange(firstNo, lastNo uint64) (int, int) {
+// findSealedSegments returns the half-open range of list positions that holds the segments numbered firstNo to lastNo.
+// It never includes the newest segment, which is still being written.
+func (l segmentList) findSealedSegments(firstNo, lastNo uint64) (int, int) {
 	sealed := l[:len(l)-1]
 	i := sort.Search(len(sealed), func(i int) bool { return sealed[i].No >= firstNo })
 	j := i

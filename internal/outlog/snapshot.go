@@ -19,13 +19,13 @@ func (s *Store) Manifest() Manifest {
 	return m
 }
 
-// Sync makes all segments listed in m durable. m must come from this store's Manifest method, and a snapshot that
-// contains m may be written only after Sync succeeds. Sync runs concurrently with the writer. It returns ErrStale if
-// the store was restored after m was created.
+// Sync makes all segments listed in m durable, and must succeed before a snapshot that contains m is written. m must
+// come from s.Manifest; if the store was restored since then, Sync returns ErrStale. Sync may run concurrently with
+// appends.
 //
-// Sync reads each sealed segment once, verifies it and writes its index file, so that a snapshot never covers
-// unreadable data. A failed verification is permanent, like a write error, because only a restart rewrites the segment
-// from the Raft log.
+// Sync also verifies each sealed segment once and writes its index file, so that a snapshot never covers unreadable
+// data. A failed verification fails the store permanently, because only a restart can rewrite the segment from the Raft
+// log.
 func (s *Store) Sync(m Manifest) error {
 	if err := s.Failed(); err != nil {
 		return err
@@ -40,8 +40,8 @@ func (s *Store) Sync(m Manifest) error {
 	return s.syncDir()
 }
 
-// syncManifestEntry syncs m.Segments[n]. It holds filesMu so that Restore cannot remove the file in the meantime. The
-// missing file would be mistaken for a disk failure.
+// syncManifestEntry syncs the segment m.Segments[n]. It holds filesMu so that a concurrent Restore can't remove the
+// file, which would look like a disk failure.
 func (s *Store) syncManifestEntry(m *Manifest, n int) error {
 	s.filesMu.Lock()
 	defer s.filesMu.Unlock()
@@ -73,7 +73,7 @@ func (s *Store) syncSegment(info SegmentInfo, sealed bool) error {
 	seg := s.findCurrentOrRetiredSegment(info)
 	var v *segmentView
 	if seg != nil {
-		v = s.viewOf(seg)
+		v = s.viewOfSegment(seg)
 	}
 	noLocalBytes := info.Unknown || info.isEmpty() || (sealed && info.Hole == info.Bytes)
 	done := seg != nil && (seg.synced || noLocalBytes)
@@ -112,10 +112,10 @@ func (s *Store) findCurrentOrRetiredSegment(info SegmentInfo) *segment {
 	return nil
 }
 
-// viewOf returns a view of seg. The view's file is not opened.
-func (s *Store) viewOf(seg *segment) *segmentView {
+// viewOfSegment returns a point-in-time view of seg, without opening its file.
+func (s *Store) viewOfSegment(seg *segment) *segmentView {
 	v := &segmentView{info: seg.SegmentInfo, flushed: seg.flushed}
-	if seg == s.segs.head() {
+	if seg == s.segs.newest() {
 		v.isHead, v.tail = true, s.tail
 	}
 	return v
@@ -160,7 +160,7 @@ func (s *Store) Release(m Manifest) error {
 	s.mu.Lock()
 	var obsolete []*segment
 	s.retired = slices.DeleteFunc(s.retired, func(seg *segment) bool {
-		isObsolete := m.supersedes(seg.SegmentInfo)
+		isObsolete := m.makesSegmentObsolete(seg.SegmentInfo)
 		if isObsolete {
 			obsolete = append(obsolete, seg)
 		}
@@ -177,9 +177,9 @@ func (s *Store) Release(m Manifest) error {
 	return nil
 }
 
-// supersedes reports whether the given segment had already been compacted or dropped when m was created. It is false
-// for a segment created after m, because a snapshot in progress may still list that segment.
-func (m Manifest) supersedes(info SegmentInfo) bool {
+// makesSegmentObsolete reports whether the given segment was compacted or dropped before m was created. A segment newer
+// than m is not obsolete, because a snapshot in progress may still list it.
+func (m Manifest) makesSegmentObsolete(info SegmentInfo) bool {
 	i := sort.Search(len(m.Segments), func(i int) bool { return m.Segments[i].Last >= info.No })
 	if i == len(m.Segments) {
 		return false

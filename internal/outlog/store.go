@@ -52,7 +52,7 @@ type Store struct {
 	segs     segmentList
 	tail     []byte     // unflushed bytes of the head; never overwritten in place
 	retired  []*segment // removed from segs, but kept for the newest durable snapshot
-	index    *index
+	index    *frameIndex
 	complete bool   // no segment is missing, and index covers all of them
 	epoch    uint64 // incremented by each Restore
 	dirDirty bool   // files were created since the directory was last synced
@@ -61,13 +61,15 @@ type Store struct {
 	searches []*searcher // searches in progress
 
 	bufPool sync.Pool // read buffers of type *[]byte
-	chains  chainCache
-	packs   packCache
+	chains  frameChainCache
+	packs   packDirectoryCache
 }
 
-// Append adds a frame to the output of k. A frame is ignored as a duplicate unless its Seq is higher than the key's
-// last Seq. The caller must check for duplicates too, because the store can't detect them while segments are missing or
-// if the original frame is in a pack.
+// Append adds a frame to the output of k. It ignores the frame as a duplicate if f.Seq is not above the key's last
+// sequence number.
+//
+// The caller must check for duplicates too. The store can't detect them while segments are missing, or after the
+// original frame was merged with the run's other outputs.
 func (s *Store) Append(k Key, f Frame) error {
 	validData := f.Kind == Data && f.Skipped == 0
 	validSkip := f.Kind == Skip && len(f.Data) == 0
@@ -93,11 +95,11 @@ func (s *Store) hasFrame(k Key, seq uint64) bool {
 	return ok && seq <= e.lastSeq
 }
 
-// Drop deletes the output of the given keys, which can then no longer be read. Output in a complete pack can be deleted
-// only by DropRun.
+// Drop deletes the output of the given keys. Once a run's outputs have been merged into a pack, only DropRun can delete
+// them.
 //
-// Drop writes a deletion marker of a few bytes even for a key without output, because a node with missing segments
-// cannot know which keys have output.
+// Drop writes a small deletion marker even for a key without output, because a node with missing segments can't know
+// which keys have output.
 func (s *Store) Drop(keys ...Key) error {
 	for _, k := range keys {
 		if err := s.writeFrame(k, Frame{Kind: kindDropKey}); err != nil {
@@ -133,7 +135,7 @@ func (s *Store) writeFrame(k Key, f Frame) error {
 func (s *Store) bufferFrame(r *record) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	seg := s.segs.head()
+	seg := s.segs.newest()
 	off := seg.Bytes
 	s.tail = append(s.tail, s.scratch...)
 	seg.Bytes += int64(r.size)
@@ -144,7 +146,7 @@ func (s *Store) bufferFrame(r *record) int {
 	}
 	if isLastPackPart(r.key, r.Seq) {
 		for _, sr := range s.searches {
-			sr.saveUnpackedExtents(r.key.Run)
+			sr.saveStartsOfOutputs(r.key.Run)
 		}
 	}
 	switch r.Kind {
@@ -161,7 +163,7 @@ func (s *Store) bufferFrame(r *record) int {
 // startSegmentIfFull starts a new segment if n more bytes do not fit in the current one.
 func (s *Store) startSegmentIfFull(n int64) error {
 	s.mu.RLock()
-	head := s.segs.head().SegmentInfo
+	head := s.segs.newest().SegmentInfo
 	s.mu.RUnlock()
 	if head.Bytes == magicLen || head.Bytes+n <= s.opts.SegmentBytes {
 		return nil
@@ -200,9 +202,9 @@ func (s *Store) startSegment(segNo uint64) error {
 // the write is complete.
 func (s *Store) flush() error {
 	s.mu.RLock()
-	seg := s.segs.head()
+	seg := s.segs.newest()
 	tail := s.tail
-	off := s.segs.head().flushed
+	off := s.segs.newest().flushed
 	s.mu.RUnlock()
 	if len(tail) == 0 {
 		return nil
@@ -247,7 +249,8 @@ func (s *Store) fail(err error) error {
 	return s.failErr
 }
 
-// Close closes the files. It does not flush, because the Raft log holds everything that no snapshot covers.
+// Close closes the store's files without flushing. Nothing is lost, because all data since the last snapshot is also in
+// the Raft log.
 func (s *Store) Close() error {
 	s.files.close()
 	return nil

@@ -8,11 +8,11 @@ import (
 	"math"
 )
 
-// segmentSummary is the data that a segment contributes to the index: its extents and drop frames, ordered by offset.
-// It is built by reading the whole segment, or loaded from the segment's index file.
+// segmentSummary lists a segment's frame ranges and deletion markers in offset order, for building the index. It comes
+// either from reading the whole segment or from the segment's index file.
 type segmentSummary struct {
 	segmentStats
-	items []summaryItem
+	items []segmentSummaryItem
 }
 
 // segmentStats holds totals for all frames of a segment, both live and dead.
@@ -25,7 +25,7 @@ type segmentStats struct {
 func newSegmentStats() segmentStats { return segmentStats{minRun: math.MaxUint64} }
 
 func (s *segmentStats) countRecord(r *record) {
-	if r.isDrop() {
+	if r.isDeletionMarker() {
 		s.dropBytes += int64(r.size)
 		return
 	}
@@ -34,9 +34,9 @@ func (s *segmentStats) countRecord(r *record) {
 	s.maxRun = max(s.maxRun, r.key.Run)
 }
 
-// summaryItem is one element of a segmentSummary. It describes an extent of frames if its kind is Data, and a deletion
-// marker otherwise.
-type summaryItem struct {
+// segmentSummaryItem describes a range of one key's frames in a segment if its kind is Data. Otherwise it describes a
+// deletion marker.
+type segmentSummaryItem struct {
 	kind                      Kind
 	diskBytes                 uint32
 	key                       Key
@@ -55,7 +55,7 @@ func summarizeSegment(v *segmentView) (*segmentSummary, error) {
 	}
 	scan := newFrameScanner(v, magicLen, 4*readBufferSize, nil)
 	scan.r = crcReader
-	builder := summaryItemBuilder{lastByKey: make(map[Key]int32), runDropAt: make(map[uint64]int32)}
+	builder := segmentSummaryBuilder{lastByKey: make(map[Key]int32), runDropAt: make(map[uint64]int32)}
 	for {
 		r, off, err := scan.next()
 		if errors.Is(err, io.EOF) {
@@ -68,7 +68,7 @@ func summarizeSegment(v *segmentView) (*segmentSummary, error) {
 		builder.add(&r, off)
 	}
 	if crcReader.crc != v.info.CRC {
-		return nil, mismatchError(v.info.No, errChecksum)
+		return nil, segmentMismatchError(v.info.No, errChecksum)
 	}
 	summary.items = builder.items
 	return summary, nil
@@ -103,27 +103,28 @@ func (s *checksumReader) ReadAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// summaryItemBuilder builds the items of a segmentSummary. It merges frames into extents by the same rule as the index.
-type summaryItemBuilder struct {
-	items     []summaryItem
+// segmentSummaryBuilder collects the items of a segmentSummary. It groups frames into extents (frame ranges) exactly as
+// the in-memory index does.
+type segmentSummaryBuilder struct {
+	items     []segmentSummaryItem
 	lastByKey map[Key]int32    // position in items of each key's newest extent
 	runDropAt map[uint64]int32 // position in items before which each run's items are dead
 }
 
-func (b *summaryItemBuilder) add(r *record, off int64) {
+func (b *segmentSummaryBuilder) add(r *record, off int64) {
 	switch r.Kind {
 	case kindDropKey:
 		delete(b.lastByKey, r.key)
-		b.items = append(b.items, summaryItem{kind: r.Kind, key: r.key, off: off})
+		b.items = append(b.items, segmentSummaryItem{kind: r.Kind, key: r.key, off: off})
 	case kindDropRun:
 		b.runDropAt[r.key.Run] = int32(len(b.items))
-		b.items = append(b.items, summaryItem{kind: r.Kind, key: r.key, off: off})
+		b.items = append(b.items, segmentSummaryItem{kind: r.Kind, key: r.key, off: off})
 	default:
 		b.addData(r, off)
 	}
 }
 
-func (b *summaryItemBuilder) addData(r *record, off int64) {
+func (b *segmentSummaryBuilder) addData(r *record, off int64) {
 	// The last part of a pack is a separate item, and no extent of the run extends past it.
 	if isLastPackPart(r.key, r.Seq) {
 		b.runDropAt[r.key.Run] = int32(len(b.items))
@@ -145,14 +146,14 @@ func (b *summaryItemBuilder) addData(r *record, off int64) {
 		}
 	}
 	b.lastByKey[r.key] = int32(len(b.items))
-	b.items = append(b.items, summaryItem{
+	b.items = append(b.items, segmentSummaryItem{
 		kind: Data, key: r.key, off: off, diskBytes: uint32(r.size),
 		firstSeq: r.Seq, lastSeq: r.Seq, storedBytes: uint64(len(r.Data)), skippedBytes: r.Skipped,
 	})
 }
 
 // addSummary adds the items of segment seg to the index. Segments must be added in order.
-func (idx *index) addSummary(seg uint32, summary *segmentSummary) {
+func (idx *frameIndex) addSummary(seg uint32, summary *segmentSummary) {
 	idx.liveBytes[seg] += 0
 	for i := range summary.items {
 		it := &summary.items[i]
@@ -165,7 +166,7 @@ func (idx *index) addSummary(seg uint32, summary *segmentSummary) {
 			idx.dropKeysReplacedByPack(it.key, it.lastSeq)
 			e := idx.findOrNew(it.key)
 			idx.appendExtent(&e, newExtent(e.storedBytes, it.firstSeq, seg, it.off, int(it.diskBytes)))
-			idx.updateEntryTotals(&e, it.lastSeq, it.storedBytes, it.skippedBytes)
+			idx.addFrameSizesToEntry(&e, it.lastSeq, it.storedBytes, it.skippedBytes)
 			idx.save(&e)
 		}
 	}
@@ -224,7 +225,7 @@ func decodeSummary(b []byte, info SegmentInfo) (*segmentSummary, bool) {
 	if d.failed || count > uint64(len(d.buf)) {
 		return nil, false
 	}
-	summary.items = make([]summaryItem, count)
+	summary.items = make([]segmentSummaryItem, count)
 	prevOff := int64(0)
 	for n := range summary.items {
 		if !d.decodeSummaryItem(&summary.items[n], prevOff, info.Bytes) {
@@ -235,7 +236,7 @@ func decodeSummary(b []byte, info SegmentInfo) (*segmentSummary, bool) {
 	return summary, len(d.buf) == 0
 }
 
-func (d *varintDecoder) decodeSummaryItem(it *summaryItem, prevOff, segmentBytes int64) bool {
+func (d *varintDecoder) decodeSummaryItem(it *segmentSummaryItem, prevOff, segmentBytes int64) bool {
 	if len(d.buf) == 0 {
 		return false
 	}

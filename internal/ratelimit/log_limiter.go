@@ -18,8 +18,8 @@ func NewLogLimiter(interval time.Duration, burst int) *LogLimiter {
 	return &LogLimiter{limiter: New[string](interval, burst)}
 }
 
-// Allow reports whether a line for key may be logged. If so, it also returns how many lines, for any key, were
-// suppressed since the last allowed line.
+// Allow reports whether a line with the given key may be logged. If so, it also returns how many lines were suppressed
+// since the last allowed one, counted across all keys.
 func (l *LogLimiter) Allow(key string) (suppressed int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

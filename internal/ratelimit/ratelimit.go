@@ -78,8 +78,10 @@ func (r *RateLimiter[K]) timeUntilNextToken(fullAt time.Time) time.Duration {
 	return max(0, time.Until(fullAt)-time.Duration(r.burst-1)*r.interval)
 }
 
-// setBucketFullAt records when key's token bucket will be full. If the current map has no room, it becomes the previous
-// map, and keys that were only in the older map are forgotten. r.mu must be held.
+// setBucketFullAt records when the key's token bucket will be full. r.mu must be held.
+//
+// If r.current has no room, it replaces r.previous and a new map is started. That forgets the keys that were only in
+// r.previous.
 func (r *RateLimiter[K]) setBucketFullAt(key K, fullAt time.Time) {
 	if _, found := r.current[key]; !found && len(r.current) >= maxKeysPerGeneration {
 		r.current, r.previous = make(map[K]time.Time, maxKeysPerGeneration), r.current

@@ -19,13 +19,13 @@ var harmlessPrograms = strings.Fields(`
 	tput dig host nslookup ping mailq postqueue exim dpkg dpkg-query rpm trap wait umask ulimit
 `)
 
-// prefixCommand describes the arguments of a program that runs another program, such as nice or sudo.
-type prefixCommand struct {
+// launcherSyntax describes the arguments of a launcher, a program such as nice or sudo that runs another program.
+type launcherSyntax struct {
 	optionsWithValue string // the letters of the short options that take a value
 	positionalArgs   int    // number of positional arguments before the other program's name
 }
 
-var prefixCommands = map[string]prefixCommand{
+var prefixCommands = map[string]launcherSyntax{
 	"nice":        {"n", 0},
 	"ionice":      {"cnpPu", 0},
 	"timeout":     {"ks", 1},
@@ -48,11 +48,10 @@ var prefixCommands = map[string]prefixCommand{
 	"systemd-cat": {"tp", 0},
 }
 
-var sshCommand = prefixCommand{"BbcDEeFIiJLlmOopQRSWw", 1}
+var sshCommand = launcherSyntax{"BbcDEeFIiJLlmOopQRSWw", 1}
 
-// stripOwnArgs removes the arguments that belong to a program such as sudo or nice itself, and returns the command that
-// the program runs.
-func (c prefixCommand) stripOwnArgs(args []string) []string {
+// stripLauncherArgs skips the arguments of a launcher such as sudo or nice, and returns the command that it runs.
+func (c launcherSyntax) stripLauncherArgs(args []string) []string {
 	for remaining := c.positionalArgs; len(args) > 0; args = args[1:] {
 		arg := args[0]
 		takesValue := len(arg) == 2 && arg[0] == '-' && strings.Contains(c.optionsWithValue, arg[1:])
@@ -80,7 +79,7 @@ func effectiveCommand(args []string) []string {
 		if !ok {
 			return append([]string{name}, args[1:]...)
 		}
-		args = prefix.stripOwnArgs(args[1:])
+		args = prefix.stripLauncherArgs(args[1:])
 	}
 	return nil
 }
@@ -89,10 +88,10 @@ func effectiveCommand(args []string) []string {
 var shells = []string{"sh", "bash", "dash", "ash", "ksh", "zsh", "su", "runuser", "flock"}
 
 // nestedShellScript returns the script that a command passes to another shell, either with -c or through ssh. ok is
-// false if there is no such script, or if the other shell is started with the pipefail option.
+// false if there is none, if the shell is started with pipefail, or if an ssh script has no pipe.
 func nestedShellScript(args []string) (script string, ok bool) {
 	if command := effectiveCommand(args); len(command) > 0 && command[0] == "ssh" {
-		script = strings.Join(sshCommand.stripOwnArgs(command[1:]), " ")
+		script = strings.Join(sshCommand.stripLauncherArgs(command[1:]), " ")
 		return script, strings.Contains(script, "|")
 	} else if len(command) > 0 && slices.Contains(harmlessPrograms, command[0]) {
 		return "", false

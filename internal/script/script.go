@@ -87,7 +87,7 @@ func (f *hiddenFailureFinder) visitStmt(stmt *syntax.Stmt, hasLaterCommands bool
 	}
 	switch cmd := stmt.Cmd.(type) {
 	case *syntax.BinaryCmd:
-		f.visitBinary(cmd, hasLaterCommands)
+		f.visitPipeOrAndOrList(cmd, hasLaterCommands)
 	case *syntax.CallExpr:
 		if len(cmd.Args) == 0 {
 			f.visitAssignment(cmd, hasLaterCommands)
@@ -132,12 +132,12 @@ func (f *hiddenFailureFinder) visitAssignment(call *syntax.CallExpr, hasLaterCom
 	})
 }
 
-func (f *hiddenFailureFinder) visitBinary(cmd *syntax.BinaryCmd, hasLaterCommands bool) {
+func (f *hiddenFailureFinder) visitPipeOrAndOrList(cmd *syntax.BinaryCmd, hasLaterCommands bool) {
 	isPipe := cmd.Op == syntax.Pipe || cmd.Op == syntax.PipeAll
 	// With "|| true", the script ignores a failure on purpose.
 	ignoresFailure := cmd.Op == syntax.OrStmt && isCallTo(cmd.Y, "true", ":")
 	if isPipe && !mayStopReadingEarly(cmd.Y) {
-		f.found = HiddenFailure{firstImportantProgram(cmd.X), hasLaterCommands}
+		f.found = HiddenFailure{firstProgramThatMustSucceed(cmd.X), hasLaterCommands}
 		if f.found.Program != "" {
 			return
 		}
@@ -166,9 +166,9 @@ func mayStopReadingEarly(last *syntax.Stmt) bool {
 	})
 }
 
-// firstImportantProgram returns the first program in pipelineStage whose failure would matter, unlike that of echo or
-// grep. It returns "" if there is none.
-func firstImportantProgram(pipelineStage *syntax.Stmt) (name string) {
+// firstProgramThatMustSucceed returns the first program in pipelineStage whose failure would matter, or "" if there is
+// none. Failures of programs such as echo and grep don't matter.
+func firstProgramThatMustSucceed(pipelineStage *syntax.Stmt) (name string) {
 	syntax.Walk(pipelineStage, func(n syntax.Node) bool {
 		if name != "" {
 			return false
@@ -179,7 +179,7 @@ func firstImportantProgram(pipelineStage *syntax.Stmt) (name string) {
 		case *syntax.BinaryCmd:
 			// The right side handles a failure of the left side.
 			if n.Op == syntax.OrStmt && !isCallTo(n.Y, "exit", "return", "false") {
-				name = firstImportantProgram(n.Y)
+				name = firstProgramThatMustSucceed(n.Y)
 				return false
 			}
 		case *syntax.CallExpr:
@@ -187,7 +187,7 @@ func firstImportantProgram(pipelineStage *syntax.Stmt) (name string) {
 			if inner, ok := nestedShellScript(args); ok {
 				for _, stmt := range parseScript(inner) {
 					if name == "" {
-						name = firstImportantProgram(stmt)
+						name = firstProgramThatMustSucceed(stmt)
 					}
 				}
 				return false

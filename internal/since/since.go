@@ -11,55 +11,56 @@ import (
 	"sync"
 )
 
-// NewestField returns the highest code among the tagged fields that are set in v, and that field's name. The code is 0
-// if all versions know every field that is set.
+// NewestField finds the most recently introduced field that is set in v, according to the fields' `since` tags. It
+// returns the tag's code, which is higher for newer fields, and the field's display name. The code is 0 if v uses only
+// fields that all versions know.
 func NewestField(v any) (code int, name string) {
 	value := reflect.ValueOf(v)
 	if !value.IsValid() {
 		return 0, ""
 	}
-	var newest taggedField
-	if scan := scanFuncFor(value.Type()); scan != nil {
+	var newest sinceTag
+	if scan := cachedFieldFinder(value.Type()); scan != nil {
 		scan(value, &newest)
 	}
 	return newest.code, newest.name
 }
 
-type taggedField struct {
+type sinceTag struct {
 	code int
 	name string
 }
 
-// scanFunc updates newest with the tagged fields that are set in v. Each scanFunc handles one type. It is nil for types
-// without tagged fields, so that they cost nothing to scan.
-type scanFunc func(v reflect.Value, newest *taggedField)
+// newestFieldFinder searches a value of one type for non-zero fields with a `since` tag, and keeps the highest tag in
+// *newest. A type without such tags has a nil finder, so it costs nothing to search.
+type newestFieldFinder func(v reflect.Value, newest *sinceTag)
 
-var scanFuncs sync.Map // caches the scanFunc of each reflect.Type
+var finderCache sync.Map // caches the newestFieldFinder of each reflect.Type
 
-func scanFuncFor(t reflect.Type) scanFunc {
-	if scan, ok := scanFuncs.Load(t); ok {
-		return scan.(scanFunc)
+func cachedFieldFinder(t reflect.Type) newestFieldFinder {
+	if scan, ok := finderCache.Load(t); ok {
+		return scan.(newestFieldFinder)
 	}
-	scan := newScanFunc(t)
-	scanFuncs.Store(t, scan)
+	scan := buildFieldFinder(t)
+	finderCache.Store(t, scan)
 	return scan
 }
 
-func newScanFunc(t reflect.Type) scanFunc {
+func buildFieldFinder(t reflect.Type) newestFieldFinder {
 	switch t.Kind() {
 	case reflect.Struct:
-		return newStructScanFunc(t)
+		return buildStructFieldFinder(t)
 	case reflect.Pointer:
-		if scanInner := scanFuncFor(t.Elem()); scanInner != nil {
-			return func(v reflect.Value, newest *taggedField) {
+		if scanInner := cachedFieldFinder(t.Elem()); scanInner != nil {
+			return func(v reflect.Value, newest *sinceTag) {
 				if !v.IsNil() {
 					scanInner(v.Elem(), newest)
 				}
 			}
 		}
 	case reflect.Slice, reflect.Array:
-		if scanInner := scanFuncFor(t.Elem()); scanInner != nil {
-			return func(v reflect.Value, newest *taggedField) {
+		if scanInner := cachedFieldFinder(t.Elem()); scanInner != nil {
+			return func(v reflect.Value, newest *sinceTag) {
 				for i := range v.Len() {
 					scanInner(v.Index(i), newest)
 				}
@@ -69,32 +70,33 @@ func newScanFunc(t reflect.Type) scanFunc {
 	return nil
 }
 
-func newStructScanFunc(t reflect.Type) scanFunc {
-	var scans []scanFunc
+func buildStructFieldFinder(t reflect.Type) newestFieldFinder {
+	var scans []newestFieldFinder
 	for i := range t.NumField() {
 		field := t.Field(i)
 		if code, name := ParseTag(field); code > 0 {
-			scans = append(scans, func(v reflect.Value, newest *taggedField) {
+			scans = append(scans, func(v reflect.Value, newest *sinceTag) {
 				if code > newest.code && !v.Field(i).IsZero() {
-					*newest = taggedField{code, name}
+					*newest = sinceTag{code, name}
 				}
 			})
 		}
-		if scanInner := scanFuncFor(field.Type); scanInner != nil {
-			scans = append(scans, func(v reflect.Value, newest *taggedField) { scanInner(v.Field(i), newest) })
+		if scanInner := cachedFieldFinder(field.Type); scanInner != nil {
+			scans = append(scans, func(v reflect.Value, newest *sinceTag) { scanInner(v.Field(i), newest) })
 		}
 	}
 	if scans == nil {
 		return nil
 	}
-	return func(v reflect.Value, newest *taggedField) {
+	return func(v reflect.Value, newest *sinceTag) {
 		for _, scan := range scans {
 			scan(v, newest)
 		}
 	}
 }
 
-// ParseTag returns the code and name in a field's since tag. The code is 0 if the field has no such tag.
+// ParseTag parses a struct tag such as `since:"29,unreachable"`. It returns the code of the command that introduced the
+// field, and the name to show to users. The code is 0 if the field has no such tag.
 func ParseTag(field reflect.StructField) (code int, name string) {
 	number, name, _ := strings.Cut(field.Tag.Get("since"), ",")
 	code, _ = strconv.Atoi(number)

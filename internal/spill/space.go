@@ -15,8 +15,8 @@ type fileSlot struct {
 	size   int
 }
 
-// slotSizeFor returns how many bytes to reserve for an item of the given size. It rounds up to one of eight steps
-// between two powers of two, so that later items can reuse the space.
+// slotSizeFor returns how many bytes to reserve for an item. It rounds the size up to a size class, so that later items
+// can reuse the space. There are up to eight classes for each doubling of the size.
 func slotSizeFor(size int) int {
 	step := 1 << max(bits.Len(uint(size))-4, 8)
 	return (max(size, 1) + step - 1) / step * step
@@ -48,10 +48,10 @@ func (f *File) allocate(size int) fileSlot {
 	return region
 }
 
-// release frees an item's part of the file, and gives the blocks that no other item uses back to the file system. It
-// holds the lock while it punches the hole, because a concurrent Put could otherwise write to one of those blocks
-// first.
-func (f *File) release(region fileSlot) {
+// freeSlot makes an item's part of the file reusable, and returns its unshared disk blocks to the file system by
+// punching a hole. It holds the lock throughout, so that a concurrent Put can't write to a block that is about to be
+// discarded.
+func (f *File) freeSlot(region fileSlot) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	first, last := f.blockRange(region)

@@ -73,10 +73,10 @@ func (f *File) Put(data []byte) *Item {
 		region := f.allocate(slotSizeFor(len(data)))
 		if _, err := f.file.WriteAt(data, region.offset); err == nil {
 			item := &Item{spill: f, offset: region.offset, size: len(data), checksum: crc32.Checksum(data, castagnoli)}
-			runtime.AddCleanup(item, f.release, region)
+			runtime.AddCleanup(item, f.freeSlot, region)
 			return item
 		}
-		f.release(region)
+		f.freeSlot(region)
 	}
 	return &Item{heap: slices.Clone(data), size: len(data)}
 }
@@ -87,7 +87,7 @@ func (it *Item) Bytes() []byte {
 	if it.spill == nil {
 		return it.heap
 	}
-	return it.read(0, it.size, func(b []byte) bool { return crc32.Checksum(b, castagnoli) == it.checksum })
+	return it.readAndVerify(0, it.size, func(b []byte) bool { return crc32.Checksum(b, castagnoli) == it.checksum })
 }
 
 // ReadRange returns the item's bytes in the range [start, end). The checksum must be the result of PartChecksum for
@@ -96,10 +96,10 @@ func (it *Item) ReadRange(start, end int, checksum uint16) []byte {
 	if it.spill == nil {
 		return it.heap[start:end]
 	}
-	return it.read(start, end, func(b []byte) bool { return PartChecksum(b) == checksum })
+	return it.readAndVerify(start, end, func(b []byte) bool { return PartChecksum(b) == checksum })
 }
 
-func (it *Item) read(from, to int, isIntact func([]byte) bool) []byte {
+func (it *Item) readAndVerify(from, to int, isIntact func([]byte) bool) []byte {
 	b := make([]byte, to-from)
 	_, err := it.spill.file.ReadAt(b, it.offset+int64(from))
 	runtime.KeepAlive(it) // otherwise the item's slot could be reused during the read

@@ -65,7 +65,7 @@ func ParseTimeSpec(text string, now time.Time, zone *time.Location) (TimeSpec, e
 	case dayName == "":
 		return m, nil
 	case isRelativeDay:
-		at, err := wallTimeInZone(calendarDate(now.In(zone)).AddDate(0, 0, dayOffset).Add(m.timeOfDay), zone)
+		at, err := wallTimeInZone(dateAsUTCMidnight(now.In(zone)).AddDate(0, 0, dayOffset).Add(m.timeOfDay), zone)
 		return TimeSpec{fixedTime: at, zone: zone}, err
 	}
 	for day := time.Sunday; day <= time.Saturday; day++ {
@@ -77,8 +77,9 @@ func ParseTimeSpec(text string, now time.Time, zone *time.Location) (TimeSpec, e
 	return m, invalidErr
 }
 
-// calendarDate returns midnight UTC on t's local date. In UTC, date arithmetic is not affected by daylight saving time.
-func calendarDate(t time.Time) time.Time {
+// dateAsUTCMidnight returns midnight UTC on t's local date. In UTC, date arithmetic is not affected by daylight saving
+// time.
+func dateAsUTCMidnight(t time.Time) time.Time {
 	return time.Date(t.Year(), t.Month(), t.Day(), 0, 0, 0, 0, time.UTC)
 }
 
@@ -109,7 +110,7 @@ func (m TimeSpec) findOccurrence(t time.Time, direction int) time.Time {
 	if m.IsFixed() {
 		return m.fixedTime
 	}
-	for day := calendarDate(t.In(m.zone)).AddDate(0, 0, -direction); ; day = day.AddDate(0, 0, direction) {
+	for day := dateAsUTCMidnight(t.In(m.zone)).AddDate(0, 0, -direction); ; day = day.AddDate(0, 0, direction) {
 		if m.periodDays == 7 && day.Weekday() != m.weekday {
 			continue
 		}

@@ -26,8 +26,8 @@ func KeyFileName(machine string) string { return url.PathEscape(machine) + ".pub
 // MinSaltKeyBits is the size of the smallest RSA key that is accepted for a proof.
 const MinSaltKeyBits = 2048
 
-// Proof is a machine's proof of identity: a signature over a Transcript. The Key field is only a debugging aid and is
-// never used for verification.
+// Proof is a machine's proof of identity: its signature over the handshake data that Transcript returns. The Key field
+// is only a debugging aid and is never used for verification.
 type Proof struct {
 	Kind      string `json:"kind"`
 	Key       Bytes  `json:"key,omitempty"`
@@ -41,9 +41,10 @@ func SignWithFileKey(key ed25519.PrivateKey, transcript []byte) *Proof {
 	}
 }
 
-// SignWithSaltKey signs a transcript with a minion's Salt key, using RSA-PSS. Salt's own protocol signs with PKCS #1
-// v1.5, so neither kind of signature can pass for the other. The transcript's label distinguishes the proof from
-// anything else that the key signs.
+// SignWithSaltKey signs the handshake transcript with a minion's Salt key, using RSA-PSS.
+//
+// The signature can't be confused with one from Salt's own protocol, which uses PKCS #1 v1.5. A label in the transcript
+// also sets it apart from anything else that the key signs.
 func SignWithSaltKey(key *rsa.PrivateKey, transcript []byte) (*Proof, error) {
 	digest := sha256.Sum256(transcript)
 	signature, err := rsa.SignPSS(rand.Reader, key, crypto.SHA256, digest[:], pssOptions())

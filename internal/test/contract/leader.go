@@ -27,8 +27,8 @@ type View interface {
 	TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool)
 }
 
-// TestLeader checks the behavior of the replicated state that the scheduler relies on. The newLeader function must
-// return a state in which the given job has just become active, and a function that returns its current view.
+// TestLeader checks that an implementation of the replicated state behaves as the scheduler expects. newLeader must
+// create a state in which job j has just become active. Its second result must return the current view of that state.
 func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Leader, func() View)) {
 	synctest.Test(t, func(t *testing.T) {
 		job := &saltpeter.Job{

@@ -30,20 +30,21 @@ const (
 	actionReport
 )
 
-// step is one call by wrapper 0 or 1, with the updates that it reports and the expected response.
-type step struct {
+// scenarioStep is one backend call in a test scenario. It names which of two wrappers calls, the updates that it sends,
+// and the expected response.
+type scenarioStep struct {
 	wrapper, action int
 	updates         []saltpeter.Update
 	want            string
 }
 
-func updates(list ...saltpeter.Update) []saltpeter.Update { return list }
+func updateList(list ...saltpeter.Update) []saltpeter.Update { return list }
 
-func outputUpdate(seq uint64) saltpeter.Update {
+func newOutputUpdate(seq uint64) saltpeter.Update {
 	return saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, Data: []byte("x")}
 }
 
-func resultUpdate(seq uint64) saltpeter.Update {
+func newResultUpdate(seq uint64) saltpeter.Update {
 	return saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: seq}
 }
 
@@ -52,59 +53,62 @@ var (
 	declinedUpdate = saltpeter.Update{Kind: saltpeter.UpdateDeclined, Code: 1}
 )
 
-var scenarios = map[string][]step{
+var scenarios = map[string][]scenarioStep{
 	"one wins": {
 		{0, actionResume, nil, "launched"},
 		{0, actionStart, nil, "granted"},
 		{0, actionStart, nil, "granted"}, // repeated as if the response was lost
 		{1, actionStart, nil, "refused"},
-		{0, actionReport, updates(startedUpdate), "next 1, started"},
+		{0, actionReport, updateList(startedUpdate), "next 1, started"},
 		{1, actionStart, nil, "refused"},
 	},
 	"words in their order": {
 		{0, actionStart, nil, "granted"},
-		{0, actionReport, updates(startedUpdate, outputUpdate(1)), "next 2, started"},
-		{0, actionReport, updates(outputUpdate(3)), "next 2, started"},
-		{0, actionReport, updates(outputUpdate(1), outputUpdate(2)), "next 3, started"},
-		{0, actionReport, updates(saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 3, Covers: 4, Skipped: 9}),
+		{0, actionReport, updateList(startedUpdate, newOutputUpdate(1)), "next 2, started"},
+		{0, actionReport, updateList(newOutputUpdate(3)), "next 2, started"},
+		{0, actionReport, updateList(newOutputUpdate(1), newOutputUpdate(2)), "next 3, started"},
+		{0, actionReport, updateList(saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 3, Covers: 4, Skipped: 9}),
 			"next 7, started"},
-		{0, actionReport, updates(resultUpdate(8)), "next 7, started"},
-		{0, actionReport, updates(outputUpdate(7), resultUpdate(8)), "next 9, started, done"},
+		{0, actionReport, updateList(newResultUpdate(8)), "next 7, started"},
+		{0, actionReport, updateList(newOutputUpdate(7), newResultUpdate(8)), "next 9, started, done"},
 	},
 	"back after a break": {
 		{0, actionStart, nil, "granted"},
 		{0, actionResume, nil, "next 1, granted"},
-		{0, actionReport, updates(startedUpdate, outputUpdate(1)), "next 2, started"},
+		{0, actionReport, updateList(startedUpdate, newOutputUpdate(1)), "next 2, started"},
 		{0, actionResume, nil, "next 2"},
-		{0, actionReport, updates(outputUpdate(2), resultUpdate(3)), "next 4, started, done"},
+		{0, actionReport, updateList(newOutputUpdate(2), newResultUpdate(3)), "next 4, started, done"},
 		{0, actionResume, nil, "done"},
 		{1, actionResume, nil, "done"},
 		{0, actionStart, nil, "refused"},
 	},
 	"declined": {
 		{0, actionStart, nil, "granted"},
-		{0, actionReport, updates(declinedUpdate), "next 1, done"},
+		{0, actionReport, updateList(declinedUpdate), "next 1, done"},
 		{0, actionResume, nil, "done"},
 		{1, actionStart, nil, "refused"},
 	},
 }
 
 // nonHolderScenario checks that reports from a wrapper that does not hold the grant are rejected.
-var nonHolderScenario = []step{
-	{0, actionReport, updates(startedUpdate), "refused"},
+var nonHolderScenario = []scenarioStep{
+	{0, actionReport, updateList(startedUpdate), "refused"},
 	{0, actionStart, nil, "granted"},
-	{1, actionReport, updates(startedUpdate, outputUpdate(1)), "refused"},
+	{1, actionReport, updateList(startedUpdate, newOutputUpdate(1)), "refused"},
 	{1, actionResume, nil, "another's"},
-	{0, actionReport, updates(outputUpdate(1)), "next 2, started"}, // output implies that the command has started
+	{0, actionReport, updateList(newOutputUpdate(1)), "next 2, started"}, // output implies that the command has started
 }
 
-// TestWrappers checks the behavior of the replicated state that wrappers and gateways rely on. The newBackend function
-// must return a state with one launched target, and a grant request for that target. Set onlyHolderReports if a wrapper
-// without the grant has no way to send a report, which skips nonHolderScenario.
+// TestWrappers checks that an implementation of the replicated state behaves as wrappers and gateways expect.
+// newBackend must return a state with one launched target, and a request for the grant (permission to start) of that
+// target.
+//
+// Set onlyHolderReports if only the wrapper with the grant can send reports. The scenario in which another wrapper
+// reports is then skipped.
 func TestWrappers(
 	t *testing.T, onlyHolderReports bool, newBackend func(t *testing.T) (WrapperBackend, saltpeter.GrantRequest),
 ) {
-	runSteps := func(t *testing.T, steps []step) {
+	runSteps := func(t *testing.T, steps []scenarioStep) {
 		backend, req := newBackend(t)
 		for i, s := range steps {
 			req.Nonce = sha256.Sum256(WrapperSecrets[s.wrapper])
@@ -123,7 +127,7 @@ func TestWrappers(
 }
 
 // execute makes the step's call and returns a summary of the response in the format of s.want.
-func (s *step) execute(t *testing.T, backend WrapperBackend, req saltpeter.GrantRequest) string {
+func (s *scenarioStep) execute(t *testing.T, backend WrapperBackend, req saltpeter.GrantRequest) string {
 	t.Helper()
 	switch s.action {
 	case actionStart:
@@ -147,7 +151,7 @@ func (s *step) execute(t *testing.T, backend WrapperBackend, req saltpeter.Grant
 		case !resp.Winner:
 			return resp.State.String()
 		}
-		return fmt.Sprintf("next %d", resp.Next) + textIf(", granted", resp.Spec != nil)
+		return fmt.Sprintf("next %d", resp.Next) + textIfTrue(", granted", resp.Spec != nil)
 	}
 	resp, err := backend.Report(t.Context(), []saltpeter.Report{{Ref: req.Ref, Nonce: req.Nonce, Updates: s.updates}})
 	switch {
@@ -158,10 +162,10 @@ func (s *step) execute(t *testing.T, backend WrapperBackend, req saltpeter.Grant
 	case resp[0].Refused != "":
 		return "refused"
 	}
-	return fmt.Sprintf("next %d", resp[0].Next) + textIf(", started", resp[0].Started) + textIf(", done", resp[0].Done)
+	return fmt.Sprintf("next %d", resp[0].Next) + textIfTrue(", started", resp[0].Started) + textIfTrue(", done", resp[0].Done)
 }
 
-func textIf(text string, condition bool) string {
+func textIfTrue(text string, condition bool) string {
 	if condition {
 		return text
 	}

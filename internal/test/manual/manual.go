@@ -10,24 +10,26 @@ import (
 	"testing"
 )
 
-// CheckTables checks that file has each of the tables between the markers with that table's name. If the test runs with
-// -update, it rewrites the file instead. The command argument is the command that updates the file, which also appears
-// in the markers.
-func CheckTables(t testing.TB, file, command string, tables map[string]string) {
+// CheckTables fails the test if the generated tables in a documentation file are out of date. With the -update flag, it
+// rewrites them instead.
+//
+// Each table stands between two marker comments that carry its name. The opening marker also shows updateCommand, the
+// command that regenerates the file.
+func CheckTables(t testing.TB, path, updateCommand string, tables map[string]string) {
 	t.Helper()
 	update := flag.Lookup("update")
-	original, err := os.ReadFile(file)
+	original, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	page := string(original)
 	for name, table := range tables {
-		begin := fmt.Sprintf("<!-- %s: written by %s -->\n", name, command)
+		begin := fmt.Sprintf("<!-- %s: written by %s -->\n", name, updateCommand)
 		end := fmt.Sprintf("<!-- end of %s -->", name)
 		before, rest, hasBegin := strings.Cut(page, begin)
 		_, after, hasEnd := strings.Cut(rest, end)
 		if !hasBegin || !hasEnd {
-			t.Fatalf("%s lacks the markers of %s:\n%s%s", file, name, begin, end)
+			t.Fatalf("%s lacks the markers of %s:\n%s%s", path, name, begin, end)
 		}
 		page = before + begin + table + end + after
 	}
@@ -35,10 +37,10 @@ func CheckTables(t testing.TB, file, command string, tables map[string]string) {
 		return
 	}
 	if update == nil || update.Value.String() != "true" {
-		t.Errorf("%s differs from the code: run %s", file, command)
+		t.Errorf("%s differs from the code: run %s", path, updateCommand)
 		return
 	}
-	if err := os.WriteFile(file, []byte(page), 0o644); err != nil {
+	if err := os.WriteFile(path, []byte(page), 0o644); err != nil {
 		t.Fatal(err)
 	}
 }

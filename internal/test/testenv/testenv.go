@@ -13,8 +13,8 @@ import (
 // strict makes a missing requirement fail the test instead of skipping it. The build tag "system" sets it.
 var strict bool
 
-// SkipOrFail skips a test that can't run on this host, or fails it under the build tag "system". The requirement
-// completes the sentence "This test needs…".
+// SkipOrFail skips a test because this host lacks something that it needs, which the requirement argument names. With
+// the build tag "system", it fails the test instead.
 func SkipOrFail(t testing.TB, requirement string) {
 	t.Helper()
 	if strict {

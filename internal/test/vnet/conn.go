@@ -21,9 +21,9 @@ type conn struct {
 	closeOnce     sync.Once
 }
 
-func newConnPair(n *Network, p path, local, remote Addr) (client, server *conn) {
+func newConnPair(n *Network, p directedLink, local, remote Addr) (client, server *conn) {
 	forward := newPipe(n, p)
-	backward := newPipe(n, path{p.to, p.from})
+	backward := newPipe(n, directedLink{p.to, p.from})
 	client = &conn{network: n, in: backward, out: forward, local: local, remote: remote}
 	server = &conn{network: n, in: forward, out: backward, local: remote, remote: local}
 	return client, server
@@ -59,12 +59,12 @@ func (c *conn) Close() error {
 	c.closeOnce.Do(func() {
 		err = nil
 		arrivesAt, _ := c.network.arrivalTime(c.out.path)
-		c.out.update(func(p *pipe) {
+		c.out.updateAndNotify(func(p *pipe) {
 			p.eof = true
 			p.eofAt = arrivesAt
 			p.writerClosed = true
 		})
-		c.in.update(func(p *pipe) { p.readerClosed = true })
+		c.in.updateAndNotify(func(p *pipe) { p.readerClosed = true })
 		c.network.removeConn(c)
 	})
 	return err
@@ -73,14 +73,14 @@ func (c *conn) Close() error {
 // reset breaks the connection. This end fails immediately, and the peer fails when the reset arrives there.
 func (c *conn) reset() {
 	arrivesAt, _ := c.network.arrivalTime(c.out.path)
-	c.out.update(func(p *pipe) {
+	c.out.updateAndNotify(func(p *pipe) {
 		if p.resetErr == nil {
 			p.resetErr = syscall.ECONNRESET
 			p.resetAt = arrivesAt
 		}
 		p.writerReset = true
 	})
-	c.in.update(func(p *pipe) { p.readerReset = true })
+	c.in.updateAndNotify(func(p *pipe) { p.readerReset = true })
 	c.network.removeConn(c)
 }
 
@@ -116,7 +116,7 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 
 func (c *conn) setDeadline(p *pipe, set func(*pipe) (closed bool)) error {
 	closed := false
-	p.update(func(p *pipe) { closed = set(p) })
+	p.updateAndNotify(func(p *pipe) { closed = set(p) })
 	if closed {
 		return c.wrapError("set", net.ErrClosed)
 	}
@@ -126,10 +126,10 @@ func (c *conn) setDeadline(p *pipe, set func(*pipe) (closed bool)) error {
 // pipe is one direction of a connection.
 type pipe struct {
 	network *Network
-	path    path
+	path    directedLink
 
 	mu                          sync.Mutex // guards the fields below
-	chunks                      []chunk
+	chunks                      []inFlightChunk
 	size                        int
 	eof                         bool // no more data follows the chunks
 	eofAt                       time.Time
@@ -141,17 +141,17 @@ type pipe struct {
 	changed                     chan struct{}
 }
 
-type chunk struct {
+type inFlightChunk struct {
 	data      []byte
 	arrivesAt time.Time
 }
 
-func newPipe(n *Network, p path) *pipe {
+func newPipe(n *Network, p directedLink) *pipe {
 	return &pipe{network: n, path: p, changed: make(chan struct{})}
 }
 
-// update calls f with the pipe locked, and then wakes all goroutines that are blocked on the pipe.
-func (p *pipe) update(f func(*pipe)) {
+// updateAndNotify calls f with the pipe locked, and then wakes all goroutines that are blocked on the pipe.
+func (p *pipe) updateAndNotify(f func(*pipe)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	f(p)
@@ -167,7 +167,7 @@ func (p *pipe) notifyLocked() {
 // read blocks until data arrives, the connection ends or the read deadline passes.
 func (p *pipe) read(buf []byte) (int, error) {
 	for {
-		pathOpen, pathChanged := p.network.isOpen(p.path)
+		pathOpen, pathChanged := p.network.isLinkOpen(p.path)
 		p.mu.Lock()
 		n, nextArrival, err := p.tryRead(buf, pathOpen)
 		pipeChanged := p.changed
@@ -182,8 +182,8 @@ func (p *pipe) read(buf []byte) (int, error) {
 	}
 }
 
-// tryRead copies the data that has already arrived into buf, without blocking. If there is none, nextArrival is when
-// data, an EOF or a reset arrives, or zero if that is unknown. The caller must hold p.mu.
+// tryRead copies the data that has already arrived into buf, without blocking. If there is none, it returns the time of
+// the next event (data, EOF or reset) as nextArrival, or the zero time if that is unknown. The caller must hold p.mu.
 func (p *pipe) tryRead(buf []byte, pathOpen bool) (n int, nextArrival time.Time, err error) {
 	now := time.Now()
 	switch {
@@ -236,7 +236,7 @@ func (p *pipe) consumeLocked(buf []byte, now time.Time) int {
 func (p *pipe) write(data []byte, arrivesAt time.Time) (int, error) {
 	written := 0
 	for {
-		reverseOpen, pathChanged := p.network.isOpen(path{p.path.to, p.path.from})
+		reverseOpen, pathChanged := p.network.isLinkOpen(directedLink{p.path.to, p.path.from})
 		p.mu.Lock()
 		n, err := p.tryWrite(data[written:], arrivesAt, reverseOpen)
 		pipeChanged := p.changed
@@ -252,15 +252,15 @@ func (p *pipe) write(data []byte, arrivesAt time.Time) (int, error) {
 	}
 }
 
-// tryWrite queues as much of data as fits in the buffer, without blocking. The writer notices that the reader has
-// closed only if reverseOpen is true, that is, if the path back from the reader is open. The caller must hold p.mu.
-func (p *pipe) tryWrite(data []byte, arrivesAt time.Time, reverseOpen bool) (int, error) {
+// tryWrite queues as much data as fits in the buffer, without blocking. It reports a closed reader only if
+// returnPathOpen is true, that is, if traffic from the reader can reach the writer. The caller must hold p.mu.
+func (p *pipe) tryWrite(data []byte, arrivesAt time.Time, returnPathOpen bool) (int, error) {
 	switch {
 	case p.writerClosed:
 		return 0, net.ErrClosed
 	case p.writerReset:
 		return 0, syscall.ECONNRESET
-	case reverseOpen && (p.readerClosed || p.readerReset):
+	case returnPathOpen && (p.readerClosed || p.readerReset):
 		return 0, syscall.EPIPE
 	case !p.writeDeadline.IsZero() && !time.Now().Before(p.writeDeadline):
 		return 0, os.ErrDeadlineExceeded
@@ -272,7 +272,7 @@ func (p *pipe) tryWrite(data []byte, arrivesAt time.Time, reverseOpen bool) (int
 	if last := len(p.chunks) - 1; last >= 0 && arrivesAt.Before(p.chunks[last].arrivesAt) {
 		arrivesAt = p.chunks[last].arrivesAt
 	}
-	p.chunks = append(p.chunks, chunk{data: append([]byte(nil), data[:n]...), arrivesAt: arrivesAt})
+	p.chunks = append(p.chunks, inFlightChunk{data: append([]byte(nil), data[:n]...), arrivesAt: arrivesAt})
 	p.size += n
 	p.notifyLocked()
 	return n, nil

@@ -10,8 +10,10 @@ import (
 const reservationPort = 14999
 
 // ReserveLoopbackSubnet reserves a loopback subnet for a test that needs real sockets, and returns its first three
-// octets, such as "127.3.7". No other test on this host gets the same subnet, because the process listens on the
-// subnet's address .254 until it exits. Loopback panics if it can't reserve any subnet.
+// octets, such as "127.3.7". It panics if no subnet is free.
+//
+// The reservation is a listener on the subnet's address .254, which keeps other tests on this host away until the
+// process exits.
 func ReserveLoopbackSubnet() string {
 	var err error
 	for range 1000 {

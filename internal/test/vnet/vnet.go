@@ -27,8 +27,8 @@ type Network struct {
 	mu        sync.Mutex // guards the fields below
 	random    *rand.Rand
 	listeners map[string]*listener
-	cut       map[path]bool
-	delay     map[path]time.Duration
+	cut       map[directedLink]bool
+	delay     map[directedLink]time.Duration
 	paused    map[string]bool
 	loss      float64
 	conns     map[*conn]bool // both ends of each connection
@@ -36,16 +36,16 @@ type Network struct {
 	changed   chan struct{} // closed and replaced when a path or host changes
 }
 
-// path is one direction between two hosts.
-type path struct{ from, to string }
+// directedLink is the network path from one host to another, in that direction only.
+type directedLink struct{ from, to string }
 
-// New returns an empty network. The seed determines which writes reset their connection after SetLoss.
+// New returns an empty network. The seed makes the random connection resets that SetLoss enables reproducible.
 func New(seed uint64) *Network {
 	return &Network{
 		random:    rand.New(rand.NewPCG(seed, 0)),
 		listeners: map[string]*listener{},
-		cut:       map[path]bool{},
-		delay:     map[path]time.Duration{},
+		cut:       map[directedLink]bool{},
+		delay:     map[directedLink]time.Duration{},
 		paused:    map[string]bool{},
 		conns:     map[*conn]bool{},
 		nextPort:  40000,
@@ -53,8 +53,8 @@ func New(seed uint64) *Network {
 	}
 }
 
-// update calls f with the network locked, and then wakes all goroutines that are waiting for a change.
-func (n *Network) update(f func()) {
+// updateAndNotify calls f with the network locked, and then wakes all goroutines that are waiting for a change.
+func (n *Network) updateAndNotify(f func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f()
@@ -62,17 +62,22 @@ func (n *Network) update(f func()) {
 	n.changed = make(chan struct{})
 }
 
-// Cut holds all traffic from one host to another until the path is healed. The opposite direction is not affected.
-func (n *Network) Cut(from, to string) { n.update(func() { n.cut[path{from, to}] = true }) }
+// Cut blocks traffic from one host to another. The data is not lost, but delivered after Heal. The opposite direction
+// is not affected.
+func (n *Network) Cut(from, to string) {
+	n.updateAndNotify(func() { n.cut[directedLink{from, to}] = true })
+}
 
-// CutBoth holds all traffic between two hosts, in both directions.
+// CutBoth blocks traffic between two hosts in both directions, like two calls to Cut.
 func (n *Network) CutBoth(a, b string) { n.Cut(a, b); n.Cut(b, a) }
 
 // Heal restores the path from one host to another, and delivers the traffic that was held.
-func (n *Network) Heal(from, to string) { n.update(func() { delete(n.cut, path{from, to}) }) }
+func (n *Network) Heal(from, to string) {
+	n.updateAndNotify(func() { delete(n.cut, directedLink{from, to}) })
+}
 
 // HealAll restores all cut paths. Paused hosts stay paused.
-func (n *Network) HealAll() { n.update(func() { clear(n.cut) }) }
+func (n *Network) HealAll() { n.updateAndNotify(func() { clear(n.cut) }) }
 
 // Isolate cuts the paths between host and each of the others, in both directions.
 func (n *Network) Isolate(host string, others ...string) {
@@ -86,24 +91,24 @@ func (n *Network) Isolate(host string, others ...string) {
 // SetDelay delays the traffic from one host to another by d. Data already in flight keeps its arrival time, and data is
 // never reordered.
 func (n *Network) SetDelay(from, to string, d time.Duration) {
-	n.update(func() { n.delay[path{from, to}] = d })
+	n.updateAndNotify(func() { n.delay[directedLink{from, to}] = d })
 }
 
 // SetLoss makes every write between different hosts reset its connection with probability p.
-func (n *Network) SetLoss(p float64) { n.update(func() { n.loss = p }) }
+func (n *Network) SetLoss(p float64) { n.updateAndNotify(func() { n.loss = p }) }
 
 // Pause makes host look like a process that was stopped with SIGSTOP.
-func (n *Network) Pause(host string) { n.update(func() { n.paused[host] = true }) }
+func (n *Network) Pause(host string) { n.updateAndNotify(func() { n.paused[host] = true }) }
 
 // Resume undoes Pause.
-func (n *Network) Resume(host string) { n.update(func() { delete(n.paused, host) }) }
+func (n *Network) Resume(host string) { n.updateAndNotify(func() { delete(n.paused, host) }) }
 
 // Reset breaks all connections between two hosts. Both ends of each connection get an error.
 func (n *Network) Reset(a, b string) {
 	n.mu.Lock()
 	var conns []*conn
 	for c := range n.conns {
-		if c.out.path == (path{a, b}) || c.out.path == (path{b, a}) {
+		if c.out.path == (directedLink{a, b}) || c.out.path == (directedLink{b, a}) {
 			conns = append(conns, c)
 		}
 	}
@@ -137,16 +142,16 @@ func (n *Network) Crash(host string) {
 	}
 }
 
-// isOpen reports whether data can currently pass over p. The returned channel is closed when that may have changed.
-func (n *Network) isOpen(p path) (bool, <-chan struct{}) {
+// isLinkOpen reports whether data can currently pass over p. The returned channel is closed when that may have changed.
+func (n *Network) isLinkOpen(p directedLink) (bool, <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return !n.cut[p] && !n.paused[p.from] && !n.paused[p.to], n.changed
 }
 
-// arrivalTime returns when data that is sent over p now will arrive. If lost is true, the write must reset its
-// connection instead.
-func (n *Network) arrivalTime(p path) (at time.Time, lost bool) {
+// arrivalTime returns when data would arrive if it were sent over p now. If lost is true, the data is lost, and the
+// caller must reset the connection.
+func (n *Network) arrivalTime(p directedLink) (at time.Time, lost bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	lost = n.loss > 0 && p.from != p.to && n.random.Float64() < n.loss
@@ -216,7 +221,7 @@ func (h *Host) dial(ctx context.Context, addr string) (net.Conn, error) {
 	if l == nil {
 		return nil, syscall.ECONNREFUSED
 	}
-	client, server := newConnPair(n, path{h.name, remoteHost}, local, l.addr)
+	client, server := newConnPair(n, directedLink{h.name, remoteHost}, local, l.addr)
 	select {
 	case <-l.closed:
 		return nil, syscall.ECONNREFUSED
@@ -236,8 +241,8 @@ func (h *Host) handshake(ctx context.Context, to string) error {
 	n := h.network
 	for {
 		n.mu.Lock()
-		forward := path{h.name, to}
-		backward := path{to, h.name}
+		forward := directedLink{h.name, to}
+		backward := directedLink{to, h.name}
 		reachable := !n.cut[forward] && !n.cut[backward] && !n.paused[h.name]
 		roundTrip := n.delay[forward] + n.delay[backward]
 		changed := n.changed
@@ -273,7 +278,7 @@ type listener struct {
 // Accept implements net.Listener.
 func (l *listener) Accept() (net.Conn, error) {
 	for {
-		running, changed := l.network.isOpen(path{l.host, l.host})
+		running, changed := l.network.isLinkOpen(directedLink{l.host, l.host})
 		backlog := l.backlog
 		if !running {
 			backlog = nil
