@@ -52,7 +52,7 @@ type APIOptions struct {
 // API starts no goroutine that outlives a call.
 type API struct {
 	opts          APIOptions
-	session       session
+	session       loginSession
 	runnerSlots   chan struct{} // semaphore of size maxConcurrentRunners
 	pingPollSlots chan struct{} // semaphore of size maxConcurrentPingPolls
 
@@ -71,7 +71,7 @@ func NewAPI(opts APIOptions) *API {
 	opts.Limit = cmp.Or(opts.Limit, defaultAPITimeout)
 	return &API{
 		opts:          opts,
-		session:       session{lock: make(chan struct{}, 1)},
+		session:       loginSession{lock: make(chan struct{}, 1)},
 		runnerSlots:   make(chan struct{}, maxConcurrentRunners),
 		pingPollSlots: make(chan struct{}, maxConcurrentPingPolls),
 	}
@@ -91,9 +91,8 @@ func (a *API) Close() {
 
 // Publish publishes p under p.ID with salt-api's local_async client.
 //
-// Two responses are ambiguous, so Publish resolves the target to interpret them. An empty response means that no minion
-// matches, or that the master is overloaded. HTTP 500 is a general failure, but is also the response to an unknown
-// nodegroup.
+// After an ambiguous response, Publish resolves the target to find the cause. An empty response can mean either that no
+// minion matches or that the master is overloaded. HTTP 500 can mean either an unknown nodegroup or a general failure.
 func (a *API) Publish(ctx context.Context, p *Publication) ([]string, error) {
 	if err := p.Target.validateForAPI(); err != nil {
 		return nil, err
@@ -164,10 +163,10 @@ const (
 // Ping publishes test.ping and polls the master's job cache for replies. The event stream would be faster, but it
 // carries every event on the master.
 func (a *API) Ping(ctx context.Context, ping Ping, answered func(minion string)) error {
-	wanted := setOf(ping.Minions)
+	wanted := stringSet(ping.Minions)
 	pending := make(map[string]bool, len(ping.Minions))
 	jid := "" // Salt chooses the job ID of the first publish, and the others reuse it
-	for _, target := range ping.targets() {
+	for _, target := range ping.publishTargets() {
 		resp, err := a.publish(ctx, &Publication{Target: target, Function: "test.ping"}, jid)
 		if err != nil {
 			return err
@@ -258,9 +257,9 @@ func (a *API) fetchJobReturns(ctx context.Context, jid string) ([]Return, error)
 // decodeJobResult decodes one minion's entry in a job cache record. If the entry is not an object with a "return"
 // field, the whole entry is treated as the return value.
 func decodeJobResult(minion string, raw json.RawMessage) Return {
-	var r minionReturn
+	var r rawMinionReturn
 	if json.Unmarshal(raw, &r) != nil || r.Return == nil {
-		r = minionReturn{Return: raw}
+		r = rawMinionReturn{Return: raw}
 	}
 	r.Minion = minion
 	return r.decode()

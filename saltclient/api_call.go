@@ -175,8 +175,8 @@ func decodeResponseBody(body []byte, result any, unknownOutcomeErr error) error 
 	return decodeSaltResult(envelope.Return[0], result, unknownOutcomeErr)
 }
 
-// decodeSaltResult decodes the return value of a Salt function into result. When a function fails, Salt returns a
-// string or a boolean instead of the expected value.
+// decodeSaltResult decodes the return value of a Salt function into result. It returns an error if the function failed,
+// which Salt signals by returning a string or a boolean instead of the expected value.
 func decodeSaltResult(raw json.RawMessage, result any, unknownOutcomeErr error) error {
 	var text string
 	if json.Unmarshal(raw, &text) == nil && len(raw) > 0 && raw[0] == '"' {

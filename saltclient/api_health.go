@@ -79,8 +79,8 @@ func (a *API) cachedMasterInfo(ctx context.Context) Health {
 	return health
 }
 
-// fetchMasterInfo fetches the master's details, such as its version. The result may be cached unless a request failed
-// for a reason other than a missing permission.
+// fetchMasterInfo fetches the master's details, such as its version, and reports whether they may be cached. They may
+// be cached if every request either succeeded or was denied for lack of permission.
 func (a *API) fetchMasterInfo(ctx context.Context, perms []string) (health Health, cacheable bool) {
 	cacheable = true
 	var notes []string

@@ -14,10 +14,9 @@ import (
 
 // Resolve returns the minions that an expression matches according to the master's caches. It contacts no minion.
 //
-// It calls cache.mine first, which returns little data per minion but returns all minions if none match. To detect that
-// case, Resolve picks one returned minion and calls cache.grains for "expression and minion". An empty result means
-// that the expression matches nothing or is invalid. A further call for "expression or minion" finds the minion only if
-// the expression is valid.
+// It calls Salt's cache.mine, which returns little data per minion. Because cache.mine returns all minions if none
+// match, Resolve then verifies one returned minion with cache.grains. That also tells an invalid expression from one
+// that matches nothing.
 func (a *API) Resolve(ctx context.Context, e Expression) (MatchResult, error) {
 	if err := e.validateForAPI(); err != nil {
 		return MatchResult{}, err
@@ -27,7 +26,7 @@ func (a *API) Resolve(ctx context.Context, e Expression) (MatchResult, error) {
 	case err != nil:
 		return MatchResult{}, err
 	case e.Type == "list":
-		return matchResultForList(e.Text, found), nil
+		return matchResultForListTarget(e.Text, found), nil
 	case len(found) == 0, e.Type == "glob" && e.Text[0] == "*":
 		return MatchResult{Minions: found}, nil
 	}
@@ -39,13 +38,16 @@ func (a *API) Resolve(ctx context.Context, e Expression) (MatchResult, error) {
 		found, err = a.minionsInMasterCache(ctx, "cache.grains", e)
 		return MatchResult{Minions: found}, err
 	}
-	return a.confirmMatch(ctx, e, term, found, found[sample])
+	return a.verifyMatchWithSampleMinion(ctx, e, term, found, found[sample])
 }
 
-// confirmMatch checks that cache.mine returned real matches of an expression rather than all minions, by testing the
-// one candidate sampleID. It returns the candidates if the sample matches, an empty match if it doesn't, and
-// ErrExpression if Salt can't evaluate the expression. compoundTerm is the expression in Salt's compound syntax.
-func (a *API) confirmMatch(
+// verifyMatchWithSampleMinion checks whether the candidates that Salt's cache.mine returned really match e, because
+// cache.mine returns all minions if none match. It tests one candidate, sampleID, against compoundTerm, which is e in
+// Salt's compound syntax.
+//
+// It returns all candidates if the sample matches, and none if it doesn't. It returns ErrExpression if Salt can't
+// evaluate e.
+func (a *API) verifyMatchWithSampleMinion(
 	ctx context.Context, e Expression, compoundTerm string, candidates []string, sampleID string,
 ) (MatchResult, error) {
 	intersection := Expression{Type: "compound", Text: []string{"( " + compoundTerm + " ) and L@" + sampleID}}
@@ -69,9 +71,10 @@ func (a *API) confirmMatch(
 	return MatchResult{}, nil
 }
 
-// matchResultForList splits the minion IDs of a list target into those that the master returned and those that are
-// missing. If returnedIDs contains an unlisted ID, then nothing matched and cache.mine returned all minions.
-func matchResultForList(listedIDs, returnedIDs []string) MatchResult {
+// matchResultForListTarget splits the minion IDs of a list target into those that the master knows and those that it
+// doesn't. returnedIDs is the result of Salt's cache.mine, which returns all minions if none match. So if it contains
+// an ID that is not listed, all listed IDs count as missing.
+func matchResultForListTarget(listedIDs, returnedIDs []string) MatchResult {
 	ids := sortUnique(slices.Clone(listedIDs))
 	if slices.ContainsFunc(returnedIDs, func(id string) bool { _, ok := slices.BinarySearch(ids, id); return !ok }) {
 		return MatchResult{Missing: ids}

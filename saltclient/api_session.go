@@ -21,8 +21,8 @@ const (
 	deniedRetryDelay = 30 * time.Second
 )
 
-// session holds the login token for an endpoint. Only one login runs at a time, and other callers wait for it.
-type session struct {
+// loginSession holds the login token for an endpoint. Only one login runs at a time, and other callers wait for it.
+type loginSession struct {
 	lock chan struct{} // semaphore of size 1 that guards the fields below
 
 	token     string
@@ -31,9 +31,9 @@ type session struct {
 	retryAt   time.Time
 }
 
-// getToken returns the cached token. It calls login if that token is missing, is due for renewal or equals
-// expiredToken.
-func (s *session) getToken(
+// getToken returns a valid salt-api token, and logs in if necessary. A login is needed if the cached token is missing,
+// is due for renewal, or is the one passed as expiredToken.
+func (s *loginSession) getToken(
 	ctx context.Context, expiredToken string, login func(context.Context) (string, time.Duration, error),
 ) (string, error) {
 	if err := acquireSemaphore(ctx, s.lock); err != nil {
@@ -83,7 +83,7 @@ func (a *API) login(ctx context.Context) (string, time.Duration, error) {
 		return "", 0, fmt.Errorf("%w: login: the answer contains no token", ErrUnreachable)
 	}
 	a.mu.Lock()
-	a.info.perms = plainStringPermissions(resp.Perms)
+	a.info.perms = parseStringPermissions(resp.Perms)
 	a.mu.Unlock()
 	return resp.Token, tokenLifetime(resp.Start, resp.Expire), nil
 }
@@ -98,9 +98,9 @@ func tokenLifetime(start, expire float64) time.Duration {
 	return time.Duration(seconds * float64(time.Second))
 }
 
-// plainStringPermissions returns the permissions in a login response that are plain strings. Each grants a function or
-// a whole salt-api client, such as "@runner".
-func plainStringPermissions(raw json.RawMessage) []string {
+// parseStringPermissions extracts the permissions from a salt-api login response, and skips those that are not plain
+// strings. Each string grants a Salt function, or a whole class of functions such as "@runner".
+func parseStringPermissions(raw json.RawMessage) []string {
 	var all []any
 	if json.Unmarshal(raw, &all) != nil {
 		return nil // Salt sends an empty object if there are no permissions

@@ -55,9 +55,9 @@ type launchBatcher struct {
 	running bool
 }
 
-// publishBatched publishes launch together with any other launches that are waiting for the same master. It returns the
-// minions that the master listed as recipients.
-func (m *Masters) publishBatched(ctx context.Context, c *connection, launch *pendingLaunch) ([]string, error) {
+// publishBatched queues a launch to be published together with the others that are waiting for the same master, and
+// waits for the result. It returns the minions that the master listed as recipients.
+func (m *Masters) publishBatched(ctx context.Context, c *masterConnection, launch *pendingLaunch) ([]string, error) {
 	batcher := &c.batcher
 	batcher.mu.Lock()
 	batcher.pending = append(batcher.pending, launch)
@@ -66,7 +66,7 @@ func (m *Masters) publishBatched(ctx context.Context, c *connection, launch *pen
 	batcher.mu.Unlock()
 	if needsStart {
 		// The goroutine serves all waiting callers, so it must survive this one. It exits when no launch is left.
-		go m.runBatcher(context.WithoutCancel(ctx), c)
+		go m.publishPendingLaunches(context.WithoutCancel(ctx), c)
 	}
 	select {
 	case <-launch.done:
@@ -76,8 +76,8 @@ func (m *Masters) publishBatched(ctx context.Context, c *connection, launch *pen
 	}
 }
 
-// runBatcher publishes the pending launches of a connection until there are none left.
-func (m *Masters) runBatcher(ctx context.Context, c *connection) {
+// publishPendingLaunches publishes the pending launches of a connection until there are none left.
+func (m *Masters) publishPendingLaunches(ctx context.Context, c *masterConnection) {
 	batcher := &c.batcher
 	for {
 		batcher.mu.Lock()
@@ -89,22 +89,22 @@ func (m *Masters) runBatcher(ctx context.Context, c *connection) {
 			return
 		}
 		var wg sync.WaitGroup
-		for _, bundle := range splitIntoBundles(launches) {
-			wg.Go(func() { m.publishBundle(ctx, c, bundle) })
+		for _, bundle := range groupLaunchesIntoBundles(launches) {
+			wg.Go(func() { m.publishLaunchBundle(ctx, c, bundle) })
 		}
 		wg.Wait()
 	}
 }
 
-// splitIntoBundles groups launches into bundles, each of which fits into one publication. All launches in a bundle have
-// the same bundleKey.
-func splitIntoBundles(launches []*pendingLaunch) (bundles [][]*pendingLaunch) {
+// groupLaunchesIntoBundles divides launches into bundles, which are groups small enough to be published as one Salt
+// job. Only launches with the same bundleGroupingKey share a bundle.
+func groupLaunchesIntoBundles(launches []*pendingLaunch) (bundles [][]*pendingLaunch) {
 	openBundles := make(map[string]int) // bundle key → index in bundles
 	sizes := make(map[int]int)
 	machines := make(map[int]map[string]bool)
 	for _, launch := range launches {
 		payload := launch.publication.payload
-		key := payload.bundleKey()
+		key := payload.bundleGroupingKey()
 		index, ok := openBundles[key]
 		size := len(launch.machines) * (len(payload.id) + len(payload.token) + 2)
 		for _, id := range launch.machines {
@@ -125,9 +125,9 @@ func splitIntoBundles(launches []*pendingLaunch) (bundles [][]*pendingLaunch) {
 	return bundles
 }
 
-// publishBundle publishes launches in one publication and wakes their callers. A single launch is published unchanged,
-// under its own ID.
-func (m *Masters) publishBundle(ctx context.Context, c *connection, launches []*pendingLaunch) {
+// publishLaunchBundle publishes several launches as one Salt job (a bundle), and wakes the callers that wait for them.
+// A single launch is published unchanged, under its own ID.
+func (m *Masters) publishLaunchBundle(ctx context.Context, c *masterConnection, launches []*pendingLaunch) {
 	ctx, cancel := context.WithTimeout(ctx, masterCallTimeout)
 	defer cancel()
 	p := launches[0].publication
@@ -141,29 +141,30 @@ func (m *Masters) publishBundle(ctx context.Context, c *connection, launches []*
 			ID:       m.opts.QuestionID(machines),
 			Target:   Expression{Type: "list", Text: machines},
 			Function: "cmd.run_all",
-			Kwargs:   cmdRunAllKwargs(bundleCommand(launches), wrapperStartTimeout),
+			Kwargs:   cmdRunAllKwargs(multiLaunchCommandTemplate(launches), wrapperStartTimeout),
 		}
 	}
 	expected, err := c.publish(ctx, &p)
 	for _, launch := range launches {
 		// If nothing was published, the launches may be bundled again for the next master.
-		if len(launches) > 1 && !provesNotPublished(err) {
-			m.history.recordBundle(launch.publication.ID, p.ID)
+		if len(launches) > 1 && !isDefinitelyNotPublished(err) {
+			m.history.recordLaunchInBundle(launch.publication.ID, p.ID)
 		}
 		launch.expected, launch.err = expected, err
 		close(launch.done)
 	}
 }
 
-// bundleKey returns a key that is equal for launches that can share a bundle.
-func (p *launchPayload) bundleKey() string {
+// bundleGroupingKey returns a key for grouping launches. Launches with equal keys can be combined into one Salt job (a
+// bundle).
+func (p *launchPayload) bundleGroupingKey() string {
 	fields := []string{p.wrapperPath, p.cluster, p.pin, p.window.String(), p.identity, strings.Join(p.urls, ",")}
 	return strings.Join(fields, "\x00")
 }
 
-// bundleCommand returns a Jinja command template that starts the wrappers of several launches. Each machine selects its
-// own launches when it renders the template.
-func bundleCommand(launches []*pendingLaunch) string {
+// multiLaunchCommandTemplate returns a Jinja command template that starts the wrappers of several launches. Each
+// machine selects its own launches when it renders the template.
+func multiLaunchCommandTemplate(launches []*pendingLaunch) string {
 	type group struct {
 		matchTerms        []string // see launchPayload.matchTerms
 		launchesByMachine map[string][]string
@@ -198,16 +199,16 @@ func bundleCommand(launches []*pendingLaunch) string {
 		template.WriteString("{{ mine }} {% endif %}")
 	}
 	payload := launches[0].publication.payload
-	return payload.commandLine(bundleScript,
+	return payload.wrapperShellCommand(bundleScript,
 		"'"+template.String()+"'", "--machine", machineTemplate, "--cluster", payload.cluster,
 		"--urls", shellQuote(strings.Join(payload.urls, ",")), "--pin", payload.pin,
 		"--window", payload.window.String(), "--identity", payload.identity,
 	)
 }
 
-// failureForBundledLaunch extracts one launch's failure from a minion's result for a bundle of launches. It returns nil
-// if the minion started the wrapper for that launch.
-func (r *Return) failureForBundledLaunch(launchID saltpeter.LaunchID) *Return {
+// extractLaunchFailure returns the failure of one launch, given a minion's result for a Salt job that combined several
+// launches. It returns nil if the minion started that launch's wrapper.
+func (r *Return) extractLaunchFailure(launchID saltpeter.LaunchID) *Return {
 	if r.Refused != "" {
 		return r
 	}
@@ -224,6 +225,5 @@ func (r *Return) failureForBundledLaunch(launchID saltpeter.LaunchID) *Return {
 	return nil
 }
 
-// Gathers reports whether concurrent launches may be combined into one publication. It implements
-// scheduler.BatchLauncher.
+// Gathers reports whether concurrent launches may be combined into one Salt job. It implements scheduler.BatchLauncher.
 func (m *Masters) Gathers() bool { return m.opts.Together != nil && m.opts.Together() }

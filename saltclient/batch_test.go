@@ -36,11 +36,11 @@ func TestSplitIntoBundles(t *testing.T) {
 		launches = append(launches, newPendingLaunch(t, n, job, fmt.Sprintf("m%d", n%5)))
 	}
 	launches = append(launches, newPendingLaunch(t, 5000, other, "m1"))
-	got := splitIntoBundles(launches)
+	got := groupLaunchesIntoBundles(launches)
 	count := 0
 	for _, bundle := range got {
 		count += len(bundle)
-		if text := bundleCommand(bundle); len(text) > maxBundleBytes+4096 {
+		if text := multiLaunchCommandTemplate(bundle); len(text) > maxBundleBytes+4096 {
 			t.Errorf("a text of %d bytes", len(text))
 		}
 		if slices.ContainsFunc(bundle, func(p *pendingLaunch) bool {
@@ -71,7 +71,7 @@ func TestBundleCommand(t *testing.T) {
 		newPendingLaunch(t, 2, grain, oddID), newPendingLaunch(t, 3, pillar, oddID),
 		newPendingLaunch(t, 4, plain, "other"),
 	}
-	argv := renderArgs(t, bundleCommand(launches), []map[string]any{
+	argv := renderArgs(t, multiLaunchCommandTemplate(launches), []map[string]any{
 		{"id": oddID, "pki_dir": "/pki", "matches": [][]string{{"G@role:web"}}},
 	})[0]
 	output, err := exec.Command(argv[0], argv[1:]...).Output()
@@ -95,7 +95,7 @@ func TestBundleCommand(t *testing.T) {
 	r := Return{Minion: oddID, Code: 1, Stdout: string(output)}
 	for n, want := range []string{"", "3 no * room", "", "125 " + unmatchedText} {
 		got := ""
-		if result := r.failureForBundledLaunch(launches[n].publication.ID); result != nil {
+		if result := r.extractLaunchFailure(launches[n].publication.ID); result != nil {
 			got = fmt.Sprint(result.Code, " ", strings.TrimSpace(result.Stdout))
 		}
 		if got != want {

@@ -96,7 +96,7 @@ func (b *Bridge) Run(ctx context.Context) error {
 	lastLogged := ""
 	for ctx.Err() == nil {
 		start := time.Now()
-		ready, err := b.runOnce(ctx)
+		ready, err := b.runProcessOnce(ctx)
 		if ctx.Err() != nil {
 			break
 		}
@@ -121,8 +121,8 @@ func (b *Bridge) Run(ctx context.Context) error {
 	return nil
 }
 
-// runOnce runs one bridge process until it exits, and reports whether it ever became ready.
-func (b *Bridge) runOnce(ctx context.Context) (ready bool, err error) {
+// runProcessOnce runs one bridge process until it exits, and reports whether it ever became ready.
+func (b *Bridge) runProcessOnce(ctx context.Context) (ready bool, err error) {
 	python := b.opts.Python
 	if python == "" {
 		if python, err = FindPython(ctx); err != nil {
@@ -133,8 +133,8 @@ func (b *Bridge) runOnce(ctx context.Context) (ready bool, err error) {
 	return p.runProcess(ctx, func() { b.setProcess(p, nil) }, func() { b.setProcess(nil, nil) })
 }
 
-// setProcess sets the bridge.py process that serves calls, or the error that explains why there is none. If both are
-// nil, calls wait for a process.
+// setProcess sets the bridge.py process that serves calls, or the error that kept it from starting. If both arguments
+// are nil, calls block until a process is set.
 func (b *Bridge) setProcess(p *bridgeProcess, startErr error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -89,11 +89,11 @@ func (b *Bridge) Ping(ctx context.Context, ping Ping, answered func(minion strin
 		return err
 	}
 	jid := b.returns.newPingID(time.Now())
-	wanted := setOf(ping.Minions)
+	wanted := stringSet(ping.Minions)
 	pending := make(map[string]bool, len(ping.Minions))
 	replies, unsubscribe := b.returns.subscribe(jid, wanted)
 	defer unsubscribe()
-	for _, target := range ping.targets() {
+	for _, target := range ping.publishTargets() {
 		expected, err := b.publish(ctx, jid, &Publication{Target: target, Function: "test.ping", Output: 1})
 		if err != nil {
 			return err
@@ -121,7 +121,7 @@ func (b *Bridge) Ping(ctx context.Context, ping Ping, answered func(minion strin
 	return nil
 }
 
-func setOf(ids []string) map[string]bool {
+func stringSet(ids []string) map[string]bool {
 	set := make(map[string]bool, len(ids))
 	for _, id := range ids {
 		set[id] = true
@@ -135,8 +135,8 @@ func (b *Bridge) Returns(
 	ctx context.Context, id saltpeter.LaunchID, minions []string, outputLimit int,
 ) ([]Return, error) {
 	jid := id.String()
-	err := b.fetchReturns(ctx, jid, b.returns.reserveJobCacheLookup(jid, minions, time.Now()), outputLimit)
-	return b.returns.list(jid, minions), err
+	err := b.fetchReturns(ctx, jid, b.returns.beginJobCacheLookup(jid, minions, time.Now()), outputLimit)
+	return b.returns.returnsForMinions(jid, minions), err
 }
 
 // fetchReturns copies the returns of the given minions from the master's job cache into b.returns.
@@ -147,7 +147,7 @@ func (b *Bridge) fetchReturns(ctx context.Context, jid string, minions []string,
 	start := time.Now()
 	fields := map[string]any{"jid": jid, "minions": minions, "output": outputLimit}
 	err := b.call(ctx, "lookup", fields, &struct{}{}, ErrUnreachable, func(part json.RawMessage) error {
-		var r minionReturn
+		var r rawMinionReturn
 		if err := json.Unmarshal(part, &r); err != nil {
 			return err
 		}
@@ -155,10 +155,10 @@ func (b *Bridge) fetchReturns(ctx context.Context, jid string, minions []string,
 		return nil
 	})
 	if err != nil {
-		b.returns.recordLookupFailure(jid)
+		b.returns.recordJobCacheLookupFailure(jid)
 		return err
 	}
-	b.returns.recordLookupSuccess(jid, time.Since(start))
+	b.returns.recordJobCacheLookupSuccess(jid, time.Since(start))
 	return nil
 }
 

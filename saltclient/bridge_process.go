@@ -58,12 +58,12 @@ type bridgeCall struct {
 	writtenAt time.Time                   // zero until the request is written
 	onPart    func(json.RawMessage) error // receives partial responses; may be nil
 	done      chan struct{}               // closed when response is set
-	response  bridgeLine
+	response  bridgeMessage
 	overdue   bool // checkForHang has already seen this call overdue once
 }
 
-// bridgeLine is one line of the bridge's output: an event, a response or a partial response.
-type bridgeLine struct {
+// bridgeMessage is one line of the bridge's output: an event, a response or a partial response.
+type bridgeMessage struct {
 	Event    string          `json:"event"`
 	Protocol int             `json:"protocol"`
 	Salt     string          `json:"salt"`
@@ -74,7 +74,7 @@ type bridgeLine struct {
 	Error    string          `json:"error"`
 	Class    string          `json:"class"`
 	JID      string          `json:"jid"`
-	minionReturn
+	rawMinionReturn
 }
 
 func newBridgeProcess(bridge *Bridge, python string) *bridgeProcess {
@@ -184,7 +184,7 @@ func (p *bridgeProcess) markExited(reason error) {
 	defer p.mu.Unlock()
 	p.exitErr = cmp.Or(p.exitErr, reason)
 	for id, call := range p.pending {
-		call.response = bridgeLine{Error: "the bridge ended: " + p.exitErr.Error(), Class: errorClassExited}
+		call.response = bridgeMessage{Error: "the bridge ended: " + p.exitErr.Error(), Class: errorClassExited}
 		if call.writtenAt.IsZero() {
 			call.response.Class = "unreachable"
 		}
@@ -224,7 +224,7 @@ func (p *bridgeProcess) readResponses(stdout io.Reader, onReady func()) {
 	lines.Buffer(make([]byte, 64<<10), maxBridgeLineBytes)
 	gotHello := false
 	for lines.Scan() {
-		var line bridgeLine
+		var line bridgeMessage
 		if err := json.Unmarshal(bytes.TrimSpace(lines.Bytes()), &line); err != nil {
 			p.bridge.saltLog.logLine(p.bridge.opts.Name, "not a line of the bridge: "+lines.Text())
 			continue
@@ -243,7 +243,7 @@ func (p *bridgeProcess) readResponses(stdout io.Reader, onReady func()) {
 				"master", p.bridge.opts.Name, "salt", line.Salt, "python", p.python)
 			onReady()
 		default:
-			p.handleLine(&line)
+			p.handleMessage(&line)
 		}
 	}
 	if err := lines.Err(); err != nil && !errors.Is(err, os.ErrClosed) {
@@ -251,14 +251,14 @@ func (p *bridgeProcess) readResponses(stdout io.Reader, onReady func()) {
 	}
 }
 
-// handleLine processes a return event, a bus event or a response to a pending call.
-func (p *bridgeProcess) handleLine(line *bridgeLine) {
+// handleMessage processes a return event, a bus event or a response to a pending call.
+func (p *bridgeProcess) handleMessage(line *bridgeMessage) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.lastLineAt = time.Now()
 	switch line.Event {
 	case "return":
-		p.bridge.returns.addReturn(line.JID, line.minionReturn)
+		p.bridge.returns.addReturn(line.JID, line.rawMinionReturn)
 		return
 	case "bus":
 		p.busUp = line.Up
@@ -312,9 +312,9 @@ func (p *bridgeProcess) supervise(ctx context.Context, stdin io.Closer, hello ch
 	}
 }
 
-// checkForHang returns an error if bridge.py has neither answered nor rejected a call long after the call's deadline.
-// The call must be overdue in two checks, because the node itself may have been suspended while responses were waiting
-// in the pipe.
+// checkForHang returns an error if bridge.py seems to hang, meaning that a call still has no response long after its
+// deadline. Two checks must find the call overdue, because this node may have been suspended while responses waited in
+// the pipe.
 func (p *bridgeProcess) checkForHang(now time.Time) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -340,7 +340,7 @@ func (p *bridgeProcess) checkForHang(now time.Time) error {
 // request.
 func (p *bridgeProcess) call(
 	ctx context.Context, op string, fields map[string]any, onPart func(json.RawMessage) error,
-) (bridgeLine, error) {
+) (bridgeMessage, error) {
 	deadline, _ := ctx.Deadline()
 	call := &bridgeCall{deadline: deadline, onPart: onPart, done: make(chan struct{})}
 	expires, ok := fields["expires"].(time.Time)
@@ -349,12 +349,12 @@ func (p *bridgeProcess) call(
 	}
 	var now unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &now); err != nil {
-		return bridgeLine{}, fmt.Errorf("read clock: %w", err)
+		return bridgeMessage{}, fmt.Errorf("read clock: %w", err)
 	}
 	fields["op"] = op
 	fields["expires"] = (time.Duration(now.Nano()) + time.Until(expires)).Seconds()
 	if err := p.enqueue(call, fields); err != nil {
-		return bridgeLine{}, err
+		return bridgeMessage{}, err
 	}
 	select {
 	case <-call.done:
@@ -365,10 +365,10 @@ func (p *bridgeProcess) call(
 	defer p.mu.Unlock()
 	if call.writtenAt.IsZero() { // removing the call ensures that it is never written
 		delete(p.pending, call.id)
-		return bridgeLine{}, fmt.Errorf("%w: the bridge reads no requests: %w", ErrUnreachable, ctx.Err())
+		return bridgeMessage{}, fmt.Errorf("%w: the bridge reads no requests: %w", ErrUnreachable, ctx.Err())
 	}
 	call.onPart = nil
-	return bridgeLine{Error: "no answer in time", Class: errorClassTimeout}, nil
+	return bridgeMessage{Error: "no answer in time", Class: errorClassTimeout}, nil
 }
 
 // enqueue assigns an ID to call, encodes the request and queues it for writing. It fails if the queue is full.

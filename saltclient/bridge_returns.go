@@ -22,8 +22,8 @@ const (
 	maxLookupInterval = 20 * time.Second
 )
 
-// minionReturn is a minion's result of a job (a "return" in Salt's terms), in Salt's JSON format.
-type minionReturn struct {
+// rawMinionReturn is a minion's result of a job (a "return" in Salt's terms), in Salt's JSON format.
+type rawMinionReturn struct {
 	Minion  string          `json:"minion"`
 	Return  json.RawMessage `json:"return"`
 	Code    *int            `json:"retcode"`
@@ -31,9 +31,11 @@ type minionReturn struct {
 	LeftOut int             `json:"left_out"` // bytes truncated by bridge.py
 }
 
-// decode converts a result from Salt's format to a Return. Salt reports its own errors as a string in place of the
-// return value, with an error code. For a command that timed out, only the return value contains the exit code.
-func (r minionReturn) decode() Return {
+// decode converts a minion's result from Salt's JSON format to a Return. It handles two special cases:
+//
+// For its own errors, Salt sends an error code, and a string in place of the return value. For a command that timed
+// out, Salt puts the exit code only in the return value.
+func (r rawMinionReturn) decode() Return {
 	out := Return{Minion: r.Minion, Success: r.Success == nil || *r.Success, LeftOut: r.LeftOut}
 	if r.Code != nil {
 		out.Code = *r.Code
@@ -123,7 +125,7 @@ func (c *returnCache) evict() {
 
 // addReturn stores a minion's result, or notifies the job's subscriber if there is one. Only the first result from each
 // minion is kept, because minions resend results that were not acknowledged.
-func (c *returnCache) addReturn(jid string, raw minionReturn) {
+func (c *returnCache) addReturn(jid string, raw rawMinionReturn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if listener := c.listeners[jid]; listener != nil {
@@ -140,9 +142,10 @@ func (c *returnCache) addReturn(jid string, raw minionReturn) {
 	c.evict()
 }
 
-// reserveJobCacheLookup returns the minions whose results are missing here and should be looked up in the master's job
-// cache. If there are any, it delays the next lookup. It returns nil if the previous lookup was too recent.
-func (c *returnCache) reserveJobCacheLookup(jid string, minions []string, now time.Time) (missing []string) {
+// beginJobCacheLookup returns those of the given minions whose results are not cached yet, for the caller to look up in
+// the master's job cache. Lookups are rate-limited per job: it returns nil if the previous one was too recent, and a
+// non-empty result delays the next one.
+func (c *returnCache) beginJobCacheLookup(jid string, minions []string, now time.Time) (missing []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	job := c.getOrAddJob(jid)
@@ -160,16 +163,16 @@ func (c *returnCache) reserveJobCacheLookup(jid string, minions []string, now ti
 	return missing
 }
 
-// recordLookupFailure allows an immediate retry of a failed lookup in the master's job cache.
-func (c *returnCache) recordLookupFailure(jid string) {
+// recordJobCacheLookupFailure allows an immediate retry of a failed lookup in the master's job cache.
+func (c *returnCache) recordJobCacheLookupFailure(jid string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.getOrAddJob(jid).nextLookup = time.Time{}
 }
 
-// recordLookupSuccess delays the next lookup of a job in the master's job cache, in proportion to how long this lookup
-// took.
-func (c *returnCache) recordLookupSuccess(jid string, elapsed time.Duration) {
+// recordJobCacheLookupSuccess delays the next lookup of a job in the master's job cache, in proportion to how long this
+// lookup took.
+func (c *returnCache) recordJobCacheLookupSuccess(jid string, elapsed time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	job := c.getOrAddJob(jid)
@@ -179,8 +182,8 @@ func (c *returnCache) recordLookupSuccess(jid string, elapsed time.Duration) {
 // totalSize returns the combined length of r's output and minion ID, in bytes.
 func (r *Return) totalSize() int { return r.outputSize() + len(r.Minion) }
 
-// list returns the cached returns of the given minions, sorted by minion.
-func (c *returnCache) list(jid string, minions []string) []Return {
+// returnsForMinions returns the cached returns of the given minions, sorted by minion.
+func (c *returnCache) returnsForMinions(jid string, minions []string) []Return {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	job := c.getOrAddJob(jid)
@@ -193,7 +196,8 @@ func (c *returnCache) list(jid string, minions []string) []Return {
 	return out
 }
 
-// newPingID returns a job ID in the format of Salt's unique_jid option, which can't collide with a launch ID.
+// newPingID returns a new Salt job ID for a ping. It uses the format of Salt's unique_jid option, so it can't collide
+// with a launch ID.
 func (c *returnCache) newPingID(now time.Time) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -201,9 +205,8 @@ func (c *returnCache) newPingID(now time.Time) string {
 	return fmt.Sprintf("%s_%d.%d", saltpeter.LaunchIDAt(now), os.Getpid(), c.pingCount)
 }
 
-// subscribe returns a channel that receives the ID of each given minion when its result for the job arrives, and a
-// function that unsubscribes. These results are not cached. Each ID is sent only once, even if the minion resends its
-// result.
+// subscribe returns a channel that receives a minion's ID when its result for the job arrives, and a function that
+// unsubscribes. Only the given minions are reported, each at most once. Their results are not cached.
 func (c *returnCache) subscribe(jid string, minions map[string]bool) (<-chan string, func()) {
 	replies := make(chan string, len(minions))
 	seen := make(map[string]bool, len(minions))

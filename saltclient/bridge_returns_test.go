@@ -34,7 +34,7 @@ func TestDecodeReturn(t *testing.T) {
 		{`{}`, Return{Success: true}},
 		{`{"return": [1], "retcode": -9, "success": false}`, Return{Code: -9, Stdout: "[1]"}},
 	} {
-		var r minionReturn
+		var r rawMinionReturn
 		if err := json.Unmarshal([]byte(c.json), &r); err != nil {
 			t.Fatal(err)
 		}
@@ -48,7 +48,7 @@ func FuzzDecodeReturn(f *testing.F) {
 	f.Add([]byte(`{"minion": "m", "return": {"stdout": 1}, "retcode": 7}`))
 	f.Add([]byte(`{"return": {"stdout": "x", "retcode": "7"}}`))
 	f.Fuzz(func(_ *testing.T, b []byte) {
-		var r minionReturn
+		var r rawMinionReturn
 		if json.Unmarshal(b, &r) == nil {
 			r.decode()
 		}
@@ -58,16 +58,16 @@ func FuzzDecodeReturn(f *testing.F) {
 func TestReturnCacheIsBounded(t *testing.T) {
 	cache, minions := newReturnCache(), []string{"m"}
 	cache.maxBytes = 64 << 10
-	big := minionReturn{Minion: "m", Return: json.RawMessage(`"` + strings.Repeat("x", 1<<10) + `"`)}
+	big := rawMinionReturn{Minion: "m", Return: json.RawMessage(`"` + strings.Repeat("x", 1<<10) + `"`)}
 	for i := range 74 {
 		cache.addReturn(fmt.Sprint("big", i), big)
 	}
-	if cache.bytes > cache.maxBytes || len(cache.jobs) != len(cache.order) || len(cache.list("big0", minions)) != 0 ||
-		len(cache.list(cache.order[len(cache.order)-2], minions)) != 1 {
+	if cache.bytes > cache.maxBytes || len(cache.jobs) != len(cache.order) || len(cache.returnsForMinions("big0", minions)) != 0 ||
+		len(cache.returnsForMinions(cache.order[len(cache.order)-2], minions)) != 1 {
 		t.Errorf("%d bytes of %d jobs", cache.bytes, len(cache.jobs))
 	}
 	for i := range maxCachedJobs + 10 {
-		cache.list(fmt.Sprint(i), minions)
+		cache.returnsForMinions(fmt.Sprint(i), minions)
 	}
 	if len(cache.jobs) != maxCachedJobs || len(cache.order) != maxCachedJobs || cache.bytes != 0 {
 		t.Errorf("%d jobs, %d bytes", len(cache.jobs), cache.bytes)
@@ -79,8 +79,8 @@ func TestReturnCacheIsBounded(t *testing.T) {
 		big.Minion = all[i]
 		cache.addReturn("one job", big)
 	}
-	cached := cache.list("one job", all)
-	missing := cache.reserveJobCacheLookup("one job", all, now)
+	cached := cache.returnsForMinions("one job", all)
+	missing := cache.beginJobCacheLookup("one job", all, now)
 	if cache.bytes > cache.maxBytes || len(cached) < 50 || len(cached)+len(missing) != len(all) {
 		t.Errorf("of one job that is too much by itself: %d bytes, %d returns, %d are looked up",
 			cache.bytes, len(cached), len(missing))
@@ -90,18 +90,18 @@ func TestReturnCacheIsBounded(t *testing.T) {
 func TestReturnCacheReserveLookup(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	cache, both := newReturnCache(), []string{"b", "a"}
-	assertStrings(t, "an unknown id, at once", cache.reserveJobCacheLookup("unknown", both, now), both...)
-	assertStrings(t, "not again at once", cache.reserveJobCacheLookup("unknown", both, now))
-	cache.recordLookupSuccess("unknown", time.Second)
+	assertStrings(t, "an unknown id, at once", cache.beginJobCacheLookup("unknown", both, now), both...)
+	assertStrings(t, "not again at once", cache.beginJobCacheLookup("unknown", both, now))
+	cache.recordJobCacheLookupSuccess("unknown", time.Second)
 	assertStrings(t, "a slow lookup is made rarer",
-		cache.reserveJobCacheLookup("unknown", both, now.Add(19*time.Second)))
-	assertStrings(t, "but not given up", cache.reserveJobCacheLookup("unknown", both, now.Add(20*time.Second)), both...)
-	cache.addReturn("1", minionReturn{Minion: "a"})
-	assertStrings(t, "one is missing", cache.reserveJobCacheLookup("1", both, now), "b")
-	cache.addReturn("1", minionReturn{Minion: "b"})
-	assertStrings(t, "all are there", cache.reserveJobCacheLookup("1", both, now.Add(time.Hour)))
-	cache.addReturn("1", minionReturn{Minion: "b", Return: json.RawMessage(`"later"`)})
-	if got := cache.list("1", both); len(got) != 2 || got[0].Minion != "a" || got[1].Stdout != "" {
+		cache.beginJobCacheLookup("unknown", both, now.Add(19*time.Second)))
+	assertStrings(t, "but not given up", cache.beginJobCacheLookup("unknown", both, now.Add(20*time.Second)), both...)
+	cache.addReturn("1", rawMinionReturn{Minion: "a"})
+	assertStrings(t, "one is missing", cache.beginJobCacheLookup("1", both, now), "b")
+	cache.addReturn("1", rawMinionReturn{Minion: "b"})
+	assertStrings(t, "all are there", cache.beginJobCacheLookup("1", both, now.Add(time.Hour)))
+	cache.addReturn("1", rawMinionReturn{Minion: "b", Return: json.RawMessage(`"later"`)})
+	if got := cache.returnsForMinions("1", both); len(got) != 2 || got[0].Minion != "a" || got[1].Stdout != "" {
 		t.Errorf("got %+v", got)
 	}
 }

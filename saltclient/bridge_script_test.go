@@ -79,7 +79,7 @@ def bus_event(minion, data): return data if minion != "m2" else None
 	if err := b.Ping(timeoutContext(t, testTimeout), Ping{Minions: []string{"m1"}}, func(string) {}); err != nil {
 		t.Fatal(err)
 	}
-	if got := b.returns.list(noOutput.ID.String(), []string{"m1", "m3"}); len(got) > 0 {
+	if got := b.returns.returnsForMinions(noOutput.ID.String(), []string{"m1", "m3"}); len(got) > 0 {
 		t.Errorf("passed on, though nobody asks for it: %+v", got)
 	}
 }

@@ -32,7 +32,7 @@ func (c *WrapperCheck) Publication() (Publication, error) {
 	if err := payload.validateSharedFields(); err != nil {
 		return Publication{}, err
 	}
-	kwargs := cmdRunAllKwargs(payload.commandLine(wrapperStartScript,
+	kwargs := cmdRunAllKwargs(payload.wrapperShellCommand(wrapperStartScript,
 		"check --json --machine", machineTemplate, "--cluster", c.Cluster,
 		"--urls", shellQuote(strings.Join(c.URLs, ",")), "--pin", c.Pin,
 	), wrapperCheckTimeout)

@@ -47,8 +47,8 @@ type MasterState struct {
 	InFlight int
 }
 
-// connection tracks the state of one master and enforces its Limits.
-type connection struct {
+// masterConnection tracks the state of one master and enforces its Limits.
+type masterConnection struct {
 	publishSlots chan struct{} // semaphore for publishes
 	// querySlots is the semaphore for all other requests. It is separate so that the key lookups of a thousand wrappers
 	// don't delay a launch.
@@ -57,7 +57,7 @@ type connection struct {
 	byteLimiter    *rate.Limiter
 	keys           keyCache // used only if the master is a bulkKeyReader
 
-	lastMatches matchCache
+	lastMatches targetMatchCache
 	matchGroup  singleflight.Group // deduplicates concurrent matches of one expression
 
 	batcher launchBatcher
@@ -74,21 +74,21 @@ type connection struct {
 	err           error
 	stateSince    time.Time
 	loggedFailing bool // the last log message reported the master as failing
-	fingerprints  fingerprintState
+	fingerprints  keyFingerprintCache
 	reachability  minionReachability
 	contacted     bool // a success or a failure has been recorded
-	counts        callCounts
+	counts        callMetrics
 }
 
-// callCounts holds the totals for a connection's metrics.
-type callCounts struct {
+// callMetrics holds the totals for a connection's metrics.
+type callMetrics struct {
 	publishes, failedPublishes float64
 	queries, failedQueries     float64 // all calls other than publishes
 	publishedBytes             float64
 }
 
-func newConnection(limits Limits) *connection {
-	c := &connection{
+func newMasterConnection(limits Limits) *masterConnection {
+	c := &masterConnection{
 		publishSlots:   make(chan struct{}, limits.InFlight),
 		querySlots:     make(chan struct{}, limits.InFlight),
 		stateSince:     time.Now(),
@@ -100,13 +100,13 @@ func newConnection(limits Limits) *connection {
 	return c
 }
 
-func (c *connection) getMaster() Master {
+func (c *masterConnection) getMaster() Master {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.master
 }
 
-func (c *connection) setMaster(m Master, isOnlyMaster bool) {
+func (c *masterConnection) setMaster(m Master, isOnlyMaster bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.master, c.isOnlyMaster = m, isOnlyMaster
@@ -115,13 +115,13 @@ func (c *connection) setMaster(m Master, isOnlyMaster bool) {
 // queryMaster runs a query against a connection's master, subject to the connection's load limits and the given
 // timeout. It may return a partial result together with an error.
 func queryMaster[T any](
-	ctx context.Context, c *connection, timeout time.Duration, query func(context.Context, Master) (T, error),
+	ctx context.Context, c *masterConnection, timeout time.Duration, query func(context.Context, Master) (T, error),
 ) (result T, err error) {
-	if err := c.waitForCapacity(ctx, c.querySlots, 0); err != nil {
+	if err := c.waitForLoadLimits(ctx, c.querySlots, 0); err != nil {
 		return result, err
 	}
 	defer func() { <-c.querySlots }()
-	err = c.call(ctx, timeout, 0, func(ctx context.Context) (err error) {
+	err = c.callAndTrackHealth(ctx, timeout, 0, func(ctx context.Context) (err error) {
 		result, err = query(ctx, c.getMaster())
 		return err
 	})
@@ -136,56 +136,55 @@ const publishDeadlineMargin = 100 * time.Millisecond
 // its minions. It leaves enough time in a launch attempt to try another master.
 const grainsTargetPublishTimeout = 15 * time.Second
 
-// publish sends a publication, subject to the connection's load limits. It sends nothing if waiting for those limits
-// leaves too little time before the publication's deadline.
-func (c *connection) publish(ctx context.Context, p *Publication) (minions []string, err error) {
+// publish publishes a Salt job through this master, after waiting for the load limits to allow it. It sends nothing if
+// too little time is then left before the job's deadline.
+func (c *masterConnection) publish(ctx context.Context, p *Publication) (minions []string, err error) {
 	size, waitCtx := p.size(), ctx
 	if !p.Deadline.IsZero() {
 		var cancel context.CancelFunc
 		waitCtx, cancel = context.WithDeadline(ctx, p.Deadline.Add(-publishDeadlineMargin))
 		defer cancel()
 	}
-	if err := c.waitForCapacity(waitCtx, c.publishSlots, c.broadcastBytes(p)); err != nil {
+	if err := c.waitForLoadLimits(waitCtx, c.publishSlots, c.estimateBroadcastBytes(p)); err != nil {
 		return nil, err
 	}
 	defer func() { <-c.publishSlots }()
 	timeout := masterCallTimeout
-	if p.Target.minionDataTerms() != nil {
+	if p.Target.dataDependentCompoundTerms() != nil {
 		timeout = grainsTargetPublishTimeout
 	}
-	err = c.call(ctx, timeout, size, func(ctx context.Context) (err error) {
+	err = c.callAndTrackHealth(ctx, timeout, size, func(ctx context.Context) (err error) {
 		minions, err = c.getMaster().Publish(ctx, p)
 		return err
 	})
 	return minions, err
 }
 
-// ping pings minions until they reply or the timeout passes. It does not count toward the limit on concurrent
-// publishes, because it waits for machines rather than for the master. Otherwise a few machines that are down would
-// block every launch.
-func (c *connection) ping(ctx context.Context, timeout time.Duration, ping Ping, answered func(machine string)) error {
+// ping pings minions until they reply or the timeout passes. Pings are exempt from the limit on concurrent publishes.
+// They spend their time waiting for machines, so a few machines that are down would otherwise block every launch.
+func (c *masterConnection) ping(ctx context.Context, timeout time.Duration, ping Ping, answered func(machine string)) error {
 	size, broadcastSize := 0, 0
-	for _, target := range ping.targets() {
+	for _, target := range ping.publishTargets() {
 		p := &Publication{Target: target}
 		size += p.size()
-		broadcastSize += c.broadcastBytes(p)
+		broadcastSize += c.estimateBroadcastBytes(p)
 	}
-	if err := c.waitForCapacity(ctx, nil, broadcastSize); err != nil {
+	if err := c.waitForLoadLimits(ctx, nil, broadcastSize); err != nil {
 		return err
 	}
 	onReply := func(machine string) {
 		c.recordMinionReply()
 		answered(machine)
 	}
-	return c.call(ctx, timeout, size, func(ctx context.Context) error { return c.getMaster().Ping(ctx, ping, onReply) })
+	return c.callAndTrackHealth(ctx, timeout, size, func(ctx context.Context) error { return c.getMaster().Ping(ctx, ping, onReply) })
 }
 
-// call runs f with a timeout, and records from the result whether the master works. publishedBytes is the size of the
-// publication that f sends, or 0 if it sends none.
+// callAndTrackHealth runs f with a timeout, and updates the master's health from the result. publishedBytes is the size
+// of the Salt job that f publishes, or 0 if it publishes none.
 //
-// After a failure, the master counts as failing until a publish or a health check succeeds. Other calls don't clear the
-// failure, because many are served from files and succeed even if the master is down.
-func (c *connection) call(
+// After a failure, only a successful publish or health check marks the master as healthy again. Other calls prove
+// nothing, because many are served from files even if the master is down.
+func (c *masterConnection) callAndTrackHealth(
 	ctx context.Context, timeout time.Duration, publishedBytes int, f func(context.Context) error,
 ) error {
 	callCtx, cancel := context.WithTimeout(ctx, timeout)
@@ -215,9 +214,9 @@ func (c *connection) call(
 	return err
 }
 
-// broadcastBytes estimates how many bytes the master sends to minions for p. Every minion receives the whole
+// estimateBroadcastBytes estimates how many bytes the master sends to minions for p. Every minion receives the whole
 // publication, unless the target is a list and the master uses zmq_filtering.
-func (c *connection) broadcastBytes(p *Publication) int {
+func (c *masterConnection) estimateBroadcastBytes(p *Publication) int {
 	health := c.state().Health
 	receivers := health.Minions
 	if health.Filtered && p.Target.Type == "list" {
@@ -226,12 +225,12 @@ func (c *connection) broadcastBytes(p *Publication) int {
 	return p.size() * max(1, receivers)
 }
 
-// waitForCapacity blocks until the connection's load limits allow another call, and records the wait for metrics. Its
+// waitForLoadLimits blocks until the connection's load limits allow another call, and records the wait for metrics. Its
 // error wraps ErrUnreachable.
-func (c *connection) waitForCapacity(ctx context.Context, slots chan struct{}, broadcastSize int) error {
+func (c *masterConnection) waitForLoadLimits(ctx context.Context, slots chan struct{}, broadcastSize int) error {
 	start := time.Now()
 	c.waitingCalls.Add(1)
-	err := c.acquireCapacity(ctx, slots, broadcastSize)
+	err := c.acquireRateTokensAndSlot(ctx, slots, broadcastSize)
 	c.waitingCalls.Add(-1)
 	c.waitedNanos.Add(int64(time.Since(start)))
 	if err != nil {
@@ -240,12 +239,12 @@ func (c *connection) waitForCapacity(ctx context.Context, slots chan struct{}, b
 	return nil
 }
 
-// acquireCapacity blocks until the connection's load limits allow another call. The rate limits apply only if
-// broadcastSize is positive, and the concurrency limit only if the semaphore is not nil.
-func (c *connection) acquireCapacity(ctx context.Context, semaphore chan struct{}, broadcastSize int) error {
+// acquireRateTokensAndSlot blocks until the master's load limits allow another call. It waits for the rate limiters if
+// broadcastSize is positive. It then takes a slot in the semaphore, unless the semaphore is nil.
+func (c *masterConnection) acquireRateTokensAndSlot(ctx context.Context, semaphore chan struct{}, broadcastSize int) error {
 	var failing <-chan struct{} // nil for queries, which are served from files even if the master is down
 	if broadcastSize > 0 {
-		failing = c.failureSignal()
+		failing = c.masterFailedChan()
 		if err := c.publishLimiter.Wait(ctx); err != nil {
 			return err
 		}
@@ -269,9 +268,9 @@ func (c *connection) acquireCapacity(ctx context.Context, semaphore chan struct{
 // errMasterFailed is returned when a master starts failing while a publish is waiting for a slot.
 var errMasterFailed = errors.New("the master started failing while the request was queued")
 
-// failureSignal returns a channel that is closed when the master starts failing, so that waiting callers can switch to
-// another master. It returns nil if this is the only master or is already failing.
-func (c *connection) failureSignal() <-chan struct{} {
+// masterFailedChan returns a channel that is closed when the master starts failing, so that waiting callers can switch
+// to another master. It returns nil if the master is already failing, or if there is no other master.
+func (c *masterConnection) masterFailedChan() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.isOnlyMaster || c.failureCount > 0 {
@@ -286,7 +285,7 @@ func indicatesHealthyMaster(err error) bool {
 }
 
 // countCall updates the metrics for one call. publishedBytes is 0 unless the call was a publish.
-func (c *connection) countCall(publishedBytes int, err error) {
+func (c *masterConnection) countCall(publishedBytes int, err error) {
 	failed := 0.0
 	if !indicatesHealthyMaster(err) {
 		failed = 1
@@ -303,7 +302,7 @@ func (c *connection) countCall(publishedBytes int, err error) {
 	c.counts.publishedBytes += float64(publishedBytes)
 }
 
-func (c *connection) recordSuccess() {
+func (c *masterConnection) recordSuccess() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.failureCount > 0 {
@@ -316,7 +315,7 @@ func (c *connection) recordSuccess() {
 }
 
 // recordFailure marks the master as failing with err.
-func (c *connection) recordFailure(err error) {
+func (c *masterConnection) recordFailure(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.failureCount == 0 {
@@ -327,9 +326,9 @@ func (c *connection) recordFailure(err error) {
 	c.err, c.contacted = err, true
 }
 
-// updateLoggedState records whether the master is failing, and reports whether this differs from the state that was
-// last logged. A change is therefore logged once, whether a health check or a launch detected it.
-func (c *connection) updateLoggedState(failing bool) bool {
+// updateLastLoggedHealth reports whether the master's health has changed since it was last logged, and remembers the
+// new value. This lets health checks and launches log each change only once between them.
+func (c *masterConnection) updateLastLoggedHealth(failing bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	changed := failing != c.loggedFailing
@@ -338,7 +337,7 @@ func (c *connection) updateLoggedState(failing bool) bool {
 }
 
 // recordHealthCheck updates the master's state from the result of a health check.
-func (c *connection) recordHealthCheck(health Health, err error) {
+func (c *masterConnection) recordHealthCheck(health Health, err error) {
 	if err != nil {
 		c.recordFailure(fmt.Errorf("%s: %w", c.getMaster().Name(), err))
 		return
@@ -349,14 +348,14 @@ func (c *connection) recordHealthCheck(health Health, err error) {
 	c.health = health
 }
 
-// failureRank returns 0 if the master works and 1 if it is failing. It is the sort key for connections.
-func (c *connection) failureRank() int {
+// healthSortKey returns 0 if the master works and 1 if it is failing. It is the sort key for connections.
+func (c *masterConnection) healthSortKey() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return min(c.failureCount, 1)
 }
 
-func (c *connection) state() MasterState {
+func (c *masterConnection) state() MasterState {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	state := MasterState{
@@ -371,7 +370,7 @@ func (c *connection) state() MasterState {
 		state.Failing = c.err.Error()
 		state.Err = c.err
 	} else {
-		state.Silent = c.reachability.isSilent()
+		state.Silent = c.reachability.allMinionsUnreachable()
 		state.NewKey = c.reachability.masterKeyChanged
 	}
 	return state

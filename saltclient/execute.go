@@ -22,8 +22,8 @@ const slowMasterResultsWait = 500 * time.Millisecond
 // errNoQueryID is returned when minions can't be queried because Options.QuestionID is nil.
 var errNoQueryID = errors.New("querying minions is not configured")
 
-// wrapperlessPublication returns the publication that runs a job's command on the matching machines without the
-// wrapper. The command is then widely readable in Salt.
+// wrapperlessPublication returns the Salt job that runs a job's command directly, without the wrapper. Unlike a launch
+// with the wrapper, this makes the command widely readable in Salt.
 func wrapperlessPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time) Publication {
 	kwargs := map[string]any{
 		"cmd": job.Command, "python_shell": true, "shell": "/bin/sh", "redirect_stderr": true,
@@ -39,8 +39,8 @@ func wrapperlessPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadli
 	if job.Timeout > 0 {
 		kwargs["timeout"] = int((job.Timeout + time.Second - 1) / time.Second)
 	}
-	target := expressionOf(job)
-	if terms := target.minionSideTerms(); terms != nil {
+	target := jobTargetExpression(job)
+	if terms := target.termsCheckableByMinion(); terms != nil {
 		kwargs["template"] = "jinja"
 		kwargs["cmd"] = "{% if " + jinjaMatchCondition(terms) + " %}{{ " + jinjaString(job.Command) + " }}{% else %}" +
 			unmatchedScript + "{% endif %}"
@@ -59,8 +59,8 @@ func wrapperlessPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadli
 	}
 }
 
-// wrapperlessCommandEnv returns the environment of a command that runs without the wrapper. As in the Python Saltpeter,
-// the job's env is omitted, except for the default values of parameters.
+// wrapperlessCommandEnv returns the environment of a command that runs without the wrapper. It omits the job's env
+// setting, as the older Python version of Saltpeter does, but includes the default values of job parameters.
 func wrapperlessCommandEnv(launch *saltpeter.Launch, job *saltpeter.Job) map[string]string {
 	env := make(map[string]string)
 	for name := range job.Parameters {
@@ -73,19 +73,19 @@ func wrapperlessCommandEnv(launch *saltpeter.Launch, job *saltpeter.Job) map[str
 	return env
 }
 
-// jobOutputLimit returns how many bytes of a command's output to fetch. The output must fit into one line from the
-// bridge, where JSON escaping can turn one byte into six.
+// jobOutputLimit returns how many bytes of a command's output to fetch from Salt. The limit leaves room for JSON
+// escaping, which can turn one byte into six, because bridge.py must send the output in a single line.
 func jobOutputLimit(job *saltpeter.Job) int { return int(min(job.OutputLimit, maxBridgeLineBytes/8)) }
 
 // Execute runs a job's command on the launch's machines without the wrapper, at most once on each. It publishes nothing
-// after deadline.
+// after the deadline.
 //
-// It returns the machines that were certainly not reached, and the errors that occurred. The caller may retry those
-// machines, but must never retry any other, whatever its outcome.
+// It returns the machines that were certainly not reached, and the errors that occurred. Only those machines may be
+// retried, regardless of what happens on the others.
 func (m *Masters) Execute(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time,
 ) (unreached []string, err error) {
-	conns := m.rankedConnections()
+	conns := m.connectionsHealthyFirst()
 	if len(conns) == 0 {
 		return launch.Machines, errNoMaster
 	}
@@ -97,19 +97,19 @@ func (m *Masters) Execute(
 		return out
 	}
 	unreached, errs := m.sendWithFailover(ctx, conns, launch.Machines, splitIntoLists,
-		func(c *connection, mastersLeft int, part recipientGroup) ([]string, error) {
+		func(c *masterConnection, mastersLeft int, part recipientGroup) ([]string, error) {
 			// Leave time for the other masters in case this one hangs.
 			timeout := time.Until(deadline) / time.Duration(mastersLeft)
-			return m.executeOnMaster(ctx, c, p, timeout, part.machines)
+			return m.runCommandWithoutWrapper(ctx, c, p, timeout, part.machines)
 		})
 	return unreached, errors.Join(errs...)
 }
 
-// executeOnMaster publishes p to machines through one master, and returns the machines that were certainly not reached.
-// It first checks which machines the master has keys for, because a machine that is missing from a publish response may
-// still have received the job.
-func (m *Masters) executeOnMaster(
-	ctx context.Context, c *connection, p Publication, timeout time.Duration, machines []string,
+// runCommandWithoutWrapper publishes the command job p to the given machines through one master, and returns the
+// machines that were certainly not reached. It finds those by first asking which machines the master has keys for. The
+// publish response is no proof, because a machine that it omits may still have received the job.
+func (m *Masters) runCommandWithoutWrapper(
+	ctx context.Context, c *masterConnection, p Publication, timeout time.Duration, machines []string,
 ) (unreached []string, err error) {
 	queryCtx, cancel := context.WithDeadline(ctx, p.Deadline)
 	defer cancel()
@@ -129,33 +129,33 @@ func (m *Masters) executeOnMaster(
 	if len(accepted) == 0 {
 		return unreached, nil
 	}
-	p.Target = p.Target.launchTarget(accepted)
+	p.Target = p.Target.publishTargetForMinions(accepted)
 	_, err = c.publish(ctx, &p)
 	switch {
 	case err == nil:
 		m.history.recordPublish(p.ID, c.getMaster().Name(), accepted)
 		return unreached, nil
-	case provesNotPublished(err):
+	case isDefinitelyNotPublished(err):
 		return machines, err
 	default:
 		return unreached, err
 	}
 }
 
-// provesNotPublished reports whether an error guarantees that nothing was published.
-func provesNotPublished(err error) bool {
+// isDefinitelyNotPublished reports whether an error guarantees that nothing was published.
+func isDefinitelyNotPublished(err error) bool {
 	if errors.Is(err, ErrOutcomeUnknown) {
 		return false
 	}
 	return errors.Is(err, ErrUnreachable) || errors.Is(err, ErrDenied) || errors.Is(err, ErrExpression)
 }
 
-// Returned returns the results of Execute that the masters have received so far. It waits only briefly for slow
-// masters. If several masters have a return from the same machine, the first response wins.
+// Returned returns the results that the masters have received so far for a command started by Execute. It waits only
+// briefly for slow masters. If several masters have a result from the same machine, the first response wins.
 func (m *Masters) Returned(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job,
 ) ([]saltpeter.DirectResult, error) {
-	conns := m.rankedConnections()
+	conns := m.connectionsHealthyFirst()
 	if len(conns) == 0 {
 		return nil, errNoMaster
 	}
@@ -195,7 +195,7 @@ func (r Return) toDirectResult() saltpeter.DirectResult {
 	out := saltpeter.DirectResult{
 		Machine: r.Minion, Code: r.Code, TimedOut: r.TimedOut, Output: []byte(r.Stdout + r.Stderr), LeftOut: r.LeftOut,
 	}
-	if r.isUnmatched() {
+	if r.isTargetMismatch() {
 		return saltpeter.DirectResult{Machine: r.Minion, Declined: true, Unmatched: true, Text: r.errorText()}
 	}
 	if r.Refused != "" {

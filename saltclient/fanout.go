@@ -10,7 +10,7 @@ import (
 
 // masterReply is one master's result of a query.
 type masterReply[T any] struct {
-	conn  *connection
+	conn  *masterConnection
 	value T // may hold a partial result even if err is set
 	err   error
 }
@@ -18,19 +18,20 @@ type masterReply[T any] struct {
 // queryAllMasters runs a query on all connections concurrently, and returns the replies in order of arrival. After the
 // first success, the other queries get gracePeriod to finish and are then canceled.
 func queryAllMasters[T any](
-	ctx context.Context, connections []*connection, gracePeriod time.Duration,
+	ctx context.Context, connections []*masterConnection, gracePeriod time.Duration,
 	query func(context.Context, Master) (T, error),
 ) []masterReply[T] {
-	return fanOutToConnections(ctx, connections, gracePeriod, func(ctx context.Context, c *connection) (T, error) {
+	return fanOutToConnections(ctx, connections, gracePeriod, func(ctx context.Context, c *masterConnection) (T, error) {
 		return queryMaster(ctx, c, masterCallTimeout, query)
 	})
 }
 
-// fanOutToConnections is like queryAllMasters, except that the callback receives the connection and must apply load
-// limits and timeouts itself.
+// fanOutToConnections runs a callback for all connections concurrently, and returns the results in order of arrival.
+// After the first success, the remaining calls are canceled when the grace period ends. Unlike queryAllMasters, it
+// applies no load limits or per-call timeouts.
 func fanOutToConnections[T any](
-	ctx context.Context, connections []*connection, grace time.Duration,
-	call func(context.Context, *connection) (T, error),
+	ctx context.Context, connections []*masterConnection, grace time.Duration,
+	call func(context.Context, *masterConnection) (T, error),
 ) []masterReply[T] {
 	lateErr := fmt.Errorf("no answer %s after another master's", grace)
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -41,11 +41,11 @@ type MinionMatch struct {
 func (m *Masters) MatchMinions(
 	ctx context.Context, e Expression,
 ) (matches []MinionMatch, masterErrs []error, err error) {
-	conns := m.rankedConnections()
+	conns := m.connectionsHealthyFirst()
 	if len(conns) == 0 {
 		return nil, nil, errNoMaster
 	}
-	replies, failures, err := collectMatches(ctx, conns, slowMasterMatchWait, e, (*connection).resolve)
+	replies, failures, err := resolveOnMasters(ctx, conns, slowMasterMatchWait, e, (*masterConnection).resolveTarget)
 	switch {
 	case err != nil:
 		return nil, nil, err
@@ -72,9 +72,9 @@ func (m *Masters) MatchMinions(
 	return matches, masterErrs, nil
 }
 
-// DiagnoseMasters runs a health check on every master and returns the masters' states. It also makes the queries that
-// launches need, because a healthy master may still deny them. If checkKeys is true, it reads a key as well, because
-// wrappers can't prove their identity unless keys are readable.
+// DiagnoseMasters checks the health of every master and returns their states. It also tries the queries that launches
+// need, because a healthy master may still deny them. If checkKeys is true, it tries to read a minion key too, because
+// verifying a wrapper's identity requires that.
 func (m *Masters) DiagnoseMasters(ctx context.Context, checkKeys bool) []MasterState {
 	m.checkHealth(ctx)
 	states := m.States()
@@ -107,7 +107,7 @@ func (m *Masters) AcceptedKeys(
 	read := func(ctx context.Context, master Master) (map[string][]byte, error) {
 		return readKeys(ctx, master, machines)
 	}
-	for _, reply := range queryAllMasters(ctx, m.rankedConnections(), slowMasterMatchWait, read) {
+	for _, reply := range queryAllMasters(ctx, m.connectionsHealthyFirst(), slowMasterMatchWait, read) {
 		for machine, key := range reply.value {
 			if keys[machine] == nil {
 				keys[machine] = make(map[string][]byte)
@@ -121,8 +121,8 @@ func (m *Masters) AcceptedKeys(
 	return keys, masterErrs
 }
 
-// Refused returns the errors of the machines that failed to start a wrapper for a launch, as far as the masters have
-// received them. It implements scheduler.LaunchErrorSource.
+// Refused returns the errors that the masters have received so far from machines that failed to start a launch's
+// wrapper. It implements scheduler.LaunchErrorSource.
 func (m *Masters) Refused(
 	ctx context.Context, launch saltpeter.LaunchID, machines []string,
 ) (failures []saltpeter.DirectResult) {
@@ -138,7 +138,7 @@ func (m *Masters) Refused(
 		failures = append(failures, saltpeter.DirectResult{
 			Machine:   r.Minion,
 			Declined:  true,
-			Unmatched: r.isUnmatched(),
+			Unmatched: r.isTargetMismatch(),
 			Text:      r.Minion + " started no wrapper: " + r.errorText(),
 		})
 	}
@@ -146,15 +146,15 @@ func (m *Masters) Refused(
 		fetch := func(ctx context.Context, master Master) ([]Return, error) {
 			return master.Returns(ctx, id, machines, outputLimit)
 		}
-		for _, reply := range queryAllMasters(ctx, m.rankedConnections(), slowMasterMatchWait, fetch) {
+		for _, reply := range queryAllMasters(ctx, m.connectionsHealthyFirst(), slowMasterMatchWait, fetch) {
 			for i := range reply.value {
 				visit(&reply.value[i])
 			}
 		}
 	}
-	_, bundleIDs := m.history.publishedVia(launch)
+	_, bundleIDs := m.history.mastersAndBundlesOfLaunch(launch)
 	for _, id := range bundleIDs {
-		forEachReturn(id, maxBundleOutputBytes, func(r *Return) { addFailure(r.failureForBundledLaunch(launch)) })
+		forEachReturn(id, maxBundleOutputBytes, func(r *Return) { addFailure(r.extractLaunchFailure(launch)) })
 	}
 	if len(failures) == 0 { // the launch may also have been published on its own
 		forEachReturn(launch, maxErrorTextBytes, addFailure)
@@ -170,7 +170,7 @@ func (r *Return) errorText() string {
 }
 
 // forEachConnection calls f for all connections concurrently, and waits for the calls to return.
-func (m *Masters) forEachConnection(f func(*connection)) {
+func (m *Masters) forEachConnection(f func(*masterConnection)) {
 	var wg sync.WaitGroup
 	for _, c := range m.allConnections() {
 		wg.Go(func() { f(c) })
@@ -178,25 +178,27 @@ func (m *Masters) forEachConnection(f func(*connection)) {
 	wg.Wait()
 }
 
-// Reply is a machine's return from Masters.QueryMinions.
+// Reply is a machine's result from Masters.QueryMinions, with the time that it took to arrive.
 type Reply struct {
 	Return
 	After time.Duration // time from the request until a poll found the return
 }
 
-// QueryMinions publishes p to machines and returns their replies by machine, once all have replied or ctx is done. It
-// publishes through every master, because machines may listen to different ones, and a minion runs a duplicate job only
-// once. An error means that p could not be published to some of the machines.
+// QueryMinions publishes the Salt job p to the given machines, and returns their replies by machine once all have
+// replied or ctx is done. An error means that p could not be published to some of the machines.
+//
+// It publishes through every master, because machines may listen to different ones. That is safe because a minion runs
+// a duplicate job only once.
 func (m *Masters) QueryMinions(ctx context.Context, p Publication, machines []string) (map[string]Reply, error) {
 	p.Output = maxMinionReplyBytes
 	lists := slices.Collect(slices.Chunk(machines, maxMachinesPerListTarget))
-	collector := returnCollector{
+	collector := minionReturnCollector{
 		publication: p, lists: lists, published: make([]bool, len(lists)), start: time.Now(),
 		pending: slices.Clone(machines), replies: make(map[string]Reply, len(machines)),
 	}
 	collector.ctx, collector.cancel = context.WithCancel(ctx)
 	defer collector.cancel()
-	m.forEachConnection(collector.collectViaMaster)
+	m.forEachConnection(collector.publishAndPollMaster)
 	if slices.Contains(collector.published, false) {
 		return nil, errors.Join(append(collector.errs, errNoMasterAccepted)...)
 	}
@@ -206,8 +208,9 @@ func (m *Masters) QueryMinions(ctx context.Context, p Publication, machines []st
 // errNoMasterAccepted is returned by QueryMinions when no master accepted the publication for some of the machines.
 var errNoMasterAccepted = errors.New("no master accepted the request")
 
-// returnCollector publishes a query through several masters and collects the returns for one call to QueryMinions.
-type returnCollector struct {
+// minionReturnCollector publishes a query through several masters and collects the returns for one call to
+// QueryMinions.
+type minionReturnCollector struct {
 	ctx         context.Context //nolint:containedctx // scoped to one call; canceled once all machines have returned
 	cancel      context.CancelFunc
 	publication Publication
@@ -221,15 +224,15 @@ type returnCollector struct {
 	errs      []error
 }
 
-// collectViaMaster publishes the query to all machines through one master, and then polls that master for results until
-// the collector's context is done.
-func (rc *returnCollector) collectViaMaster(c *connection) {
+// publishAndPollMaster publishes the query to all machines through one master, and then polls that master for results
+// until the collector's context is done.
+func (rc *minionReturnCollector) publishAndPollMaster(c *masterConnection) {
 	var wg sync.WaitGroup
 	var accepted atomic.Bool
 	// Publish concurrently, so that every list is sent even if little time is left.
 	for i := range rc.lists {
 		wg.Go(func() {
-			if rc.publishList(c, i) {
+			if rc.publishToMachineList(c, i) {
 				accepted.Store(true)
 			}
 		})
@@ -248,9 +251,9 @@ func (rc *returnCollector) collectViaMaster(c *connection) {
 	}
 }
 
-// publishList publishes the query to one list of machines through one master, and reports whether the master may have
-// accepted the job.
-func (rc *returnCollector) publishList(c *connection, index int) bool {
+// publishToMachineList publishes the query to one list of machines through one master, and reports whether the master
+// may have accepted the job.
+func (rc *minionReturnCollector) publishToMachineList(c *masterConnection, index int) bool {
 	p := rc.publication
 	p.Target = Expression{Type: "list", Text: rc.lists[index]}
 	_, err := c.publish(rc.ctx, &p)
@@ -265,14 +268,14 @@ func (rc *returnCollector) publishList(c *connection, index int) bool {
 	return accepted
 }
 
-func (rc *returnCollector) pendingMachines() []string {
+func (rc *minionReturnCollector) pendingMachines() []string {
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
 	return slices.Clone(rc.pending)
 }
 
 // addReturns records the machines' results, and cancels the collector's context once all machines have answered.
-func (rc *returnCollector) addReturns(returns []Return) {
+func (rc *minionReturnCollector) addReturns(returns []Return) {
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
 	for _, r := range returns {

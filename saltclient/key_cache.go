@@ -24,8 +24,8 @@ const (
 	keyCacheTTL = time.Minute
 )
 
-// bulkKeyReader is an optional interface for masters on which every key request is expensive, even one for a single
-// key.
+// bulkKeyReader is an optional interface for masters that can read many minion keys in one request. It is meant for
+// masters on which even a request for a single key is expensive.
 type bulkKeyReader interface {
 	// ReadKeys returns the accepted keys of the given minions, by minion ID. If minions is nil, it returns all accepted
 	// keys.
@@ -38,16 +38,16 @@ type keyCache struct {
 	read func(ctx context.Context, minions []string) (map[string][]byte, error)
 
 	mu            sync.Mutex // guards the fields below
-	current, next *keyRequest
+	current, next *keyFetchBatch
 	running       bool
-	denied        *keyRequest // the last denied request; its result is reused until retryAt
+	denied        *keyFetchBatch // the last denied request; its result is reused until retryAt
 	retryAt       time.Time
 	cached        map[string]cachedKey
 }
 
-// keyRequest is one ReadKeys call that several callers share. Its result fields are valid once its done channel is
-// closed.
-type keyRequest struct {
+// keyFetchBatch is one request for minion keys that several callers share. Its result fields are valid once its done
+// channel is closed.
+type keyFetchBatch struct {
 	minions map[string]bool // nil means all minions
 	done    chan struct{}
 	keys    map[string][]byte
@@ -59,8 +59,8 @@ type cachedKey struct {
 	expires time.Time
 }
 
-// lookup returns the cached key of a minion, or nil. A cached key is enough to authenticate a machine, but not to
-// reject one, because the machine may have a new key.
+// lookup returns the cached public key of a minion, or nil. Callers may accept a machine based on this key. They must
+// not reject one based on it, because the machine may have a new key.
 func (k *keyCache) lookup(minion string) []byte {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -70,9 +70,9 @@ func (k *keyCache) lookup(minion string) []byte {
 	return nil
 }
 
-// fetch reads a minion's key from the master as part of a shared request, ignoring the cache.
+// fetch reads a minion's key from the master, bypassing the cache. Concurrent calls are batched into one request.
 func (k *keyCache) fetch(ctx context.Context, minion string) ([]byte, error) {
-	req := k.joinRequest(ctx, minion)
+	req := k.joinOrCreateBatch(ctx, minion)
 	select {
 	case <-req.done:
 	case <-ctx.Done():
@@ -85,10 +85,11 @@ func (k *keyCache) fetch(ctx context.Context, minion string) ([]byte, error) {
 	return key, req.err
 }
 
-// joinRequest returns a shared request that will fetch the minion's key, and schedules one if necessary. The request
-// may already be running. That is good enough, because a caller that times out retries, and a machine is checked twice
-// before it is rejected.
-func (k *keyCache) joinRequest(ctx context.Context, minion string) *keyRequest {
+// joinOrCreateBatch returns the batch that will fetch the minion's key, and schedules a new batch if necessary.
+//
+// The batch may already be running, and so may miss a very recent key change. That is acceptable, because callers retry
+// after a timeout and check a machine twice before they reject it.
+func (k *keyCache) joinOrCreateBatch(ctx context.Context, minion string) *keyFetchBatch {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if time.Now().Before(k.retryAt) {
@@ -98,30 +99,31 @@ func (k *keyCache) joinRequest(ctx context.Context, minion string) *keyRequest {
 		return k.current
 	}
 	if k.next == nil {
-		k.next = &keyRequest{minions: make(map[string]bool), done: make(chan struct{})}
+		k.next = &keyFetchBatch{minions: make(map[string]bool), done: make(chan struct{})}
 	}
 	k.next.minions[minion] = true
 	if !k.running {
 		k.running = true
 		// The goroutine serves all waiting callers, so it must survive this one. It exits when no request is left.
-		go k.runRequests(context.WithoutCancel(ctx))
+		go k.fetchPendingBatches(context.WithoutCancel(ctx))
 	}
 	return k.next
 }
 
-// runRequests runs key requests one after another until none is pending.
-func (k *keyCache) runRequests(ctx context.Context) {
+// fetchPendingBatches fetches batches of keys one after another until none is pending.
+func (k *keyCache) fetchPendingBatches(ctx context.Context) {
 	for more := true; more; {
 		sleep.For(ctx, keyBatchDelay)
-		req, minions := k.startRequest()
+		req, minions := k.startNextBatch()
 		start := time.Now()
 		req.keys, req.err = k.read(ctx, minions)
-		more = k.finishRequest(req, start)
+		more = k.finishBatch(req, start)
 	}
 }
 
-// startRequest makes the next request the current one. It returns the minions to read, or nil to read all keys.
-func (k *keyCache) startRequest() (req *keyRequest, minions []string) {
+// startNextBatch marks the pending batch of key requests as running, and returns it. It also returns the minions whose
+// keys to read, or nil if all keys should be read.
+func (k *keyCache) startNextBatch() (req *keyFetchBatch, minions []string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	req = k.next
@@ -133,8 +135,9 @@ func (k *keyCache) startRequest() (req *keyRequest, minions []string) {
 	return req, slices.Sorted(maps.Keys(req.minions))
 }
 
-// finishRequest caches the result of req and wakes its callers. It reports whether another request is pending.
-func (k *keyCache) finishRequest(req *keyRequest, start time.Time) bool {
+// finishBatch caches the keys that a batch has fetched, and wakes the callers that wait for it. It reports whether
+// another batch is pending.
+func (k *keyCache) finishBatch(req *keyFetchBatch, start time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.current = nil

@@ -33,8 +33,8 @@ type keyFingerprinter interface {
 	KeyMarks(ctx context.Context, knownState string) (KeyFingerprints, error)
 }
 
-// fingerprintState holds the most recent key fingerprints of one master.
-type fingerprintState struct {
+// keyFingerprintCache holds the most recent key fingerprints of one master.
+type keyFingerprintCache struct {
 	KeyFingerprints
 	deleted map[string]bool // minions whose keys the master no longer accepts
 }
@@ -42,7 +42,7 @@ type fingerprintState struct {
 // watchKeys keeps the key fingerprints of all masters up to date until ctx is done.
 func (m *Masters) watchKeys(ctx context.Context) {
 	for {
-		m.forEachConnection(func(c *connection) { c.refreshFingerprints(ctx) })
+		m.forEachConnection(func(c *masterConnection) { c.refreshFingerprints(ctx) })
 		if !sleep.For(ctx, fingerprintPollInterval) {
 			return
 		}
@@ -51,7 +51,7 @@ func (m *Masters) watchKeys(ctx context.Context) {
 
 // refreshFingerprints fetches the master's key fingerprints. On error it keeps the previous ones, and does not mark the
 // master as failing.
-func (c *connection) refreshFingerprints(ctx context.Context) {
+func (c *masterConnection) refreshFingerprints(ctx context.Context) {
 	fingerprinter, ok := c.getMaster().(keyFingerprinter)
 	if !ok {
 		return
@@ -75,8 +75,8 @@ func (c *connection) refreshFingerprints(ctx context.Context) {
 		return
 	}
 	latest.Own = cmp.Or(latest.Own, previous.Own)
-	updated := fingerprintState{KeyFingerprints: latest, deleted: make(map[string]bool)}
-	previouslyAccepted := setOf(slices.Collect(maps.Keys(previous.KeyFingerprints.Marks)))
+	updated := keyFingerprintCache{KeyFingerprints: latest, deleted: make(map[string]bool)}
+	previouslyAccepted := stringSet(slices.Collect(maps.Keys(previous.KeyFingerprints.Marks)))
 	for _, minions := range []map[string]bool{previous.deleted, previouslyAccepted} {
 		for minion := range minions {
 			if _, accepted := latest.Marks[minion]; !accepted {
@@ -91,7 +91,7 @@ func (c *connection) refreshFingerprints(ctx context.Context) {
 
 // fingerprintOf returns the fingerprint of the machine's accepted key, or "" if none is known. It also reports whether
 // the master has deleted a key that it had accepted for the machine.
-func (c *connection) fingerprintOf(machine string) (fingerprint string, deleted bool) {
+func (c *masterConnection) fingerprintOf(machine string) (fingerprint string, deleted bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.fingerprints.KeyFingerprints.Marks[machine], c.fingerprints.deleted[machine]
@@ -126,8 +126,9 @@ func (m *Masters) MachinesWithSameKey(machine string) (others []string) {
 	return sortUnique(others)
 }
 
-// KeyMarks returns the fingerprints of the accepted keys. It may omit them if the keys are unchanged since the call
-// that returned knownState. It implements keyFingerprinter.
+// KeyMarks returns the fingerprints of the minion keys that the master has accepted. knownState is the state token from
+// an earlier result: if the keys have not changed since then, the fingerprints may be omitted. It implements
+// keyFingerprinter.
 func (b *Bridge) KeyMarks(ctx context.Context, knownState string) (result KeyFingerprints, err error) {
 	err = b.call(ctx, "marks", map[string]any{"known": knownState}, &result, ErrUnreachable, nil)
 	return result, err
@@ -145,8 +146,8 @@ func (r *Remote) KeyMarks(ctx context.Context, knownState string) (KeyFingerprin
 // keyListInterval is how often the accepted keys are listed through salt-api.
 const keyListInterval = time.Minute
 
-// KeyMarks implements keyFingerprinter. It uses the minion IDs as fingerprints, because reading the keys through
-// salt-api is expensive.
+// KeyMarks implements keyFingerprinter. It returns each minion's ID in place of a real key fingerprint, because reading
+// keys through salt-api is expensive.
 func (a *API) KeyMarks(ctx context.Context, knownState string) (KeyFingerprints, error) {
 	a.mu.Lock()
 	tooSoon := time.Since(a.keysListedAt) < keyListInterval

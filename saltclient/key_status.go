@@ -27,14 +27,14 @@ type keyStatusReader interface {
 }
 
 // KeyStatuses returns the problems with the machines' keys or cached data, indexed by machine and then by master name.
-// It is meant for diagnostics. A master is omitted, but not marked as failing, if the query is unsupported, fails or
-// times out.
+// It is meant for diagnostics. Masters that don't support the query, fail or time out are left out of the result, and
+// their health is not affected.
 func (m *Masters) KeyStatuses(ctx context.Context, machines []string) map[string]map[string]KeyStatus {
 	ctx, cancel := context.WithTimeout(ctx, masterCallTimeout)
 	defer cancel()
 	var mu sync.Mutex // guards out
 	out := make(map[string]map[string]KeyStatus)
-	m.forEachConnection(func(c *connection) {
+	m.forEachConnection(func(c *masterConnection) {
 		master := c.getMaster()
 		reader, ok := master.(keyStatusReader)
 		if !ok {
@@ -81,7 +81,7 @@ func (a *API) Standings(ctx context.Context, minions []string) (map[string]KeySt
 	if err := a.callWheel(ctx, "key.list_all", map[string]any{}, keyReadTimeout, &keys); err != nil {
 		return nil, err
 	}
-	wanted := setOf(minions)
+	wanted := stringSet(minions)
 	out := make(map[string]KeyStatus)
 	setFlag := func(ids []string, set func(*KeyStatus)) {
 		for _, id := range ids {

@@ -12,15 +12,15 @@ import (
 // for a hung master to time out would take too long, because a wrapper itself waits no longer than masterCallTimeout.
 const keyFallbackDelay = 500 * time.Millisecond
 
-// Keys returns an iterator over the keys that the masters have accepted for a machine. It queries masters only as far
-// as the caller iterates. It yields the cached keys first, and then the preferred master's current key. After that, or
-// if the preferred master is slow, it yields the keys of the other masters as they arrive.
+// Keys returns an iterator over the public keys that the masters have accepted for a machine. Masters are queried
+// lazily. Cached keys come first, then the preferred master's current key, and then the other masters' keys as they
+// arrive. A slow preferred master does not hold up the others.
 //
-// It yields an error for each master that fails. It yields ErrNoKey only if no master has a key, or if a master has
-// deleted the machine's key.
+// The iterator yields an error for each master that fails. It yields ErrNoKey only if no master has a key, or if a
+// master has deleted the machine's key.
 func (m *Masters) Keys(ctx context.Context, machine string) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		conns := m.rankedConnections()
+		conns := m.connectionsHealthyFirst()
 		if len(conns) == 0 {
 			yield(nil, errNoMaster)
 			return
@@ -35,7 +35,7 @@ func (m *Masters) Keys(ctx context.Context, machine string) iter.Seq2[[]byte, er
 		var wg sync.WaitGroup
 		defer wg.Wait()
 		defer cancel()
-		startFetch := func(connections []*connection) {
+		startFetch := func(connections []*masterConnection) {
 			for _, c := range connections {
 				wg.Go(func() {
 					key, err := c.fetchKey(ctx, machine)
@@ -72,7 +72,7 @@ func (m *Masters) Keys(ctx context.Context, machine string) iter.Seq2[[]byte, er
 }
 
 // fetchKey returns the key that the master has accepted for a machine.
-func (c *connection) fetchKey(ctx context.Context, machine string) ([]byte, error) {
+func (c *masterConnection) fetchKey(ctx context.Context, machine string) ([]byte, error) {
 	if _, isBulk := c.getMaster().(bulkKeyReader); isBulk {
 		return c.keys.fetch(ctx, machine)
 	}
@@ -82,7 +82,7 @@ func (c *connection) fetchKey(ctx context.Context, machine string) ([]byte, erro
 }
 
 // readKeys reads the keys of machines from a master that is a bulkKeyReader, subject to the connection's limits.
-func (c *connection) readKeys(ctx context.Context, machines []string) (map[string][]byte, error) {
+func (c *masterConnection) readKeys(ctx context.Context, machines []string) (map[string][]byte, error) {
 	return queryMaster(ctx, c, keyReadTimeout, func(ctx context.Context, m Master) (map[string][]byte, error) {
 		return readKeys(ctx, m, machines)
 	})

@@ -25,8 +25,8 @@ const (
 // locks. It is meant for hosts with several minions, which would otherwise share the locks in the default directory.
 const StateDirOption = "sp_wrapper_state"
 
-// Starter builds the publications that start wrappers. All minions of a launch receive the same publication, and each
-// fills in its own ID and key directory.
+// Starter builds the Salt jobs (publications) that start wrappers on minions. All minions of a launch receive the same
+// job, and each minion fills in its own ID and key directory.
 type Starter struct {
 	Cluster  string                        // cluster UUID
 	Identity func() string                 // returns the active wrapper_identity
@@ -71,8 +71,8 @@ const (
 // errInvalidLaunch is wrapped by every error about an invalid launch payload.
 var errInvalidLaunch = errors.New("can't be launched through salt")
 
-// launchPayload holds everything that a launch sends through Salt. It is widely readable there, so it never contains a
-// job's command, environment or secrets.
+// launchPayload holds everything that a launch sends through Salt. Data sent through Salt is widely readable, so the
+// payload never contains a job's command, environment or secrets.
 type launchPayload struct {
 	id, cluster, token, pin string
 	urls                    []string
@@ -82,8 +82,8 @@ type launchPayload struct {
 	matchTerms              []string // compound terms that the minion's own data must match; may be nil
 }
 
-// Publication returns the publication that starts the wrappers of a launch, which have the given time window to start
-// the command. The caller must set the publication's target.
+// Publication returns the Salt job that starts the wrappers of a launch. The window argument is how long each wrapper
+// has to start the command. The caller must set the Target field of the result.
 func (s *Starter) Publication(
 	launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
 ) (*Publication, error) {
@@ -93,18 +93,18 @@ func (s *Starter) Publication(
 	}
 	payload := launchPayload{
 		id: launch.ID.String(), cluster: s.Cluster, token: token, pin: pin, urls: s.URLs(job), window: window,
-		identity: s.Identity(), wrapperPath: job.WrapperPath, matchTerms: expressionOf(job).minionSideTerms(),
+		identity: s.Identity(), wrapperPath: job.WrapperPath, matchTerms: jobTargetExpression(job).termsCheckableByMinion(),
 	}
 	if err := payload.validate(); err != nil {
 		return nil, err
 	}
 	if s.Module {
-		return &Publication{ID: launch.ID, Function: "saltpeter.launch", Kwargs: payload.moduleKwargs()}, nil
+		return &Publication{ID: launch.ID, Function: "saltpeter.launch", Kwargs: payload.executionModuleKwargs()}, nil
 	}
 	return &Publication{
 		ID:       launch.ID,
 		Function: "cmd.run_all",
-		Kwargs:   cmdRunAllKwargs(payload.command(), wrapperStartTimeout),
+		Kwargs:   cmdRunAllKwargs(payload.commandTemplate(), wrapperStartTimeout),
 		payload:  &payload,
 	}, nil
 }
@@ -128,7 +128,7 @@ func cmdRunAllKwargs(command string, timeout time.Duration) map[string]any {
 
 // validate rejects values that would be altered on the way through Salt, or that no wrapper accepts.
 func (p *launchPayload) validate() error {
-	if err := validateSafeString("token", p.token); err != nil {
+	if err := validateNoSpecialChars("token", p.token); err != nil {
 		return err
 	}
 	if p.identity != saltpeter.IdentitySaltKey && p.identity != saltpeter.IdentityToken {
@@ -141,9 +141,10 @@ func (p *launchPayload) validate() error {
 	return p.validateSharedFields()
 }
 
-// validateSharedFields validates the fields that launches share with standby wrappers and wrapper checks.
+// validateSharedFields validates the fields that every wrapper command line needs, whether it is for a launch, a
+// standby wrapper or a check.
 func (p *launchPayload) validateSharedFields() error {
-	if err := errors.Join(validateSafeString("cluster", p.cluster), validateSafeString("pin", p.pin)); err != nil {
+	if err := errors.Join(validateNoSpecialChars("cluster", p.cluster), validateNoSpecialChars("pin", p.pin)); err != nil {
 		return err
 	}
 	if err := validateGateways(p.urls); err != nil {
@@ -155,15 +156,16 @@ func (p *launchPayload) validateSharedFields() error {
 	return nil
 }
 
-func validateSafeString(name, text string) error {
-	if text == "" || strings.ContainsFunc(text, func(r rune) bool { return !isSafeRune(r) }) {
+func validateNoSpecialChars(name, text string) error {
+	if text == "" || strings.ContainsFunc(text, func(r rune) bool { return !isJinjaAndShellSafeRune(r) }) {
 		return fmt.Errorf("%w: %s %q is malformed", errInvalidLaunch, name, text)
 	}
 	return nil
 }
 
-// isSafeRune reports whether r has no special meaning in Jinja, on a command line or in a comma-separated list.
-func isSafeRune(r rune) bool {
+// isJinjaAndShellSafeRune reports whether r has no special meaning in Jinja, on a command line or in a comma-separated
+// list.
+func isJinjaAndShellSafeRune(r rune) bool {
 	if r >= utf8.RuneSelf {
 		return false
 	}
@@ -190,7 +192,7 @@ func validateGateway(text string) error {
 	if u.Scheme != "wss" || u.Host == "" {
 		return errors.New("is not wss://host:port")
 	}
-	if strings.ContainsFunc(text, func(r rune) bool { return !isSafeRune(r) && r != '[' && r != ']' && r != '~' }) {
+	if strings.ContainsFunc(text, func(r rune) bool { return !isJinjaAndShellSafeRune(r) && r != '[' && r != ']' && r != '~' }) {
 		return errors.New("has a character that is not allowed (letters, digits, -_.:/+=~ and [] are)")
 	}
 	return nil
@@ -210,11 +212,11 @@ func validateWrapperPath(text string) error {
 	return nil
 }
 
-// command returns the command template for all minions. Each minion renders it with its own options and then splits it
-// into words. In every supported version of Salt, the quote filter is shlex.quote and the split is its inverse,
-// shlex.split.
-func (p *launchPayload) command() string {
-	start := p.commandLine(wrapperStartScript,
+// commandTemplate returns the Jinja template of the command that starts the wrapper. Each minion renders the template
+// with its own options, and splits the result into words. Quoted values survive this, because every supported Salt
+// version quotes with shlex.quote and splits with shlex.split.
+func (p *launchPayload) commandTemplate() string {
+	start := p.wrapperShellCommand(wrapperStartScript,
 		"launch", "--id", p.id, "--machine", machineTemplate, "--cluster", p.cluster,
 		"--urls", shellQuote(strings.Join(p.urls, ",")), "--token", shellQuote(p.token), "--pin", p.pin,
 		"--window", p.window.String(), "--identity", p.identity,
@@ -226,9 +228,10 @@ func (p *launchPayload) command() string {
 		shellQuote(unmatchedScript) + "{% endif %}"
 }
 
-// commandLine returns a command that starts the wrapper through the given shell script and arguments. It appends the
-// minion's key path if wrapper_identity is salt-key, and the state directory if the minion has one.
-func (p *launchPayload) commandLine(script string, args ...string) string {
+// wrapperShellCommand returns a command line that starts the wrapper by running the given shell script with args. It
+// appends the minion's key path if the wrapper_identity setting is "salt-key". It also appends the minion's state
+// directory, if it has one.
+func (p *launchPayload) wrapperShellCommand(script string, args ...string) string {
 	if p.identity == saltpeter.IdentitySaltKey {
 		args = append(args, "--key", keyPathTemplate)
 	}
@@ -236,8 +239,8 @@ func (p *launchPayload) commandLine(script string, args ...string) string {
 		stateFlagTemplate
 }
 
-// moduleKwargs returns the arguments for the execution module function saltpeter.launch.
-func (p *launchPayload) moduleKwargs() map[string]any {
+// executionModuleKwargs returns the arguments for the execution module function saltpeter.launch.
+func (p *launchPayload) executionModuleKwargs() map[string]any {
 	kwargs := map[string]any{
 		"launch_id": p.id,
 		"cluster":   p.cluster,
@@ -257,7 +260,7 @@ func (p *launchPayload) moduleKwargs() map[string]any {
 
 // shellQuote quotes word, if necessary, so that a command line parser reads it back unchanged.
 func shellQuote(word string) string {
-	if word != "" && !strings.ContainsFunc(word, func(r rune) bool { return !isSafeRune(r) }) {
+	if word != "" && !strings.ContainsFunc(word, func(r rune) bool { return !isJinjaAndShellSafeRune(r) }) {
 		return word
 	}
 	return "'" + strings.ReplaceAll(word, "'", `'"'"'`) + "'"

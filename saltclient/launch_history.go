@@ -15,9 +15,8 @@ const (
 	maxTrackedMachines = 100_000
 )
 
-// launchHistory records which masters published each launch, and which machines can only be reached through a master
-// other than the first choice. With multi-master failover, a minion listens to just one of the masters that have its
-// key, and Salt does not report which one.
+// launchHistory records which masters published each launch, and learns from this which master reaches each machine.
+// Salt does not report that: with multi-master failover, a minion listens to just one of the masters that have its key.
 type launchHistory struct {
 	mu               sync.Mutex // guards the fields below
 	launches         map[saltpeter.LaunchID]*launchRecord
@@ -43,8 +42,9 @@ func newLaunchHistory() launchHistory {
 	}
 }
 
-// publishedVia returns the masters that published a launch, and the IDs of the bundles that included it.
-func (h *launchHistory) publishedVia(id saltpeter.LaunchID) (masters []string, bundles []saltpeter.LaunchID) {
+// mastersAndBundlesOfLaunch returns the masters that published a launch, and the job IDs of the bundles (multi-launch
+// publications) that included it.
+func (h *launchHistory) mastersAndBundlesOfLaunch(id saltpeter.LaunchID) (masters []string, bundles []saltpeter.LaunchID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if record := h.launches[id]; record != nil {
@@ -72,8 +72,8 @@ func (h *launchHistory) recordPublish(id saltpeter.LaunchID, master string, mach
 	}
 }
 
-// recordBundle records that a launch was published together with others, under the job ID bundleID.
-func (h *launchHistory) recordBundle(id, bundleID saltpeter.LaunchID) {
+// recordLaunchInBundle records that a launch was published together with others, as one Salt job with the ID bundleID.
+func (h *launchHistory) recordLaunchInBundle(id, bundleID saltpeter.LaunchID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	record := h.getOrAddLaunch(id)
@@ -95,8 +95,8 @@ func (h *launchHistory) getOrAddLaunch(id saltpeter.LaunchID) *launchRecord {
 	return record
 }
 
-// recordWrapperConnected records that a launch's wrapper connected from a machine. If the launch had to be retried
-// through a second master, that master becomes the machine's preferred master.
+// recordWrapperConnected records that a launch's wrapper connected from the given machine. If the launch was retried
+// for that machine through another master, that master is tried first for the machine from now on.
 func (h *launchHistory) recordWrapperConnected(id saltpeter.LaunchID, machine string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -118,7 +118,7 @@ func (h *launchHistory) recordWrapperConnected(id saltpeter.LaunchID, machine st
 
 // recordPing records which of the pinged machines did not reply.
 func (h *launchHistory) recordPing(pinged, answered []string) {
-	up := setOf(answered)
+	up := stringSet(answered)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.missedPing) >= maxTrackedMachines {

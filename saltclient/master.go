@@ -44,14 +44,14 @@ type Expression struct {
 	Text []string
 }
 
-// isSentVerbatim reports whether the master sends e to minions as it is written. For a list or a range, the master
-// sends every matching minion ID instead.
-func (e Expression) isSentVerbatim() bool {
+// isSentToMinionsUnexpanded reports whether the master sends e to minions as it is written. That is false for a list or
+// a range, which the master expands to all matching minion IDs.
+func (e Expression) isSentToMinionsUnexpanded() bool {
 	return e.Type != "" && e.Type != "list" && e.Type != "range"
 }
 
-// expressionOf returns a job's target expression.
-func expressionOf(job *saltpeter.Job) Expression {
+// jobTargetExpression returns a job's target expression.
+func jobTargetExpression(job *saltpeter.Job) Expression {
 	return Expression{Type: job.TargetType, Text: job.Targets}
 }
 
@@ -74,10 +74,10 @@ type Ping struct {
 	Quiet time.Duration
 }
 
-// targets returns the targets to publish the ping to, all under one job ID. It splits long lists, because the master
-// sends the whole list to every minion.
-func (p *Ping) targets() (out []Expression) {
-	if p.Most && len(p.Minions) > maxMachinesPerListTarget && p.By.isSentVerbatim() {
+// publishTargets returns the Salt targets to publish the ping to, all under one job ID. It splits a long list of
+// minions into several targets, because the master sends the whole list to every minion.
+func (p *Ping) publishTargets() (out []Expression) {
+	if p.Most && len(p.Minions) > maxMachinesPerListTarget && p.By.isSentToMinionsUnexpanded() {
 		return []Expression{p.By}
 	}
 	for list := range slices.Chunk(p.Minions, maxMachinesPerListTarget) {

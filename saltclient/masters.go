@@ -55,16 +55,16 @@ type Options struct {
 	Registerer prometheus.Registerer // may be nil; metrics are registered only while Run is running
 }
 
-// Masters launches jobs through several Salt masters: the local one, salt-api endpoints and those of other nodes. It
-// uses the first master that works. If a machine can only be reached through another master, a repeated publish finds
-// that master, and Masters remembers it.
+// Masters launches jobs through several Salt masters: the local one, salt-api endpoints and the masters of other nodes.
+// It uses the first master that works. If a retry shows that a machine is reachable only through another master, it
+// remembers that master for the machine.
 //
-// Run owns the goroutines that monitor the masters. All other methods may be called at any time.
+// The Run method owns the goroutines that monitor the masters. All other methods may be called at any time.
 type Masters struct {
 	opts Options
 
 	mu          sync.Mutex // guards connections
-	connections map[string]*connection
+	connections map[string]*masterConnection
 
 	history    launchHistory
 	matchGroup singleflight.Group // deduplicates concurrent matches of one expression
@@ -73,7 +73,7 @@ type Masters struct {
 // NewMasters returns a Masters. Call Run to start monitoring the masters.
 func NewMasters(opts Options) *Masters {
 	opts.Limits = opts.Limits.withDefaults()
-	return &Masters{opts: opts, connections: make(map[string]*connection), history: newLaunchHistory()}
+	return &Masters{opts: opts, connections: make(map[string]*masterConnection), history: newLaunchHistory()}
 }
 
 // Run monitors the health, accepted keys and minion reachability of every master until ctx is done.
@@ -88,7 +88,7 @@ func (m *Masters) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { m.watchKeys(ctx) })
-	wg.Go(func() { m.runProbes(ctx) })
+	wg.Go(func() { m.runMinionProbeLoop(ctx) })
 	ticker := time.NewTicker(healthCheckInterval)
 	defer ticker.Stop()
 	for {
@@ -103,11 +103,11 @@ func (m *Masters) Run(ctx context.Context) error {
 
 // checkHealth runs a health check on every master, and logs those that have started or stopped failing.
 func (m *Masters) checkHealth(ctx context.Context) {
-	m.forEachConnection(func(c *connection) {
+	m.forEachConnection(func(c *masterConnection) {
 		ctx, cancel := context.WithTimeout(ctx, masterCallTimeout)
 		defer cancel()
 		c.recordHealthCheck(c.getMaster().Health(ctx))
-		if state := c.state(); c.updateLoggedState(state.Err != nil) {
+		if state := c.state(); c.updateLastLoggedHealth(state.Err != nil) {
 			if state.Err != nil {
 				m.opts.Logger.Warn("salt master is failing", "master", state.Name, "err", state.Err)
 			} else {
@@ -132,12 +132,12 @@ func (m *Masters) HasMasters() bool { return len(m.opts.Masters()) > 0 }
 
 // allConnections returns a connection for each current master, in order of preference. It discards the connections of
 // masters that were removed.
-func (m *Masters) allConnections() []*connection {
+func (m *Masters) allConnections() []*masterConnection {
 	masters := m.opts.Masters()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	current := make(map[string]*connection, len(masters))
-	conns := make([]*connection, 0, len(masters))
+	current := make(map[string]*masterConnection, len(masters))
+	conns := make([]*masterConnection, 0, len(masters))
 	for _, master := range masters {
 		name := master.Name()
 		if current[name] != nil {
@@ -145,7 +145,7 @@ func (m *Masters) allConnections() []*connection {
 		}
 		c := m.connections[name]
 		if c == nil {
-			c = newConnection(m.opts.Limits)
+			c = newMasterConnection(m.opts.Limits)
 		}
 		c.setMaster(master, len(masters) == 1)
 		current[name] = c
@@ -155,23 +155,23 @@ func (m *Masters) allConnections() []*connection {
 	return conns
 }
 
-// rankedConnections returns all connections in order of preference, with the failing ones last.
-func (m *Masters) rankedConnections() []*connection {
+// connectionsHealthyFirst returns all connections in order of preference, with the failing ones last.
+func (m *Masters) connectionsHealthyFirst() []*masterConnection {
 	conns := m.allConnections()
-	slices.SortStableFunc(conns, func(a, b *connection) int { return cmp.Compare(a.failureRank(), b.failureRank()) })
+	slices.SortStableFunc(conns, func(a, b *masterConnection) int { return cmp.Compare(a.healthSortKey(), b.healthSortKey()) })
 	return conns
 }
 
 var errNoMaster = fmt.Errorf("%w: no Salt master is known: no node runs on one, and no endpoint is given",
 	ErrUnreachable)
 
-// Resolve returns the machines that a job's target matches on any master. A non-empty subset restricts the result to
-// those machines. For a list target, the result includes IDs that no master has a key for, and these count as down. The
-// machines are pinged only if needUp is true.
+// Resolve returns the machines that a job's target matches on any master, restricted to the given subset if that is not
+// empty. It pings them to see which are up only if needUp is true. If the target is a list of IDs, those that no master
+// has a key for are included and count as down.
 func (m *Masters) Resolve(
 	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
 ) ([]saltpeter.ResolvedMachine, error) {
-	found, err := m.match(ctx, expressionOf(&job))
+	found, err := m.matchTarget(ctx, jobTargetExpression(&job))
 	if err != nil {
 		return nil, err
 	}
@@ -183,7 +183,7 @@ func (m *Masters) Resolve(
 	}
 	var up map[string]bool
 	if needUp && len(machines) > 0 {
-		if up, err = m.findUpMachines(ctx, machines, expressionOf(&job), found, wanted); err != nil {
+		if up, err = m.findUpMachines(ctx, machines, jobTargetExpression(&job), found, wanted); err != nil {
 			return nil, err
 		}
 	}

@@ -115,7 +115,7 @@ func (s *stubMaster) Publish(ctx context.Context, p *Publication) ([]string, err
 }
 
 func (s *stubMaster) Ping(ctx context.Context, ping Ping, answered func(string)) error {
-	for _, target := range ping.targets() {
+	for _, target := range ping.publishTargets() {
 		text := target.Type + " " + strings.Join(target.Text, ",")
 		if len(target.Text) > 10 {
 			text = fmt.Sprintf("%s of %d", target.Type, len(target.Text))
@@ -309,7 +309,7 @@ func TestResolveEmptyMatchWithFailingMaster(t *testing.T) {
 }
 
 func TestMatchCacheIsBounded(t *testing.T) {
-	var cache matchCache
+	var cache targetMatchCache
 	ids := make([]string, maxMatchCacheSize/4)
 	for i := range 40 {
 		cache.store(fmt.Sprint(i), ids)
@@ -323,7 +323,7 @@ func TestMatchCacheIsBounded(t *testing.T) {
 
 // Storing the same expression repeatedly must not grow the cache.
 func TestMatchCacheKeepsRarelyUsedEntry(t *testing.T) {
-	var cache matchCache
+	var cache targetMatchCache
 	cache.store("rarely", []string{"a"})
 	for range 2*maxMatchCacheSize + 1 {
 		cache.store("often", []string{"a", "b"})
@@ -988,8 +988,8 @@ func TestLaunchHistoryIsBounded(t *testing.T) {
 	for i := range saltpeter.LaunchID(3 * maxTrackedLaunches) {
 		history.recordPublish(i, "a", []string{"m"})
 	}
-	oldest, _ := history.publishedVia(0)
-	newest, _ := history.publishedVia(3*maxTrackedLaunches - 1)
+	oldest, _ := history.mastersAndBundlesOfLaunch(0)
+	newest, _ := history.mastersAndBundlesOfLaunch(3*maxTrackedLaunches - 1)
 	if len(history.launches) != maxTrackedLaunches || oldest != nil || newest == nil {
 		t.Errorf("%d launches are remembered", len(history.launches))
 	}

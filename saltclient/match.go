@@ -20,7 +20,7 @@ const matchTimeout = 20 * time.Second
 
 // apiTimeout returns the timeout of a salt-api call that evaluates e, or 0 for the default timeout.
 func (e Expression) apiTimeout() time.Duration {
-	if e.minionDataTerms() == nil {
+	if e.dataDependentCompoundTerms() == nil {
 		return 0
 	}
 	return matchTimeout
@@ -29,18 +29,18 @@ func (e Expression) apiTimeout() time.Duration {
 // cacheKey returns a string that identifies e.
 func (e Expression) cacheKey() string { return e.Type + " " + strings.Join(e.Text, ",") }
 
-// combinedMatch holds the minions that an expression matches on all masters. It is shared between callers, and must not
-// be modified.
-type combinedMatch struct {
-	all    []string                 // union of all matches, sorted
-	byConn map[*connection][]string // matches of each master
+// multiMasterMatch holds the minions that an expression matches on all masters. It is shared between callers, and must
+// not be modified.
+type multiMasterMatch struct {
+	all    []string                       // union of all matches, sorted
+	byConn map[*masterConnection][]string // matches of each master
 }
 
 // minionsOnWorkingMasters returns the set of minions that are matched by a master that is currently working.
-func (m combinedMatch) minionsOnWorkingMasters() map[string]bool {
+func (m multiMasterMatch) minionsOnWorkingMasters() map[string]bool {
 	known := make(map[string]bool, len(m.all))
 	for c, ids := range m.byConn {
-		if c.failureRank() == 0 {
+		if c.healthSortKey() == 0 {
 			for _, id := range ids {
 				known[id] = true
 			}
@@ -49,22 +49,23 @@ func (m combinedMatch) minionsOnWorkingMasters() map[string]bool {
 	return known
 }
 
-// match returns the minions that e matches on any master. Concurrent calls for the same expression share one result.
-func (m *Masters) match(ctx context.Context, e Expression) (combinedMatch, error) {
+// matchTarget returns the minions that e matches on any master. Concurrent calls for the same expression share one
+// result.
+func (m *Masters) matchTarget(ctx context.Context, e Expression) (multiMasterMatch, error) {
 	// A run includes every listed ID, even one without a key, so no master needs to be queried.
 	if e.Type == "list" && m.HasMasters() {
-		found := combinedMatch{all: sortUnique(slices.Clone(e.Text)), byConn: make(map[*connection][]string)}
+		found := multiMasterMatch{all: sortUnique(slices.Clone(e.Text)), byConn: make(map[*masterConnection][]string)}
 		for _, c := range m.allConnections() { // any master may have their keys
 			found.byConn[c] = found.all
 		}
 		return found, nil
 	}
-	return deduplicateMatch(ctx, &m.matchGroup, e, m.matchOnAllMasters)
+	return resolveWithSingleflight(ctx, &m.matchGroup, e, m.matchOnAllMasters)
 }
 
-// deduplicateMatch lets concurrent callers with the same expression share one call of the resolve function. That call
-// continues even if the caller that started it is canceled.
-func deduplicateMatch[T any](
+// resolveWithSingleflight lets concurrent callers with the same expression share one call of the resolve function. That
+// call continues even if the caller that started it is canceled.
+func resolveWithSingleflight[T any](
 	ctx context.Context, group *singleflight.Group, e Expression,
 	resolve func(ctx context.Context, e Expression, key string) (T, error),
 ) (T, error) {
@@ -84,17 +85,16 @@ func deduplicateMatch[T any](
 	}
 }
 
-// matchOnAllMasters resolves e on the masters and combines the results. For a master that does not respond, it uses
-// that master's last match. This keeps the machines that only one master knows in their runs while that master
-// restarts.
-func (m *Masters) matchOnAllMasters(ctx context.Context, e Expression, key string) (combinedMatch, error) {
-	found := combinedMatch{byConn: make(map[*connection][]string)}
-	conns := m.rankedConnections()
+// matchOnAllMasters resolves e on all masters, and combines the matching minions. If a master does not respond, its
+// last result is used. That way, machines that only this master knows are not dropped from runs while it restarts.
+func (m *Masters) matchOnAllMasters(ctx context.Context, e Expression, key string) (multiMasterMatch, error) {
+	found := multiMasterMatch{byConn: make(map[*masterConnection][]string)}
+	conns := m.connectionsHealthyFirst()
 	if len(conns) == 0 {
 		return found, errNoMaster
 	}
 	toQuery, skipped, grace := selectMastersForMatch(conns, key)
-	replies, failures, err := collectMatches(ctx, toQuery, grace, e, (*connection).refreshCachedMatch)
+	replies, failures, err := resolveOnMasters(ctx, toQuery, grace, e, (*masterConnection).resolveAndCacheMatch)
 	if err != nil {
 		return found, err
 	}
@@ -107,7 +107,7 @@ func (m *Masters) matchOnAllMasters(ctx context.Context, e Expression, key strin
 		// Ignore masters that reject the expression: a nodegroup may be defined on only some of them.
 		failures = slices.DeleteFunc(failures, isRejection)
 		for _, failure := range failures {
-			found.byConn[failure.conn] = m.lastKnownMatch(failure.conn, key)
+			found.byConn[failure.conn] = m.lastMatchedMinions(failure.conn, key)
 		}
 	}
 	for _, ids := range found.byConn {
@@ -127,12 +127,12 @@ func (m *Masters) matchOnAllMasters(ctx context.Context, e Expression, key strin
 	return found, nil
 }
 
-// collectMatches resolves e on all connections concurrently, and separates the successful replies from the failures.
-func collectMatches(
-	ctx context.Context, connections []*connection, grace time.Duration, e Expression,
-	resolve func(*connection, context.Context, Expression) (MatchResult, error),
+// resolveOnMasters resolves e on all connections concurrently, and separates the successful replies from the failures.
+func resolveOnMasters(
+	ctx context.Context, connections []*masterConnection, grace time.Duration, e Expression,
+	resolve func(*masterConnection, context.Context, Expression) (MatchResult, error),
 ) (replies, failures []masterReply[MatchResult], err error) {
-	call := func(ctx context.Context, c *connection) (MatchResult, error) { return resolve(c, ctx, e) }
+	call := func(ctx context.Context, c *masterConnection) (MatchResult, error) { return resolve(c, ctx, e) }
 	for _, reply := range fanOutToConnections(ctx, connections, grace, call) {
 		if reply.err != nil {
 			failures = append(failures, reply)
@@ -146,20 +146,19 @@ func collectMatches(
 	return replies, failures, nil
 }
 
-// resolve returns the minions that e matches on this master.
-func (c *connection) resolve(ctx context.Context, e Expression) (MatchResult, error) {
+// resolveTarget returns the minions that e matches on this master.
+func (c *masterConnection) resolveTarget(ctx context.Context, e Expression) (MatchResult, error) {
 	return queryMaster(ctx, c, matchTimeout, func(ctx context.Context, m Master) (MatchResult, error) {
 		return m.Resolve(ctx, e)
 	})
 }
 
-// refreshCachedMatch returns the minions that an expression matches on this master, and stores them in c.lastMatches.
-// The request continues after its callers stop waiting, so that the result of a slow master is available for the next
-// run.
-func (c *connection) refreshCachedMatch(ctx context.Context, e Expression) (MatchResult, error) {
-	return deduplicateMatch(ctx, &c.matchGroup, e,
+// resolveAndCacheMatch returns the minions that an expression matches on this master, and caches the result. The
+// request continues even if its callers stop waiting, so that a slow master's result is available for the next run.
+func (c *masterConnection) resolveAndCacheMatch(ctx context.Context, e Expression) (MatchResult, error) {
+	return resolveWithSingleflight(ctx, &c.matchGroup, e,
 		func(ctx context.Context, e Expression, key string) (MatchResult, error) {
-			found, err := c.resolve(ctx, e)
+			found, err := c.resolveTarget(ctx, e)
 			// An expression that a master rejects matches no minion on that master.
 			if err == nil || errors.Is(err, ErrExpression) {
 				// Store a non-nil slice even for an empty match, because nil means that the master never responded.
@@ -177,16 +176,16 @@ func joinReplyErrors(failures []masterReply[MatchResult]) error {
 	return errors.Join(errs...)
 }
 
-// selectMastersForMatch chooses the masters to query for the expression with the given cache key. It skips a failing
-// master that was queried for this expression before, provided that another master works.
+// selectMastersForMatch chooses the masters to query for the target expression with the given cache key. A failing
+// master is skipped if it was asked about this expression before and another master works.
 //
-// It also returns how long to wait for the other masters after the first response. The wait is longer if a working
-// master has never responded for this expression.
+// It also returns how long to wait for the remaining masters after the first response. The wait is longer if a working
+// master has no cached result for the expression.
 func selectMastersForMatch(
-	conns []*connection, key string,
-) (toQuery []*connection, skipped []masterReply[MatchResult], grace time.Duration) {
+	conns []*masterConnection, key string,
+) (toQuery []*masterConnection, skipped []masterReply[MatchResult], grace time.Duration) {
 	grace = slowMasterMatchWait
-	anyWorking := conns[0].failureRank() == 0
+	anyWorking := conns[0].healthSortKey() == 0
 	for _, c := range conns {
 		last, cached := c.lastMatches.lookup(key)
 		err := c.state().Err
@@ -202,9 +201,9 @@ func selectMastersForMatch(
 	return toQuery, skipped, grace
 }
 
-// lastKnownMatch returns a master's most recent match for the expression with the given cache key. If there is none, it
-// logs a warning once.
-func (m *Masters) lastKnownMatch(c *connection, key string) []string {
+// lastMatchedMinions returns the minions that a master last matched for the expression with the given cache key. If the
+// master has never answered for that expression, it returns nil and logs a warning once.
+func (m *Masters) lastMatchedMinions(c *masterConnection, key string) []string {
 	last, cached := c.lastMatches.lookup(key)
 	if !cached {
 		c.lastMatches.store(key, nil)
@@ -215,18 +214,18 @@ func (m *Masters) lastKnownMatch(c *connection, key string) []string {
 	return last
 }
 
-// maxMatchCacheSize is the size at which a matchCache starts a new generation and drops the previous one.
+// maxMatchCacheSize is the size at which a targetMatchCache starts a new generation and drops the previous one.
 const maxMatchCacheSize = 200_000
 
-// matchCache holds a master's most recent match for each expression. It keeps two generations of entries to bound its
-// size.
-type matchCache struct {
+// targetMatchCache holds the minions that one master most recently matched for each target expression. To bound its
+// size, it keeps two generations of entries and drops the older one when the newer one is full.
+type targetMatchCache struct {
 	mu                sync.Mutex          // guards the fields below
 	current, previous map[string][]string // a nil slice means that the master was queried but never responded
 	size              int                 // number of expressions and minion IDs in current
 }
 
-func (c *matchCache) store(key string, ids []string) {
+func (c *targetMatchCache) store(key string, ids []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.current == nil || c.size >= maxMatchCacheSize {
@@ -242,9 +241,9 @@ func (c *matchCache) store(key string, ids []string) {
 	c.current[key] = ids
 }
 
-// lookup returns the cached match for an expression's key, and whether there is an entry. An entry with nil IDs means
-// that the master was queried but never responded.
-func (c *matchCache) lookup(key string) (ids []string, cached bool) {
+// lookup returns the minion IDs cached under an expression's key, and whether an entry exists. An entry with nil IDs
+// means that the master was queried but never responded.
+func (c *targetMatchCache) lookup(key string) (ids []string, cached bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	ids, cached = c.current[key]

@@ -36,12 +36,12 @@ func (mc metricsCollector) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (mc metricsCollector) Collect(ch chan<- prometheus.Metric) {
 	for _, c := range mc.masters.allConnections() {
-		c.collect(ch)
+		c.collectMetrics(ch)
 	}
 }
 
-// collect sends the metrics of one master to ch.
-func (c *connection) collect(ch chan<- prometheus.Metric) {
+// collectMetrics sends the metrics of one master to ch.
+func (c *masterConnection) collectMetrics(ch chan<- prometheus.Metric) {
 	c.mu.Lock()
 	name := c.master.Name()
 	counts := c.counts

@@ -24,9 +24,9 @@ const (
 		", what a Salt master remembers of it is old or missing: salt MINION saltutil.refresh_pillar"
 )
 
-// isUnmatched reports whether the minion declined the job because its own grains or pillar don't match the target. It
-// recognizes the responses of both unmatchedScript and the execution module.
-func (r *Return) isUnmatched() bool {
+// isTargetMismatch reports whether the minion declined the job because its own grains or pillar don't match the target.
+// It recognizes this response from both the shell script (unmatchedScript) and Saltpeter's Salt execution module.
+func (r *Return) isTargetMismatch() bool {
 	fromScript := r.Code == unmatchedCode && strings.TrimSpace(r.Stdout) == unmatchedText
 	return fromScript || strings.Contains(r.Refused, unmatchedPrefix)
 }
@@ -34,9 +34,9 @@ func (r *Return) isUnmatched() bool {
 // unmatchedScript runs instead of the real command on a minion whose own data does not match the target.
 var unmatchedScript = fmt.Sprintf(`echo "%s"; exit %d`, unmatchedText, unmatchedCode)
 
-// minionDataTerms converts an expression that can depend on minion data, such as grains or pillar, to the terms of a
-// Salt compound expression. It returns nil if the expression depends only on minion IDs.
-func (e Expression) minionDataTerms() []string {
+// dataDependentCompoundTerms returns e as the terms of a Salt compound expression, if e can depend on minion data such
+// as grains or pillar. It returns nil if e depends only on minion IDs.
+func (e Expression) dataDependentCompoundTerms() []string {
 	switch e.Type {
 	case "compound":
 		return strings.Fields(e.Text[0])
@@ -47,10 +47,10 @@ func (e Expression) minionDataTerms() []string {
 	}
 }
 
-// minionSideTerms returns the terms that a minion can check against its own data. It returns nil if e uses a nodegroup,
-// because minions don't know the master's nodegroups.
-func (e Expression) minionSideTerms() []string {
-	terms := e.minionDataTerms()
+// termsCheckableByMinion returns the Salt compound terms of e that a minion can check against its own grains and
+// pillar. It returns nil if e uses a nodegroup, because minions don't know the master's nodegroups.
+func (e Expression) termsCheckableByMinion() []string {
+	terms := e.dataDependentCompoundTerms()
 	if hasNodegroup(terms) {
 		return nil
 	}
@@ -73,34 +73,33 @@ func jinjaMatchCondition(terms []string) string {
 // jinjaString quotes text as a Jinja string literal. Jinja understands Go's escape sequences.
 func jinjaString(text string) string { return strconv.QuoteToASCII(text) }
 
-// launchTarget returns the Salt target for a launch on minions that the expression has already matched. This is
-// normally a plain list, because the minions check their own data. An expression with a nodegroup is included in the
-// target, because Salt resolves nodegroups only there.
-func (e Expression) launchTarget(minions []string) Expression {
-	if !hasNodegroup(e.minionDataTerms()) {
+// publishTargetForMinions returns the Salt target for launching on the given minions, which e has already matched. The
+// target is normally a plain list, because the minions recheck e against their own data. If e uses a nodegroup, the
+// target includes e, because Salt resolves nodegroups only in targets.
+func (e Expression) publishTargetForMinions(minions []string) Expression {
+	if !hasNodegroup(e.dataDependentCompoundTerms()) {
 		return Expression{Type: "list", Text: minions}
 	}
 	return e.intersectWithMinions(minions)
 }
 
-// intersectWithMinions returns a Salt target that selects only those of the given minions that also match the
-// expression.
+// intersectWithMinions returns a Salt target that selects only those of the given minions that also match e.
 //
-// It returns the plain list of minions if the expression depends only on minion IDs. It also does if a term contains
-// whitespace, because Salt splits a compound target at whitespace.
+// The target is just the list of minions in two cases: if e depends only on minion IDs, or if one of its terms contains
+// whitespace, at which Salt would split a compound target.
 func (e Expression) intersectWithMinions(minions []string) Expression {
-	terms := e.minionDataTerms()
+	terms := e.dataDependentCompoundTerms()
 	hasSpace := func(term string) bool { return strings.ContainsFunc(term, unicode.IsSpace) }
 	if terms == nil || (!hasNodegroup(terms) && slices.ContainsFunc(terms, hasSpace)) {
 		return Expression{Type: "list", Text: minions}
 	}
-	words := slices.Concat([]string{"("}, terms, []string{")", "and", "("}, minionIDTerms(minions), []string{")"})
+	words := slices.Concat([]string{"("}, terms, []string{")", "and", "("}, compoundTermsForMinionIDs(minions), []string{")"})
 	return Expression{Type: "compound", Text: words}
 }
 
-// minionIDTerms returns compound terms that match exactly the given minion IDs. It uses a list term where possible, and
-// a regular expression for IDs that contain whitespace or commas or that look like operators.
-func minionIDTerms(ids []string) (terms []string) {
+// compoundTermsForMinionIDs returns compound terms that match exactly the given minion IDs. It uses a list term where
+// possible, and a regular expression for IDs that contain whitespace or commas or that look like operators.
+func compoundTermsForMinionIDs(ids []string) (terms []string) {
 	var plain, patterns []string
 	for _, id := range ids {
 		if isCompoundSafeWord(id) && !strings.Contains(id, ",") {

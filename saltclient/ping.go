@@ -26,11 +26,11 @@ const (
 // all masters if there is no reply within pingFallbackDelay. It returns when all machines have replied or at ctx's
 // deadline. An error means that no master could send the ping.
 func (m *Masters) Ping(ctx context.Context, machines []string) ([]string, error) {
-	return m.pingRecordingMisses(ctx, machines, nil)
+	return m.pingAndRecordMissedReplies(ctx, machines, nil)
 }
 
-// pingRecordingMisses pings machines and records in the launch history which of them did not reply.
-func (m *Masters) pingRecordingMisses(
+// pingAndRecordMissedReplies pings machines and records in the launch history which of them did not reply.
+func (m *Masters) pingAndRecordMissedReplies(
 	ctx context.Context, machines []string, answered func(machine string),
 ) ([]string, error) {
 	up, err := m.ping(ctx, machines, Expression{}, 0, answered)
@@ -42,19 +42,19 @@ func (m *Masters) pingRecordingMisses(
 
 // PingEach is like Ping, but calls answered for each machine as it replies. It implements scheduler.StreamingPinger.
 func (m *Masters) PingEach(ctx context.Context, machines []string, answered func(machine string)) error {
-	_, err := m.pingRecordingMisses(ctx, machines, answered)
+	_, err := m.pingAndRecordMissedReplies(ctx, machines, answered)
 	return err
 }
 
-// findUpMachines returns which of a run's matched machines are up. neededCount is the number of machines that the run
-// needs, or 0 for all.
+// findUpMachines pings the machines that a job's target matched, and returns those that are up. neededCount is how many
+// machines the job has to run on, or 0 for all.
 //
-// A machine that is known only to failing masters can't be pinged, so its silence proves nothing. It counts as up if
-// the run needs it, and the run then waits for its master.
+// A machine that only failing masters know can't be pinged. It is reported as up if it is needed to reach neededCount,
+// and the run then waits for a master to recover.
 func (m *Masters) findUpMachines(
-	ctx context.Context, machines []string, filter Expression, found combinedMatch, neededCount int,
+	ctx context.Context, machines []string, filter Expression, found multiMasterMatch, neededCount int,
 ) (map[string]bool, error) {
-	if neededCount == 0 && filter.minionDataTerms() != nil {
+	if neededCount == 0 && filter.dataDependentCompoundTerms() != nil {
 		// A machine whose own data does not match must not count as down. It reports the mismatch at launch.
 		filter = Expression{}
 	}
@@ -69,7 +69,7 @@ func (m *Masters) findUpMachines(
 	if deadline, ok := ctx.Deadline(); ok && !time.Now().Before(deadline) {
 		return nil, fmt.Errorf("ask who is up: %w", context.DeadlineExceeded)
 	}
-	up := setOf(answered)
+	up := stringSet(answered)
 	reachable := found.minionsOnWorkingMasters()
 	// A busy minion replies late, but a recent wrapper connection for another launch also proves that it is up.
 	for _, id := range machines {
@@ -85,15 +85,15 @@ func (m *Masters) findUpMachines(
 	return up, nil
 }
 
-// ping returns the machines that reply to a ping. If filter is set, only machines that match it reply. If onReply is
-// not nil, it is called once for each machine that replies.
+// ping returns the machines that reply to a ping. If a filter is given, only the machines that match it reply. The
+// optional onReply callback runs once for each machine that replies.
 //
-// A nonzero idleTimeout ends the ping early when no further reply arrives for that long. That timer starts at the first
-// reply, and restarts when the remaining machines are pinged through all masters.
+// A nonzero idleTimeout ends the ping early when no reply has arrived for that long. The timer starts at the first
+// reply. It restarts when the silent machines are pinged again through all masters.
 func (m *Masters) ping(
 	ctx context.Context, machines []string, filter Expression, idleTimeout time.Duration, onReply func(machine string),
 ) ([]string, error) {
-	conns := m.rankedConnections()
+	conns := m.connectionsHealthyFirst()
 	if len(conns) == 0 {
 		return nil, errNoMaster
 	}
@@ -124,7 +124,7 @@ func (m *Masters) ping(
 	}
 	wg.Wait()
 	cancel()
-	return collector.result(machines)
+	return collector.respondingMachines(machines)
 }
 
 // pingCollector collects the replies to one ping, which may use several masters.
@@ -144,7 +144,7 @@ type pingCollector struct {
 }
 
 // pingViaMaster pings machines through one master. Missing replies are not an error, because machines may be down.
-func (p *pingCollector) pingViaMaster(ctx context.Context, c *connection, machines []string) {
+func (p *pingCollector) pingViaMaster(ctx context.Context, c *masterConnection, machines []string) {
 	timeout := masterCallTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = time.Until(deadline)
@@ -190,7 +190,8 @@ func (p *pingCollector) recordReply(machine string) bool {
 	return true
 }
 
-// resetIdleTimer restarts the idle timeout if it has started and replies are still missing.
+// resetIdleTimer restarts the timer that ends the ping when no more replies arrive. It does nothing if the timer has
+// not started, or if all machines have replied.
 func (p *pingCollector) resetIdleTimer() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -205,7 +206,7 @@ func (p *pingCollector) unanswered(machines []string) []string {
 	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return p.up[m] })
 }
 
-func (p *pingCollector) result(machines []string) ([]string, error) {
+func (p *pingCollector) respondingMachines(machines []string) ([]string, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.idleTimer != nil {
@@ -229,6 +230,6 @@ func collectPingReplies(ctx context.Context, m Master, ping Ping) ([]string, err
 	if pingCtx.Err() != nil && ctx.Err() == nil { // the collector ended the ping, which is not an error
 		err = nil
 	}
-	up, _ := collector.result(ping.Minions) // err already shows whether the ping was sent
+	up, _ := collector.respondingMachines(ping.Minions) // err already shows whether the ping was sent
 	return up, err
 }

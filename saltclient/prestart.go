@@ -10,8 +10,9 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// StandbyPublication returns the publication that starts standby wrappers for a job. The caller must set its ID and
-// target. It contains no token, because a standby wrapper authenticates only with the machine's key.
+// StandbyPublication returns the Salt job that starts standby wrappers, which connect ahead of time and wait for
+// launches. The caller must set its ID and Target fields. It contains no token, because a standby wrapper authenticates
+// only with the machine's key.
 func (s *Starter) StandbyPublication(job *saltpeter.Job, spread time.Duration) (*Publication, error) {
 	if identity := s.Identity(); identity != saltpeter.IdentitySaltKey {
 		return nil, fmt.Errorf("%w: wrapper_identity %s does not support standby wrappers", errInvalidLaunch, identity)
@@ -50,28 +51,30 @@ func (s *Starter) StandbyPublication(job *saltpeter.Job, spread time.Duration) (
 	}, nil
 }
 
-// Place implements scheduler.Prestarter. It returns the job's wrapper path, which identifies the standby wrappers that
-// can take its launches. It returns "" if the job can't use standby wrappers.
+// Place returns the key that pairs a job with the standby (pre-started) wrappers that can run it, which is the path of
+// the job's wrapper binary. It returns "" if the job can't use standby wrappers. It implements scheduler.Prestarter.
 func (m *Masters) Place(job *saltpeter.Job) string {
 	// The expression depends on minion data, but can't be used in a ping's target.
-	if m.Judged(job) && expressionOf(job).intersectWithMinions([]string{"x"}).Type == "list" {
+	if m.Judged(job) && jobTargetExpression(job).intersectWithMinions([]string{"x"}).Type == "list" {
 		return ""
 	}
 	return job.WrapperPath
 }
 
-// Judged reports whether machines must check the job's target against their own data. It implements
+// Judged reports whether each machine must check the job's target against its own grains or pillar. It implements
 // scheduler.Prestarter.
-func (m *Masters) Judged(job *saltpeter.Job) bool { return expressionOf(job).minionDataTerms() != nil }
-
-// Judge returns the machines whose own data matches the job's target. It sends a ping that only those machines reply
-// to. It implements scheduler.Prestarter.
-func (m *Masters) Judge(ctx context.Context, job *saltpeter.Job, machines []string) ([]string, error) {
-	return m.ping(ctx, machines, expressionOf(job), pingIdleTimeout, nil)
+func (m *Masters) Judged(job *saltpeter.Job) bool {
+	return jobTargetExpression(job).dataDependentCompoundTerms() != nil
 }
 
-// Summon starts standby wrappers on the given machines. The wrappers spread their connections over the given duration.
-// It implements scheduler.Prestarter.
+// Judge returns the machines whose own grains or pillar match the job's target. It finds them with a ping that only
+// matching machines reply to. It implements scheduler.Prestarter.
+func (m *Masters) Judge(ctx context.Context, job *saltpeter.Job, machines []string) ([]string, error) {
+	return m.ping(ctx, machines, jobTargetExpression(job), pingIdleTimeout, nil)
+}
+
+// Summon starts standby wrappers, which wait for future launches, on the given machines. So that they don't all connect
+// at once, each waits for up to the spread duration. It implements scheduler.Prestarter.
 func (m *Masters) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
 	p, err := m.opts.Waiting(job, spread)
 	if err != nil {

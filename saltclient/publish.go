@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Certain always returns false, because a successful Publish does not guarantee that the wrappers started. A minion
-// that is down, or that listens to another master, misses the launch.
+// Certain reports whether a successful Publish guarantees that all wrappers have started. It always returns false,
+// because a minion misses the launch if it is down or listens to another master.
 func (m *Masters) Certain() bool { return false }
 
 // WrapperConnected records that the wrapper of a launch has connected from machine.
@@ -37,12 +37,12 @@ func (m *Masters) Publish(
 func (m *Masters) publishToAllMachines(
 	ctx context.Context, p *Publication, launch *saltpeter.Launch, job *saltpeter.Job,
 ) error {
-	conns := m.connectionsForLaunch(launch.ID)
+	conns := m.connectionsUntriedFirst(launch.ID)
 	if len(conns) == 0 {
 		return errNoMaster
 	}
 	split := func(machines []string) []recipientGroup { return splitIntoRecipientGroups(launch, job, machines) }
-	send := func(c *connection, _ int, part recipientGroup) ([]string, error) {
+	send := func(c *masterConnection, _ int, part recipientGroup) ([]string, error) {
 		return m.publishToGroup(ctx, c, *p, part)
 	}
 	remaining, errs := m.sendWithFailover(ctx, conns, launch.Machines, split, send)
@@ -58,9 +58,9 @@ func (m *Masters) publishToAllMachines(
 	return newUnreachedError(remaining, errs)
 }
 
-// newUnreachedError returns a saltpeter.UnreachedError for machines that no working master knows, with the masters'
-// errors as the reason. The scheduler then publishes to these machines again. The result is nil if there are no
-// machines.
+// newUnreachedError returns a saltpeter.UnreachedError, which makes the scheduler publish to the given machines again.
+// It is meant for machines that no working master knows, and gives errs as the reason. It returns nil if the list of
+// machines is empty.
 func newUnreachedError(machines []string, errs []error) error {
 	if len(machines) == 0 {
 		return nil
@@ -73,22 +73,23 @@ func newUnreachedError(machines []string, errs []error) error {
 	return reasons
 }
 
-// connectionsForLaunch returns the ranked connections, starting with those that have not published the launch yet.
-func (m *Masters) connectionsForLaunch(id saltpeter.LaunchID) []*connection {
-	conns := m.rankedConnections()
-	used, _ := m.history.publishedVia(id)
-	wasUsed := func(c *connection) bool { return slices.Contains(used, c.getMaster().Name()) }
+// connectionsUntriedFirst returns the master connections in order of preference, except that masters that have already
+// published the launch come last.
+func (m *Masters) connectionsUntriedFirst(id saltpeter.LaunchID) []*masterConnection {
+	conns := m.connectionsHealthyFirst()
+	used, _ := m.history.mastersAndBundlesOfLaunch(id)
+	wasUsed := func(c *masterConnection) bool { return slices.Contains(used, c.getMaster().Name()) }
 	unusedConns := slices.DeleteFunc(slices.Clone(conns), wasUsed)
-	usedConns := slices.DeleteFunc(conns, func(c *connection) bool { return !wasUsed(c) })
+	usedConns := slices.DeleteFunc(conns, func(c *masterConnection) bool { return !wasUsed(c) })
 	return slices.Concat(unusedConns, usedConns)
 }
 
 // preferredMasterLookup returns a function that maps a machine to the name of the master that it listens to. The
 // function returns "" if that master is unknown or failing.
-func (m *Masters) preferredMasterLookup(conns []*connection) func(machine string) string {
+func (m *Masters) preferredMasterLookup(conns []*masterConnection) func(machine string) string {
 	working := make(map[string]bool, len(conns))
 	for _, c := range conns {
-		working[c.getMaster().Name()] = c.failureRank() == 0
+		working[c.getMaster().Name()] = c.healthSortKey() == 0
 	}
 	return func(machine string) string {
 		if preferred := m.history.preferredMaster(machine); working[preferred] {
@@ -100,9 +101,9 @@ func (m *Masters) preferredMasterLookup(conns []*connection) func(machine string
 
 // groupMachinesByConnection groups machines by the master connection to use in the given attempt, counted from 0.
 func groupMachinesByConnection(
-	preferred func(machine string) string, conns []*connection, attempt int, machines []string,
-) map[*connection][]string {
-	groups := make(map[*connection][]string, 1)
+	preferred func(machine string) string, conns []*masterConnection, attempt int, machines []string,
+) map[*masterConnection][]string {
+	groups := make(map[*masterConnection][]string, 1)
 	for _, machine := range machines {
 		c := connectionForAttempt(conns, preferred(machine), attempt)
 		groups[c] = append(groups[c], machine)
@@ -112,8 +113,8 @@ func groupMachinesByConnection(
 
 // connectionForAttempt returns the master connection to use in the given attempt. Attempt 0 uses the preferred master,
 // if there is one. Later attempts use the remaining connections in order.
-func connectionForAttempt(conns []*connection, preferredMaster string, attempt int) *connection {
-	index := slices.IndexFunc(conns, func(c *connection) bool { return c.getMaster().Name() == preferredMaster })
+func connectionForAttempt(conns []*masterConnection, preferredMaster string, attempt int) *masterConnection {
+	index := slices.IndexFunc(conns, func(c *masterConnection) bool { return c.getMaster().Name() == preferredMaster })
 	switch {
 	case index <= 0 || attempt > index:
 		return conns[attempt]
@@ -124,14 +125,14 @@ func connectionForAttempt(conns []*connection, preferredMaster string, attempt i
 	}
 }
 
-// sendWithFailover reaches each machine through one master, and retries the unreached machines through the next master.
-// It returns the machines that were never reached, and all errors.
+// sendWithFailover sends to each machine through one master, and retries the machines that were not reached through the
+// next master. It returns the machines that were never reached, and all errors.
 //
-// The split callback divides a master's machines into parts, and the send callback is called for these parts
-// concurrently. Its mastersLeft count includes the current master.
+// In each attempt, split() divides a master's machines into groups, and send() runs concurrently for each group. The
+// mastersLeft argument of send() includes the current master.
 func (m *Masters) sendWithFailover(
-	ctx context.Context, conns []*connection, machines []string, split func(machines []string) []recipientGroup,
-	send func(c *connection, mastersLeft int, part recipientGroup) ([]string, error),
+	ctx context.Context, conns []*masterConnection, machines []string, split func(machines []string) []recipientGroup,
+	send func(c *masterConnection, mastersLeft int, part recipientGroup) ([]string, error),
 ) (unreached []string, errs []error) {
 	unreached = machines
 	preferred := m.preferredMasterLookup(conns)
@@ -158,24 +159,26 @@ func (m *Masters) sendWithFailover(
 	return unreached, errs
 }
 
-// recipientGroup is the machines that one publication is meant to reach, with the Salt target that selects them.
+// recipientGroup is a group of machines that one Salt job is meant to reach, with the Salt target that selects them.
 type recipientGroup struct {
 	target   Expression
 	machines []string
 }
 
-// splitIntoRecipientGroups splits machines into lists of at most maxMachinesPerListTarget, one for each publication. If
-// that takes several lists and the launch covers all matches of the job's expression, it uses the expression instead.
-// The expression may match more machines by now, but that is harmless because each wrapper needs permission to start
-// the command.
+// splitIntoRecipientGroups splits machines into groups of at most maxMachinesPerListTarget, each of which gets its own
+// Salt job.
+//
+// If a larger launch covers all machines that the job's expression matched, it returns one group that targets the
+// expression instead. Machines that have begun to match since then are harmless, because a wrapper needs permission to
+// start the command.
 func splitIntoRecipientGroups(launch *saltpeter.Launch, job *saltpeter.Job, machines []string) []recipientGroup {
-	target := expressionOf(job)
-	if launch.AllMatched && len(machines) > maxMachinesPerListTarget && target.isSentVerbatim() {
+	target := jobTargetExpression(job)
+	if launch.AllMatched && len(machines) > maxMachinesPerListTarget && target.isSentToMinionsUnexpanded() {
 		return []recipientGroup{{target, machines}}
 	}
 	var out []recipientGroup
 	for list := range slices.Chunk(machines, maxMachinesPerListTarget) {
-		out = append(out, recipientGroup{target.launchTarget(list), list})
+		out = append(out, recipientGroup{target.publishTargetForMinions(list), list})
 	}
 	return out
 }
@@ -183,7 +186,7 @@ func splitIntoRecipientGroups(launch *saltpeter.Launch, job *saltpeter.Job, mach
 // publishToGroup sends a publication to one group of machines through one master, and returns the machines that the
 // master did not list as recipients.
 func (m *Masters) publishToGroup(
-	ctx context.Context, c *connection, p Publication, group recipientGroup,
+	ctx context.Context, c *masterConnection, p Publication, group recipientGroup,
 ) ([]string, error) {
 	p.Target = group.target
 	var expected []string
@@ -192,7 +195,7 @@ func (m *Masters) publishToGroup(
 		len(group.machines) <= maxMachinesPerBundledLaunch &&
 		m.Gathers()
 	// A launch that was already sent in a bundle is retried on its own.
-	_, bundleIDs := m.history.publishedVia(p.ID)
+	_, bundleIDs := m.history.mastersAndBundlesOfLaunch(p.ID)
 	if canBundle && len(bundleIDs) == 0 {
 		launch := &pendingLaunch{publication: p, machines: group.machines, done: make(chan struct{})}
 		expected, err = m.publishBatched(ctx, c, launch)
@@ -202,7 +205,7 @@ func (m *Masters) publishToGroup(
 	if err != nil {
 		return group.machines, err
 	}
-	known := setOf(expected)
+	known := stringSet(expected)
 	var reached, missing []string
 	for _, id := range group.machines {
 		if known[id] {

@@ -26,22 +26,22 @@ const (
 	maxFailedProbes = 3
 )
 
-// minionReachability tracks whether any minion replies through a master. After a master's key changes, all minions
-// reject the master, although it looks healthy in every other way.
+// minionReachability tracks whether any minion replies through a master. This detects a master whose own key has
+// changed: such a master looks healthy, but all minions reject it.
 type minionReachability struct {
 	lastFailedProbe, lastReply time.Time
 	failedProbes               int  // probes without a reply since lastReply
 	masterKeyChanged           bool // the master's own key has changed since lastReply
 }
 
-// isSilent reports whether the master is considered unable to reach any minion.
-func (r *minionReachability) isSilent() bool {
+// allMinionsUnreachable reports whether the master is considered unable to reach any minion.
+func (r *minionReachability) allMinionsUnreachable() bool {
 	return r.failedProbes >= maxFailedProbes || (r.masterKeyChanged && r.failedProbes > 0)
 }
 
 func (r *minionReachability) probeDue() bool {
 	switch {
-	case r.isSilent():
+	case r.allMinionsUnreachable():
 		return time.Since(r.lastFailedProbe) >= silentMasterProbeInterval
 	case r.failedProbes > 0, r.masterKeyChanged:
 		return true
@@ -49,14 +49,14 @@ func (r *minionReachability) probeDue() bool {
 	return time.Since(r.lastReply) >= probeDelayAfterReply
 }
 
-// runProbes probes the minions of each master when a probe is due and this node is the leader. It returns when ctx is
-// done.
-func (m *Masters) runProbes(ctx context.Context) {
+// runMinionProbeLoop probes the minions of each master when a probe is due and this node is the leader. It returns when
+// ctx is done.
+func (m *Masters) runMinionProbeLoop(ctx context.Context) {
 	for sleep.For(ctx, probeDueCheckInterval) {
 		if m.opts.Leads == nil || !m.opts.Leads() {
 			continue
 		}
-		m.forEachConnection(func(c *connection) {
+		m.forEachConnection(func(c *masterConnection) {
 			c.mu.Lock()
 			due := c.reachability.probeDue()
 			c.mu.Unlock()
@@ -70,7 +70,7 @@ func (m *Masters) runProbes(ctx context.Context) {
 // ProbeMinions probes the minions of all masters now, and returns the masters' states. It is meant for diagnostics, so
 // a single probe without a reply marks a master as Silent.
 func (m *Masters) ProbeMinions(ctx context.Context) []MasterState {
-	m.forEachConnection(func(c *connection) { c.probeMinions(ctx) })
+	m.forEachConnection(func(c *masterConnection) { c.probeMinions(ctx) })
 	conns := m.allConnections()
 	states := make([]MasterState, len(conns))
 	for i, c := range conns {
@@ -82,9 +82,9 @@ func (m *Masters) ProbeMinions(ctx context.Context) []MasterState {
 	return states
 }
 
-// probeMinions pings a random sample of the master's minions, and records a failed probe if none replies. It probes
-// only a master that has minions and is either working or starting up with a new key.
-func (c *connection) probeMinions(ctx context.Context) {
+// probeMinions tests whether the master can reach minions, by pinging a random sample of them. If none replies, it
+// records a failed probe. The master is probed only if it has minions, and is working or is starting up with a new key.
+func (c *masterConnection) probeMinions(ctx context.Context) {
 	c.mu.Lock()
 	minions := slices.Collect(maps.Keys(c.fingerprints.KeyFingerprints.Marks))
 	sampleSize := probeSampleSize
@@ -111,7 +111,7 @@ func (c *connection) probeMinions(ctx context.Context) {
 }
 
 // recordMinionReply records that a minion replied through this master, which resets the probe state.
-func (c *connection) recordMinionReply() {
+func (c *masterConnection) recordMinionReply() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.reachability = minionReachability{lastReply: time.Now()}

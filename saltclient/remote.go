@@ -24,11 +24,12 @@ type Remote struct {
 	Term func() uint64
 }
 
-// requestKind identifies the operation of a remoteRequest. The values are sent between nodes, so only append new ones.
-type requestKind byte
+// remoteRequestKind identifies the operation of a remoteRequest. The values are sent between nodes, so only append new
+// ones.
+type remoteRequestKind byte
 
 const (
-	kindResolve requestKind = iota + 1
+	kindResolve remoteRequestKind = iota + 1
 	kindPublish
 	kindPing
 	kindReturns
@@ -49,7 +50,7 @@ const maxClockSkew = 5 * time.Second
 
 // remoteRequest is a request from a Remote to another node. Kind determines which fields are used.
 type remoteRequest struct {
-	Kind requestKind `cbor:"1,keyasint"`
+	Kind remoteRequestKind `cbor:"1,keyasint"`
 	// Timeout is how long the sender waits. Zero means no limit.
 	Timeout time.Duration      `cbor:"2,keyasint,omitempty"`
 	Term    uint64             `cbor:"3,keyasint,omitempty"`
@@ -141,14 +142,13 @@ func (r *Remote) Publish(ctx context.Context, p *Publication) ([]string, error) 
 // remotePingIdleTimeout is how long the other node waits for a further ping reply before it sends the replies so far.
 const remotePingIdleTimeout = time.Second
 
-// Ping implements Master. The other node sends all replies in one response, so Ping makes two requests unless p.Quiet
-// is set. The first returns the minions that reply quickly, without waiting for those that are down. The second waits
-// for the rest.
+// Ping implements Master. Because the other node sends all replies in one response, Ping makes two requests: a short
+// one for the minions that reply quickly, and a longer one for the rest. If p.Quiet is set, it makes only one request.
 func (r *Remote) Ping(ctx context.Context, p Ping, answered func(string)) error {
 	if p.Quiet > 0 {
 		return r.pingOnce(ctx, p, answered)
 	}
-	pending := setOf(p.Minions)
+	pending := stringSet(p.Minions)
 	first := p
 	first.Quiet = remotePingIdleTimeout
 	err := r.pingOnce(ctx, first, func(m string) {

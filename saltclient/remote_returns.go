@@ -46,8 +46,8 @@ func (r *Remote) Returns(
 	}
 }
 
-// pageOfReturns returns as many minion results as fit into one response, and reports whether more remain. The offset is
-// the number of output bytes of the first result that were already sent, and are skipped.
+// pageOfReturns returns as many minion results as fit into one response, and reports whether more remain. It skips the
+// first offset bytes of the first result's output, which an earlier page has already carried.
 func pageOfReturns(returns []Return, offset int) (page []Return, more bool) {
 	remaining := returnsPageBytes
 	for i := range returns {
@@ -62,7 +62,8 @@ func pageOfReturns(returns []Return, offset int) (page []Return, more bool) {
 	return page, false
 }
 
-// outputFields returns pointers to r's output strings. Paging between nodes depends on their order.
+// outputFields returns pointers to r's output strings. Their order must not change, because nodes rely on it when they
+// transfer output in pages.
 func (r *Return) outputFields() []*string { return []*string{&r.Stdout, &r.Stderr, &r.Refused} }
 
 // outputSize returns the total length of r's output strings, in bytes.
@@ -86,7 +87,8 @@ func (r Return) sliceOutput(offset, maxBytes int) Return {
 	return r
 }
 
-// appendOutput returns a copy of the result in which each output string is continued with the one from the next page.
+// appendOutput joins two pages of one minion's result. It returns a copy of r in which each output string has the
+// corresponding string of the next page appended.
 func (r Return) appendOutput(next *Return) Return {
 	for i, field := range r.outputFields() {
 		*field += *next.outputFields()[i]

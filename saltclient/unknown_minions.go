@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// unknownMinionsError lists the machines of an otherwise successful publish that will never start a wrapper, so that
-// the run need not wait for them. Either no master has their key, or they are old names of renamed minions. It maps
-// each machine to the reason, and implements scheduler.UnknownMachinesError.
+// unknownMinionsError lists the machines that will never start a wrapper although the publish succeeded, so that the
+// run need not wait for them. It maps each machine to the reason: no master has its key, or the minion was renamed. It
+// implements scheduler.UnknownMachinesError.
 type unknownMinionsError map[string]string
 
 func (e unknownMinionsError) Error() string {
@@ -22,9 +22,9 @@ func (e unknownMinionsError) Unknown() map[string]string { return e }
 // with the same key.
 const renameDetectionWindow = 10 * time.Minute
 
-// checkRenamedMinions returns an unknownMinionsError for the given machines that are old names of renamed minions. A
-// machine counts as renamed if it recently missed a ping, and a wrapper recently connected under another name with the
-// same key.
+// checkRenamedMinions returns an unknownMinionsError that lists those of the given machines that seem to have been
+// renamed. A machine seems renamed if it recently missed a ping, while a wrapper with the same key recently connected
+// under another name.
 func (m *Masters) checkRenamedMinions(machines []string) error {
 	since := time.Now().Add(-renameDetectionWindow)
 	renamed := make(unknownMinionsError)
@@ -45,8 +45,9 @@ func (m *Masters) checkRenamedMinions(machines []string) error {
 	return renamed
 }
 
-// checkMissingKeys returns an unknownMinionsError for the given machines for which all masters confirm that they have
-// no key. The caller passes the machines of a list target that no master listed as recipients.
+// checkMissingKeys returns an unknownMinionsError that lists the given machines whose key no master has accepted. It
+// returns nil if there are none, or if any master fails to answer. The caller passes the machines that a publish to a
+// list target did not reach.
 func (m *Masters) checkMissingKeys(ctx context.Context, machines []string) error {
 	matches, masterErrs, err := m.MatchMinions(ctx, Expression{Type: "list", Text: machines})
 	if err != nil || len(masterErrs) > 0 {

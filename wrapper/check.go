@@ -24,12 +24,12 @@ import (
 // checkDialTimeout is how long `sp_wrapper check` waits for a gateway's first message, the challenge.
 const checkDialTimeout = 6 * time.Second
 
-// errCheckFailed is returned by runCheck after it has printed the problems that it found.
+// errCheckFailed is returned by runCheckSubcommand after it has printed the problems that it found.
 var errCheckFailed = errors.New("a wrapper can't work here")
 
-// runCheck implements `sp_wrapper check`, which tests whether a wrapper could work on this machine. It starts no
-// command and needs no token, because a gateway counts as reachable as soon as it sends its challenge.
-func runCheck(args []string, version string, streams Streams) error {
+// runCheckSubcommand implements `sp_wrapper check`, which tests whether a wrapper could work on this machine. It starts
+// no command and needs no token, because a gateway counts as reachable as soon as it sends its challenge.
+func runCheckSubcommand(args []string, version string, streams Streams) error {
 	// Without --cluster, any cluster is accepted. Without --key, the key is not checked. Without --machine and --state,
 	// the state directory is not checked.
 	f := newOptionFlags(modeCheck)

@@ -63,17 +63,17 @@ func Main(args []string, version string, streams Streams, wrapDeps func(Dependen
 	var err error
 	switch args[1] {
 	case modeLaunch:
-		err = runLaunchMode(args[2:], version, streams)
+		err = runLaunchSubcommand(args[2:], version, streams)
 	case modeWait:
-		err = runWaitMode(args, version, streams)
+		err = runWaitSubcommand(args, version, streams)
 	case modeRun:
-		err = runDetached(args[2:], version, ParseOptions, wrapDeps)
+		err = runDetachedWrapper(args[2:], version, ParseOptions, wrapDeps)
 	case modeWaiting:
-		err = runDetached(args[2:], version, parseWaitArgs, wrapDeps)
+		err = runDetachedWrapper(args[2:], version, parseWaitArgs, wrapDeps)
 	case modeChild:
 		return spawn.RunChild(procfs.BootTime)
 	case modeCheck:
-		err = runCheck(args[2:], version, streams)
+		err = runCheckSubcommand(args[2:], version, streams)
 	case modeVersion:
 		fmt.Fprintf(streams.Out, "sp_wrapper %s\n", version)
 	case "help", "-h", "-help", "--help":
@@ -91,17 +91,17 @@ func Main(args []string, version string, streams Streams, wrapDeps func(Dependen
 	return exitOK
 }
 
-// runLaunchMode implements `sp_wrapper launch`. It validates the arguments and starts the detached wrapper.
-func runLaunchMode(args []string, version string, streams Streams) error {
-	opts, err := parseLaunchArgs(args, precheckKeyFile)
+// runLaunchSubcommand implements `sp_wrapper launch`. It validates the arguments and starts the detached wrapper.
+func runLaunchSubcommand(args []string, version string, streams Streams) error {
+	opts, err := parseLaunchArgs(args, quickValidateKeyFile)
 	if err != nil {
 		return err
 	}
 	return startDetachedWrapper(opts, append([]string{"sp_wrapper", modeRun}, args...), version, streams)
 }
 
-// runWaitMode implements `sp_wrapper wait`. It validates the arguments and starts a detached standby wrapper.
-func runWaitMode(args []string, version string, streams Streams) error {
+// runWaitSubcommand implements `sp_wrapper wait`. It validates the arguments and starts a detached standby wrapper.
+func runWaitSubcommand(args []string, version string, streams Streams) error {
 	opts, err := parseWaitArgs(args[2:])
 	if err != nil {
 		return err
@@ -123,7 +123,7 @@ func startDetachedWrapper(opts *Options, args []string, version string, streams 
 		return fmt.Errorf("make state directory: %w", err)
 	}
 	if opts.SaltKey != "" {
-		opts.minionFiles().recordMinionName(opts.readyFD == 0)
+		opts.newFileMinionTracker().recordMinionName(opts.readyFD == 0)
 	}
 	logFile, err := openWrapperLog(opts.State)
 	if err != nil {
@@ -149,8 +149,8 @@ func startDetachedWrapper(opts *Options, args []string, version string, streams 
 	return proc.Release()
 }
 
-// runDetached is the main function of the detached process. It runs a Session with the real dependencies.
-func runDetached(
+// runDetachedWrapper is the main function of the detached process. It runs a Session with the real dependencies.
+func runDetachedWrapper(
 	args []string, version string, parse func([]string) (*Options, error), wrapDeps func(Dependencies) Dependencies,
 ) error {
 	// Parse before changing the directory, because paths may be relative.
@@ -182,7 +182,7 @@ func runDetached(
 	journal := runfiles.NewFileJournal(opts.State, currentBootID)
 	var handover Handover
 	if opts.Waits {
-		handover = newProcessHandover(opts.programPath, opts.successorArgs, opts.readyFD)
+		handover = newStandbyProcessHandover(opts.programPath, opts.successorArgs, opts.readyFD)
 	}
 	// Cache addresses on disk, so that a DNS outage doesn't delay the start.
 	dnsCache := dnscache.Open(filepath.Join(opts.State, "names.json"), nil)
@@ -195,7 +195,7 @@ func runDetached(
 		Boot:       procfs.BootTime,
 		Temp:       func() (*os.File, error) { return createUnlinkedTemp(opts.State) },
 		Stop:       stop,
-		Gateways:   newGatewaysFile(opts.State),
+		Gateways:   newFileGatewayCache(opts.State),
 		Succession: handover,
 		Minion:     newMinionTracker(opts),
 	}

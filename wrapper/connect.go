@@ -18,17 +18,18 @@ const minStableConnAge = 5 * time.Second
 // but has lost contact with the leader.
 //
 // Once a leader is elected, most wrappers hear of it from the node that they are connected to. The remaining wrappers
-// find another node before the cluster assumes that their targets are lost.
+// find another node before the cluster assumes that their runs are lost.
 const maxLeaderlessDialDelay = 40 * time.Second
 
-// link is a session's state for one gateway connection: the items waiting to be sent, and what the node has reported.
-type link struct {
+// gatewayLink is a session's state for one gateway connection: the items waiting to be sent, and what the node has
+// reported.
+type gatewayLink struct {
 	Link
 	url          string
 	challenge    *wire.Message
 	cancel       context.CancelFunc
-	outgoing     chan outboundItem // unbuffered; read by the writer goroutine
-	nextItem     *outboundItem     // built, but not yet passed to the writer
+	outgoing     chan outboundMessage // unbuffered; read by the writer goroutine
+	nextItem     *outboundMessage     // built, but not yet passed to the writer
 	controlQueue []*wire.Message
 
 	helloPending     bool // hello was sent and has no response yet
@@ -39,15 +40,15 @@ type link struct {
 	awaitingSince    time.Time     // when the wait for a response began; zero if none is pending
 	lastHeartbeat    time.Time
 	heartbeatCount   uint64
-	targets          []*targetConn // sorted by ordinal
-	nextOrdinal      int           // number for the next attached target; also the count of those so far
-	standbyLinkState               // used only by a standby wrapper
+	runs             []*attachedRun // sorted by number
+	nextRunNumber    int            // number for the next attached run; also the count of those so far
+	standbyLinkState                // used only by a standby wrapper
 }
 
-// targetConn is the protocol state of one target on one connection.
-type targetConn struct {
-	ordinal        int // identifies the target in messages on this connection
-	target         *target
+// attachedRun is the protocol state of one run on one gateway connection.
+type attachedRun struct {
+	number         int // identifies the run in messages on this connection
+	run            *localRun
 	mayRequest     bool // start requests may be sent, as when the response to hello lists the run
 	acceptsUpdates bool // the node knows that this wrapper is the grant holder
 	resumeAt       time.Time
@@ -59,23 +60,24 @@ type targetConn struct {
 	startedSent, softTimeoutSent, warningSent, finalSent bool
 }
 
-// outboundItem is a control message or an output frame that waits to be sent to a gateway. It is a frame if msg is nil.
-type outboundItem struct {
+// outboundMessage is a control message or an output frame that is waiting to be sent to a gateway. It holds a frame if
+// the msg field is nil.
+type outboundMessage struct {
 	msg   *wire.Message
 	frame wire.Frame
 }
 
-// inboundItem is a message that was received on a gateway connection, or the error that ended the connection.
-type inboundItem struct {
-	link *link
+// inboundMessage is a message that was received on a gateway connection, or the error that ended the connection.
+type inboundMessage struct {
+	link *gatewayLink
 	msg  *wire.Message
 	err  error
 }
 
 // start starts the link's reader and writer goroutines. They exit when ctx is done or the connection fails.
-func (l *link) start(ctx context.Context, s *Session) {
+func (l *gatewayLink) start(ctx context.Context, s *Session) {
 	ctx, l.cancel = context.WithCancel(ctx)
-	deliver := func(in inboundItem) bool {
+	deliver := func(in inboundMessage) bool {
 		select {
 		case s.inbound <- in:
 			return in.err == nil
@@ -86,7 +88,7 @@ func (l *link) start(ctx context.Context, s *Session) {
 	s.wg.Go(func() {
 		for {
 			msg, err := l.Recv(ctx)
-			if !deliver(inboundItem{l, msg, err}) {
+			if !deliver(inboundMessage{l, msg, err}) {
 				return
 			}
 		}
@@ -105,35 +107,35 @@ func (l *link) start(ctx context.Context, s *Session) {
 				return
 			}
 			if err != nil {
-				deliver(inboundItem{l, nil, err})
+				deliver(inboundMessage{l, nil, err})
 				return
 			}
 		}
 	})
 }
 
-// nextItemToSend returns the channel of the link's writer goroutine, and the next item to send on that channel. The
-// channel is nil if there is nothing to send. Control messages go first. Target updates are included only if session is
-// not nil.
-func (l *link) nextItemToSend(session *Session) (chan<- outboundItem, outboundItem) {
+// nextMessageToSend returns the next message or frame for the gateway, and the writer goroutine's channel to send it
+// on. The channel is nil if there is nothing to send. Control messages go before run updates, and a nil session
+// argument excludes run updates.
+func (l *gatewayLink) nextMessageToSend(session *Session) (chan<- outboundMessage, outboundMessage) {
 	if l == nil {
-		return nil, outboundItem{}
+		return nil, outboundMessage{}
 	}
 	if l.nextItem == nil && len(l.controlQueue) > 0 {
-		l.nextItem = &outboundItem{msg: l.controlQueue[0]}
+		l.nextItem = &outboundMessage{msg: l.controlQueue[0]}
 		l.controlQueue = l.controlQueue[1:]
 	}
 	if l.nextItem == nil && session != nil {
-		l.nextItem = session.nextUpdate(l)
+		l.nextItem = session.nextUpdateFromAnyRun(l)
 	}
 	if l.nextItem == nil {
-		return nil, outboundItem{}
+		return nil, outboundMessage{}
 	}
 	return l.outgoing, *l.nextItem
 }
 
 // enqueueRequest queues a control message to which the gateway must respond.
-func (l *link) enqueueRequest(msg *wire.Message, now time.Time) {
+func (l *gatewayLink) enqueueRequest(msg *wire.Message, now time.Time) {
 	l.controlQueue = append(l.controlQueue, msg)
 	if l.awaitingSince.IsZero() {
 		l.awaitingSince = now
@@ -142,45 +144,46 @@ func (l *link) enqueueRequest(msg *wire.Message, now time.Time) {
 
 // unhealthy reports whether the node has stopped responding or has lost contact with the leader. If so, the session
 // tries other nodes.
-func (l *link) unhealthy(now time.Time) bool {
+func (l *gatewayLink) unhealthy(now time.Time) bool {
 	return l.leaderAge < 0 || l.leaderAge > unhealthyAfter || l.unresponsive(now)
 }
 
-func (l *link) unresponsive(now time.Time) bool {
+func (l *gatewayLink) unresponsive(now time.Time) bool {
 	return !l.awaitingSince.IsZero() && now.Sub(l.awaitingSince) > unhealthyAfter
 }
 
-// connByTarget returns the state of t on this connection, or nil if t is not attached to it. l may be nil.
-func (l *link) connByTarget(t *target) *targetConn {
+// findAttachedRun returns the run's protocol state on this connection, or nil if the run is not attached to it. The
+// receiver may be nil.
+func (l *gatewayLink) findAttachedRun(run *localRun) *attachedRun {
 	if l == nil {
 		return nil
 	}
-	for _, conn := range l.targets {
-		if conn.target == t {
-			return conn
+	for _, attached := range l.runs {
+		if attached.run == run {
+			return attached
 		}
 	}
 	return nil
 }
 
-// connByOrdinal returns the state of the target that has the given number (ordinal) on this connection, or nil if that
-// target is no longer attached.
-func (l *link) connByOrdinal(ordinal int) *targetConn {
-	i, ok := slices.BinarySearchFunc(l.targets, ordinal, func(conn *targetConn, ordinal int) int {
-		return cmp.Compare(conn.ordinal, ordinal)
+// attachedRunByNumber returns the run that has the given number on this connection, or nil if that run is no longer
+// attached.
+func (l *gatewayLink) attachedRunByNumber(number int) *attachedRun {
+	i, ok := slices.BinarySearchFunc(l.runs, number, func(attached *attachedRun, number int) int {
+		return cmp.Compare(attached.number, number)
 	})
 	if !ok {
 		return nil
 	}
-	return l.targets[i]
+	return l.runs[i]
 }
 
-// attachTarget adds a target to the connection and assigns it the next ordinal, the number that identifies it in
-// messages.
-func (l *link) attachTarget(conn *targetConn) {
-	conn.ordinal = l.nextOrdinal
-	l.nextOrdinal++
-	l.targets = append(l.targets, conn)
+// attachRun adds a run to the connection, and assigns it the next number. Messages on this connection identify the run
+// by that number.
+func (l *gatewayLink) attachRun(attached *attachedRun) {
+	attached.number = l.nextRunNumber
+	l.nextRunNumber++
+	l.runs = append(l.runs, attached)
 }
 
 // maybeDial dials in the background if there is no connection, or if the current one is unhealthy. The result arrives
@@ -205,7 +208,7 @@ func (s *Session) maybeDial(ctx context.Context) {
 	if s.current == nil && s.dialAttempts > 0 {
 		s.loadCachedGatewayURLs()
 	}
-	urls, validate := s.planDial()
+	urls, validate := s.dialOrderAndValidator()
 	s.dialing = true
 	s.wg.Go(func() {
 		winner, err := dialFirstUsable(ctx, s.deps.Dialer, urls, validate)
@@ -219,21 +222,20 @@ func (s *Session) maybeDial(ctx context.Context) {
 	})
 }
 
-// nothingToReport reports whether the session no longer needs a connection: it expects no more runs, and every target
-// is either done or unknown to the cluster.
+// nothingToReport reports whether the session no longer needs a connection. That is the case if it expects no more
+// runs, and each of its runs is either done or unknown to the cluster.
 func (s *Session) nothingToReport() bool {
-	return s.gotRuns && !s.standby.acceptsLaunches() && !slices.ContainsFunc(s.targets, (*target).needsReporting)
+	return s.gotRuns && !s.standby.acceptsLaunches() && !slices.ContainsFunc(s.runs, (*localRun).needsReporting)
 }
 
-// planDial returns the gateway URLs in the order in which to dial them, and a function that validates a gateway's
-// challenge message.
+// dialOrderAndValidator returns the gateway URLs in the order in which to dial them, and a function that validates a
+// gateway's first message. If the session already has a connection, that function accepts only nodes that are in
+// contact with the leader.
 //
-// The launch's preferred URLs come first, nodes that turned this wrapper away come later, and the current node comes
-// last. The order is otherwise random, so that the wrappers of a large launch don't all connect to one node.
-//
-// If the session already has a connection, the function accepts only a node that is in contact with the leader.
-func (s *Session) planDial() ([]string, func(*wire.Message) error) {
-	urls := shuffled(s.urls)
+// The launch's preferred URLs come first, nodes that rejected this wrapper later, and the current node last. The order
+// is otherwise random, so that the wrappers of a large launch don't all connect to one node.
+func (s *Session) dialOrderAndValidator() ([]string, func(*wire.Message) error) {
+	urls := shuffledURLs(s.urls)
 	rank := func(url string) int {
 		if slices.Contains(s.opts.First, url) {
 			return 0
@@ -244,7 +246,7 @@ func (s *Session) planDial() ([]string, func(*wire.Message) error) {
 		return cmp.Or(cmp.Compare(s.rejectionCounts[a], s.rejectionCounts[b]), rank(a)-rank(b))
 	})
 	cluster := s.opts.Cluster
-	needsStandby := s.standby.acceptsLaunches() && len(s.targets) == 0
+	needsStandby := s.standby.acceptsLaunches() && len(s.runs) == 0
 	validate := func(msg *wire.Message) error {
 		if needsStandby && !msg.Waits {
 			return errNoStandbySupport
@@ -260,9 +262,8 @@ func (s *Session) planDial() ([]string, func(*wire.Message) error) {
 	return urls, func(msg *wire.Message) error { return cmp.Or(validate(msg), requireLeaderContact(msg)) }
 }
 
-// updateGatewayURLs replaces the previously reported gateway URLs with the comma-separated list that a node has just
-// sent. The URLs from the command line are always kept, because one of them may be a stable address that always leads
-// to some node.
+// updateGatewayURLs replaces the gateway URLs learned from nodes with a new comma-separated list. It always keeps the
+// URLs from the command line, because one of them may be a stable address that always leads to some node.
 func (s *Session) updateGatewayURLs(list string) {
 	reported, err := parseURLs(list)
 	if err != nil {
@@ -273,9 +274,9 @@ func (s *Session) updateGatewayURLs(list string) {
 	s.urls, _ = dedupURLs(slices.Concat(s.opts.URLs, reported))
 }
 
-// onDialed handles the result of maybeDial. If the session has no connection, the new one is used. Otherwise the new
-// connection becomes s.candidate, a possible replacement for the one in use.
-func (s *Session) onDialed(ctx context.Context, result dialResult) {
+// onDialResult handles the result of a background dial. If the session has no connection, it starts using the new one.
+// Otherwise it keeps the new one as a possible replacement for the current one.
+func (s *Session) onDialResult(ctx context.Context, result dialResult) {
 	s.dialing = false
 	if result.err != nil {
 		// Log only at powers of two, because the nodes may be unreachable for hours.
@@ -288,13 +289,13 @@ func (s *Session) onDialed(ctx context.Context, result dialResult) {
 		}
 		return
 	}
-	l := &link{
+	l := &gatewayLink{
 		Link:      result.link,
 		url:       result.url,
 		challenge: result.challenge,
-		outgoing:  make(chan outboundItem),
+		outgoing:  make(chan outboundMessage),
 		openedAt:  s.now,
-		leaderAge: parseLeaderAge(result.challenge),
+		leaderAge: timeSinceLeaderContact(result.challenge),
 	}
 	if s.current == nil {
 		s.current = l
@@ -316,43 +317,44 @@ func (s *Session) scheduleRedial() {
 	s.dialAttempts++
 }
 
-// beginHandshake starts the protocol on a new connection. It sends a hello message if the wrapper may still need to
-// request a start. Otherwise it schedules a resume message for each target.
-func (s *Session) beginHandshake(l *link) {
+// beginHandshake starts the protocol on a new connection. It sends a hello message if the wrapper may still need
+// permission to start a command. Otherwise it schedules a resume message for each run, to continue reporting on it.
+func (s *Session) beginHandshake(l *gatewayLink) {
 	nodeSupportsMode := s.standby == nil || l.challenge.Waits
-	if !s.helloRejected && s.needsHello() && nodeSupportsMode {
+	if !s.helloRejected && s.needsHelloMessage() && nodeSupportsMode {
 		l.helloPending = true
 		l.enqueueRequest(s.helloMessage(l), s.now)
 		return
 	}
-	for _, t := range s.targets {
-		s.attachForResume(l, t)
+	for _, run := range s.runs {
+		s.attachRunAndScheduleResume(l, run)
 	}
 }
 
-// needsHello reports whether the wrapper still expects runs, or has a target that is still trying to start.
-func (s *Session) needsHello() bool {
+// needsHelloMessage reports whether a new connection must open with a hello message. That is the case while the wrapper
+// expects more runs, or has a run that is still trying to start.
+func (s *Session) needsHelloMessage() bool {
 	if !s.gotRuns || s.standby.acceptsLaunches() {
 		return true
 	}
-	return slices.ContainsFunc(s.targets, func(t *target) bool {
-		return t.phase == phaseNew || t.phase == phaseAwaitLock || t.phase == phaseRequesting ||
-			t.phase == phaseLockFailed
+	return slices.ContainsFunc(s.runs, func(run *localRun) bool {
+		return run.phase == phaseNew || run.phase == phaseAwaitLock || run.phase == phaseRequesting ||
+			run.phase == phaseLockFailed
 	})
 }
 
-// attachForResume attaches t to the connection and schedules its resume message. It skips targets that have nothing
-// more to report.
-func (s *Session) attachForResume(l *link, t *target) {
-	if !t.needsReporting() {
+// attachRunAndScheduleResume adds the run to the connection and schedules a resume message, which asks the node how to
+// continue the run. It skips a run that has nothing more to report.
+func (s *Session) attachRunAndScheduleResume(l *gatewayLink, run *localRun) {
+	if !run.needsReporting() {
 		return
 	}
-	l.attachTarget(&targetConn{target: t, resumeAt: s.now})
+	l.attachRun(&attachedRun{run: run, resumeAt: s.now})
 }
 
-// sendDueMessages queues the messages that are due on a connection: a repeated hello, resume messages, a standby
-// wrapper's notice that it accepts no more launches, and the heartbeat.
-func (s *Session) sendDueMessages(l *link) {
+// sendDueMessages queues the messages that are due on a connection. These are a hello retry, resume messages, the
+// heartbeat, and a standby wrapper's notice that it accepts no more launches.
+func (s *Session) sendDueMessages(l *gatewayLink) {
 	if l == nil {
 		return
 	}
@@ -364,22 +366,22 @@ func (s *Session) sendDueMessages(l *link) {
 			l.enqueueRequest(s.helloMessage(l), s.now)
 		}
 	}
-	for _, conn := range l.targets {
-		if conn.resumeAt.IsZero() {
+	for _, attached := range l.runs {
+		if attached.resumeAt.IsZero() {
 			continue
 		}
-		if s.now.Before(conn.resumeAt) {
-			s.wakeNoLaterThan(conn.resumeAt)
+		if s.now.Before(attached.resumeAt) {
+			s.wakeNoLaterThan(attached.resumeAt)
 			continue
 		}
-		conn.resumeAt = time.Time{}
-		conn.resumePending = true
-		msg := s.newIdentifiedMessage(wire.TypeResume)
-		msg.Run = conn.ordinal
-		msg.Secret = conn.target.secret[:]
-		msg.Launch = conn.target.launch
-		msg.RunNum = conn.target.entry.RunNum
-		msg.Target = conn.target.entry.Target
+		attached.resumeAt = time.Time{}
+		attached.resumePending = true
+		msg := s.newMessageWithWrapperIdentity(wire.TypeResume)
+		msg.Run = attached.number
+		msg.Secret = attached.run.secret[:]
+		msg.Launch = attached.run.launch
+		msg.RunNum = attached.run.entry.RunNum
+		msg.Target = attached.run.entry.Target
 		l.enqueueRequest(msg, s.now)
 	}
 	s.maybeSendDrainNotice(l)
@@ -400,14 +402,14 @@ func (s *Session) setHeartbeatInterval(interval time.Duration) {
 		return
 	}
 	s.heartbeatInterval = interval
-	for _, l := range []*link{s.current, s.candidate} {
+	for _, l := range []*gatewayLink{s.current, s.candidate} {
 		if l != nil {
 			l.lastHeartbeat = time.Time{}
 		}
 	}
 }
 
-func (s *Session) sendHeartbeatIfDue(l *link) {
+func (s *Session) sendHeartbeatIfDue(l *gatewayLink) {
 	if due := l.lastHeartbeat.Add(s.heartbeatInterval); s.now.Before(due) {
 		s.wakeNoLaterThan(due)
 		return
@@ -422,9 +424,9 @@ func (s *Session) sendHeartbeatIfDue(l *link) {
 	s.wakeNoLaterThan(s.now.Add(s.heartbeatInterval))
 }
 
-// markLinkAccepted records that the node on connection l has accepted this wrapper. If l was opened as a replacement
-// (s.candidate), the session switches to l and closes the old connection.
-func (s *Session) markLinkAccepted(l *link) {
+// markLinkAccepted records that the node on connection l has accepted this wrapper. If l was opened to replace the
+// current connection, the session switches to l and closes the old one.
+func (s *Session) markLinkAccepted(l *gatewayLink) {
 	l.accepted = true
 	if l == s.candidate {
 		old := s.current
@@ -434,10 +436,10 @@ func (s *Session) markLinkAccepted(l *link) {
 	}
 }
 
-// dropLink closes a gateway connection, which may be nil. If that connection was in use, the session switches to its
-// replacement, s.candidate. Another dial is scheduled if no connection is left, or if the replacement itself was
-// closed.
-func (s *Session) dropLink(l *link, reason string) {
+// dropLink closes the gateway connection l, which may be nil. If l was the connection in use, the session switches to
+// the replacement connection, if it has one. A new dial is scheduled if no connection is left, or if l was the
+// replacement.
+func (s *Session) dropLink(l *gatewayLink, reason string) {
 	if l == nil {
 		return
 	}
@@ -462,9 +464,9 @@ func (s *Session) dropLink(l *link, reason string) {
 	}
 }
 
-// parseLeaderAge returns how long ago the node that sent msg last had contact with the leader. The result is negative
-// if the node never had contact.
-func parseLeaderAge(msg *wire.Message) time.Duration {
+// timeSinceLeaderContact returns how long ago the node that sent msg last had contact with the leader. The result is
+// negative if the node never had contact.
+func timeSinceLeaderContact(msg *wire.Message) time.Duration {
 	if msg.LeaderAge == nil || *msg.LeaderAge < 0 {
 		return -1
 	}

@@ -133,13 +133,13 @@ func dialBackoff(attempt int) time.Duration {
 
 // requireLeaderContact returns an error unless the node that sent a challenge has had recent contact with the leader.
 func requireLeaderContact(msg *wire.Message) error {
-	if age := parseLeaderAge(msg); age < 0 || age > unhealthyAfter {
+	if age := timeSinceLeaderContact(msg); age < 0 || age > unhealthyAfter {
 		return fmt.Errorf("gateway last heard the leader %v ago, like the one in use", age)
 	}
 	return nil
 }
 
-func shuffled(urls []string) []string {
+func shuffledURLs(urls []string) []string {
 	out := slices.Clone(urls)
 	rand.Shuffle(len(out), func(i, j int) { out[i], out[j] = out[j], out[i] })
 	return out

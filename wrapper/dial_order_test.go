@@ -23,13 +23,13 @@ func TestDialOrderPutsPreferredURLFirst(t *testing.T) {
 	second := map[string]bool{}
 	for range 200 {
 		s := NewSession(opts, Dependencies{}, HostInfo{}, nil)
-		urls, _ := s.planDial()
+		urls, _ := s.dialOrderAndValidator()
 		if urls[0] != preferred {
 			t.Fatalf("dialed first: %s", urls[0])
 		}
 		second[urls[1]] = true
 		s.rejectionCounts[preferred]++
-		urls, _ = s.planDial()
+		urls, _ = s.dialOrderAndValidator()
 		if urls[3] != preferred {
 			t.Fatalf("it sent us away, and yet: %v", urls)
 		}

@@ -24,29 +24,29 @@ const (
 	defaultKillGrace   = 10 * time.Second      // between SIGTERM and SIGKILL
 )
 
-// Exit codes that are reported for targets whose command did not start.
+// Exit codes that are reported for runs whose command did not start.
 var (
 	codeNotStarted = saltpeter.NotStarted.Code()
 	codeKilled     = saltpeter.Killed.Code()
 )
 
-// eventKind identifies the type of a sessionEvent.
-type eventKind int
+// sessionEventKind identifies the type of a sessionEvent.
+type sessionEventKind int
 
 const (
-	eventLock        eventKind = iota // the wait for the job's lock ended; if err is nil, release unlocks it
-	eventStarted                      // the command was executed
-	eventDeclined                     // the command was not executed, and won't be
-	eventSoftTimeout                  // the job's soft_timeout elapsed
-	eventEnded                        // the command ended, and all its output was delivered
-	eventHandover                     // a handover ended; if err is nil, a new standby wrapper is ready
+	eventLock        sessionEventKind = iota // the wait for the job's lock ended; if err is nil, release unlocks it
+	eventStarted                             // the command was executed
+	eventDeclined                            // the command was not executed, and won't be
+	eventSoftTimeout                         // the job's soft_timeout elapsed
+	eventEnded                               // the command ended, and all its output was delivered
+	eventHandover                            // a handover ended; if err is nil, a new standby wrapper is ready
 )
 
 // sessionEvent is a notification from a background goroutine to the session's loop. Every kind except eventHandover
-// concerns one target.
+// concerns one run.
 type sessionEvent struct {
-	kind      eventKind
-	target    *target
+	kind      sessionEventKind
+	run       *localRun
 	err       error
 	release   func()
 	pid       int
@@ -55,7 +55,7 @@ type sessionEvent struct {
 	code      int
 	signal    int
 	cause     string
-	// unmatched reports that the target is a duplicate: this machine already runs the command under another name.
+	// unmatched reports that the run is a duplicate: this machine already runs the command under another name.
 	unmatched      bool
 	outputHeldOpen bool   // the command had exited before the timeout or kill, but a child kept its output open
 	elapsedMS      uint64 // since the command started
@@ -64,17 +64,16 @@ type sessionEvent struct {
 // outputChunk is a piece of command output on its way to the session's loop. The loop must send the buffer back on the
 // recycle channel.
 type outputChunk struct {
-	target    *target
+	run       *localRun
 	data      []byte
 	elapsedMS uint64
 	recycle   chan<- []byte
 }
 
-// commandRunner runs one target's command, from the permission to start (the grant) until the command ends. It has its
-// own goroutine, which nobody needs to stop. Canceling the goroutine's context kills the command, but only tests cancel
-// a session while a command is running.
+// commandRunner runs one command in its own goroutine, from the permission to start until the command ends. The
+// goroutine then exits by itself. Canceling its context kills the command, which only tests do.
 type commandRunner struct {
-	target   *target
+	localRun *localRun
 	spec     *saltpeter.CommandSpec
 	entry    Entry         // startCommand fills in PID and Start
 	deadline time.Duration // latest CLOCK_BOOTTIME at which the command may start
@@ -125,7 +124,7 @@ func (e *commandRunner) prepareProcess(ctx context.Context) (Process, error) {
 }
 
 func (e *commandRunner) sendEvent(ctx context.Context, ev sessionEvent) {
-	ev.target = e.target
+	ev.run = e.localRun
 	select {
 	case e.events <- ev:
 	case <-ctx.Done():
@@ -238,12 +237,12 @@ func (e *commandRunner) startCommand(ctx context.Context, proc Process) sessionE
 // errStartHung reports that the child hung before it could execute the command, and had to be killed.
 var errStartHung = errors.New("its directory or shell can't be reached: their file system doesn't answer")
 
-// awaitExec waits until the result of Process.Exec arrives on the done channel, and kills the child process if it
-// hangs, for example on a dead file system.
+// awaitExec waits for the result of Process.Exec on the done channel. It kills the child process if the exec hangs, for
+// example on a dead file system.
 //
-// The child is killed execKillDelay after a kill request arrives or the permission to start expires. The delay lets a
-// healthy child finish the exec, so that the kill request applies to the command. The delay also lets a wrapper that
-// was paused read the child's result first.
+// The kill comes execKillDelay after a kill request, or after the permission to start expires. The delay lets a healthy
+// child finish the exec, so that the kill request reaches the command itself. It also lets a paused wrapper read the
+// child's result first.
 func (e *commandRunner) awaitExec(ctx context.Context, proc Process, done <-chan error) error {
 	var kills chan time.Duration = e.kills
 	var forceKill <-chan time.Time
@@ -290,9 +289,9 @@ type terminationState struct {
 // supervise waits for the command to end, and terminates it on a timeout or kill request. It returns the cause, such as
 // wire.CauseExit.
 //
-// The command has ended when its process has exited and its output has been read. If the job waits for children, the
-// output must also be closed. If the wrapper terminated the command, all processes that the command started must have
-// exited too.
+// The command has ended when its process has exited and its output has been read. If the job is configured to wait for
+// child processes, the output pipe must also be closed. After a timeout or kill request, all of the command's
+// descendants must have exited too.
 func (e *commandRunner) supervise(ctx context.Context, proc Process) string {
 	readDone := make(chan struct{})
 	exited := make(chan struct{})
@@ -354,7 +353,7 @@ func (e *commandRunner) supervise(ctx context.Context, proc Process) string {
 		case <-term.drainTimer.C:
 			if term.cause == wire.CauseExit {
 				if !readEnded && e.shouldKeepReadingOutput(proc, &term) {
-					term.resetDrainTimer()
+					term.resetOutputDrainTimer()
 					continue
 				}
 				term.cause = term.lateCause
@@ -383,14 +382,14 @@ func (e *commandRunner) terminate(proc Process, term *terminationState, cause st
 		term.pollTicker.Reset(exitPollInterval)
 	} else {
 		term.lateCause = cause
-		term.resetDrainTimer()
+		term.resetOutputDrainTimer()
 	}
 	proc.SignalAll(syscall.SIGTERM)
 	term.killTimer.Reset(grace)
 }
 
-// resetDrainTimer allows another outputDrainTimeout for reading the output of a command that ended on its own.
-func (t *terminationState) resetDrainTimer() {
+// resetOutputDrainTimer allows another outputDrainTimeout for reading the output of a command that ended on its own.
+func (t *terminationState) resetOutputDrainTimer() {
 	t.drainDeadline = time.Now().Add(outputDrainTimeout)
 	t.drainTimer.Reset(outputDrainTimeout)
 }
@@ -428,7 +427,7 @@ func (e *commandRunner) readOutput(ctx context.Context, proc Process) {
 		e.readingSince.Store(nil)
 		if n > 0 {
 			select {
-			case e.chunks <- outputChunk{e.target, buf[:n], e.elapsedMS(), e.freeBuffers}:
+			case e.chunks <- outputChunk{e.localRun, buf[:n], e.elapsedMS(), e.freeBuffers}:
 			case <-ctx.Done():
 				return
 			}
@@ -452,7 +451,7 @@ func newOptionalTimer(d time.Duration) *time.Timer {
 	if d > 0 {
 		return time.NewTimer(d)
 	}
-	t := time.NewTimer(time.Hour)
-	t.Stop()
-	return t
+	run := time.NewTimer(time.Hour)
+	run.Stop()
+	return run
 }

@@ -65,7 +65,7 @@ func startTestExecution(t *testing.T, spec *saltpeter.CommandSpec, executor Exec
 	events, chunks := make(chan sessionEvent), make(chan outputChunk)
 	h := &executionHarness{stateDir: stateDir, result: make(chan *executionResult, 1), started: make(chan struct{})}
 	h.execution = &commandRunner{
-		target:   &target{},
+		localRun: &localRun{},
 		spec:     spec,
 		deadline: procfs.BootTime() + saltpeter.MaxExecWithin,
 		journal:  runfiles.NewFileJournal(stateDir, procfs.BootID()),

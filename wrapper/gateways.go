@@ -19,16 +19,16 @@ type GatewayCache interface {
 	Known() []string
 }
 
-// gatewaysFile is a GatewayCache that is stored in a file, one URL per line. The string is the file's path. Read and
-// write errors are ignored, because a wrapper also works without the list.
-type gatewaysFile string
+// fileGatewayCache is a GatewayCache that is stored in a file, one URL per line. The string is the file's path. Read
+// and write errors are ignored, because a wrapper also works without the list.
+type fileGatewayCache string
 
-func newGatewaysFile(stateDir string) gatewaysFile {
-	return gatewaysFile(filepath.Join(stateDir, "gateways"))
+func newFileGatewayCache(stateDir string) fileGatewayCache {
+	return fileGatewayCache(filepath.Join(stateDir, "gateways"))
 }
 
 // Note implements GatewayCache.
-func (f gatewaysFile) Note(urls []string) {
+func (f fileGatewayCache) Note(urls []string) {
 	text := []byte(strings.Join(slices.Sorted(slices.Values(urls)), "\n") + "\n")
 	if old, err := os.ReadFile(string(f)); err != nil || !bytes.Equal(old, text) {
 		_ = fileutil.WriteAtomic(string(f), text) // the list is optional
@@ -36,7 +36,7 @@ func (f gatewaysFile) Note(urls []string) {
 }
 
 // Known implements GatewayCache.
-func (f gatewaysFile) Known() []string {
+func (f fileGatewayCache) Known() []string {
 	text, err := os.ReadFile(string(f))
 	if err != nil {
 		return nil
@@ -48,9 +48,10 @@ func (f gatewaysFile) Known() []string {
 	return urls
 }
 
-// cacheLaunchURLs stores this launch's gateway URLs for the other wrappers on this machine, once a node has accepted
-// the launch. The preferred URLs (Options.First) are omitted, because they may be load balancers for a single job.
-func (s *Session) cacheLaunchURLs() {
+// cacheLaunchGatewayURLs shares this launch's gateway URLs with the other wrappers on this machine. It is called once a
+// node has accepted the launch. It omits the preferred URLs in Options.First, which may be load balancers for a single
+// job.
+func (s *Session) cacheLaunchGatewayURLs() {
 	if s.standby == nil {
 		isPreferred := func(url string) bool { return slices.Contains(s.opts.First, url) }
 		s.cacheGatewayURLs(slices.DeleteFunc(slices.Clone(s.opts.URLs), isPreferred))

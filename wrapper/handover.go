@@ -25,16 +25,16 @@ const (
 	readyTimeout  = time.Minute      // for the successor to be ready for launches
 )
 
-// processHandover implements Handover by starting the sp_wrapper binary that is currently on disk.
-type processHandover struct {
+// standbyProcessHandover implements Handover by starting the sp_wrapper binary that is currently on disk.
+type standbyProcessHandover struct {
 	path         string   // of the binary
 	args         []string // arguments for `sp_wrapper wait`
 	originalFile fs.FileInfo
 	readyPipe    *os.File // nil after Ready, or if there is no predecessor
 }
 
-func newProcessHandover(path string, args []string, readyFD int) *processHandover {
-	h := &processHandover{path: path, args: args}
+func newStandbyProcessHandover(path string, args []string, readyFD int) *standbyProcessHandover {
+	h := &standbyProcessHandover{path: path, args: args}
 	h.originalFile, _ = os.Stat(path) // nil if the binary is already gone
 	if readyFD == handoverReadyFD {
 		syscall.CloseOnExec(handoverReadyFD)
@@ -44,13 +44,13 @@ func newProcessHandover(path string, args []string, readyFD int) *processHandove
 }
 
 // Replaced implements Handover.
-func (h *processHandover) Replaced() bool {
+func (h *standbyProcessHandover) Replaced() bool {
 	current, err := os.Stat(h.path)
 	return err != nil || h.originalFile == nil || !os.SameFile(current, h.originalFile)
 }
 
 // Ready implements Handover.
-func (h *processHandover) Ready() {
+func (h *standbyProcessHandover) Ready() {
 	if h.readyPipe == nil {
 		return
 	}
@@ -60,7 +60,7 @@ func (h *processHandover) Ready() {
 }
 
 // Start implements Handover.
-func (h *processHandover) Start(ctx context.Context) error {
+func (h *standbyProcessHandover) Start(ctx context.Context) error {
 	readyReader, readyWriter, err := os.Pipe()
 	if err != nil {
 		return fmt.Errorf("start %s: %w", h.path, err)
@@ -83,7 +83,7 @@ func (h *processHandover) Start(ctx context.Context) error {
 
 // launchSuccessor runs `sp_wrapper wait`, which exits once the successor has detached. The error wraps ErrNoSuccessor
 // if the binary is missing, is not executable, or fails.
-func (h *processHandover) launchSuccessor(ctx context.Context, readyWriter *os.File) error {
+func (h *standbyProcessHandover) launchSuccessor(ctx context.Context, readyWriter *os.File) error {
 	ctx, cancel := context.WithTimeout(ctx, detachTimeout)
 	defer cancel()
 	args := slices.Concat([]string{modeWait}, h.args, []string{"--ready", strconv.Itoa(handoverReadyFD)})

@@ -33,22 +33,22 @@ const maxKeyFileSize = 64 << 10
 // sent.
 type identityProver func(transcript []byte) (*wire.Proof, error)
 
-// loadProver reads the private key at path and returns a function that proves the machine's identity with that key. It
-// returns nil if kind is identityToken.
-func loadProver(kind, path string) (identityProver, error) {
-	return loadProverWith(kind, path, newFileKeyProver, newSaltKeyProver)
+// loadIdentityProver reads the private key at path and returns a function that proves the machine's identity with that
+// key. It returns nil if kind is identityToken.
+func loadIdentityProver(kind, path string) (identityProver, error) {
+	return loadProverWithKeyParsers(kind, path, newFileKeyProver, newSaltKeyProver)
 }
 
-// precheckKeyFile checks the private key at path for the most common problems. It is a cheap substitute for loadProver,
-// and always returns a nil prover. Fully parsing an RSA key would take a quarter of the launching process's time, so
-// that is left to the detached process.
-func precheckKeyFile(kind, path string) (identityProver, error) {
-	return loadProverWith(kind, path, precheckKeyPEM, precheckKeyPEM)
+// quickValidateKeyFile checks the private key at path for the most common problems, and always returns a nil prover. It
+// replaces loadIdentityProver before the wrapper detaches, where fully parsing an RSA key would take a quarter of the
+// process's time.
+func quickValidateKeyFile(kind, path string) (identityProver, error) {
+	return loadProverWithKeyParsers(kind, path, validatePrivateKeyPEM, validatePrivateKeyPEM)
 }
 
-// precheckKeyPEM checks that a PEM block holds a complete, unencrypted private key of any type. The returned prover is
-// always nil.
-func precheckKeyPEM(block *pem.Block) (identityProver, error) {
+// validatePrivateKeyPEM checks that a PEM block holds a complete, unencrypted private key of any type. The returned
+// prover is always nil.
+func validatePrivateKeyPEM(block *pem.Block) (identityProver, error) {
 	var key asn1.RawValue
 	switch {
 	case !strings.HasSuffix(block.Type, "PRIVATE KEY"):
@@ -60,9 +60,10 @@ func precheckKeyPEM(block *pem.Block) (identityProver, error) {
 	return nil, err
 }
 
-// loadProverWith reads the key file at path and builds a prover from its PEM block. Depending on the kind of identity,
-// it calls loadFile (a simulated machine's key) or loadSalt (a Salt minion's key).
-func loadProverWith(
+// loadProverWithKeyParsers reads the private key file at path, and returns a function that proves the machine's
+// identity with it. The kind of identity selects the parser: loadFile for a simulated machine's key, or loadSalt for a
+// Salt minion's key.
+func loadProverWithKeyParsers(
 	kind, path string, loadFile, loadSalt func(*pem.Block) (identityProver, error),
 ) (identityProver, error) {
 	var load func(*pem.Block) (identityProver, error)

@@ -53,7 +53,7 @@ func encodePKCS8(t testing.TB, key any) *pem.Block {
 
 func TestLoadIdentityFileKey(t *testing.T) {
 	path, public := writeEd25519Key(t, t.TempDir())
-	prove, err := loadProver(identityFile, path)
+	prove, err := loadIdentityProver(identityFile, path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +62,7 @@ func TestLoadIdentityFileKey(t *testing.T) {
 		!ed25519.Verify(public, []byte("transcript"), proof.Signature) || !public.Equal(ed25519.PublicKey(proof.Key)) {
 		t.Errorf("proof %+v, %v", proof, err)
 	}
-	if prove, err := loadProver(identityToken, ""); prove != nil || err != nil {
+	if prove, err := loadIdentityProver(identityToken, ""); prove != nil || err != nil {
 		t.Errorf("a proof without a key, %v", err)
 	}
 }
@@ -73,7 +73,7 @@ func TestLoadIdentitySaltKey(t *testing.T) {
 		"PKCS 1": {Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)},
 		"PKCS 8": encodePKCS8(t, key),
 	} {
-		prove, err := loadProver(identitySalt, writePEM(t, block))
+		prove, err := loadIdentityProver(identitySalt, writePEM(t, block))
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -126,12 +126,12 @@ func TestLoadIdentityRejectsBadKeys(t *testing.T) {
 		"none":         {identitySalt, "", "needs the path"},
 		"unknown kind": {"magic", "", "allowed: salt-key, ed25519-file, token"},
 	} {
-		if _, err := loadProver(tt.kind, tt.path); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if _, err := loadIdentityProver(tt.kind, tt.path); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: got %v, want %q", name, err, tt.want)
 		}
 		// The precheck reports most of these problems to the launcher.
 		passesPrecheck := name == "small" || name == "a curve" || name == "Ed25519" || name == "RSA as file"
-		if _, err := precheckKeyFile(tt.kind, tt.path); (err == nil) != passesPrecheck {
+		if _, err := quickValidateKeyFile(tt.kind, tt.path); (err == nil) != passesPrecheck {
 			t.Errorf("%s: %v at the start", name, err)
 		}
 	}

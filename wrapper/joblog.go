@@ -22,13 +22,13 @@ const logWriteTimeout = time.Second
 // errLogWriteTimeout reports that a write to a job log did not finish in time.
 var errLogWriteTimeout = errors.New("the file system doesn't answer")
 
-// jobLogWriter writes the job logs of a session. After a write times out, all further writes fail until the hung write
-// has finished and sent its result on the stalled channel.
+// jobLogWriter writes the job logs of a session, with a timeout. After a write times out, all further writes fail until
+// the hung write has finished.
 type jobLogWriter struct{ stalled <-chan error }
 
-// jobLog is the wrapper's log of one job, {logdir}/{job}.log. The format is that of the Python Saltpeter, but without
-// the commands, which may contain secrets. The file is opened for each record, so it can be rotated at any time. A nil
-// *jobLog writes nothing.
+// jobLog is the log file that the wrapper keeps for one job, {logdir}/{job}.log. It has the format of the older Python
+// wrapper's log, but omits commands, which may contain secrets. The file is reopened for each record, so it can be
+// rotated at any time. A nil *jobLog writes nothing.
 type jobLog struct {
 	writer        *jobLogWriter
 	path          string
@@ -121,8 +121,8 @@ func (l *jobLog) writeOutput(frame wire.Frame) error {
 	return err
 }
 
-// endOutput writes the OUTPUT END line, if any output was logged.
-func (l *jobLog) endOutput() error {
+// writeOutputEndMarker writes the OUTPUT END line, if any output was logged.
+func (l *jobLog) writeOutputEndMarker() error {
 	if l == nil || !l.outputStarted {
 		return nil
 	}
@@ -130,25 +130,25 @@ func (l *jobLog) endOutput() error {
 	return l.writeRaw([]byte("\n--- OUTPUT END ---\n"))
 }
 
-// moveOutputToJobLog moves the target's unacknowledged output to its job log. It is used for runs that the cluster does
-// not know.
-func (s *Session) moveOutputToJobLog(t *target) {
-	for t.output.AckedSeq() < t.output.NextSeq() {
-		frame, nextSeq, err := t.output.ReadFrame(t.output.AckedSeq())
+// moveOutputToJobLog writes the output that no node has acknowledged to the job's log file on this machine. It is used
+// for runs that the cluster does not know.
+func (s *Session) moveOutputToJobLog(run *localRun) {
+	for run.output.AckedSeq() < run.output.NextSeq() {
+		frame, nextSeq, err := run.output.ReadFrame(run.output.AckedSeq())
 		if err != nil {
-			s.log.Warn("output is lost", "run", t.entry.Run, "err", err)
+			s.log.Warn("output is lost", "run", run.entry.Run, "err", err)
 		}
-		if err := t.log.writeOutput(frame); err != nil {
-			s.log.Warn("output of a run that the cluster does not know is lost", "run", t.entry.Run, "err", err)
+		if err := run.log.writeOutput(frame); err != nil {
+			s.log.Warn("output of a run that the cluster does not know is lost", "run", run.entry.Run, "err", err)
 		}
-		t.output.Ack(nextSeq)
+		run.output.Ack(nextSeq)
 	}
 }
 
-// finishJobLog flushes the target's remaining output to its job log, and marks the end of the output.
-func (s *Session) finishJobLog(t *target) {
-	s.moveOutputToJobLog(t)
-	if err := t.log.endOutput(); err != nil {
-		s.log.Warn("end of output is not in the log", "run", t.entry.Run, "err", err)
+// finishJobLog flushes the run's remaining output to its job log, and marks the end of the output.
+func (s *Session) finishJobLog(run *localRun) {
+	s.moveOutputToJobLog(run)
+	if err := run.log.writeOutputEndMarker(); err != nil {
+		s.log.Warn("end of output is not in the log", "run", run.entry.Run, "err", err)
 	}
 }

@@ -19,9 +19,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-// MinionTracker detects that a Salt minion was renamed, using state that all of the minion's wrappers share. An
-// operator may rename a minion while its wrappers are on standby or running commands. The nodes then know one machine
-// under two names, and Salt reaches only the new name.
+// MinionTracker detects that a Salt minion was renamed while its wrappers were on standby or running commands. After
+// such a rename, the nodes know one machine under two names, and Salt reaches only the new name. All wrappers of the
+// minion share the tracker's state.
 type MinionTracker interface {
 	// Renamed returns the minion's new name, or "" if the minion last started a wrapper under this wrapper's name.
 	Renamed() string
@@ -43,11 +43,12 @@ const (
 	maxRememberedRuns = 1024
 )
 
-// minionFiles implements MinionTracker with files that the minion's wrappers share.
+// fileMinionTracker implements MinionTracker with files that all wrappers of a minion share. If the files can't be read
+// or written, each name of the minion counts as a separate machine.
 //
-// It identifies the minion by its key file, because hosts may share a host name or be clones of one image, and one host
-// may have several minions. If the files can't be read or written, each name counts as a separate machine.
-type minionFiles struct {
+// It identifies the minion by its key file. The host would be ambiguous: hosts may share a name or be clones of one
+// image, and one host may have several minions.
+type fileMinionTracker struct {
 	dir     string
 	keyPath string // absolute path of the minion's private key
 	name    string
@@ -58,23 +59,23 @@ func newMinionTracker(o *Options) MinionTracker {
 	if o.SaltKey == "" {
 		return nil
 	}
-	return o.minionFiles()
+	return o.newFileMinionTracker()
 }
 
-// minionFiles returns the files that track the name of this wrapper's minion. The files are in a fixed directory on the
-// host, because the state directory may have been renamed along with the minion. If the fixed directory can't be
-// created, the state directory is used instead.
-func (o *Options) minionFiles() *minionFiles {
+// newFileMinionTracker returns a tracker that detects renames of this wrapper's Salt minion. Its files are in a fixed
+// directory on the host, because a rename may also change the state directory. The state directory is used only if the
+// fixed one can't be created.
+func (o *Options) newFileMinionTracker() *fileMinionTracker {
 	dir := filepath.Dir(defaultStateDir(o.Cluster, o.Machine))
 	if fileutil.MakeStateDir(fileutil.WrapperProgram, dir) != nil {
 		dir = o.State
 	}
-	return &minionFiles{dir: dir, keyPath: o.SaltKey, name: o.Machine}
+	return &fileMinionTracker{dir: dir, keyPath: o.SaltKey, name: o.Machine}
 }
 
-// pathWithSuffix returns the path of the minion's file with the given suffix. The path depends on the minion's key file
-// and is not cached, because the minion may have been reinstalled with a new key.
-func (m *minionFiles) pathWithSuffix(suffix string) (string, error) {
+// pathWithSuffix returns the path of one of the tracker's files, which is selected by suffix. The path is derived from
+// the minion's key file on every call, because the minion may have been reinstalled with a new key.
+func (m *fileMinionTracker) pathWithSuffix(suffix string) (string, error) {
 	info, err := os.Stat(m.keyPath)
 	if err != nil {
 		return "", err
@@ -86,51 +87,52 @@ func (m *minionFiles) pathWithSuffix(suffix string) (string, error) {
 	return filepath.Join(m.dir, fmt.Sprintf(".minion-%x-%x.%s", st.Dev, st.Ino, suffix)), nil
 }
 
-// nameHistory lists the names under which a minion has started wrappers, oldest first.
-type nameHistory struct {
-	Records []nameRecord `json:"turns"`
-	Shared  bool         `json:"shared,omitempty"` // several minions share this key
+// minionNameHistory lists the names under which a minion has started wrappers, oldest first.
+type minionNameHistory struct {
+	Records []minionNameRecord `json:"turns"`
+	Shared  bool               `json:"shared,omitempty"` // several minions share this key
 }
 
-// nameRecord records when a minion began to use a name.
-type nameRecord struct {
+// minionNameRecord records when a minion began to use a name.
+type minionNameRecord struct {
 	Name string    `json:"name"`
 	At   time.Time `json:"at"`
 }
 
 // readNameHistory returns the minion's name history and the path of its file. The history is empty if the file can't be
 // read. The path is empty if the key file can't be found.
-func (m *minionFiles) readNameHistory() (history nameHistory, path string) {
+func (m *fileMinionTracker) readNameHistory() (history minionNameHistory, path string) {
 	path, err := m.pathWithSuffix("names")
 	if err != nil {
 		return history, ""
 	}
 	text, err := os.ReadFile(path)
 	if err != nil || json.Unmarshal(text, &history) != nil {
-		return nameHistory{}, path
+		return minionNameHistory{}, path
 	}
 	return history, path
 }
 
-func (h *nameHistory) currentName() string {
+func (h *minionNameHistory) currentName() string {
 	if len(h.Records) == 0 {
 		return ""
 	}
 	return h.Records[len(h.Records)-1].Name
 }
 
-// recordMinionName adds this wrapper's machine name to the minion's name history. If the wrapper was started by another
-// wrapper rather than by the minion, the name may be outdated, so it is recorded as the oldest.
-func (m *minionFiles) recordMinionName(startedByMinion bool) {
+// recordMinionName adds this wrapper's machine name to the history of the minion's names. The name is recorded as the
+// newest if the minion started this wrapper. If another wrapper did, the name may be outdated, so it is recorded as the
+// oldest.
+func (m *fileMinionTracker) recordMinionName(startedByMinion bool) {
 	history, path := m.readNameHistory()
-	known := slices.ContainsFunc(history.Records, func(r nameRecord) bool { return r.Name == m.name })
+	known := slices.ContainsFunc(history.Records, func(r minionNameRecord) bool { return r.Name == m.name })
 	if path == "" || history.Shared || history.currentName() == m.name {
 		return
 	}
 	if known && !startedByMinion {
 		return
 	}
-	record := nameRecord{m.name, time.Now()}
+	record := minionNameRecord{m.name, time.Now()}
 	if startedByMinion {
 		history.Records = append(history.Records, record)
 	} else {
@@ -146,7 +148,7 @@ func (m *minionFiles) recordMinionName(startedByMinion bool) {
 }
 
 // Renamed implements MinionTracker.
-func (m *minionFiles) Renamed() string {
+func (m *fileMinionTracker) Renamed() string {
 	history, _ := m.readNameHistory()
 	if current := history.currentName(); current != m.name && !history.Shared {
 		return current
@@ -155,16 +157,22 @@ func (m *minionFiles) Renamed() string {
 }
 
 // Begin implements MinionTracker.
-func (m *minionFiles) Begin(run string) string { return m.findOtherNameForRun(run, true) }
+func (m *fileMinionTracker) Begin(run string) string {
+	return m.otherMinionNameThatStartedRun(run, true)
+}
 
 // Began implements MinionTracker.
-func (m *minionFiles) Began(run string) string { return m.findOtherNameForRun(run, false) }
+func (m *fileMinionTracker) Began(run string) string {
+	return m.otherMinionNameThatStartedRun(run, false)
+}
 
-// findOtherNameForRun returns the other name under which the minion has already started a run, or "" if there is none.
-// If there is none and recordStart is true, it records the run under this wrapper's name.
+// otherMinionNameThatStartedRun detects a duplicate run after the minion was renamed. If the minion has already started
+// the run under another name, it returns that name. Otherwise it returns "", and if recordStart is true, it records
+// that the run starts under the current name.
 //
-// The runs are stored in a file of fixed-size records, indexed by the run's hash, so no searching or cleanup is needed.
-func (m *minionFiles) findOtherNameForRun(run string, recordStart bool) (other string) {
+// Started runs are kept in a file of fixed-size records, indexed by the run's hash, so no searching or cleanup is
+// needed.
+func (m *fileMinionTracker) otherMinionNameThatStartedRun(run string, recordStart bool) (other string) {
 	history, _ := m.readNameHistory()
 	path, err := m.pathWithSuffix("runs")
 	if err != nil || history.Shared {

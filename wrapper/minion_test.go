@@ -12,9 +12,9 @@ import (
 )
 
 // newTestMinion returns the minionFiles of a minion with the given name. It creates the key file in dir if necessary.
-func newTestMinion(t *testing.T, dir, key, name string) *minionFiles {
+func newTestMinion(t *testing.T, dir, key, name string) *fileMinionTracker {
 	t.Helper()
-	m := &minionFiles{dir: dir, keyPath: filepath.Join(dir, key), name: name}
+	m := &fileMinionTracker{dir: dir, keyPath: filepath.Join(dir, key), name: name}
 	if _, err := os.Stat(m.keyPath); err != nil {
 		if err := os.WriteFile(m.keyPath, []byte(key), 0o600); err != nil {
 			t.Fatal(err)
@@ -175,10 +175,10 @@ func TestMinionFilesIgnoreStateDir(t *testing.T) {
 		t.Cleanup(func() { os.Remove(stateBaseDir()) })
 	}
 	opts := Options{Cluster: "test " + t.Name(), SaltKey: "/k", State: t.TempDir()}
-	old := opts.minionFiles()
+	old := opts.newFileMinionTracker()
 	t.Cleanup(func() { os.Remove(old.dir) })
 	opts.Machine, opts.State = "web-9", t.TempDir()
-	if renamed := opts.minionFiles(); renamed.dir != old.dir || renamed.dir == opts.State {
+	if renamed := opts.newFileMinionTracker(); renamed.dir != old.dir || renamed.dir == opts.State {
 		t.Errorf("%s and %s", old.dir, renamed.dir)
 	}
 }

@@ -61,7 +61,7 @@ type optionFlags struct {
 // newOptionFlags returns the flags that the launch, wait and check modes have in common.
 func newOptionFlags(mode string) *optionFlags {
 	f := &optionFlags{
-		FlagSet: flag.NewFlagSet(mode, flag.ContinueOnError), opts: new(Options), loadProver: loadProver,
+		FlagSet: flag.NewFlagSet(mode, flag.ContinueOnError), opts: new(Options), loadProver: loadIdentityProver,
 	}
 	f.SetOutput(io.Discard)
 	f.StringVar(&f.opts.Machine, "machine", "", "this machine's id")
@@ -75,10 +75,10 @@ func newOptionFlags(mode string) *optionFlags {
 
 // ParseOptions parses and validates the arguments after "launch". It prints nothing, and describes any misuse in the
 // error.
-func ParseOptions(args []string) (*Options, error) { return parseLaunchArgs(args, loadProver) }
+func ParseOptions(args []string) (*Options, error) { return parseLaunchArgs(args, loadIdentityProver) }
 
-// parseLaunchArgs parses and validates the arguments after "launch". The machine's key is read by loadKey, which is
-// either loadProver or the cheaper precheckKeyFile.
+// parseLaunchArgs parses and validates the arguments of `sp_wrapper launch`. The loadKey callback reads the machine's
+// private key: pass loadIdentityProver, or the cheaper quickValidateKeyFile.
 func parseLaunchArgs(args []string, loadKey func(kind, path string) (identityProver, error)) (*Options, error) {
 	f := newOptionFlags(modeLaunch)
 	f.loadProver = loadKey
@@ -121,7 +121,7 @@ func parseWaitArgs(args []string) (*Options, error) {
 	})
 	// Reload the key for each proof, because it may be replaced while the wrapper is on standby.
 	opts.Prove = func(transcript []byte) (*wire.Proof, error) {
-		prove, err := loadProver(f.identity, f.key)
+		prove, err := loadIdentityProver(f.identity, f.key)
 		if err != nil {
 			return nil, err
 		}
@@ -242,8 +242,8 @@ func parseURLs(list string) ([]string, error) {
 	return urls, nil
 }
 
-// dedupURLs removes duplicates from urls, and also returns the preferred URLs, which are those listed more than once.
-// Preference is marked by repetition because older wrappers ignore that.
+// dedupURLs returns the URLs without duplicates, and separately the preferred URLs. A URL is marked as preferred by
+// listing it more than once, a convention that older wrappers simply ignore.
 func dedupURLs(urls []string) (unique, preferred []string) {
 	for _, u := range urls {
 		switch {

@@ -7,8 +7,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// onInboundItem handles a message or error from a gateway connection. It ignores connections that were already dropped.
-func (s *Session) onInboundItem(in inboundItem) {
+// onInboundMessage handles a message or error from a gateway connection. It ignores connections that were already
+// dropped.
+func (s *Session) onInboundMessage(in inboundMessage) {
 	l := in.link
 	if l != s.current && l != s.candidate {
 		return
@@ -21,58 +22,58 @@ func (s *Session) onInboundItem(in inboundItem) {
 	msg := in.msg
 	switch msg.Type {
 	case wire.TypeBeat:
-		l.leaderAge = parseLeaderAge(msg)
+		l.leaderAge = timeSinceLeaderContact(msg)
 		if msg.URLs != "" {
 			s.updateGatewayURLs(msg.URLs)
 		}
 		s.standby.postponeIdleExit(msg.Stay, s.now)
 	case wire.TypeRuns:
-		s.onRunsMessage(l, msg)
+		s.onHelloResponse(l, msg)
 	case wire.TypeRefused:
 		s.onRefused(l, msg)
 	case wire.TypeRetry:
-		s.onRetry(l, msg)
+		s.onRetryRequest(l, msg)
 	case wire.TypeLaunch:
-		s.onLaunch(l, msg)
+		s.onLaunchMessage(l, msg)
 	default:
-		if conn := l.connByOrdinal(msg.Run); conn != nil {
-			s.onTargetMessage(l, conn, msg)
+		if attached := l.attachedRunByNumber(msg.Run); attached != nil {
+			s.onMessageForRun(l, attached, msg)
 		}
 	}
 }
 
-// onTargetMessage handles a message about one target.
-func (s *Session) onTargetMessage(l *link, conn *targetConn, msg *wire.Message) {
-	t := conn.target
-	if !t.needsReporting() {
+// onMessageForRun handles a message about one run.
+func (s *Session) onMessageForRun(l *gatewayLink, attached *attachedRun, msg *wire.Message) {
+	run := attached.run
+	if !run.needsReporting() {
 		return
 	}
 	switch msg.Type {
 	case wire.TypeGrant:
 		// The grant holder may repeat its start request, even if hello was rejected.
-		conn.acceptsUpdates = true
-		conn.mayRequest = true
-		conn.resumePending = false
-		conn.nextSeq = max(conn.nextSeq, 1)
+		attached.acceptsUpdates = true
+		attached.mayRequest = true
+		attached.resumePending = false
+		attached.nextSeq = max(attached.nextSeq, 1)
 		s.markLinkAccepted(l) // a grant may also be the response to a resume
-		s.onGrant(t, msg)
+		s.onStartGranted(run, msg)
 	case wire.TypeResumed:
-		conn.resumePending = false
+		attached.resumePending = false
 		s.markLinkAccepted(l)
-		s.onResumed(conn, msg)
+		s.onResumeResponse(attached, msg)
 	case wire.TypeAck:
-		s.onAck(conn, msg)
+		s.onAck(attached, msg)
 	case wire.TypeExpect:
-		s.onResendRequest(l, conn, msg)
+		s.onResendRequest(l, attached, msg)
 	case wire.TypeKill:
-		conn.acceptsUpdates = true // only the grant holder receives a kill
-		s.onKill(t, time.Duration(msg.GraceMS)*time.Millisecond)
+		attached.acceptsUpdates = true // only the grant holder receives a kill
+		s.onKillRequest(run, time.Duration(msg.GraceMS)*time.Millisecond)
 	}
 }
 
-// onRunsMessage handles the gateway's response to hello, which lists the wrapper's runs. A listed run may now send
-// start requests. A resume message is sent instead for targets that are past that stage or are not listed.
-func (s *Session) onRunsMessage(l *link, msg *wire.Message) {
+// onHelloResponse handles the gateway's response to the opening hello message, and allows the runs listed in it to ask
+// for permission to start. Runs that are unlisted, or already past that stage, get a resume message instead.
+func (s *Session) onHelloResponse(l *gatewayLink, msg *wire.Message) {
 	if !l.helloPending {
 		// A node also responds to a standby wrapper's drain notice with a runs message.
 		if l.drainSent {
@@ -83,72 +84,73 @@ func (s *Session) onRunsMessage(l *link, msg *wire.Message) {
 	l.helloPending = false
 	s.gotRuns = true
 	s.markLinkAccepted(l)
-	s.cacheLaunchURLs()
+	s.cacheLaunchGatewayURLs()
 	if s.standby != nil {
 		s.onStandbyAccepted(l)
 		return
 	}
 	for _, entry := range msg.Runs {
-		s.attachForStartRequest(l, s.findOrAddTarget(entry, s.opts.Launch))
+		s.attachRunAndAllowStartRequests(l, s.findOrAddRun(entry, s.opts.Launch))
 	}
-	for _, t := range s.targets {
-		if l.connByTarget(t) == nil {
-			s.attachForResume(l, t)
+	for _, run := range s.runs {
+		if l.findAttachedRun(run) == nil {
+			s.attachRunAndScheduleResume(l, run)
 		}
 	}
 }
 
-// attachForStartRequest attaches a target to the connection and allows it to send start requests. If the target is past
-// that stage, a resume message is scheduled instead.
-func (s *Session) attachForStartRequest(l *link, t *target) {
-	conn := &targetConn{target: t, mayRequest: true}
-	if t.phase >= phaseGrantUnknown && t.needsReporting() {
-		conn.resumeAt = s.now
-	} else if t.phase == phaseRequesting {
-		t.requestPending = false
-		t.nextRequestAt = s.now
+// attachRunAndAllowStartRequests adds the run to the connection, and allows it to ask for permission to start. If the
+// run is already past that stage, it schedules a resume message instead.
+func (s *Session) attachRunAndAllowStartRequests(l *gatewayLink, run *localRun) {
+	attached := &attachedRun{run: run, mayRequest: true}
+	if run.phase >= phaseGrantUnknown && run.needsReporting() {
+		attached.resumeAt = s.now
+	} else if run.phase == phaseRequesting {
+		run.requestPending = false
+		run.nextRequestAt = s.now
 	}
-	l.attachTarget(conn)
+	l.attachRun(attached)
 }
 
-// onRefused handles a rejection from the gateway. If a hello message is awaiting its response, the rejection applies to
-// the hello. Otherwise it applies to one target.
-func (s *Session) onRefused(l *link, msg *wire.Message) {
+// onRefused handles a rejection from the gateway. The rejection applies to the opening hello message if that is still
+// unanswered, and otherwise to one run.
+func (s *Session) onRefused(l *gatewayLink, msg *wire.Message) {
 	if l.helloPending {
 		s.onHelloRefused(l, msg)
 		return
 	}
-	conn := l.connByOrdinal(msg.Run)
-	if conn == nil || !conn.target.needsReporting() {
+	attached := l.attachedRunByNumber(msg.Run)
+	if attached == nil || !attached.run.needsReporting() {
 		return
 	}
-	t := conn.target
+	run := attached.run
 	switch {
-	case t.phase == phaseLockFailed || t.phase == phaseGrantUnknown:
-		t.finish()
-	case t.phase >= phaseGranted:
-		s.stopReportingRun(t, msg.Text)
+	case run.phase == phaseLockFailed || run.phase == phaseGrantUnknown:
+		run.finish()
+	case run.phase >= phaseGranted:
+		s.stopReportingRun(run, msg.Text)
 	case !msg.Final:
-		t.requestPending = false
-		t.nextRequestAt = s.now.Add(retryDelay(msg))
-	case t.granted:
+		run.requestPending = false
+		run.nextRequestAt = s.now.Add(retryDelay(msg))
+	case run.granted:
 		// The command was granted but never executed. Decline it explicitly, because otherwise the cluster can only
 		// assume a result from the wrapper's silence.
-		conn.acceptsUpdates = true
-		s.declineToStart(t, "refused when asked again: "+msg.Text, codeNotStarted, "")
-	case len(t.requestTimes) > 1:
-		s.markGrantUnknown(t)
+		attached.acceptsUpdates = true
+		s.reportCommandNotStarted(run, "refused when asked again: "+msg.Text, codeNotStarted, "")
+	case len(run.requestTimes) > 1:
+		s.checkForLostStartGrant(run)
 	default:
-		s.log.Info("refused", "run", t.entry.Run, "why", msg.Text)
-		t.finish()
+		s.log.Info("refused", "run", run.entry.Run, "why", msg.Text)
+		run.finish()
 	}
 }
 
-// onHelloRefused handles the rejection of a hello message. After a temporary rejection, the session tries another node.
+// onHelloRefused handles a node's rejection of the wrapper's opening hello message. If the rejection is temporary, the
+// session tries another node.
 //
-// After a final rejection, targets that never requested a start end. The other targets send a resume message, because
-// their earlier start request may have been granted.
-func (s *Session) onHelloRefused(l *link, msg *wire.Message) {
+// If the rejection is final, the session drops the runs that never asked for permission to start. For the other runs it
+// sends a resume message, because permission may already have been granted.
+func (s *Session) onHelloRefused(l *gatewayLink, msg *wire.Message) {
 	s.log.Warn("hello refused", "url", l.url, "why", msg.Text, "final", msg.Final)
 	if !msg.Final {
 		s.rejectionCounts[l.url]++
@@ -159,13 +161,13 @@ func (s *Session) onHelloRefused(l *link, msg *wire.Message) {
 	l.registered = false
 	s.helloRejected = true
 	anyResumed := false
-	for _, t := range s.targets {
-		if len(t.requestTimes) == 0 {
-			t.finish()
+	for _, run := range s.runs {
+		if len(run.requestTimes) == 0 {
+			run.finish()
 			continue
 		}
 		anyResumed = true
-		s.attachForResume(l, t)
+		s.attachRunAndScheduleResume(l, run)
 	}
 	s.gotRuns = true
 	if anyResumed {
@@ -173,131 +175,132 @@ func (s *Session) onHelloRefused(l *link, msg *wire.Message) {
 	}
 }
 
-// onRetry handles a node's response that it could not process a message, by scheduling that message to be sent again.
-func (s *Session) onRetry(l *link, msg *wire.Message) {
+// onRetryRequest schedules a message to be sent again, after a node has responded that it could not process the
+// message.
+func (s *Session) onRetryRequest(l *gatewayLink, msg *wire.Message) {
 	retryAt := s.now.Add(retryDelay(msg))
 	if l.helloPending {
 		l.helloRetryAt = retryAt
 		return
 	}
-	conn := l.connByOrdinal(msg.Run)
-	if conn == nil || !conn.target.needsReporting() {
+	attached := l.attachedRunByNumber(msg.Run)
+	if attached == nil || !attached.run.needsReporting() {
 		return
 	}
-	t := conn.target
+	run := attached.run
 	switch {
-	case conn.resumePending:
-		conn.resumePending = false
-		conn.resumeAt = retryAt
-	case t.phase == phaseRequesting:
-		t.requestPending = false
-		t.nextRequestAt = retryAt
-	case t.phase == phaseLockFailed:
-		conn.finalSent = false
+	case attached.resumePending:
+		attached.resumePending = false
+		attached.resumeAt = retryAt
+	case run.phase == phaseRequesting:
+		run.requestPending = false
+		run.nextRequestAt = retryAt
+	case run.phase == phaseLockFailed:
+		attached.finalSent = false
 	}
 }
 
-// onResumed handles the leader's response to a resume message. The response tells the wrapper whether and how to
-// continue a run that it may have been allowed to start.
-func (s *Session) onResumed(conn *targetConn, msg *wire.Message) {
-	t := conn.target
+// onResumeResponse handles the leader's response to a resume message. The wrapper sends that message for a run that may
+// already have permission to start, and the response says whether and how to continue the run.
+func (s *Session) onResumeResponse(attached *attachedRun, msg *wire.Message) {
+	run := attached.run
 	state, known := saltpeter.ParseTargetState(msg.State)
 	switch {
-	case t.phase < phaseGranted:
-		s.onResumedBeforeStart(conn, msg, state, known)
+	case run.phase < phaseGranted:
+		s.onResumeResponseBeforeStart(attached, msg, state, known)
 	case msg.State == wire.StateUnknown:
-		s.stopReportingRun(t, "unknown run")
-	case msg.Done && t.phase == phaseFinal:
-		t.finish()
+		s.stopReportingRun(run, "unknown run")
+	case msg.Done && run.phase == phaseFinal:
+		run.finish()
 	case msg.Done:
-		s.stopReportingRun(t, "the cluster already has a final update from another wrapper")
+		s.stopReportingRun(run, "the cluster already has a final update from another wrapper")
 	default:
-		conn.acceptsUpdates = true
-		conn.nextSeq = max(msg.Next, 1)
-		conn.ackedSeq = msg.Next
-		if t.output != nil {
-			t.output.Ack(msg.Next)
+		attached.acceptsUpdates = true
+		attached.nextSeq = max(msg.Next, 1)
+		attached.ackedSeq = msg.Next
+		if run.output != nil {
+			run.output.Ack(msg.Next)
 		}
 		if msg.Kill {
-			s.onKill(t, time.Duration(msg.GraceMS)*time.Millisecond)
+			s.onKillRequest(run, time.Duration(msg.GraceMS)*time.Millisecond)
 		}
 	}
 }
 
-// onResumedBeforeStart handles the leader's response to a resume message, for a run whose command has not started on
-// this machine.
-func (s *Session) onResumedBeforeStart(conn *targetConn, msg *wire.Message, state saltpeter.TargetState, known bool) {
-	t := conn.target
-	holdsGrant := t.granted || msg.Next > 0 // only the grant holder is sent a sequence number
+// onResumeResponseBeforeStart handles the leader's response to a resume message, which asks how to continue a run. It
+// covers runs whose command has not started on this machine.
+func (s *Session) onResumeResponseBeforeStart(attached *attachedRun, msg *wire.Message, state saltpeter.TargetState, known bool) {
+	run := attached.run
+	holdsGrant := run.granted || msg.Next > 0 // only the grant holder is sent a sequence number
 	switch {
 	case !known || msg.Done:
-		t.finish()
+		run.finish()
 	case state.Final() && holdsGrant:
-		conn.acceptsUpdates = true
-		s.declineToStart(t, "the run was over before it started", codeNotStarted, "")
+		attached.acceptsUpdates = true
+		s.reportCommandNotStarted(run, "the run was over before it started", codeNotStarted, "")
 	case state.Final():
-		t.finish()
+		run.finish()
 	case msg.Kill:
-		conn.acceptsUpdates = true
-		s.declineToStart(t, "killed before it started", codeKilled, wire.CauseKill)
-	case t.phase == phaseGrantUnknown:
-		t.finish()
+		attached.acceptsUpdates = true
+		s.reportCommandNotStarted(run, "killed before it started", codeKilled, wire.CauseKill)
+	case run.phase == phaseGrantUnknown:
+		run.finish()
 	case state == saltpeter.Granted:
 		// The grant should follow. If it doesn't, another start request fetches it.
-		conn.mayRequest = true
-		conn.acceptsUpdates = true
-		t.requestPending = false
-		t.nextRequestAt = s.now.Add(time.Second)
+		attached.mayRequest = true
+		attached.acceptsUpdates = true
+		run.requestPending = false
+		run.nextRequestAt = s.now.Add(time.Second)
 	case s.helloRejected || s.standby != nil:
 		// The run was never granted. A start can't be requested without an accepted hello, or from a node that doesn't
 		// support standby wrappers.
-		t.finish()
+		run.finish()
 	default:
-		conn.mayRequest = true
-		t.requestPending = false
-		t.nextRequestAt = s.now
+		attached.mayRequest = true
+		run.requestPending = false
+		run.nextRequestAt = s.now
 	}
 }
 
-// onAck discards the output that is now in the replicated state, and finishes the target if its final update was
-// acknowledged.
-func (s *Session) onAck(conn *targetConn, msg *wire.Message) {
-	t := conn.target
-	if t.output != nil && msg.Next > 0 {
-		t.output.Ack(msg.Next)
-		conn.ackedSeq = max(conn.ackedSeq, min(msg.Next, t.output.NextSeq()))
-		conn.nextSeq = max(conn.nextSeq, conn.ackedSeq)
+// onAck handles a node's acknowledgment, by discarding the output that the cluster has committed. If the run's final
+// update was acknowledged too, it finishes the run.
+func (s *Session) onAck(attached *attachedRun, msg *wire.Message) {
+	run := attached.run
+	if run.output != nil && msg.Next > 0 {
+		run.output.Ack(msg.Next)
+		attached.ackedSeq = max(attached.ackedSeq, min(msg.Next, run.output.NextSeq()))
+		attached.nextSeq = max(attached.nextSeq, attached.ackedSeq)
 	}
-	t.startedAcked = t.startedAcked || msg.Started
-	finalAcked := msg.Ended && t.phase == phaseFinal
-	if t.phase == phaseLockFailed || finalAcked {
-		t.finish()
+	run.startedAcked = run.startedAcked || msg.Started
+	finalAcked := msg.Ended && run.phase == phaseFinal
+	if run.phase == phaseLockFailed || finalAcked {
+		run.finish()
 	}
 }
 
-// onResendRequest handles an expect message, by sending the output again from the sequence number that the gateway
-// expects. It does nothing if the gateway has already acknowledged that frame.
-func (s *Session) onResendRequest(l *link, conn *targetConn, msg *wire.Message) {
-	out := conn.target.output
-	if out == nil || msg.Next == 0 || msg.Next < conn.ackedSeq || msg.Next > out.NextSeq() {
+// onResendRequest handles a gateway's request to resend output (wire.TypeExpect), starting at the sequence number in
+// msg. It does nothing if the gateway has already acknowledged that frame.
+func (s *Session) onResendRequest(l *gatewayLink, attached *attachedRun, msg *wire.Message) {
+	out := attached.run.output
+	if out == nil || msg.Next == 0 || msg.Next < attached.ackedSeq || msg.Next > out.NextSeq() {
 		return
 	}
-	conn.nextSeq = msg.Next
-	conn.finalSent = false
+	attached.nextSeq = msg.Next
+	attached.finalSent = false
 	if l.nextItem != nil && l.nextItem.msg == nil && l.nextItem.frame.Run == msg.Run {
 		l.nextItem = nil
 	}
 }
 
-// onKill terminates the target's command, or prevents it from starting.
-func (s *Session) onKill(t *target, grace time.Duration) {
-	switch t.phase {
+// onKillRequest terminates the run's command, or prevents it from starting.
+func (s *Session) onKillRequest(run *localRun, grace time.Duration) {
+	switch run.phase {
 	case phaseNew, phaseAwaitLock, phaseLockFailed:
-		t.finish()
+		run.finish()
 	case phaseRequesting, phaseGrantUnknown, phaseGranted:
-		s.declineToStart(t, "killed before it started", codeKilled, wire.CauseKill)
+		s.reportCommandNotStarted(run, "killed before it started", codeKilled, wire.CauseKill)
 	case phasePreparing, phaseRunning:
-		t.execution.kill(grace)
+		run.execution.kill(grace)
 	}
 }
 

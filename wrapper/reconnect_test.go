@@ -118,7 +118,7 @@ func TestSessionUsesSharedGateways(t *testing.T) {
 		stateDir := t.TempDir()
 		f := newSessionFixture(t, 3, printThenExit("hello", time.Hour, 0))
 		f.opts.URLs, f.Session.urls = f.opts.URLs[:1], f.opts.URLs[:1]
-		f.Session.deps.Gateways = newGatewaysFile(stateDir)
+		f.Session.deps.Gateways = newFileGatewayCache(stateDir)
 		f.start(t)
 		time.Sleep(time.Minute)
 		f.withLock(func() { f.node("a").down = true })
@@ -129,7 +129,7 @@ func TestSessionUsesSharedGateways(t *testing.T) {
 				t.Errorf("%d dials of a node that nobody named", n)
 			}
 		})
-		newGatewaysFile(stateDir).Note([]string{"wss://c", "wss://b"})
+		newFileGatewayCache(stateDir).Note([]string{"wss://c", "wss://b"})
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		if f.Session.current == nil {
@@ -142,7 +142,7 @@ func TestSessionUsesSharedGateways(t *testing.T) {
 
 // A wrapper can read the URLs that another one stored. A file with an invalid gateway URL is ignored.
 func TestGatewaysFile(t *testing.T) {
-	file := newGatewaysFile(t.TempDir())
+	file := newFileGatewayCache(t.TempDir())
 	if got := file.Known(); got != nil {
 		t.Errorf("%q before anything was noted", got)
 	}
@@ -204,7 +204,7 @@ func TestSessionResumesAllRunsAfterDisconnect(t *testing.T) {
 // If a gateway misses a frame, the wrapper rewinds only that run. Another run's frame that was about to be sent is
 // still sent.
 func TestExpectRewindsOnlyOneRun(t *testing.T) {
-	l := &link{}
+	l := &gatewayLink{}
 	for range 2 {
 		out, err := output.NewBuffer(0, nil)
 		if err != nil {
@@ -212,15 +212,15 @@ func TestExpectRewindsOnlyOneRun(t *testing.T) {
 		}
 		out.Write([]byte("x"), 0)
 		out.Flush(0)
-		l.attachTarget(&targetConn{target: &target{phase: phaseRunning, output: out}, nextSeq: 2})
+		l.attachRun(&attachedRun{run: &localRun{phase: phaseRunning, output: out}, nextSeq: 2})
 	}
 	s := &Session{current: l}
 	for run, kept := range []bool{true, false} {
-		l.nextItem = &outboundItem{frame: wire.Frame{Run: 1, Seq: 1}}
-		s.onInboundItem(inboundItem{l, &wire.Message{Type: wire.TypeExpect, Run: run, Next: 1}, nil})
-		if (l.nextItem != nil) != kept || l.targets[run].nextSeq != 1 {
+		l.nextItem = &outboundMessage{frame: wire.Frame{Run: 1, Seq: 1}}
+		s.onInboundMessage(inboundMessage{l, &wire.Message{Type: wire.TypeExpect, Run: run, Next: 1}, nil})
+		if (l.nextItem != nil) != kept || l.runs[run].nextSeq != 1 {
 			t.Errorf("run %d is to go back: run 1 still sends %v; position %d",
-				run, l.nextItem != nil, l.targets[run].nextSeq)
+				run, l.nextItem != nil, l.runs[run].nextSeq)
 		}
 	}
 }

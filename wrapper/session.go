@@ -27,11 +27,11 @@ const (
 	minRequestInterval = time.Second
 	// unhealthyAfter is how long a node may be silent, or out of contact with the leader, before others are tried.
 	unhealthyAfter = 10 * time.Second
-	// finalUpdateTimeout is how long a wrapper keeps trying to deliver a target's final update.
+	// finalUpdateTimeout is how long a wrapper keeps trying to deliver a run's final update.
 	finalUpdateTimeout = 30 * 24 * time.Hour
 	// lockedAckTimeout is how long to wait for the gateway to acknowledge a report that the job's lock is held.
 	lockedAckTimeout = 5 * time.Second
-	// maxUnackedFrames is the number of a target's sequence numbers that may be in flight.
+	// maxUnackedFrames is the number of a run's sequence numbers that may be in flight.
 	maxUnackedFrames = 32
 
 	defaultHeartbeatInterval = 5 * time.Second
@@ -70,8 +70,9 @@ type HostInfo struct {
 	Build  string
 }
 
-// Session runs the protocol for one wrapper, from its hello to the final update of its last run. An ordinary session
-// serves a single launch. A standby wrapper's session accepts its machine's launches as they arrive.
+// Session runs a wrapper's side of the gateway protocol, from the first message until its last run is reported. An
+// ordinary session serves a single launch. A standby wrapper stays connected, and its session accepts the machine's
+// launches as they arrive.
 type Session struct {
 	opts          *Options
 	deps          Dependencies
@@ -82,14 +83,14 @@ type Session struct {
 	orphanWarning string        // lists the journal's orphaned commands, for the gateway
 	standby       *standbyState // nil unless this is a standby wrapper
 
-	targets       []*target
+	runs          []*localRun
 	gotRuns       bool // a gateway has listed the runs, or has finally rejected hello
 	windowExpired bool // the start window ended before gotRuns was set
 	stopRequested bool // a stop signal arrived, so no more commands may start
 	// helloRejected reports that a gateway has rejected hello for good. A run may still have been granted earlier.
 	helloRejected bool
 
-	current, candidate *link // the connection in use, and one that may replace it
+	current, candidate *gatewayLink // the connection in use, and one that may replace it
 	dialing            bool
 	nextDialAt         time.Time
 	dialAttempts       int
@@ -103,10 +104,10 @@ type Session struct {
 	// healthyTime is the total time spent connected to a healthy node. Start windows are measured on it.
 	healthyTime          time.Duration
 	healthyTimeUpdatedAt time.Time
-	nextTargetIndex      int // round-robin position for sending updates
+	nextRunIndex         int // round-robin position for sending updates
 	logWriter            jobLogWriter
 
-	inbound     chan inboundItem
+	inbound     chan inboundMessage
 	dialResults chan dialResult
 	events      chan sessionEvent
 	chunks      chan outputChunk
@@ -123,7 +124,7 @@ func NewSession(opts *Options, deps Dependencies, hostInfo HostInfo, log *slog.L
 		heartbeatInterval: defaultHeartbeatInterval,
 		urls:              opts.URLs,
 		rejectionCounts:   make(map[string]int),
-		inbound:           make(chan inboundItem),
+		inbound:           make(chan inboundMessage),
 		dialResults:       make(chan dialResult),
 		events:            make(chan sessionEvent),
 		chunks:            make(chan outputChunk),
@@ -157,8 +158,8 @@ func (s *Session) Run(ctx context.Context) error {
 			return nil
 		}
 		timer.Reset(s.wakeAt.Sub(s.now))
-		currentOut, currentItem := s.current.nextItemToSend(s)
-		candidateOut, candidateItem := s.candidate.nextItemToSend(nil)
+		currentOut, currentItem := s.current.nextMessageToSend(s)
+		candidateOut, candidateItem := s.candidate.nextMessageToSend(nil)
 		var handle func()
 		select {
 		case <-ctx.Done():
@@ -169,9 +170,9 @@ func (s *Session) Run(ctx context.Context) error {
 		case candidateOut <- candidateItem:
 			s.candidate.nextItem = nil
 		case in := <-s.inbound:
-			handle = func() { s.onInboundItem(in) }
+			handle = func() { s.onInboundMessage(in) }
 		case result := <-s.dialResults:
-			handle = func() { s.onDialed(ctx, result) }
+			handle = func() { s.onDialResult(ctx, result) }
 		case ev := <-s.events:
 			handle = func() { s.onEvent(ev) }
 		case c := <-s.chunks:
@@ -188,13 +189,13 @@ func (s *Session) Run(ctx context.Context) error {
 
 // close releases the connections, locks and output buffers. It must be called after all goroutines have exited.
 func (s *Session) close() {
-	for _, l := range []*link{s.current, s.candidate} {
+	for _, l := range []*gatewayLink{s.current, s.candidate} {
 		if l != nil {
 			l.Close()
 		}
 	}
-	for _, t := range s.targets {
-		t.releaseResources()
+	for _, run := range s.runs {
+		run.releaseResources()
 	}
 }
 
@@ -206,14 +207,14 @@ func (s *Session) doDueWork(ctx context.Context) {
 	s.maybeDial(ctx)
 	s.sendDueMessages(s.current)
 	s.sendDueMessages(s.candidate)
-	for _, t := range s.targets {
-		if t.phase == phaseNew {
-			s.startAcquiringJobLock(ctx, t)
+	for _, run := range s.runs {
+		if run.phase == phaseNew {
+			s.startAcquiringJobLock(ctx, run)
 		}
-		if t.phase == phaseGranted {
-			s.startExecution(ctx, t)
+		if run.phase == phaseGranted {
+			s.startCommandRunner(ctx, run)
 		}
-		s.doDueTargetWork(t)
+		s.handleRunTimers(run)
 	}
 }
 
@@ -221,21 +222,21 @@ func (s *Session) doDueWork(ctx context.Context) {
 func (s *Session) finished() bool {
 	switch {
 	case s.standby != nil:
-		return len(s.targets) == 0 && s.noMoreLaunchesExpected()
+		return len(s.runs) == 0 && s.noMoreLaunchesExpected()
 	case !s.gotRuns:
 		return s.windowExpired
 	}
-	return !slices.ContainsFunc(s.targets, func(t *target) bool { return t.phase != phaseDone })
+	return !slices.ContainsFunc(s.runs, func(run *localRun) bool { return run.phase != phaseDone })
 }
 
-// onStopSignal handles a signal to stop, by abandoning the targets that have no permission to start yet. They end as if
-// their time for starting had run out.
+// onStopSignal handles a stop signal such as SIGTERM by abandoning the runs that have no permission to start yet. Those
+// runs end as if their start deadline had passed.
 func (s *Session) onStopSignal(sig os.Signal) {
 	s.log.Info("asked to stop", "signal", sig.String())
 	s.stopRequested = true
-	for _, t := range s.targets {
-		if t.phase == phaseLockFailed {
-			t.finish()
+	for _, run := range s.runs {
+		if run.phase == phaseLockFailed {
+			run.finish()
 		}
 	}
 }
@@ -247,8 +248,9 @@ func (s *Session) wakeNoLaterThan(deadline time.Time) {
 	}
 }
 
-// updateStartWindows stops the start requests of targets that have used up their start window, the time allowed for
-// starting. Time counts toward a window only while the connected node has recent contact with the leader.
+// updateStartWindows stops runs from asking for permission to start once they have used up their start window, the time
+// allowed for starting. Only time during which the connected node is in contact with the leader counts toward the
+// window.
 func (s *Session) updateStartWindows() {
 	if s.current != nil && !s.current.unhealthy(s.now) {
 		s.healthyTime += s.now.Sub(s.healthyTimeUpdatedAt)
@@ -261,79 +263,79 @@ func (s *Session) updateStartWindows() {
 		s.wakeNoLaterThan(s.now.Add(s.opts.Window - s.healthyTime))
 		s.wakeNoLaterThan(s.startedAt.Add(maxStartRequestPeriod))
 	}
-	for _, t := range s.targets {
-		if t.phase > phaseRequesting {
+	for _, run := range s.runs {
+		if run.phase > phaseRequesting {
 			continue
 		}
-		remaining := t.window - (s.healthyTime - t.healthyTimeAtOpen)
-		if s.stopRequested || s.now.Sub(t.windowOpenedAt) >= maxStartRequestPeriod || remaining <= 0 {
-			s.expireStartWindow(t)
+		remaining := run.window - (s.healthyTime - run.healthyTimeAtOpen)
+		if s.stopRequested || s.now.Sub(run.windowOpenedAt) >= maxStartRequestPeriod || remaining <= 0 {
+			s.expireStartWindow(run)
 			continue
 		}
 		if s.current == nil && s.deps.Minion != nil {
 			// The nodes may never accept the old name again, and the wrappers under the new name need the job's lock.
-			if s.changedMinionName() != "" {
-				t.requestPending = false
-				s.expireStartWindow(t)
+			if s.minionNameIfRenamed() != "" {
+				run.requestPending = false
+				s.expireStartWindow(run)
 				continue
 			}
 			s.wakeNoLaterThan(s.now.Add(time.Second))
 		}
 		s.wakeNoLaterThan(s.now.Add(remaining))
-		s.wakeNoLaterThan(t.windowOpenedAt.Add(maxStartRequestPeriod))
+		s.wakeNoLaterThan(run.windowOpenedAt.Add(maxStartRequestPeriod))
 	}
 }
 
-// expireStartWindow stops a target's start requests, because the time allowed for starting has run out.
+// expireStartWindow stops a run from asking for permission to start, because its start deadline has passed.
 //
-// A pending request may still be granted. The wrapper must decline that grant, or the replicated state keeps showing a
-// command that may be running. So the target first waits for the response, for as long as a grant would be usable.
+// If a request is still unanswered, the run first waits for the response, for as long as a permission would be valid. A
+// late permission must be declined, or the cluster keeps showing the command as possibly running.
 //
-// The wait lasts at least startRequestTimeout, because a wrapper that was paused sees the time run out before it has
-// read the messages that arrived meanwhile.
-func (s *Session) expireStartWindow(t *target) {
-	if !t.windowExpired {
-		t.windowExpired = true
-		t.windowExpiredAt = s.now
+// The wait lasts at least startRequestTimeout, so that a wrapper that was paused can read the messages that arrived
+// meanwhile.
+func (s *Session) expireStartWindow(run *localRun) {
+	if !run.windowExpired {
+		run.windowExpired = true
+		run.windowExpiredAt = s.now
 	}
-	deadline := t.lastRequestAt.Add(saltpeter.MaxExecWithin)
-	if minDeadline := t.windowExpiredAt.Add(startRequestTimeout); deadline.Before(minDeadline) {
+	deadline := run.lastRequestAt.Add(saltpeter.MaxExecWithin)
+	if minDeadline := run.windowExpiredAt.Add(startRequestTimeout); deadline.Before(minDeadline) {
 		deadline = minDeadline
 	}
-	if t.requestPending && s.now.Before(deadline) {
+	if run.requestPending && s.now.Before(deadline) {
 		s.wakeNoLaterThan(deadline)
 		return
 	}
-	s.log.Info("not started: the start window has expired", "run", t.entry.Run)
+	s.log.Info("not started: the start window has expired", "run", run.entry.Run)
 	switch {
-	case t.granted:
+	case run.granted:
 		// Decline explicitly, because otherwise the cluster can only assume a result from the wrapper's silence.
-		s.declineToStart(t, ErrTooLate.Error(), codeNotStarted, "")
-		s.scheduleResume(t)
-	case len(t.requestTimes) > 0:
-		s.markGrantUnknown(t)
+		s.reportCommandNotStarted(run, ErrTooLate.Error(), codeNotStarted, "")
+		s.scheduleResumeMessage(run)
+	case len(run.requestTimes) > 0:
+		s.checkForLostStartGrant(run)
 	default:
-		t.finish()
+		run.finish()
 	}
 }
 
-// markGrantUnknown releases the job's lock and schedules a resume message, to find out whether one of the target's
-// start requests was granted.
+// checkForLostStartGrant asks the leader, through a resume message, whether it granted one of the run's start requests.
+// It also releases the job's lock.
 //
-// The grant may have been lost, or may be committed hours later when the cluster regains its majority. Unless the
-// wrapper declines the grant, the replicated state would show a command that may be running.
-func (s *Session) markGrantUnknown(t *target) {
-	t.releaseJobLock()
-	t.phase = phaseGrantUnknown
-	t.finalAt = s.now
-	s.scheduleResume(t)
+// A grant (permission to start) may have been lost, or may be committed hours later when the cluster regains quorum.
+// The wrapper must decline such a grant, or the cluster would show the command as possibly running.
+func (s *Session) checkForLostStartGrant(run *localRun) {
+	run.releaseJobLock()
+	run.phase = phaseGrantUnknown
+	run.finalAt = s.now
+	s.scheduleResumeMessage(run)
 }
 
-// scheduleResume schedules a resume message for t on the current connection, unless the node already accepts the
-// target's updates. Later connections send a resume message anyway.
-func (s *Session) scheduleResume(t *target) {
-	if conn := s.current.connByTarget(t); conn != nil && !conn.acceptsUpdates {
-		conn.resumeAt = s.now
+// scheduleResumeMessage schedules a resume message, which asks the connected node how to continue the run. It does
+// nothing if that node already accepts the run's updates. Every later connection sends its own resume message.
+func (s *Session) scheduleResumeMessage(run *localRun) {
+	if attached := s.current.findAttachedRun(run); attached != nil && !attached.acceptsUpdates {
+		attached.resumeAt = s.now
 		s.wakeNoLaterThan(s.now)
 	}
 }
@@ -356,13 +358,13 @@ func (s *Session) describeOrphanedCommands() string {
 	return "command may still run: " + strings.Join(descriptions, ", ")
 }
 
-// helloMessage returns the first message of a wrapper that still wants to start a command. For a standby wrapper, that
-// is a wait message.
-func (s *Session) helloMessage(l *link) *wire.Message {
+// helloMessage returns the message that opens a connection when the wrapper still wants to start a command. Its type is
+// hello, or wire.TypeWait for a standby wrapper.
+func (s *Session) helloMessage(l *gatewayLink) *wire.Message {
 	if s.standby != nil {
 		return s.standbyHelloMessage(l)
 	}
-	msg := s.newIdentifiedMessage(wire.TypeHello)
+	msg := s.newMessageWithWrapperIdentity(wire.TypeHello)
 	msg.Launch = s.opts.Launch
 	msg.Nonce = s.nonce[:]
 	msg.Token = s.opts.Token
@@ -385,8 +387,9 @@ func (s *Session) addIdentityProof(msg *wire.Message, transcript []byte) {
 	}
 }
 
-// newIdentifiedMessage returns a message of the given type, with the fields that identify this wrapper and its machine.
-func (s *Session) newIdentifiedMessage(kind wire.Type) *wire.Message {
+// newMessageWithWrapperIdentity returns a message of the given type, with the fields that identify this wrapper and its
+// machine.
+func (s *Session) newMessageWithWrapperIdentity(kind wire.Type) *wire.Message {
 	return &wire.Message{
 		Type: kind, Version: wire.Version, Machine: s.opts.Machine,
 		BootID: s.hostInfo.BootID, Host: s.hostInfo.Host, Build: s.hostInfo.Build,

@@ -25,7 +25,8 @@ const (
 	maxTargetsPerConn    = 1 << 15         // counted since the connection opened; frames can encode twice as many
 )
 
-// Handover lets a standby wrapper start a successor that receives its machine's launches instead.
+// Handover lets a standby wrapper start a new wrapper process (its successor), which takes over the machine's future
+// launches.
 type Handover interface {
 	// Replaced reports whether the binary on disk differs from the one that is running.
 	Replaced() bool
@@ -62,12 +63,12 @@ type standbyLinkState struct {
 	drainAcked bool // the node has confirmed the withdrawal, so no launch is in flight
 }
 
-// acceptsLaunches reports whether the session is a standby wrapper that has not yet stopped accepting launches. s may
-// be nil.
+// acceptsLaunches reports whether the wrapper is a standby wrapper that still accepts launches. The receiver is nil for
+// all other wrappers.
 func (s *standbyState) acceptsLaunches() bool { return s != nil && !s.draining }
 
-// postponeIdleExit keeps a standby wrapper from exiting for lack of launches, for standbyStayTimeout. It does nothing
-// unless a node has requested that. s may be nil.
+// postponeIdleExit keeps an idle standby wrapper from exiting for the next standbyStayTimeout, if a node has asked for
+// that (stayRequested). The receiver may be nil.
 func (s *standbyState) postponeIdleExit(stayRequested bool, now time.Time) {
 	if s != nil && stayRequested {
 		s.stayUntil = now.Add(standbyStayTimeout)
@@ -89,8 +90,8 @@ func (s *Session) initStandby() {
 
 // standbyHelloMessage returns the first message that a standby wrapper sends on each connection (wire.TypeWait). It
 // also records in l.registered whether the message offers to accept launches.
-func (s *Session) standbyHelloMessage(l *link) *wire.Message {
-	msg := s.newIdentifiedMessage(wire.TypeWait)
+func (s *Session) standbyHelloMessage(l *gatewayLink) *wire.Message {
+	msg := s.newMessageWithWrapperIdentity(wire.TypeWait)
 	l.registered = s.standby.acceptsLaunches()
 	msg.Place = s.opts.Place
 	msg.SinceMS = s.standby.startBootTime.Milliseconds()
@@ -99,27 +100,28 @@ func (s *Session) standbyHelloMessage(l *link) *wire.Message {
 	return msg
 }
 
-// onStandbyAccepted handles a node's acceptance of this standby wrapper. It notifies the wrapper that this one
-// replaces, and attaches the unfinished targets to the connection so that they can request a start or resume.
-func (s *Session) onStandbyAccepted(l *link) {
+// onStandbyAccepted handles a node's acceptance of this standby wrapper. If this wrapper replaces an older one, it
+// tells the older one that it is ready. It then attaches the unfinished runs to the connection, so that they can start
+// or resume.
+func (s *Session) onStandbyAccepted(l *gatewayLink) {
 	if s.deps.Succession != nil {
 		s.deps.Succession.Ready()
 	}
-	for _, t := range s.targets {
-		if l.connByTarget(t) == nil && t.needsReporting() {
-			s.attachForStartRequest(l, t)
+	for _, run := range s.runs {
+		if l.findAttachedRun(run) == nil && run.needsReporting() {
+			s.attachRunAndAllowStartRequests(l, run)
 		}
 	}
 }
 
-// onLaunch adds the runs of a launch that a node has sent to this standby wrapper.
-func (s *Session) onLaunch(l *link, msg *wire.Message) {
+// onLaunchMessage adds the runs of a launch that a node has sent to this standby wrapper.
+func (s *Session) onLaunchMessage(l *gatewayLink, msg *wire.Message) {
 	standby := s.standby
 	if standby == nil || s.stopRequested {
 		return
 	}
 	// The wrappers that run under the minion's new name handle its launches.
-	if newName := s.changedMinionName(); newName != "" {
+	if newName := s.minionNameIfRenamed(); newName != "" {
 		if !standby.draining {
 			s.stopAcceptingLaunches("the minion is called " + newName + " now")
 		}
@@ -131,39 +133,39 @@ func (s *Session) onLaunch(l *link, msg *wire.Message) {
 	}
 	standby.lastLaunchAt = s.now
 	for _, entry := range msg.Runs {
-		t := s.findOrAddTarget(entry, msg.Launch)
-		if l.connByTarget(t) == nil {
+		run := s.findOrAddRun(entry, msg.Launch)
+		if l.findAttachedRun(run) == nil {
 			standby.runCount++
-			s.attachForStartRequest(l, t)
+			s.attachRunAndAllowStartRequests(l, run)
 		}
 	}
-	if l.nextOrdinal >= maxTargetsPerConn {
+	if l.nextRunNumber >= maxTargetsPerConn {
 		s.dropLink(l, "the connection has run out of run numbers")
 	}
 }
 
-// changedMinionName returns the minion's new name if the minion was renamed after this wrapper started. Otherwise it
+// minionNameIfRenamed returns the minion's new name if the minion was renamed after this wrapper started. Otherwise it
 // returns "".
-func (s *Session) changedMinionName() string {
+func (s *Session) minionNameIfRenamed() string {
 	if s.deps.Minion == nil {
 		return ""
 	}
 	return s.deps.Minion.Renamed()
 }
 
-// newPreGrantMessage returns a copy of msg with the fields that identify a target that has no permission to start yet.
-// A standby wrapper also adds the launch, run, target and nonce, because its first message on the connection named none
-// of them.
-func (s *Session) newPreGrantMessage(conn *targetConn, msg wire.Message) *wire.Message {
-	msg.Run = conn.ordinal
+// messageWithRunIdentity returns a copy of msg that identifies the run, for messages that are sent before the run has
+// permission to start. Normally the run's number on the connection is enough. A standby wrapper adds the launch ID, run
+// and target numbers and nonce, because its hello message did not include them.
+func (s *Session) messageWithRunIdentity(attached *attachedRun, msg wire.Message) *wire.Message {
+	msg.Run = attached.number
 	if s.standby == nil {
 		return &msg
 	}
-	t := conn.target
-	nonce := sha256.Sum256(t.secret[:])
-	msg.Launch = t.launch
-	msg.RunNum = t.entry.RunNum
-	msg.Target = t.entry.Target
+	run := attached.run
+	nonce := sha256.Sum256(run.secret[:])
+	msg.Launch = run.launch
+	msg.RunNum = run.entry.RunNum
+	msg.Target = run.entry.Target
 	msg.Nonce = nonce[:]
 	if msg.Type == wire.TypeStart {
 		msg.Text = s.orphanWarning
@@ -171,14 +173,14 @@ func (s *Session) newPreGrantMessage(conn *targetConn, msg wire.Message) *wire.M
 	return &msg
 }
 
-// doDueStandbyWork does a standby wrapper's housekeeping. It removes finished targets, and stops accepting launches or
-// starts a successor when that is due.
+// doDueStandbyWork does a standby wrapper's periodic housekeeping. It removes finished runs. When the time has come, it
+// also stops accepting launches or starts a replacement wrapper.
 func (s *Session) doDueStandbyWork(ctx context.Context) {
 	standby := s.standby
 	if standby == nil {
 		return
 	}
-	s.removeDoneTargets()
+	s.removeFinishedRuns()
 	if standby.draining {
 		return
 	}
@@ -193,31 +195,31 @@ func (s *Session) doDueStandbyWork(ctx context.Context) {
 		s.stopAcceptingLaunches("nothing was launched for a while")
 	default:
 		s.wakeNoLaterThan(idleDeadline)
-		s.maybeHandOver(ctx)
+		s.maybeStartSuccessor(ctx)
 	}
 }
 
-// removeDoneTargets removes finished targets, so that a standby wrapper does not accumulate them. Later messages about
-// them are ignored.
-func (s *Session) removeDoneTargets() {
-	isDone := func(t *target) bool { return t.phase == phaseDone }
-	if !slices.ContainsFunc(s.targets, isDone) {
+// removeFinishedRuns removes finished runs, so that a long-lived standby wrapper does not accumulate them. Later
+// messages about those runs are ignored.
+func (s *Session) removeFinishedRuns() {
+	isDone := func(run *localRun) bool { return run.phase == phaseDone }
+	if !slices.ContainsFunc(s.runs, isDone) {
 		return
 	}
-	s.targets = slices.DeleteFunc(s.targets, isDone)
-	for _, l := range []*link{s.current, s.candidate} {
+	s.runs = slices.DeleteFunc(s.runs, isDone)
+	for _, l := range []*gatewayLink{s.current, s.candidate} {
 		if l != nil {
-			l.targets = slices.DeleteFunc(l.targets, func(conn *targetConn) bool { return isDone(conn.target) })
+			l.runs = slices.DeleteFunc(l.runs, func(attached *attachedRun) bool { return isDone(attached.run) })
 		}
 	}
-	if len(s.targets) == 0 {
+	if len(s.runs) == 0 {
 		s.heartbeatInterval = defaultHeartbeatInterval
 	}
 }
 
-// maybeHandOver starts a successor in the background if there is a reason to hand over. The result arrives as an
-// eventHandover.
-func (s *Session) maybeHandOver(ctx context.Context) {
+// maybeStartSuccessor starts a new standby wrapper in the background if this one is due to be replaced. The result
+// reaches the session's loop as an eventHandover.
+func (s *Session) maybeStartSuccessor(ctx context.Context) {
 	standby := s.standby
 	if s.deps.Succession == nil || standby.handoverPending {
 		return
@@ -226,7 +228,7 @@ func (s *Session) maybeHandOver(ctx context.Context) {
 		s.wakeNoLaterThan(standby.nextHandoverAt)
 		return
 	}
-	reason := s.handoverReason()
+	reason := s.reasonToStartSuccessor()
 	if reason == "" {
 		return
 	}
@@ -241,17 +243,18 @@ func (s *Session) maybeHandOver(ctx context.Context) {
 	})
 }
 
-// handoverReason returns why a successor should accept future launches, or "" if this wrapper can continue.
-func (s *Session) handoverReason() string {
+// reasonToStartSuccessor returns why this standby wrapper should be replaced by a new process, or "" if it can keep
+// accepting launches.
+func (s *Session) reasonToStartSuccessor() string {
 	standby := s.standby
 	if standby.runCount >= maxStandbyRuns {
 		return "it has taken many runs"
 	}
-	for _, t := range s.targets {
-		if t.phase != phaseRunning {
+	for _, run := range s.runs {
+		if run.phase != phaseRunning {
 			continue
 		}
-		longAt := t.startedAt.Add(longCommandThreshold)
+		longAt := run.startedAt.Add(longCommandThreshold)
 		if !s.now.Before(longAt) {
 			return "a command runs for long"
 		}
@@ -269,9 +272,9 @@ func (s *Session) handoverReason() string {
 	return ""
 }
 
-// onHandover handles the result of starting a successor. After a temporary failure, this wrapper keeps accepting
-// launches and tries again later.
-func (s *Session) onHandover(err error) {
+// onSuccessorStartResult handles the result of starting a successor, the standby wrapper that is to replace this one.
+// After a temporary failure, this wrapper keeps accepting launches and tries again later.
+func (s *Session) onSuccessorStartResult(err error) {
 	standby := s.standby
 	standby.handoverPending = false
 	standby.nextHandoverAt = s.now.Add(handoverRetryDelay)
@@ -297,16 +300,16 @@ func (s *Session) stopAcceptingLaunches(reason string) {
 }
 
 // maybeSendDrainNotice notifies the node, once per connection, if this standby wrapper has stopped accepting launches.
-func (s *Session) maybeSendDrainNotice(l *link) {
+func (s *Session) maybeSendDrainNotice(l *gatewayLink) {
 	if s.standby != nil && s.standby.draining && l.registered && !l.drainSent {
 		l.drainSent = true
 		l.enqueueRequest(&wire.Message{Type: wire.TypeWait, Done: true}, s.now)
 	}
 }
 
-// noMoreLaunchesExpected reports whether a standby wrapper has stopped accepting launches, and none can still arrive.
-// If the wrapper is registered with the connected node, that node must first confirm the stop, or drainAckTimeout must
-// pass.
+// noMoreLaunchesExpected reports whether a standby wrapper has stopped accepting launches and none is still in flight.
+// If the wrapper had offered the connected node to take launches, it is true only once the node has confirmed the stop
+// or drainAckTimeout has passed.
 func (s *Session) noMoreLaunchesExpected() bool {
 	standby := s.standby
 	switch {

@@ -138,7 +138,7 @@ func TestStandbyRunsLaunches(t *testing.T) {
 			}
 			time.Sleep(4 * time.Minute) // less than standbyIdleTimeout
 		}
-		if n := len(f.Session.targets); n != 0 {
+		if n := len(f.Session.runs); n != 0 {
 			t.Errorf("%d runs are still in memory", n)
 		}
 		f.waitForExit(t, 2*time.Minute)

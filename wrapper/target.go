@@ -15,28 +15,30 @@ import (
 	"github.com/syscollective/saltpeter/wrapper/internal/output"
 )
 
-// targetPhase is a target's stage on this machine. The order of the constants matters, because phases are compared.
-type targetPhase int
+// localRunPhase is how far a run has progressed on this machine. The order of the constants matters, because phases are
+// compared.
+type localRunPhase int
 
 const (
-	phaseNew          targetPhase = iota // announced by a gateway
-	phaseAwaitLock                       // waiting for the job's lock
-	phaseRequesting                      // requesting a start
-	phaseLockFailed                      // the lock is unavailable, which must be reported
-	phaseGrantUnknown                    // requests have ended, and a resume must show whether one was granted
-	phaseGranted                         // granted; execution starts in this loop iteration
-	phasePreparing                       // the process is being prepared
-	phaseRunning                         // the command is running
-	phaseFinal                           // ended or declined; waiting for the final update to be acknowledged
-	phaseDone                            // nothing is left to do
+	phaseNew          localRunPhase = iota // announced by a gateway
+	phaseAwaitLock                         // waiting for the job's lock
+	phaseRequesting                        // requesting a start
+	phaseLockFailed                        // the lock is unavailable, which must be reported
+	phaseGrantUnknown                      // requests have ended, and a resume must show whether one was granted
+	phaseGranted                           // granted; execution starts in this loop iteration
+	phasePreparing                         // the process is being prepared
+	phaseRunning                           // the command is running
+	phaseFinal                             // ended or declined; waiting for the final update to be acknowledged
+	phaseDone                              // nothing is left to do
 )
 
-// target is the state of one run on this machine. Only the goroutine that runs the session's loop may access it.
-type target struct {
+// localRun is the state of one run of a job on this machine, which the cluster calls a target. Only the goroutine that
+// runs the session's loop may access it.
+type localRun struct {
 	entry  wire.RunEntry
 	launch string
 	secret [sha256.Size]byte // proves to the cluster that this wrapper may report for the run
-	phase  targetPhase
+	phase  localRunPhase
 	window time.Duration // length of the start window
 
 	windowOpenedAt    time.Time     // when start requests could begin
@@ -70,42 +72,42 @@ type target struct {
 	orphaned bool
 }
 
-// needsReporting reports whether the wrapper still exchanges messages about t with the cluster.
-func (t *target) needsReporting() bool { return t.phase != phaseDone && !t.orphaned }
+// needsReporting reports whether the wrapper still exchanges messages about the run with the cluster.
+func (r *localRun) needsReporting() bool { return r.phase != phaseDone && !r.orphaned }
 
-// finish releases the resources of a target that has nothing more to report, and marks it as done.
-func (t *target) finish() {
-	t.releaseResources()
-	t.phase = phaseDone
+// finish releases the resources of a run that has nothing more to report, and marks it as done.
+func (r *localRun) finish() {
+	r.releaseResources()
+	r.phase = phaseDone
 }
 
-func (t *target) releaseResources() {
-	t.releaseJobLock()
-	if t.output != nil {
-		t.output.Close()
+func (r *localRun) releaseResources() {
+	r.releaseJobLock()
+	if r.output != nil {
+		r.output.Close()
 	}
 }
 
-func (t *target) releaseJobLock() {
-	if t.releaseLock != nil {
-		t.releaseLock()
-		t.releaseLock = nil
+func (r *localRun) releaseJobLock() {
+	if r.releaseLock != nil {
+		r.releaseLock()
+		r.releaseLock = nil
 	}
 }
 
 // elapsedMS returns the milliseconds from the command's start until now.
-func (t *target) elapsedMS(now time.Time) uint64 {
-	return uint64(max(0, now.Sub(t.startedAt).Milliseconds()))
+func (r *localRun) elapsedMS(now time.Time) uint64 {
+	return uint64(max(0, now.Sub(r.startedAt).Milliseconds()))
 }
 
-// findOrAddTarget returns the target for a run that a gateway has announced, and creates it if it is new.
-func (s *Session) findOrAddTarget(entry wire.RunEntry, launch string) *target {
-	for _, t := range s.targets {
-		if t.entry.RunNum == entry.RunNum && t.entry.Target == entry.Target {
-			return t
+// findOrAddRun returns the local state of a run that a gateway has announced, and creates that state if the run is new.
+func (s *Session) findOrAddRun(entry wire.RunEntry, launch string) *localRun {
+	for _, run := range s.runs {
+		if run.entry.RunNum == entry.RunNum && run.entry.Target == entry.Target {
+			return run
 		}
 	}
-	t := &target{
+	run := &localRun{
 		entry:          entry,
 		launch:         launch,
 		secret:         s.secret,
@@ -115,43 +117,43 @@ func (s *Session) findOrAddTarget(entry wire.RunEntry, launch string) *target {
 	// A standby wrapper uses a new secret for each run, so that the replicated state can distinguish two launches of
 	// the same run.
 	if s.standby != nil {
-		rand.Read(t.secret[:])
-		t.windowOpenedAt = s.now
-		t.healthyTimeAtOpen = s.healthyTime
+		rand.Read(run.secret[:])
+		run.windowOpenedAt = s.now
+		run.healthyTimeAtOpen = s.healthyTime
 	}
 	if delay := time.Duration(entry.AfterMS) * time.Millisecond; delay > 0 {
-		t.nextRequestAt = s.now.Add(delay)
-		t.windowOpenedAt = t.nextRequestAt // a delayed target gets as much time for requests as any other
+		run.nextRequestAt = s.now.Add(delay)
+		run.windowOpenedAt = run.nextRequestAt // a delayed run gets as much time for requests as any other
 	}
-	if t.window <= 0 {
-		t.window = s.opts.Window
+	if run.window <= 0 {
+		run.window = s.opts.Window
 	}
 	if interval := time.Duration(entry.HeartbeatMS) * time.Millisecond; interval > 0 {
 		s.setHeartbeatInterval(interval)
 	}
-	s.targets = append(s.targets, t)
-	return t
+	s.runs = append(s.runs, run)
+	return run
 }
 
-// startAcquiringJobLock starts acquiring the job's lock in the background, once the target's start delay has passed. If
-// the job allows overlapping runs, the target goes straight on to request a start.
-func (s *Session) startAcquiringJobLock(ctx context.Context, t *target) {
+// startAcquiringJobLock starts acquiring the job's lock in the background, once the run's start delay has passed. If
+// the job allows overlapping runs, it skips the lock, and the run can ask for permission to start.
+func (s *Session) startAcquiringJobLock(ctx context.Context, run *localRun) {
 	// The start delay (splay) has not passed yet.
-	if s.now.Before(t.nextRequestAt) {
-		s.wakeNoLaterThan(t.nextRequestAt)
+	if s.now.Before(run.nextRequestAt) {
+		s.wakeNoLaterThan(run.nextRequestAt)
 		return
 	}
-	if t.entry.AllowOverlap {
-		t.phase = phaseRequesting
-		t.nextRequestAt = s.now
+	if run.entry.AllowOverlap {
+		run.phase = phaseRequesting
+		run.nextRequestAt = s.now
 		return
 	}
-	t.phase = phaseAwaitLock
-	req := LockRequest{Path: t.entry.Lockfile, Job: t.entry.Job, Run: t.entry.Run, Machine: s.opts.Machine}
+	run.phase = phaseAwaitLock
+	req := LockRequest{Path: run.entry.Lockfile, Job: run.entry.Job, Run: run.entry.Run, Machine: s.opts.Machine}
 	s.wg.Go(func() {
 		release, err := s.acquireJobLock(ctx, req)
 		select {
-		case s.events <- sessionEvent{kind: eventLock, target: t, err: err, release: release}:
+		case s.events <- sessionEvent{kind: eventLock, run: run, err: err, release: release}:
 		case <-ctx.Done():
 			if err == nil {
 				release()
@@ -160,8 +162,11 @@ func (s *Session) startAcquiringJobLock(ctx context.Context, t *target) {
 	})
 }
 
-// acquireJobLock acquires a job's lock, but fails if one of the job's commands has outlived its wrapper. The journal is
-// checked for such a command only once the lock is held, because the previous holder may have died just now.
+// acquireJobLock acquires the lock that keeps a job's runs from overlapping. It fails if an earlier command of the job
+// is still running although its wrapper has died.
+//
+// It looks in the journal for such a command only after taking the lock, because the previous lock holder may have died
+// just now.
 func (s *Session) acquireJobLock(ctx context.Context, req LockRequest) (func(), error) {
 	release, err := s.deps.Locker.Acquire(ctx, req)
 	if err != nil {
@@ -180,215 +185,217 @@ func (s *Session) acquireJobLock(ctx context.Context, req LockRequest) (func(), 
 	return release, nil
 }
 
-// onLockResult handles the result of acquireJobLock. If the target has ended in the meantime, the lock is released
-// again.
-func (s *Session) onLockResult(t *target, ev sessionEvent) {
+// onLockResult handles the result of acquiring the job's lock. If the run has ended in the meantime, it releases the
+// lock again.
+func (s *Session) onLockResult(run *localRun, ev sessionEvent) {
 	switch {
-	case t.phase != phaseAwaitLock:
+	case run.phase != phaseAwaitLock:
 		if ev.release != nil {
 			ev.release()
 		}
 	case ev.err == nil:
-		t.releaseLock = ev.release
-		t.phase = phaseRequesting
-		t.nextRequestAt = s.now
-	case s.deps.Minion != nil && s.deps.Minion.Began(t.entry.Run) != "":
+		run.releaseLock = ev.release
+		run.phase = phaseRequesting
+		run.nextRequestAt = s.now
+	case s.deps.Minion != nil && s.deps.Minion.Began(run.entry.Run) != "":
 		// The command already ran under the minion's other name. Request a start anyway, so that this can be reported
 		// after the grant.
-		t.phase = phaseRequesting
-		t.nextRequestAt = s.now
+		run.phase = phaseRequesting
+		run.nextRequestAt = s.now
 	case errors.Is(ev.err, ErrSameRun):
-		s.log.Info("not started: another wrapper is already handling this run", "run", t.entry.Run)
-		t.finish()
+		s.log.Info("not started: another wrapper is already handling this run", "run", run.entry.Run)
+		run.finish()
 	default:
-		s.log.Info("not started", "run", t.entry.Run, "err", ev.err)
-		t.phase = phaseLockFailed
-		t.final = &wire.Message{Type: wire.TypeLocked, Text: truncateText(ev.err.Error())}
-		t.lockedAckDeadline = s.now.Add(t.window + lockedAckTimeout)
+		s.log.Info("not started", "run", run.entry.Run, "err", ev.err)
+		run.phase = phaseLockFailed
+		run.final = &wire.Message{Type: wire.TypeLocked, Text: truncateText(ev.err.Error())}
+		run.lockedAckDeadline = s.now.Add(run.window + lockedAckTimeout)
 	}
 }
 
-// doDueTargetWork does the work that is due for a target in its current phase.
-func (s *Session) doDueTargetWork(t *target) {
-	switch t.phase {
+// handleRunTimers does the time-driven work of a run, depending on its phase: it sends start requests, flushes output,
+// or gives up waiting for an acknowledgment.
+func (s *Session) handleRunTimers(run *localRun) {
+	switch run.phase {
 	case phaseRequesting:
-		s.maybeRequestStart(t)
+		s.maybeRequestStart(run)
 	case phaseLockFailed:
-		if !s.now.Before(t.lockedAckDeadline) {
-			t.finish()
+		if !s.now.Before(run.lockedAckDeadline) {
+			run.finish()
 			return
 		}
-		s.wakeNoLaterThan(t.lockedAckDeadline)
+		s.wakeNoLaterThan(run.lockedAckDeadline)
 	case phaseRunning:
-		if nextMS, ok := t.output.Flush(t.elapsedMS(s.now)); ok {
-			s.wakeNoLaterThan(t.startedAt.Add(time.Duration(nextMS) * time.Millisecond))
+		if nextMS, ok := run.output.Flush(run.elapsedMS(s.now)); ok {
+			s.wakeNoLaterThan(run.startedAt.Add(time.Duration(nextMS) * time.Millisecond))
 		}
-		if t.orphaned {
-			s.moveOutputToJobLog(t)
+		if run.orphaned {
+			s.moveOutputToJobLog(run)
 		}
 	case phaseGrantUnknown, phaseFinal:
-		deadline := t.finalAt.Add(finalUpdateTimeout)
+		deadline := run.finalAt.Add(finalUpdateTimeout)
 		if s.now.Before(deadline) {
 			s.wakeNoLaterThan(deadline)
 			return
 		}
-		s.stopReportingRun(t, "no node took its last update for 30 days")
+		s.stopReportingRun(run, "no node took its last update for 30 days")
 	}
 }
 
-// maybeRequestStart sends a start request if one is due, or if the previous request got no response in time.
-func (s *Session) maybeRequestStart(t *target) {
-	conn := s.current.connByTarget(t)
-	if conn == nil || !conn.mayRequest || t.windowExpired {
+// maybeRequestStart asks the leader for permission to start the command, if a request is due or the previous one got no
+// response in time.
+func (s *Session) maybeRequestStart(run *localRun) {
+	attached := s.current.findAttachedRun(run)
+	if attached == nil || !attached.mayRequest || run.windowExpired {
 		return
 	}
-	due := t.nextRequestAt
-	if t.requestPending {
-		due = t.lastRequestAt.Add(startRequestTimeout)
+	due := run.nextRequestAt
+	if run.requestPending {
+		due = run.lastRequestAt.Add(startRequestTimeout)
 	}
 	if s.now.Before(due) {
 		s.wakeNoLaterThan(due)
 		return
 	}
-	t.requestTimes = append(t.requestTimes, s.deps.Boot())
-	t.requestPending = true
-	t.lastRequestAt = s.now
+	run.requestTimes = append(run.requestTimes, s.deps.Boot())
+	run.requestPending = true
+	run.lastRequestAt = s.now
 	s.current.enqueueRequest(
-		s.newPreGrantMessage(conn, wire.Message{Type: wire.TypeStart, Ask: uint32(len(t.requestTimes))}), s.now)
+		s.messageWithRunIdentity(attached, wire.Message{Type: wire.TypeStart, Ask: uint32(len(run.requestTimes))}), s.now)
 	s.wakeNoLaterThan(s.now.Add(startRequestTimeout))
 }
 
-// onGrant handles a grant, the leader's permission to start the command. The command may start only if the grant
-// answers a recent enough start request. A grant for an older or unknown request only shows that a new request will
-// succeed.
-func (s *Session) onGrant(t *target, msg *wire.Message) {
-	t.granted = true
-	if t.phase != phaseRequesting && t.phase != phaseGrantUnknown {
+// onStartGranted handles the leader's permission to start a run's command. The command starts only if the permission
+// answers a recent enough start request. If it answers an older or unknown request, the wrapper must ask again.
+func (s *Session) onStartGranted(run *localRun, msg *wire.Message) {
+	run.granted = true
+	if run.phase != phaseRequesting && run.phase != phaseGrantUnknown {
 		return
 	}
 	if msg.Kill {
-		s.declineToStart(t, "killed before it started", codeKilled, wire.CauseKill)
+		s.reportCommandNotStarted(run, "killed before it started", codeKilled, wire.CauseKill)
 		return
 	}
 	if s.stopRequested {
-		s.declineToStart(t, "the wrapper was asked to stop before it started", codeNotStarted, "")
+		s.reportCommandNotStarted(run, "the wrapper was asked to stop before it started", codeNotStarted, "")
 		return
 	}
 	requestNum := int(msg.Ask)
-	knownRequest := requestNum >= 1 && requestNum <= len(t.requestTimes)
+	knownRequest := requestNum >= 1 && requestNum <= len(run.requestTimes)
 	switch {
-	case t.phase == phaseGrantUnknown:
-		s.declineToStart(t, ErrTooLate.Error(), codeNotStarted, "")
-	case msg.Spec != nil && knownRequest && s.deps.Boot()-t.requestTimes[requestNum-1] <= msg.Spec.ExecLimit():
-		t.spec = msg.Spec
-		t.deadline = t.requestTimes[requestNum-1] + msg.Spec.ExecLimit()
-		t.phase = phaseGranted
-		t.requestPending = false
-	case knownRequest && requestNum < len(t.requestTimes) && t.requestPending:
+	case run.phase == phaseGrantUnknown:
+		s.reportCommandNotStarted(run, ErrTooLate.Error(), codeNotStarted, "")
+	case msg.Spec != nil && knownRequest && s.deps.Boot()-run.requestTimes[requestNum-1] <= msg.Spec.ExecLimit():
+		run.spec = msg.Spec
+		run.deadline = run.requestTimes[requestNum-1] + msg.Spec.ExecLimit()
+		run.phase = phaseGranted
+		run.requestPending = false
+	case knownRequest && requestNum < len(run.requestTimes) && run.requestPending:
 		return // a newer request is still pending, so wait for its grant
-	case t.windowExpired:
-		s.declineToStart(t, ErrTooLate.Error(), codeNotStarted, "")
+	case run.windowExpired:
+		s.reportCommandNotStarted(run, ErrTooLate.Error(), codeNotStarted, "")
 	default:
-		t.requestPending = false
-		t.nextRequestAt = t.lastRequestAt.Add(minRequestInterval)
+		run.requestPending = false
+		run.nextRequestAt = run.lastRequestAt.Add(minRequestInterval)
 	}
 }
 
-// startExecution starts the goroutine that runs a granted target's command.
-func (s *Session) startExecution(ctx context.Context, t *target) {
-	t.phase = phasePreparing
-	if t.spec.Heartbeat > 0 {
-		s.setHeartbeatInterval(t.spec.Heartbeat)
+// startCommandRunner starts the goroutine that executes the command of a run that has permission to start.
+func (s *Session) startCommandRunner(ctx context.Context, run *localRun) {
+	run.phase = phasePreparing
+	if run.spec.Heartbeat > 0 {
+		s.setHeartbeatInterval(run.spec.Heartbeat)
 	}
-	out, err := output.NewBuffer(t.spec.OutputLimit, s.deps.Temp)
+	out, err := output.NewBuffer(run.spec.OutputLimit, s.deps.Temp)
 	if err != nil {
-		s.log.Warn("no room for output on disk", "run", t.entry.Run, "err", err)
+		s.log.Warn("no room for output on disk", "run", run.entry.Run, "err", err)
 	}
-	t.output = out
-	t.log = newJobLog(&s.logWriter, t.spec)
-	t.execution = &commandRunner{
-		target: t, spec: t.spec, deadline: t.deadline, journal: s.deps.Journal, executor: s.deps.Executor,
+	run.output = out
+	run.log = newJobLog(&s.logWriter, run.spec)
+	run.execution = &commandRunner{
+		localRun: run, spec: run.spec, deadline: run.deadline, journal: s.deps.Journal, executor: s.deps.Executor,
 		minion: s.deps.Minion, events: s.events, chunks: s.chunks, kills: make(chan time.Duration, 1),
 		entry: Entry{
-			Run: t.entry.Run, RunNum: t.entry.RunNum, Target: t.entry.Target, Job: t.entry.Job,
-			Launch: t.launch, BootID: s.hostInfo.BootID,
+			Run: run.entry.Run, RunNum: run.entry.RunNum, Target: run.entry.Target, Job: run.entry.Job,
+			Launch: run.launch, BootID: s.hostInfo.BootID,
 		},
 	}
-	s.wg.Go(func() { t.execution.run(ctx) })
+	s.wg.Go(func() { run.execution.run(ctx) })
 }
 
-// declineToStart sets the target's final update to report that the command was not executed, and won't be.
-func (s *Session) declineToStart(t *target, text string, code int, cause string) {
-	t.releaseJobLock()
-	s.log.Info("declined", "run", t.entry.Run, "why", text)
-	if t.orphaned {
-		t.finish()
+// reportCommandNotStarted ends a run without executing its command. It releases the job's lock, and prepares a final
+// update that tells the cluster that the command will never start.
+func (s *Session) reportCommandNotStarted(run *localRun, text string, code int, cause string) {
+	run.releaseJobLock()
+	s.log.Info("declined", "run", run.entry.Run, "why", text)
+	if run.orphaned {
+		run.finish()
 		return
 	}
-	t.phase = phaseFinal
-	t.finalAt = s.now
-	t.final = &wire.Message{Type: wire.TypeDeclined, Text: truncateText(text), Code: code, Cause: cause}
+	run.phase = phaseFinal
+	run.finalAt = s.now
+	run.final = &wire.Message{Type: wire.TypeDeclined, Text: truncateText(text), Code: code, Cause: cause}
 }
 
 // onEvent handles an event from a background goroutine.
 func (s *Session) onEvent(ev sessionEvent) {
-	t := ev.target
+	run := ev.run
 	switch ev.kind {
 	case eventLock:
-		s.onLockResult(t, ev)
+		s.onLockResult(run, ev)
 	case eventDeclined:
-		s.recordJobLogError(t, t.log.writeRecord("Job not started: "+ev.text))
-		s.declineToStart(t, ev.text, ev.code, ev.cause)
-		if t.final != nil {
-			t.final.Unmatched = ev.unmatched
+		s.recordJobLogError(run, run.log.writeRecord("Job not started: "+ev.text))
+		s.reportCommandNotStarted(run, ev.text, ev.code, ev.cause)
+		if run.final != nil {
+			run.final.Unmatched = ev.unmatched
 		}
 	case eventStarted:
-		t.phase = phaseRunning
-		t.startedAt = ev.startedAt
-		t.pid = ev.pid
-		s.recordJobLogError(t, t.log.writeRecord("Starting job"))
+		run.phase = phaseRunning
+		run.startedAt = ev.startedAt
+		run.pid = ev.pid
+		s.recordJobLogError(run, run.log.writeRecord("Starting job"))
 	case eventSoftTimeout:
-		t.softTimedOut = true
+		run.softTimedOut = true
 	case eventEnded:
-		s.onCommandEnded(t, ev)
+		s.onCommandEnded(run, ev)
 	case eventHandover:
-		s.onHandover(ev.err)
+		s.onSuccessorStartResult(ev.err)
 	}
 }
 
-// onCommandEnded turns the end of a command into the target's final update. It releases the job's lock first, because
-// the next run may start as soon as the cluster has the result.
-func (s *Session) onCommandEnded(t *target, ev sessionEvent) {
+// onCommandEnded prepares the final update, which reports the command's result to the cluster. It releases the job's
+// lock first, because the next run may start as soon as the cluster has the result.
+func (s *Session) onCommandEnded(run *localRun, ev sessionEvent) {
 	if ev.err != nil {
-		s.log.Warn("can't remove a finished command from the journal", "run", t.entry.Run, "err", ev.err)
+		s.log.Warn("can't remove a finished command from the journal", "run", run.entry.Run, "err", ev.err)
 	}
-	t.releaseJobLock()
-	t.output.Finish(ev.elapsedMS)
-	if t.orphaned {
-		s.finishJobLog(t)
+	run.releaseJobLock()
+	run.output.Finish(ev.elapsedMS)
+	if run.orphaned {
+		s.finishJobLog(run)
 	}
-	s.recordJobLogError(t, t.log.writeResult(ev, t.spec.Timeout))
-	t.phase = phaseFinal
-	t.finalAt = s.now
-	t.final = &wire.Message{
+	s.recordJobLogError(run, run.log.writeResult(ev, run.spec.Timeout))
+	run.phase = phaseFinal
+	run.finalAt = s.now
+	run.final = &wire.Message{
 		Type:     wire.TypeResult,
 		AtMillis: ev.elapsedMS,
 		Code:     ev.code,
 		Signal:   ev.signal,
 		Cause:    ev.cause,
-		Seq:      t.output.NextSeq(),
+		Seq:      run.output.NextSeq(),
 	}
-	t.final.Text = cmp.Or(describeTermination(ev, t.spec.Timeout), ev.text)
-	if t.orphaned {
-		t.finish()
+	run.final.Text = cmp.Or(describeTermination(ev, run.spec.Timeout), ev.text)
+	if run.orphaned {
+		run.finish()
 	}
 }
 
 // describeTermination returns the message for a command that timed out or was killed, or "" if none is needed. The
-// wording is that of the Python Saltpeter, because job logs show the message.
+// wording matches the older Python wrapper, because the message appears in job logs.
 //
-// If the command had exited and only a child process kept the run going, the message explains how to avoid that. This
-// is common, because users often start daemons from jobs.
+// If only a leftover child process kept the run going, the message also explains how to avoid that. This is common,
+// because users often start daemons from jobs.
 func describeTermination(ev sessionEvent, timeout time.Duration) (text string) {
 	if ev.cause == wire.CauseTimeout {
 		text = fmt.Sprintf("Job exceeded timeout of %v seconds", timeout.Seconds())
@@ -411,36 +418,36 @@ func truncateText(text string) string {
 	return strings.ToValidUTF8(text[:maxTextLength], "") + "…"
 }
 
-// recordJobLogError keeps the first error from writing a target's job log, to be sent to the gateway as a warning. The
-// error must not fail the job, but operators should see it.
-func (s *Session) recordJobLogError(t *target, err error) {
-	if err != nil && t.logWarning == "" {
-		t.logWarning = truncateText(err.Error())
+// recordJobLogError saves the first error from writing a run's job log, so that it is sent to the gateway as a warning.
+// Such an error must not fail the job, but operators should see it.
+func (s *Session) recordJobLogError(run *localRun, err error) {
+	if err != nil && run.logWarning == "" {
+		run.logWarning = truncateText(err.Error())
 	}
 }
 
 func (s *Session) onOutputChunk(c outputChunk) {
-	c.target.output.Write(c.data, c.elapsedMS)
+	c.run.output.Write(c.data, c.elapsedMS)
 	c.recycle <- c.data[:cap(c.data)]
 }
 
 // stopReportingRun stops sending updates about a run that the cluster does not know. A running command continues, and
 // its output goes to the job log on this machine from now on.
-func (s *Session) stopReportingRun(t *target, reason string) {
-	s.log.Warn("the cluster rejects this run's updates", "run", t.entry.Run, "why", reason)
-	switch t.phase {
+func (s *Session) stopReportingRun(run *localRun, reason string) {
+	s.log.Warn("the cluster rejects this run's updates", "run", run.entry.Run, "why", reason)
+	switch run.phase {
 	case phasePreparing, phaseRunning:
-		if !t.orphaned {
-			t.orphaned = true
-			s.recordJobLogError(t, t.log.writeRecord("The cluster does not know this run: "+reason))
+		if !run.orphaned {
+			run.orphaned = true
+			s.recordJobLogError(run, run.log.writeRecord("The cluster does not know this run: "+reason))
 		}
 	case phaseFinal:
-		t.orphaned = true
-		if t.output != nil {
-			s.finishJobLog(t)
+		run.orphaned = true
+		if run.output != nil {
+			s.finishJobLog(run)
 		}
-		t.finish()
+		run.finish()
 	default:
-		t.finish()
+		run.finish()
 	}
 }

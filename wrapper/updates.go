@@ -4,86 +4,86 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// nextUpdate returns the next message or frame that any target may send on l, or nil if there is none. Targets take
+// nextUpdateFromAnyRun returns the next message or frame that any run may send on l, or nil if there is none. Runs take
 // turns, so that one with a lot of output doesn't delay the others.
-func (s *Session) nextUpdate(l *link) *outboundItem {
-	for i := range l.targets {
-		index := (s.nextTargetIndex + i) % len(l.targets)
-		if item := s.nextTargetUpdate(l.targets[index]); item != nil {
-			s.nextTargetIndex = index + 1
+func (s *Session) nextUpdateFromAnyRun(l *gatewayLink) *outboundMessage {
+	for i := range l.runs {
+		index := (s.nextRunIndex + i) % len(l.runs)
+		if item := s.nextUpdateForRun(l.runs[index]); item != nil {
+			s.nextRunIndex = index + 1
 			return item
 		}
 	}
 	return nil
 }
 
-// nextTargetUpdate returns the next item that one target may send, or nil. Status updates go first, then output, and
-// the final update goes last.
-func (s *Session) nextTargetUpdate(conn *targetConn) *outboundItem {
-	t := conn.target
-	if t.phase == phaseLockFailed && conn.mayRequest && !conn.finalSent {
-		conn.finalSent = true
-		t.lockedAckDeadline = s.now.Add(lockedAckTimeout)
-		return &outboundItem{msg: s.newPreGrantMessage(conn, *t.final)}
+// nextUpdateForRun returns the next item that one run may send, or nil. Status updates go first, then output, and the
+// final update goes last.
+func (s *Session) nextUpdateForRun(attached *attachedRun) *outboundMessage {
+	run := attached.run
+	if run.phase == phaseLockFailed && attached.mayRequest && !attached.finalSent {
+		attached.finalSent = true
+		run.lockedAckDeadline = s.now.Add(lockedAckTimeout)
+		return &outboundMessage{msg: s.messageWithRunIdentity(attached, *run.final)}
 	}
-	hasUpdates := t.phase == phaseRunning || t.phase == phaseFinal
-	if !conn.acceptsUpdates || t.orphaned || !hasUpdates {
+	hasUpdates := run.phase == phaseRunning || run.phase == phaseFinal
+	if !attached.acceptsUpdates || run.orphaned || !hasUpdates {
 		return nil
 	}
-	if t.pid != 0 {
-		if item := s.nextStatusUpdate(conn); item != nil {
+	if run.pid != 0 {
+		if item := s.nextStatusUpdate(attached); item != nil {
 			return item
 		}
-		if item := s.nextOutputFrame(conn); item != nil {
+		if item := s.nextOutputFrame(attached); item != nil {
 			return item
 		}
 	}
-	allOutputSent := t.output == nil || t.pid == 0 || conn.nextSeq == t.output.NextSeq()
-	if t.phase == phaseFinal && !conn.finalSent && allOutputSent {
-		conn.finalSent = true
-		return newTargetMessage(conn, *t.final)
+	allOutputSent := run.output == nil || run.pid == 0 || attached.nextSeq == run.output.NextSeq()
+	if run.phase == phaseFinal && !attached.finalSent && allOutputSent {
+		attached.finalSent = true
+		return newRunMessage(attached, *run.final)
 	}
 	return nil
 }
 
-// nextStatusUpdate returns the target's next unsent status message, or nil. These messages report the command's start,
-// a job log warning, or the soft timeout. They have no sequence number, so each is sent once per connection.
-func (s *Session) nextStatusUpdate(conn *targetConn) *outboundItem {
-	t := conn.target
+// nextStatusUpdate returns the run's next unsent status message, or nil. A status message reports the command's start,
+// a job log warning, or the soft timeout. It has no sequence number, so it is sent once on every connection.
+func (s *Session) nextStatusUpdate(attached *attachedRun) *outboundMessage {
+	run := attached.run
 	switch {
-	case !t.startedAcked && !conn.startedSent:
-		conn.startedSent = true
-		return newTargetMessage(conn, wire.Message{Type: wire.TypeStarted, PID: t.pid})
-	case t.logWarning != "" && !conn.warningSent:
-		conn.warningSent = true
-		return newTargetMessage(conn, wire.Message{Type: wire.TypeRemark, Text: t.logWarning})
-	case t.softTimedOut && !conn.softTimeoutSent:
-		conn.softTimeoutSent = true
-		atMS := uint64(t.spec.SoftTimeout.Milliseconds())
-		return newTargetMessage(conn, wire.Message{Type: wire.TypeSoftTimeout, AtMillis: atMS})
+	case !run.startedAcked && !attached.startedSent:
+		attached.startedSent = true
+		return newRunMessage(attached, wire.Message{Type: wire.TypeStarted, PID: run.pid})
+	case run.logWarning != "" && !attached.warningSent:
+		attached.warningSent = true
+		return newRunMessage(attached, wire.Message{Type: wire.TypeRemark, Text: run.logWarning})
+	case run.softTimedOut && !attached.softTimeoutSent:
+		attached.softTimeoutSent = true
+		atMS := uint64(run.spec.SoftTimeout.Milliseconds())
+		return newRunMessage(attached, wire.Message{Type: wire.TypeSoftTimeout, AtMillis: atMS})
 	}
 	return nil
 }
 
-// nextOutputFrame returns the target's next output frame. It returns nil if there is none, or if the number of
+// nextOutputFrame returns the run's next output frame. It returns nil if there is none, or if the number of
 // unacknowledged frames has reached maxUnackedFrames.
-func (s *Session) nextOutputFrame(conn *targetConn) *outboundItem {
-	out := conn.target.output
-	conn.nextSeq = max(conn.nextSeq, 1)
-	windowFull := conn.nextSeq > out.AckedSeq() && conn.nextSeq-out.AckedSeq() >= maxUnackedFrames
-	if conn.nextSeq >= out.NextSeq() || windowFull {
+func (s *Session) nextOutputFrame(attached *attachedRun) *outboundMessage {
+	out := attached.run.output
+	attached.nextSeq = max(attached.nextSeq, 1)
+	windowFull := attached.nextSeq > out.AckedSeq() && attached.nextSeq-out.AckedSeq() >= maxUnackedFrames
+	if attached.nextSeq >= out.NextSeq() || windowFull {
 		return nil
 	}
-	frame, nextSeq, err := out.ReadFrame(conn.nextSeq)
+	frame, nextSeq, err := out.ReadFrame(attached.nextSeq)
 	if err != nil {
-		s.log.Warn("output is lost", "run", conn.target.entry.Run, "err", err)
+		s.log.Warn("output is lost", "run", attached.run.entry.Run, "err", err)
 	}
-	frame.Run = conn.ordinal
-	conn.nextSeq = nextSeq
-	return &outboundItem{frame: frame}
+	frame.Run = attached.number
+	attached.nextSeq = nextSeq
+	return &outboundMessage{frame: frame}
 }
 
-func newTargetMessage(conn *targetConn, msg wire.Message) *outboundItem {
-	msg.Run = conn.ordinal
-	return &outboundItem{msg: &msg}
+func newRunMessage(attached *attachedRun, msg wire.Message) *outboundMessage {
+	msg.Run = attached.number
+	return &outboundMessage{msg: &msg}
 }

@@ -179,8 +179,8 @@ func summarizeErrors(errs []error) error {
 	return fmt.Errorf("%w (and %d more failed)", errs[0], len(errs)-1)
 }
 
-// Place implements scheduler.Prestarter. It returns a string that a job shares with the standby wrappers that can run
-// it. The string includes the host name, because simulated machines belong to one host.
+// Place returns the key that pairs a job with the standby (pre-started) wrappers that can run it. The key includes the
+// host name, because simulated machines belong to one host. It implements scheduler.Prestarter.
 func (l *Launcher) Place(job *saltpeter.Job) string {
 	host, err := os.Hostname()
 	if err != nil {
@@ -189,11 +189,12 @@ func (l *Launcher) Place(job *saltpeter.Job) string {
 	return host + " " + l.options.Base + " " + job.WrapperPath
 }
 
-// Judged implements scheduler.Prestarter. It returns false, because simulated machines are matched by name and never by
-// their own grains or pillar.
+// Judged reports whether each machine must check the job's target against its own grains or pillar. It returns false,
+// because simulated machines are matched only by name. It implements scheduler.Prestarter.
 func (l *Launcher) Judged(*saltpeter.Job) bool { return false }
 
-// Judge implements scheduler.Prestarter. It returns machines unchanged, because there is no machine data to check.
+// Judge returns the machines whose own data matches the job's target. That is all of them, because simulated machines
+// have no data to check. It implements scheduler.Prestarter.
 func (l *Launcher) Judge(_ context.Context, _ *saltpeter.Job, machines []string) ([]string, error) {
 	return machines, nil
 }
@@ -205,9 +206,11 @@ func (l *Launcher) Summon(ctx context.Context, job *saltpeter.Job, machines []st
 	})
 }
 
-// startWrapper starts a wrapper for a simulated machine and waits until the wrapper detaches. With a launch, window is
-// how long the wrapper may keep requesting a start. If launch is nil, a standby wrapper is started, and window is the
-// maximum delay before it connects.
+// startWrapper starts a wrapper for a simulated machine, and waits until the wrapper detaches. The window argument is
+// how long the wrapper may keep asking for permission to start the command.
+//
+// If launch is nil, it starts a standby wrapper, which waits for future launches. The window is then the maximum delay
+// before that wrapper connects.
 func (l *Launcher) startWrapper(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, machine string, window time.Duration,
 ) error {
@@ -250,7 +253,7 @@ func (l *Launcher) startWrapper(
 	if unusableErr := l.asUnusableWrapperError(job.WrapperPath, err); unusableErr != nil {
 		return unusableErr
 	}
-	return fmt.Errorf("start %s on %s: %w%s", job.WrapperPath, machine, err, formatOutputSuffix(out))
+	return fmt.Errorf("start %s on %s: %w%s", job.WrapperPath, machine, err, formatOutputForError(out))
 }
 
 // wrapperCommand returns a command that runs the wrapper binary with the environment and working directory of a
@@ -262,8 +265,8 @@ func (l *Launcher) wrapperCommand(ctx context.Context, path string, args []strin
 	return cmd
 }
 
-// findWrapper returns the location of a job's wrapper binary, which is normally path. If path is one of the two
-// standard locations but the binary is missing there, findWrapper tries the other standard location, and then the
+// findWrapper returns the location of a job's wrapper binary, which is normally the given path. If the binary is
+// missing and the path is one of the two standard install locations, it tries the other one. After that, it tries the
 // directory of the running executable.
 func findWrapper(path string) string {
 	first, second := saltpeter.WrapperSearchPaths(path)
@@ -290,7 +293,7 @@ func wrapperEnv(environ, secretNames []string) []string {
 	})
 }
 
-func formatOutputSuffix(out []byte) string {
+func formatOutputForError(out []byte) string {
 	text := strings.TrimSpace(string(out))
 	if text == "" {
 		return ""

@@ -49,8 +49,8 @@ type SubjectFault struct {
 	Begin, End func(t *testing.T)
 }
 
-// Setup calls check with a Subject. A fake creates a new Subject in a synctest bubble for each call, and real Salt
-// reuses the same one.
+// Setup prepares a master for one contract test, and passes it to the check callback. For a fake master, it creates a
+// new Subject in a synctest bubble on each call. For real Salt, it reuses one Subject.
 type Setup func(t *testing.T, check func(t *testing.T, s *Subject))
 
 // RunContract tests the behavior that all users of a saltclient.Master rely on.
@@ -60,22 +60,22 @@ func RunContract(t *testing.T, setup Setup) {
 		check func(*testing.T, *Subject)
 	}{
 		{"Resolve", checkResolve},
-		{"NoMatch", checkNoMatch},
+		{"NoMatch", checkTargetWithNoMatches},
 		{"WrongExpression", checkInvalidExpression},
 		{"Publish", checkPublish},
-		{"SameIDTwice", checkSameIDTwice},
-		{"WiderList", checkWiderList},
+		{"SameIDTwice", checkDuplicateJobIDRunsOnce},
+		{"WiderList", checkRepublishToMoreMinions},
 		{"TooOld", checkExpiredDeadline},
-		{"Returns", checkReturns},
+		{"Returns", checkJobReturns},
 		{"Refused", checkRejectedJob},
 		{"Ping", checkPing},
 		{"PingMatched", checkPingWithFilter},
 		{"PingSilent", checkPingDownMinion},
-		{"Key", checkKey},
+		{"Key", checkMinionKeyLookup},
 		{"Health", checkHealth},
 		{"SideBySide", checkConcurrentCalls},
 		{"ContextEnds", checkCanceledContext},
-		{"Faults", checkFaults},
+		{"Faults", checkFaultRecovery},
 	} {
 		t.Run(c.name, func(t *testing.T) { setup(t, c.check) })
 	}
@@ -84,11 +84,11 @@ func RunContract(t *testing.T, setup Setup) {
 // outputLimit is the output limit of the test jobs, in bytes. It is larger than any of their outputs.
 const outputLimit = 1 << 10
 
-// lastID is the last ID that nextID returned. Like launch IDs, these IDs are based on the clock and strictly
+// lastID is the last ID that nextLaunchID returned. Like launch IDs, these IDs are based on the clock and strictly
 // increasing.
 var lastID atomic.Int64
 
-func nextID() saltpeter.LaunchID {
+func nextLaunchID() saltpeter.LaunchID {
 	for {
 		last := lastID.Load()
 		next := max(last+1, int64(saltpeter.LaunchIDAt(time.Now())))
@@ -128,7 +128,8 @@ func (s *Subject) timeoutContext(t *testing.T) context.Context {
 	return ctx
 }
 
-// mustPublish publishes the CountedJob job to e, and checks that the master lists want as the recipients.
+// mustPublish publishes the test job from s.CountedJob to the target e. It fails the test unless the master reports
+// exactly the wanted minions as recipients.
 func (s *Subject) mustPublish(t *testing.T, id saltpeter.LaunchID, e saltclient.Expression, want ...string) {
 	t.Helper()
 	fun, kwargs := s.CountedJob(id)
@@ -208,8 +209,8 @@ func checkResolve(t *testing.T, s *Subject) {
 	}
 }
 
-func checkNoMatch(t *testing.T, s *Subject) {
-	id := nextID()
+func checkTargetWithNoMatches(t *testing.T, s *Subject) {
+	id := nextLaunchID()
 	for _, e := range []saltclient.Expression{globExpr("nobody-*"), listExpr("nobody")} {
 		if got, err := s.Master.Resolve(s.timeoutContext(t), e); err != nil || len(got.Minions) > 0 {
 			t.Errorf("resolve %v: got %+v, %v", e, got, err)
@@ -232,7 +233,7 @@ func checkInvalidExpression(t *testing.T, s *Subject) {
 		}
 		fun, kwargs := s.CountedJob(1)
 		got, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{
-			ID: nextID(), Target: e, Function: fun, Kwargs: kwargs, Output: outputLimit,
+			ID: nextLaunchID(), Target: e, Function: fun, Kwargs: kwargs, Output: outputLimit,
 		})
 		if !errors.Is(err, saltclient.ErrExpression) {
 			t.Errorf("publish to %v: got %q, %v", e, got, err)
@@ -250,7 +251,7 @@ func checkPublish(t *testing.T, s *Subject) {
 		{listExpr(s.Up[1]), s.Up[1:2], s.Up[1:2]},
 		{listExpr(s.Up[0], "nobody"), s.Up[:1], s.Up[:1]},
 	} {
-		id := nextID()
+		id := nextLaunchID()
 		s.mustPublish(t, id, c.target, c.matched...)
 		s.waitForExecutions(t, id, c.executing...)
 		for m, r := range s.waitForReturns(t, id, c.executing...) {
@@ -261,8 +262,8 @@ func checkPublish(t *testing.T, s *Subject) {
 	}
 }
 
-func checkSameIDTwice(t *testing.T, s *Subject) {
-	id := nextID()
+func checkDuplicateJobIDRunsOnce(t *testing.T, s *Subject) {
+	id := nextLaunchID()
 	for range 3 {
 		s.mustPublish(t, id, listExpr(s.Up...), s.Up...)
 		s.waitForReturns(t, id, s.Up...)
@@ -270,8 +271,8 @@ func checkSameIDTwice(t *testing.T, s *Subject) {
 	s.waitForExecutions(t, id, s.Up...)
 }
 
-func checkWiderList(t *testing.T, s *Subject) {
-	id := nextID()
+func checkRepublishToMoreMinions(t *testing.T, s *Subject) {
+	id := nextLaunchID()
 	s.mustPublish(t, id, listExpr(s.Up[0]), s.Up[0])
 	s.waitForExecutions(t, id, s.Up[0])
 	s.mustPublish(t, id, listExpr(s.Up...), s.Up...)
@@ -280,7 +281,7 @@ func checkWiderList(t *testing.T, s *Subject) {
 }
 
 func checkExpiredDeadline(t *testing.T, s *Subject) {
-	id, later := nextID(), nextID()
+	id, later := nextLaunchID(), nextLaunchID()
 	fun, kwargs := s.CountedJob(id)
 	p := &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit}
 	p.Deadline = time.Now().Add(-time.Second)
@@ -301,15 +302,15 @@ func checkExpiredDeadline(t *testing.T, s *Subject) {
 	s.waitForExecutions(t, id, s.Up[0])
 }
 
-func checkReturns(t *testing.T, s *Subject) {
-	got, err := s.Master.Returns(s.timeoutContext(t), nextID(), s.allMinions(), outputLimit)
+func checkJobReturns(t *testing.T, s *Subject) {
+	got, err := s.Master.Returns(s.timeoutContext(t), nextLaunchID(), s.allMinions(), outputLimit)
 	if err != nil || len(got) > 0 {
 		t.Errorf("of an id that was never published: %+v, %v", got, err)
 	}
 	if s.FailingJob == nil {
 		return
 	}
-	id := nextID()
+	id := nextLaunchID()
 	fun, kwargs := s.FailingJob()
 	p := &saltclient.Publication{ID: id, Target: listExpr(s.Up...), Function: fun, Kwargs: kwargs, Output: outputLimit}
 	if _, err := s.Master.Publish(s.timeoutContext(t), p); err != nil {
@@ -324,7 +325,7 @@ func checkReturns(t *testing.T, s *Subject) {
 	if err != nil || len(got) != 1 || got[0].Minion != s.Up[1] {
 		t.Errorf("of one minion alone: %+v, %v", got, err)
 	}
-	id = nextID()
+	id = nextLaunchID()
 	p = &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: 2}
 	if _, err := s.Master.Publish(s.timeoutContext(t), p); err != nil {
 		t.Fatal(err)
@@ -339,7 +340,7 @@ func checkRejectedJob(t *testing.T, s *Subject) {
 	if s.RejectedJob == nil {
 		return
 	}
-	id := nextID()
+	id := nextLaunchID()
 	fun, kwargs := s.RejectedJob()
 	p := &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit}
 	if _, err := s.Master.Publish(s.timeoutContext(t), p); err != nil {
@@ -373,7 +374,8 @@ func checkPing(t *testing.T, s *Subject) {
 	}
 }
 
-// checkPingWithFilter checks that only the minions that match Ping.By reply, if that expression depends on minion data.
+// checkPingWithFilter checks that a ping with a filter in Ping.By gets replies only from the matching minions. It
+// covers only filters that depend on minion data, such as grains.
 func checkPingWithFilter(t *testing.T, s *Subject) {
 	for _, m := range s.Matches {
 		// A pcre depends only on IDs, and the ping would wait for a matching minion that is down.
@@ -404,7 +406,7 @@ func checkPingDownMinion(t *testing.T, s *Subject) {
 	}
 }
 
-func checkKey(t *testing.T, s *Subject) {
+func checkMinionKeyLookup(t *testing.T, s *Subject) {
 	seen := make(map[string]string)
 	for _, m := range s.allMinions() {
 		key, err := s.Master.Key(s.timeoutContext(t), m)
@@ -442,7 +444,7 @@ func checkConcurrentCalls(t *testing.T, s *Subject) {
 	errs := make([]error, n)
 	var wg sync.WaitGroup
 	for i := range n {
-		ids[i] = nextID()
+		ids[i] = nextLaunchID()
 		wg.Go(func() {
 			m := s.Up[i%len(s.Up)]
 			fun, kwargs := s.CountedJob(ids[i])
@@ -468,8 +470,9 @@ func checkConcurrentCalls(t *testing.T, s *Subject) {
 	}
 }
 
-// masterCalls returns one call for each Master method that takes a context, by name.
-func (s *Subject) masterCalls(id saltpeter.LaunchID) map[string]func(context.Context) error {
+// masterMethodCallsByName returns a map from method name to a function that calls that method. It covers every Master
+// method that takes a context.
+func (s *Subject) masterMethodCallsByName(id saltpeter.LaunchID) map[string]func(context.Context) error {
 	fun, kwargs := s.CountedJob(id)
 	return map[string]func(context.Context) error{
 		"resolve": func(ctx context.Context) error { _, err := s.Master.Resolve(ctx, globExpr("*")); return err },
@@ -492,8 +495,8 @@ func (s *Subject) masterCalls(id saltpeter.LaunchID) map[string]func(context.Con
 }
 
 func checkCanceledContext(t *testing.T, s *Subject) {
-	id := nextID()
-	for name, call := range s.masterCalls(id) {
+	id := nextLaunchID()
+	for name, call := range s.masterMethodCallsByName(id) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		start := time.Now()
@@ -508,13 +511,13 @@ func checkCanceledContext(t *testing.T, s *Subject) {
 	s.waitForExecutions(t, id)
 }
 
-// checkFaults checks that calls to a broken master fail in time, and that the master publishes again after it recovers.
-// Calls that are served from the master's files may still succeed during the fault.
-func checkFaults(t *testing.T, s *Subject) {
+// checkFaultRecovery checks that calls to a broken master fail in time, and that the master publishes again after it
+// recovers. Calls that are served from the master's files may still succeed during the fault.
+func checkFaultRecovery(t *testing.T, s *Subject) {
 	timeout := s.Timeout / 4
 	for _, fault := range s.Faults {
 		fault.Begin(t)
-		for name, call := range s.masterCalls(nextID()) {
+		for name, call := range s.masterMethodCallsByName(nextLaunchID()) {
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			start := time.Now()
 			err := call(ctx)
@@ -543,7 +546,7 @@ func checkFaults(t *testing.T, s *Subject) {
 		}
 		// A Master may publish through several Salt clients, each with its own state.
 		for range 10 {
-			s.mustPublish(t, nextID(), listExpr(s.Up[0]), s.Up[0])
+			s.mustPublish(t, nextLaunchID(), listExpr(s.Up[0]), s.Up[0])
 		}
 	}
 }

@@ -78,8 +78,8 @@ func (m *FakeMaster) CallCount(op string) int {
 	return m.calls[op]
 }
 
-// applyFault applies the first matching fault, if any, to a call of op. It calls deliver first if the fault has
-// Delivered set.
+// applyFault makes a call of the operation op fail, wait or hang, as the first matching injected fault specifies. If
+// that fault has Delivered set, the deliver callback runs first.
 func (m *FakeMaster) applyFault(ctx context.Context, op string, deliver func()) (Fault, error) {
 	fault := m.nextFault(op)
 	if fault.Delivered && deliver != nil {
@@ -144,7 +144,7 @@ func (m *FakeMaster) Resolve(ctx context.Context, e saltclient.Expression) (salt
 func (m *FakeMaster) match(e saltclient.Expression) (saltclient.MatchResult, error) {
 	var out saltclient.MatchResult
 	fleet := m.fleet
-	matches, err := fleet.matcher(e, m.name)
+	matches, err := fleet.compileMatcher(e, m.name)
 	if err != nil {
 		return out, err
 	}
@@ -165,16 +165,16 @@ func (m *FakeMaster) match(e saltclient.Expression) (saltclient.MatchResult, err
 	return out, nil
 }
 
-// matcher returns a function that evaluates e against the cached data of the named master. If master is "", it uses the
-// minions' own data.
-func (f *Fleet) matcher(e saltclient.Expression, master string) (matchFunc, error) {
+// compileMatcher returns a function that evaluates e against the cached data of the named master. If master is "", it
+// uses the minions' own data.
+func (f *Fleet) compileMatcher(e saltclient.Expression, master string) (matchFunc, error) {
 	if e.Type == "list" {
 		return func(id string) bool { return slices.Contains(e.Text, id) }, nil
 	}
 	if e.Type == "compound" {
 		parser := compoundParser{
 			strings.Fields(strings.Join(e.Text, " ")),
-			func(word string) (matchFunc, error) { return f.matcher(termToExpression(word), master) },
+			func(word string) (matchFunc, error) { return f.compileMatcher(termToExpression(word), master) },
 		}
 		return parser.parse()
 	}
@@ -219,14 +219,14 @@ func regexpMatcher(pattern string) (matchFunc, error) {
 	return re.MatchString, nil
 }
 
-// Publish runs p on the matching minions, except those that remember its job ID.
+// Publish runs p on the matching minions. A minion that has already seen the job ID does not run it again.
 func (m *FakeMaster) Publish(ctx context.Context, p *saltclient.Publication) ([]string, error) {
 	publish := func() ([]string, error) {
 		m.fleet.mu.Lock()
 		defer m.fleet.mu.Unlock()
 		got, err := m.match(p.Target)
 		if err == nil {
-			m.fleet.deliver(m.name, got.Minions, p)
+			m.fleet.deliverJobToMinions(m.name, got.Minions, p)
 		}
 		return got.Minions, err
 	}
@@ -268,8 +268,8 @@ type pingReply struct {
 	delay  time.Duration
 }
 
-// pingReplies returns the replies to a ping in order of arrival. complete is true if every accepted minion in the ping
-// replies.
+// pingReplies returns the replies that a ping gets, in order of arrival. It also reports whether every pinged minion
+// with an accepted key replies.
 func (m *FakeMaster) pingReplies(ping saltclient.Ping) (replies []pingReply, complete bool) {
 	m.mu.Lock()
 	m.pingCount++
@@ -283,7 +283,7 @@ func (m *FakeMaster) pingReplies(ping saltclient.Ping) (replies []pingReply, com
 			continue // a master does not wait for a minion without an accepted key
 		}
 		minion := m.fleet.reachableMinion(id, m.name)
-		targeted := minion != nil && (ping.By.Type == "" || m.fleet.matchesOwnData(id, ping.By))
+		targeted := minion != nil && (ping.By.Type == "" || m.fleet.matchesMinionLocalData(id, ping.By))
 		if !targeted || !minion.receiveJob(jid) || minion.Silent {
 			complete = false
 			continue
@@ -365,8 +365,8 @@ func (m *FakeMaster) Health(ctx context.Context) (saltclient.Health, error) {
 	return h, nil
 }
 
-// Standings returns the nonzero KeyStatus field of each minion. It also sets Blank if the minion's UncachedOn field
-// lists this master.
+// Standings returns the KeyStatus configured for each of the given minions, and omits zero values. It sets
+// KeyStatus.Blank for a minion whose UncachedOn field lists this master.
 func (m *FakeMaster) Standings(ctx context.Context, minions []string) (map[string]saltclient.KeyStatus, error) {
 	if _, err := m.applyFault(ctx, "standings", nil); err != nil {
 		return nil, err

@@ -75,13 +75,13 @@ func NewFleet(ids ...string) *Fleet {
 		},
 	}
 	for _, id := range ids {
-		f.minions[id] = &Minion{key: publicKey(id)}
+		f.minions[id] = &Minion{key: fakePublicKey(id)}
 	}
 	return f
 }
 
-// publicKey returns a PEM public key that is derived only from id.
-func publicKey(id string) []byte {
+// fakePublicKey returns a PEM public key that is derived only from id.
+func fakePublicKey(id string) []byte {
 	seed := sha256.Sum256([]byte(id))
 	public, _, err := ed25519.GenerateKey(bytes.NewReader(seed[:]))
 	if err != nil {
@@ -99,7 +99,7 @@ func (f *Fleet) UpdateMinion(id string, change func(*Minion)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.minions[id] == nil {
-		f.minions[id] = &Minion{key: publicKey(id)}
+		f.minions[id] = &Minion{key: fakePublicKey(id)}
 	}
 	change(f.minions[id])
 }
@@ -168,17 +168,18 @@ func (m *Minion) receiveJob(jid string) bool {
 	return true
 }
 
-// deliver runs p on each of the minions that is reachable, matches the target and does not remember the job ID.
-func (f *Fleet) deliver(master string, minions []string, p *saltclient.Publication) {
+// deliverJobToMinions runs p on the given minions. It skips those that are unreachable, don't match the target, or have
+// already seen the job ID.
+func (f *Fleet) deliverJobToMinions(master string, minions []string, p *saltclient.Publication) {
 	for _, id := range minions {
 		m := f.reachableMinion(id, master)
-		if m == nil || !f.matchesOwnData(id, p.Target) || !m.receiveJob(p.ID.String()) {
+		if m == nil || !f.matchesMinionLocalData(id, p.Target) || !m.receiveJob(p.ID.String()) {
 			continue
 		}
 		if f.executions[p.ID] == nil {
 			f.executions[p.ID] = make(map[string]int)
 		}
-		ret, matched := f.checkOwnData(id, p)
+		ret, matched := f.checkMinionSideMatch(id, p)
 		if matched {
 			f.executions[p.ID][id]++
 			ret = f.execute(id, p)
@@ -198,8 +199,9 @@ func (f *Fleet) deliver(master string, minions []string, p *saltclient.Publicati
 var guardedCommandPattern = regexp.MustCompile(
 	`^{% if salt\['match\.compound'\]\(\[(.*?)\]\) %}.*{% else %}.*echo "(.*)"; exit (\d+)'?{% endif %}$`)
 
-// checkOwnData reports whether the minion's own data allows it to run p. If not, the minion sends unmatchedReturn.
-func (f *Fleet) checkOwnData(id string, p *saltclient.Publication) (unmatchedReturn saltclient.Return, matched bool) {
+// checkMinionSideMatch simulates the target check that a minion makes against its own grains and pillar before it runs
+// p. It reports whether the check passes, and returns the result that the minion sends if it fails.
+func (f *Fleet) checkMinionSideMatch(id string, p *saltclient.Publication) (unmatchedReturn saltclient.Return, matched bool) {
 	text, _ := p.Kwargs["cmd"].(string)
 	terms, guarded := p.Kwargs["match"].([]string)
 	if guarded {
@@ -214,11 +216,11 @@ func (f *Fleet) checkOwnData(id string, p *saltclient.Publication) (unmatchedRet
 		unmatchedReturn.Stdout = found[2] + "\n"
 		unmatchedReturn.Code, _ = strconv.Atoi(found[3])
 	}
-	return unmatchedReturn, !guarded || f.matchesOwnData(id, saltclient.Expression{Type: "compound", Text: terms})
+	return unmatchedReturn, !guarded || f.matchesMinionLocalData(id, saltclient.Expression{Type: "compound", Text: terms})
 }
 
-// matchesOwnData reports whether e matches the minion's own data.
-func (f *Fleet) matchesOwnData(id string, e saltclient.Expression) bool {
-	matches, err := f.matcher(e, "")
+// matchesMinionLocalData reports whether e matches the minion's own data.
+func (f *Fleet) matchesMinionLocalData(id string, e saltclient.Expression) bool {
+	matches, err := f.compileMatcher(e, "")
 	return err == nil && matches(id)
 }

@@ -8,9 +8,10 @@ import (
 
 const setByCommandText = "has a command that may set the variable, and commands are not run"
 
-// markVariablesUnknown marks the value of every variable that the syntax node may change as unknown. This package can't
-// run commands, but a harmless one such as "ulimit -n 1024" must not make the whole file unusable.
-func (f *File) markVariablesUnknown(node syntax.Node) {
+// invalidateChangedVariables marks every variable that the given shell syntax may change as having an unknown value.
+// This lets a file with a harmless command such as "ulimit -n 1024" stay usable, although this package can't run
+// commands.
+func (f *File) invalidateChangedVariables(node syntax.Node) {
 	syntax.Walk(node, func(node syntax.Node) bool {
 		switch node := node.(type) {
 		case *syntax.FuncDecl:
@@ -19,19 +20,19 @@ func (f *File) markVariablesUnknown(node syntax.Node) {
 			}
 			return false
 		case *syntax.CallExpr:
-			f.recordCommandEffects(node)
+			f.recordIndirectVariableEffects(node)
 		case *syntax.DeclClause:
 			for _, arg := range node.Args {
 				if arg.Name == nil && !strings.HasPrefix(arg.Value.Lit(), "-") { // export $(cat FILE)
-					f.markAllVariablesUnknown(node)
+					f.invalidateAllVariables(node)
 				}
 			}
 		case *syntax.Assign:
 			if node.Name != nil {
-				f.variables[node.Name.Value] = variable{err: errorAtLine(node, notPlainText)}
+				f.variables[node.Name.Value] = variableValue{err: errorAtLine(node, notPlainText)}
 			}
 			if node.Value != nil {
-				f.markAssignedInWordUnknown(node.Value)
+				f.invalidateVarsAssignedInWord(node.Value)
 			}
 			return false
 		case *syntax.ParamExp:
@@ -39,21 +40,21 @@ func (f *File) markVariablesUnknown(node syntax.Node) {
 		case *syntax.CmdSubst, *syntax.Subshell:
 			return false
 		case *syntax.Lit:
-			f.markNamedVariableUnknown(node, node.Value)
+			f.invalidateNamedVariable(node, node.Value)
 		case *syntax.SglQuoted:
-			f.markNamedVariableUnknown(node, node.Value)
+			f.invalidateNamedVariable(node, node.Value)
 		}
 		return true
 	})
 }
 
-// markAssignedInWordUnknown marks as unknown the variables that a shell may assign while it expands a word, as in
-// ${NAME:=x} or $((NAME=1)).
-func (f *File) markAssignedInWordUnknown(word *syntax.Word) {
+// invalidateVarsAssignedInWord marks variables as having an unknown value if expanding the given shell word may assign
+// them. Examples are ${NAME:=x} and $((NAME=1)).
+func (f *File) invalidateVarsAssignedInWord(word *syntax.Word) {
 	syntax.Walk(word, func(node syntax.Node) bool {
 		switch node.(type) {
 		case *syntax.ParamExp, *syntax.ArithmExp:
-			f.markVariablesUnknown(node)
+			f.invalidateChangedVariables(node)
 			return false
 		case *syntax.CmdSubst:
 			return false
@@ -67,9 +68,10 @@ func expansionMayAssign(ref *syntax.ParamExp) bool {
 	return ref.Exp != nil && (ref.Exp.Op == syntax.AssignUnset || ref.Exp.Op == syntax.AssignUnsetOrNull)
 }
 
-// recordCommandEffects accounts for commands that affect variables without naming them. After a command such as source
-// or eval, all earlier values are unknown. After return or exit, all later assignments are unknown.
-func (f *File) recordCommandEffects(call *syntax.CallExpr) {
+// recordIndirectVariableEffects handles shell commands that affect variables without naming them. After a command such
+// as `source` or `eval`, the values of all earlier variables are unknown. After `return` or `exit`, the values of all
+// later assignments are unknown.
+func (f *File) recordIndirectVariableEffects(call *syntax.CallExpr) {
 	if len(call.Args) == 0 {
 		return
 	}
@@ -77,22 +79,22 @@ func (f *File) recordCommandEffects(call *syntax.CallExpr) {
 	case "return", "exit":
 		f.skippedErr = errorAtLine(call, "may end the file before the variable is set, and commands are not run")
 	case ".", "source", "eval", "command", "builtin", "":
-		f.markAllVariablesUnknown(call)
+		f.invalidateAllVariables(call)
 	default:
 		if f.functions[name] || strings.Contains(name, `\`) {
-			f.markAllVariablesUnknown(call)
+			f.invalidateAllVariables(call)
 		}
 	}
 }
 
-// markNamedVariableUnknown marks a variable as unknown if a word of a command names it, as in "unset NAME".
-func (f *File) markNamedVariableUnknown(node syntax.Node, word string) {
+// invalidateNamedVariable marks a variable as unknown if a word of a command names it, as in "unset NAME".
+func (f *File) invalidateNamedVariable(node syntax.Node, word string) {
 	if name, _, _ := strings.Cut(word, "="); syntax.ValidName(name) {
-		f.variables[name] = variable{err: errorAtLine(node, setByCommandText)}
+		f.variables[name] = variableValue{err: errorAtLine(node, setByCommandText)}
 	}
 }
 
-func (f *File) markAllVariablesUnknown(node syntax.Node) {
-	f.variables = make(map[string]variable)
+func (f *File) invalidateAllVariables(node syntax.Node) {
+	f.variables = make(map[string]variableValue)
 	f.unlistedErr = errorAtLine(node, setByCommandText)
 }

@@ -14,9 +14,9 @@ const (
 	twoBackslashes = "\u015c"
 )
 
-// encodeForParser converts text so that the parser reads it as a shell would. Each byte becomes one rune, and
-// placeholders replace \r and \\.
-func encodeForParser(text string) string {
+// encodeForShellParser converts text so that the shell parser library reads it as a real shell would. Each byte becomes
+// one rune, and placeholders replace carriage returns and double backslashes.
+func encodeForShellParser(text string) string {
 	var b strings.Builder
 	for _, c := range []byte(text) {
 		b.WriteRune(rune(c))
@@ -24,8 +24,8 @@ func encodeForParser(text string) string {
 	return strings.NewReplacer("\r", carriageReturn, `\\`, twoBackslashes).Replace(b.String())
 }
 
-// decodeParsedValue converts a variable's value from the parser's runes back to bytes. The value must no longer contain
-// the twoBackslashes placeholder.
+// decodeParsedValue reverses encodeForShellParser for a variable's value, by turning each rune back into one byte. The
+// caller must already have replaced the twoBackslashes placeholder.
 func decodeParsedValue(text string) string {
 	b := make([]byte, 0, len(text))
 	for _, r := range text {

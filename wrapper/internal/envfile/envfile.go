@@ -13,9 +13,9 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// variable is the value of a shell variable, or the reason why the value is unknown. It reflects the last statement
-// that may set the variable.
-type variable struct {
+// variableValue is the value of a shell variable, or the reason why the value is unknown. It reflects the last
+// statement that may set the variable.
+type variableValue struct {
 	value string
 	err   error // why the value is unknown
 }
@@ -23,7 +23,7 @@ type variable struct {
 // File holds the variables of a parsed file.
 type File struct {
 	source    string // as given to the parser
-	variables map[string]variable
+	variables map[string]variableValue
 	functions map[string]bool
 	// declared holds the names that appear in a readonly, declare or typeset command. Those commands set attributes
 	// that change what later assignments do.
@@ -42,12 +42,12 @@ func Parse(text string) (*File, error) {
 	if before, _, found := strings.Cut(text, "\x00"); found {
 		return nil, fmt.Errorf("line %d: has a NUL character", 1+strings.Count(before, "\n"))
 	}
-	source := encodeForParser(strings.ReplaceAll(text, "\r\n", "\n"))
+	source := encodeForShellParser(strings.ReplaceAll(text, "\r\n", "\n"))
 	script, err := syntax.NewParser(syntax.Variant(syntax.LangBash)).Parse(strings.NewReader(source), "")
 	if err != nil {
 		return nil, redactSyntaxError(err)
 	}
-	f := &File{source: source, variables: make(map[string]variable), functions: make(map[string]bool)}
+	f := &File{source: source, variables: make(map[string]variableValue), functions: make(map[string]bool)}
 	f.declared = make(map[string]error)
 	var onSameLine []*syntax.Assign
 	var lastLine uint
@@ -62,17 +62,17 @@ func Parse(text string) (*File, error) {
 		}
 		// In KEY=abc;def the command is most likely the rest of the value.
 		for _, assign := range onSameLine {
-			f.variables[assign.Name.Value] = variable{err: errorAtLine(stmt, notPlainText)}
+			f.variables[assign.Name.Value] = variableValue{err: errorAtLine(stmt, notPlainText)}
 		}
 		onSameLine = nil
-		f.markVariablesUnknown(stmt)
+		f.invalidateChangedVariables(stmt)
 		f.recordDeclaredVariables(stmt)
 	}
 	return f, nil
 }
 
-// recordDeclaredVariables records the variables that stmt names if it is a declaration such as readonly or declare,
-// which may set attributes on them.
+// recordDeclaredVariables remembers the variables that a declaration such as `readonly` or `declare` names, because it
+// may set attributes on them. It ignores all other statements.
 func (f *File) recordDeclaredVariables(stmt *syntax.Stmt) {
 	decl, ok := stmt.Cmd.(*syntax.DeclClause)
 	if !ok || decl.Variant.Value == "export" {
@@ -132,7 +132,7 @@ func (f *File) applyExport(cmd *syntax.DeclClause) ([]*syntax.Assign, bool) {
 			assigns = append(assigns, arg)
 		}
 	}
-	results := make([]variable, len(assigns))
+	results := make([]variableValue, len(assigns))
 	for i, assign := range assigns {
 		results[i] = f.evaluateAssignment(assign)
 	}
@@ -141,33 +141,33 @@ func (f *File) applyExport(cmd *syntax.DeclClause) ([]*syntax.Assign, bool) {
 	}
 	// In export KEY=two words the bare name is most likely the rest of the value.
 	if n := len(assigns); n > 0 && cmd.Args[len(cmd.Args)-1].Naked {
-		f.variables[assigns[n-1].Name.Value] = variable{err: errorAtLine(assigns[n-1], notPlainText)}
+		f.variables[assigns[n-1].Name.Value] = variableValue{err: errorAtLine(assigns[n-1], notPlainText)}
 	}
 	return assigns, true
 }
 
 // evaluateAssignment returns the value that an assignment gives its variable, or the reason why the value is unknown.
-func (f *File) evaluateAssignment(assign *syntax.Assign) variable {
+func (f *File) evaluateAssignment(assign *syntax.Assign) variableValue {
 	if f.skippedErr != nil {
-		return variable{err: f.skippedErr}
+		return variableValue{err: f.skippedErr}
 	}
 	if err := f.declared[assign.Name.Value]; err != nil {
-		f.markVariablesUnknown(assign)
-		return variable{err: err}
+		f.invalidateChangedVariables(assign)
+		return variableValue{err: err}
 	}
 	if assign.Append || assign.Index != nil || assign.Array != nil {
-		f.markVariablesUnknown(assign)
-		return variable{err: errorAtLine(assign, notPlainText)}
+		f.invalidateChangedVariables(assign)
+		return variableValue{err: errorAtLine(assign, notPlainText)}
 	}
 	if assign.Value == nil {
-		return variable{}
+		return variableValue{}
 	}
 	var value strings.Builder
 	if err := f.expandWordParts(&value, assign.Value.Parts, false); err != nil {
-		f.markAssignedInWordUnknown(assign.Value)
-		return variable{err: errorAtLine(assign, err.Error())}
+		f.invalidateVarsAssignedInWord(assign.Value)
+		return variableValue{err: errorAtLine(assign, err.Error())}
 	}
-	return variable{value: value.String()}
+	return variableValue{value: value.String()}
 }
 
 const notPlainText = "is not a plain NAME=VALUE; if it is meant to be one, put the value in single quotes"

@@ -69,8 +69,8 @@ func (f *File) expandReference(out *strings.Builder, ref *syntax.ParamExp) error
 	return nil
 }
 
-// isPlainReference reports whether ref is just $NAME or ${NAME}. It compares the length of the source text, which any
-// operator would increase.
+// isPlainReference reports whether ref is just $NAME or ${NAME}, without an operator such as ":-". It checks the length
+// of the source text, because any operator makes the text longer.
 func isPlainReference(ref *syntax.ParamExp) bool {
 	if ref.Param == nil {
 		return false

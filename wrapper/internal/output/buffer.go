@@ -29,8 +29,8 @@ const (
 //
 // The ring buffer keeps only the newest bytes. Bytes that it drops are counted and reported in a skip frame.
 type Buffer struct {
-	*frameBuffer
-	tail *tailBuffer
+	*outputFrameQueue
+	tail *ringBuffer
 
 	headLeft     int64 // bytes that may still be framed without a rate limit
 	middleLeft   int64 // bytes that may still be framed from tail before the command ends
@@ -52,13 +52,13 @@ func NewBuffer(limit int64, createTemp func() (*os.File, error)) (*Buffer, error
 		limit = defaultLimit
 	}
 	half := limit / 2
-	tail, err := newTailBuffer(max(half, 1), createTemp)
+	tail, err := newRingBuffer(max(half, 1), createTemp)
 	return &Buffer{
-		frameBuffer: newFrameBuffer(createTemp),
-		tail:        tail,
-		headLeft:    limit - half,
-		middleLeft:  half,
-		tokens:      middleBurst * 1000,
+		outputFrameQueue: newOutputFrameQueue(createTemp),
+		tail:             tail,
+		headLeft:         limit - half,
+		middleLeft:       half,
+		tokens:           middleBurst * 1000,
 	}, err
 }
 
@@ -80,17 +80,17 @@ func (b *Buffer) Write(p []byte, atMS uint64) {
 		b.headLeft -= int64(n)
 		p = p[n:]
 		if len(b.pending) == maxFrameSize {
-			b.flushPending(atMS)
+			b.flushPendingOutput(atMS)
 		}
 	}
 	if len(p) > 0 {
-		b.flushPending(atMS)
+		b.flushPendingOutput(atMS)
 		b.dropped += b.tail.write(p, atMS)
 	}
 }
 
-// Flush turns the output that is due into frames. atMS is the current time, in milliseconds since the command started.
-// Flush returns the time of the next flush, or false if no output is waiting for one.
+// Flush turns the output that is due into frames. It returns when to call Flush next, or false if no output is waiting.
+// Both times are in milliseconds since the command started.
 func (b *Buffer) Flush(atMS uint64) (nextMS uint64, ok bool) {
 	if len(b.pending) == 0 && (b.tail.len() == 0 || b.middleLeft <= 0) {
 		return 0, false
@@ -98,12 +98,12 @@ func (b *Buffer) Flush(atMS uint64) (nextMS uint64, ok bool) {
 	if atMS < b.nextFlushMS {
 		return b.nextFlushMS, true
 	}
-	b.flushPending(atMS)
+	b.flushPendingOutput(atMS)
 	b.refillTokens(atMS)
 	if n := min(b.tokens/1000, b.middleLeft, b.tail.len()); n > 0 {
 		b.tokens -= n * 1000
 		b.middleLeft -= n
-		b.flushTail(n, atMS)
+		b.flushRingBuffer(n, atMS)
 	}
 	if b.tail.len() == 0 || b.middleLeft <= 0 {
 		return 0, false
@@ -118,15 +118,16 @@ func (b *Buffer) Finish(atMS uint64) {
 		return
 	}
 	b.finished = true
-	b.flushPending(atMS)
-	b.flushTail(b.tail.len(), atMS)
+	b.flushPendingOutput(atMS)
+	b.flushRingBuffer(b.tail.len(), atMS)
 	if b.dropped > 0 {
 		b.addSkipFrame(uint64(b.dropped), atMS)
 		b.dropped = 0
 	}
 }
 
-// refillTokens refills the token bucket that limits the output rate, up to middleBurst.
+// refillTokens adds the tokens earned since the last refill to the token bucket that limits the output rate. The bucket
+// holds at most middleBurst tokens.
 func (b *Buffer) refillTokens(atMS uint64) {
 	if atMS > b.lastRefillMS {
 		gain := int64(min(atMS-b.lastRefillMS, 1<<20)) * middleRate
@@ -135,7 +136,7 @@ func (b *Buffer) refillTokens(atMS uint64) {
 	}
 }
 
-func (b *Buffer) flushPending(atMS uint64) {
+func (b *Buffer) flushPendingOutput(atMS uint64) {
 	if len(b.pending) == 0 {
 		return
 	}
@@ -144,9 +145,9 @@ func (b *Buffer) flushPending(atMS uint64) {
 	b.nextFlushMS = atMS + flushIntervalMS
 }
 
-// flushTail turns the n oldest bytes of the ring buffer into frames. If earlier bytes were dropped, it first adds a
-// skip frame that reports the gap.
-func (b *Buffer) flushTail(n int64, atMS uint64) {
+// flushRingBuffer turns the n oldest bytes of the ring buffer into frames. If earlier bytes were dropped, it first adds
+// a skip frame, which marks the gap.
+func (b *Buffer) flushRingBuffer(n int64, atMS uint64) {
 	for n > 0 {
 		if b.dropped > 0 {
 			b.addSkipFrame(uint64(b.dropped), b.tail.writeTimeAtOffset(b.tail.begin))

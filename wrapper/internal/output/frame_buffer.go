@@ -17,9 +17,9 @@ const (
 	mergeThreshold = 256
 )
 
-// frameBuffer numbers output frames, and keeps them until they are in the replicated state. It stores their payloads in
-// memory first, and then in an unlinked spool file.
-type frameBuffer struct {
+// outputFrameQueue numbers output frames, and keeps them until the cluster has committed them. It stores their payloads
+// in memory first, and then in an unlinked temporary file (the spool).
+type outputFrameQueue struct {
 	createTemp     func() (*os.File, error)
 	memoryLimit    int64
 	spoolLimit     int64
@@ -41,7 +41,7 @@ type frameBuffer struct {
 	largeSizes map[uint64]uint64 // by sequence number, for sizes that overflow uint32
 }
 
-// bufferedFrame is a frame in a frameBuffer. Its payload is in data, or in the spool file at spoolOffset.
+// bufferedFrame is a frame in a outputFrameQueue. Its payload is in data, or in the spool file at spoolOffset.
 type bufferedFrame struct {
 	kind        wire.FrameKind
 	seq         uint64
@@ -53,8 +53,8 @@ type bufferedFrame struct {
 	size        int
 }
 
-func newFrameBuffer(createTemp func() (*os.File, error)) *frameBuffer {
-	return &frameBuffer{
+func newOutputFrameQueue(createTemp func() (*os.File, error)) *outputFrameQueue {
+	return &outputFrameQueue{
 		createTemp:     createTemp,
 		memoryLimit:    maxMemoryBytes,
 		spoolLimit:     maxSpoolBytes,
@@ -66,14 +66,14 @@ func newFrameBuffer(createTemp func() (*os.File, error)) *frameBuffer {
 }
 
 // NextSeq returns the sequence number that the next new frame will get. The first frame has number 1.
-func (b *frameBuffer) NextSeq() uint64 { return b.nextSeq }
+func (b *outputFrameQueue) NextSeq() uint64 { return b.nextSeq }
 
 // AckedSeq returns the lowest sequence number that has not been acknowledged.
-func (b *frameBuffer) AckedSeq() uint64 { return b.ackedSeq }
+func (b *outputFrameQueue) AckedSeq() uint64 { return b.ackedSeq }
 
 // addOutputFrame adds data as an output frame, and may retain the slice. If there is no space, the data is dropped and
 // a skip frame reports its size.
-func (b *frameBuffer) addOutputFrame(data []byte, atMS uint64) {
+func (b *outputFrameQueue) addOutputFrame(data []byte, atMS uint64) {
 	if b.mergeIntoLastFrame(data) {
 		return
 	}
@@ -91,9 +91,9 @@ func (b *frameBuffer) addOutputFrame(data []byte, atMS uint64) {
 }
 
 // mergeIntoLastFrame appends data to the newest frame if many frames are unacknowledged, and reports whether it did.
-// Without merging, a command that writes a few bytes at a time would fill the memory with frames while no node is
-// reachable. A frame never grows beyond maxFrameSize, and never changes after it was sent.
-func (b *frameBuffer) mergeIntoLastFrame(data []byte) bool {
+// This keeps many tiny writes from filling the memory with frames while no node is reachable. A frame never grows
+// beyond maxFrameSize, and never changes after it was sent.
+func (b *outputFrameQueue) mergeIntoLastFrame(data []byte) bool {
 	if len(b.frames) < b.mergeThreshold {
 		return false
 	}
@@ -114,16 +114,15 @@ func (b *frameBuffer) mergeIntoLastFrame(data []byte) bool {
 }
 
 // addSkipFrame adds a frame that reports how many bytes of output were dropped.
-func (b *frameBuffer) addSkipFrame(size, atMS uint64) {
+func (b *outputFrameQueue) addSkipFrame(size, atMS uint64) {
 	f := bufferedFrame{kind: wire.FrameSkip, seq: b.nextSeq, atMS: atMS, covers: 1, skipped: size}
 	b.allocateSeq(size)
 	b.frames = append(b.frames, f)
 }
 
-// recordDroppedFrame records that the newest output frame, with the given sequence number and size in bytes, could not
-// be stored. The gap is reported in a skip frame. If the last stored frame is an unsent skip frame, that one is
-// extended.
-func (b *frameBuffer) recordDroppedFrame(seq, atMS, size uint64) {
+// recordDroppedFrame records a gap in the output, for a new frame of the given size in bytes that could not be stored.
+// It adds a skip frame (a gap marker), or extends the last frame if that is an unsent skip frame.
+func (b *outputFrameQueue) recordDroppedFrame(seq, atMS, size uint64) {
 	if len(b.frames) > 0 {
 		last := &b.frames[len(b.frames)-1]
 		if last.kind == wire.FrameSkip && last.seq >= b.sentSeq {
@@ -135,8 +134,8 @@ func (b *frameBuffer) recordDroppedFrame(seq, atMS, size uint64) {
 	b.frames = append(b.frames, bufferedFrame{kind: wire.FrameSkip, seq: seq, atMS: atMS, covers: 1, skipped: size})
 }
 
-// allocateSeq uses up the next sequence number, and records how many bytes of output the number stands for.
-func (b *frameBuffer) allocateSeq(size uint64) {
+// allocateSeq assigns the next sequence number to a frame, and records how many bytes of output the frame covers.
+func (b *outputFrameQueue) allocateSeq(size uint64) {
 	if size >= 1<<32-1 {
 		if b.largeSizes == nil {
 			b.largeSizes = make(map[uint64]uint64)
@@ -150,7 +149,7 @@ func (b *frameBuffer) allocateSeq(size uint64) {
 
 // writeFrameToSpool writes a frame's payload to the temporary spool file, and records its offset in f. It returns false
 // if the file is full or the disk fails.
-func (b *frameBuffer) writeFrameToSpool(f *bufferedFrame, data []byte) bool {
+func (b *outputFrameQueue) writeFrameToSpool(f *bufferedFrame, data []byte) bool {
 	if b.spool == nil {
 		file, err := b.createTemp()
 		if err != nil {
@@ -167,7 +166,7 @@ func (b *frameBuffer) writeFrameToSpool(f *bufferedFrame, data []byte) bool {
 }
 
 // appendToSpool appends data to the spool file, and reports whether it succeeded.
-func (b *frameBuffer) appendToSpool(data []byte) bool {
+func (b *outputFrameQueue) appendToSpool(data []byte) bool {
 	if b.spoolEnd+int64(len(data)) > b.spoolLimit {
 		return false
 	}
@@ -179,7 +178,7 @@ func (b *frameBuffer) appendToSpool(data []byte) bool {
 }
 
 // Ack discards all frames with sequence numbers below nextSeq.
-func (b *frameBuffer) Ack(nextSeq uint64) {
+func (b *outputFrameQueue) Ack(nextSeq uint64) {
 	nextSeq = min(nextSeq, b.nextSeq)
 	n := 0
 	for n < len(b.frames) && b.frames[n].seq+b.frames[n].covers <= nextSeq {
@@ -202,12 +201,12 @@ func (b *frameBuffer) Ack(nextSeq uint64) {
 	}
 }
 
-// ReadFrame returns the frame with sequence number seq, and the sequence number that follows the frame. seq must be
+// ReadFrame returns the frame with sequence number seq, and the next sequence number to read. The argument must be
 // below NextSeq.
 //
-// If the frame was already discarded, the result is a skip frame, which reports a gap up to the oldest frame still
-// kept. If the payload can't be read from disk, the result is a skip frame and an error.
-func (b *frameBuffer) ReadFrame(seq uint64) (wire.Frame, uint64, error) {
+// If the frame was already discarded, ReadFrame returns a skip frame (a gap marker) that reaches to the oldest frame
+// still kept. If the payload can't be read from disk, it returns a skip frame and an error.
+func (b *outputFrameQueue) ReadFrame(seq uint64) (wire.Frame, uint64, error) {
 	i := sort.Search(len(b.frames), func(i int) bool { return b.frames[i].seq+b.frames[i].covers > seq })
 	if i == len(b.frames) || b.frames[i].seq > seq {
 		nextSeq := b.nextSeq
@@ -238,7 +237,7 @@ func (b *frameBuffer) ReadFrame(seq uint64) (wire.Frame, uint64, error) {
 
 // convertToSkipFrame permanently replaces an output frame with a skip frame, which reports the output as omitted. It is
 // used when the payload can't be read from the spool file.
-func (b *frameBuffer) convertToSkipFrame(f *bufferedFrame) wire.Frame {
+func (b *outputFrameQueue) convertToSkipFrame(f *bufferedFrame) wire.Frame {
 	f.kind = wire.FrameSkip
 	f.skipped = uint64(f.size)
 	f.size = 0
@@ -249,7 +248,7 @@ func (b *frameBuffer) convertToSkipFrame(f *bufferedFrame) wire.Frame {
 
 // newSkipFrame returns a frame that reports the output with sequence numbers [seq, endSeq) as omitted. It marks those
 // numbers as sent.
-func (b *frameBuffer) newSkipFrame(seq, endSeq uint64) wire.Frame {
+func (b *outputFrameQueue) newSkipFrame(seq, endSeq uint64) wire.Frame {
 	f := wire.Frame{Kind: wire.FrameSkip, Seq: seq, Covers: endSeq - seq}
 	for n := seq; n < endSeq; n++ {
 		size := uint64(b.sizes[n-1])

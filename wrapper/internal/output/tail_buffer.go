@@ -5,30 +5,30 @@ import (
 	"os"
 )
 
-// maxTailInMemory is the largest tailBuffer that is kept in memory. Larger ones use a file, so that a large
+// maxTailInMemory is the largest ringBuffer that is kept in memory. Larger ones use a file, so that a large
 // output_limit costs disk space rather than memory.
 const maxTailInMemory = 1 << 20
 
-// tailBuffer is a ring buffer that keeps the newest bytes of a stream. Its offsets count from the start of the stream.
-type tailBuffer struct {
+// ringBuffer is a ring buffer that keeps the newest bytes of a stream. Its offsets count from the start of the stream.
+type ringBuffer struct {
 	capacity   int64
 	mem        []byte // grows as needed; unused if file is set
 	file       *os.File
-	begin, end int64      // offsets of the bytes that are kept
-	marks      []timeMark // when bytes were written, oldest first
+	begin, end int64            // offsets of the bytes that are kept
+	marks      []writeTimestamp // when bytes were written, oldest first
 }
 
-// timeMark records the write time of the bytes that start at an offset in the stream.
-type timeMark struct {
+// writeTimestamp records when the bytes that start at an offset in the stream were written.
+type writeTimestamp struct {
 	offset int64
 	atMS   uint64 // since the command started
 }
 
-// timeMarkIntervalMS is the resolution of a tailBuffer's write times, in milliseconds.
+// timeMarkIntervalMS is the resolution of a ringBuffer's write times, in milliseconds.
 const timeMarkIntervalMS = 200
 
-func newTailBuffer(capacity int64, createTemp func() (*os.File, error)) (*tailBuffer, error) {
-	b := &tailBuffer{capacity: capacity}
+func newRingBuffer(capacity int64, createTemp func() (*os.File, error)) (*ringBuffer, error) {
+	b := &ringBuffer{capacity: capacity}
 	if capacity <= maxTailInMemory {
 		return b, nil
 	}
@@ -41,12 +41,12 @@ func newTailBuffer(capacity int64, createTemp func() (*os.File, error)) (*tailBu
 	return b, nil
 }
 
-func (b *tailBuffer) len() int64 { return b.end - b.begin }
+func (b *ringBuffer) len() int64 { return b.end - b.begin }
 
 // write appends p to the ring, and returns how many of the oldest bytes were dropped to make space. The count may
 // include bytes of p itself. If writing to the file fails, the whole content is dropped and counted.
-func (b *tailBuffer) write(p []byte, atMS uint64) (dropped int64) {
-	b.addTimeMark(atMS)
+func (b *ringBuffer) write(p []byte, atMS uint64) (dropped int64) {
+	b.recordWriteTimestamp(atMS)
 	if skip := int64(len(p)) - b.capacity; skip > 0 {
 		dropped = b.len() + skip
 		b.end += skip
@@ -63,12 +63,12 @@ func (b *tailBuffer) write(p []byte, atMS uint64) (dropped int64) {
 		dropped += b.len()
 		b.begin = b.end
 	}
-	b.pruneTimeMarks()
+	b.pruneWriteTimestamps()
 	return dropped
 }
 
 // copyIntoRing copies p to the end of the ring, wrapping around at most once.
-func (b *tailBuffer) copyIntoRing(p []byte) error {
+func (b *ringBuffer) copyIntoRing(p []byte) error {
 	if b.file == nil && int64(len(b.mem)) < b.capacity {
 		b.grow(b.end + int64(len(p)))
 	}
@@ -88,7 +88,7 @@ func (b *tailBuffer) copyIntoRing(p []byte) error {
 
 // grow enlarges the in-memory ring so that it can hold the stream up to endOffset. It never exceeds the buffer's
 // capacity.
-func (b *tailBuffer) grow(endOffset int64) {
+func (b *ringBuffer) grow(endOffset int64) {
 	if endOffset <= int64(len(b.mem)) {
 		return
 	}
@@ -98,9 +98,9 @@ func (b *tailBuffer) grow(endOffset int64) {
 	b.mem = mem
 }
 
-// takeOldest removes and returns up to n of the oldest bytes, with the time at which the first byte was written. If the
-// file can't be read, it returns no data, and lost is the number of bytes removed.
-func (b *tailBuffer) takeOldest(n int64) (data []byte, atMS uint64, lost int64) {
+// takeOldest removes and returns up to n of the oldest bytes, with the time at which the first of them was written. If
+// the backing file can't be read, it returns no data, and reports the number of removed bytes as lost.
+func (b *ringBuffer) takeOldest(n int64) (data []byte, atMS uint64, lost int64) {
 	n = min(n, b.len())
 	data = make([]byte, n)
 	atMS = b.writeTimeAtOffset(b.begin)
@@ -111,26 +111,27 @@ func (b *tailBuffer) takeOldest(n int64) (data []byte, atMS uint64, lost int64) 
 			copy(part, b.mem[pos:])
 		} else if _, err := b.file.ReadAt(part, pos); err != nil {
 			b.begin += n
-			b.pruneTimeMarks()
+			b.pruneWriteTimestamps()
 			return nil, atMS, n
 		}
 		copied += int64(len(part))
 	}
 	b.begin += n
-	b.pruneTimeMarks()
+	b.pruneWriteTimestamps()
 	return data, atMS, 0
 }
 
-// addTimeMark records atMS as the write time of the next byte, unless the last mark is recent enough.
-func (b *tailBuffer) addTimeMark(atMS uint64) {
+// recordWriteTimestamp records atMS as the time at which the next byte is written. It does nothing if the previous
+// timestamp is recent enough.
+func (b *ringBuffer) recordWriteTimestamp(atMS uint64) {
 	if n := len(b.marks); n > 0 && atMS < b.marks[n-1].atMS+timeMarkIntervalMS {
 		return
 	}
-	b.marks = append(b.marks, timeMark{b.end, atMS})
+	b.marks = append(b.marks, writeTimestamp{b.end, atMS})
 }
 
 // writeTimeAtOffset returns when the byte at offset was written. That byte must still be in the buffer.
-func (b *tailBuffer) writeTimeAtOffset(offset int64) uint64 {
+func (b *ringBuffer) writeTimeAtOffset(offset int64) uint64 {
 	var atMS uint64
 	for _, m := range b.marks {
 		if m.offset > offset {
@@ -141,8 +142,8 @@ func (b *tailBuffer) writeTimeAtOffset(offset int64) uint64 {
 	return atMS
 }
 
-// pruneTimeMarks drops the marks that apply only to bytes that have left the buffer.
-func (b *tailBuffer) pruneTimeMarks() {
+// pruneWriteTimestamps drops the timestamps of bytes that are no longer in the buffer.
+func (b *ringBuffer) pruneWriteTimestamps() {
 	n := 0
 	for n+1 < len(b.marks) && b.marks[n+1].offset <= b.begin {
 		n++

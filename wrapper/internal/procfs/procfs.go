@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// BootTime returns CLOCK_BOOTTIME, the time since boot including any suspend. The deadline between a start request and
-// the exec is measured on this clock.
+// BootTime returns CLOCK_BOOTTIME, the time since boot including any suspend. The wrapper uses this clock to limit the
+// time between asking for permission and executing the command.
 func BootTime() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {

@@ -10,20 +10,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// diskReserve is the path of a directory of spare files, each of which occupies a disk block. When the disk is full,
-// the wrapper reuses these files as lock files and journal entries, so that a job that frees up space can still start.
-type diskReserve string
+// spareFilePool is a directory of spare files that reserve disk space, one block each. The string is the directory's
+// path. When the disk is full, the wrapper reuses the files for locks and journal entries, so that a cleanup job can
+// still start.
+type spareFilePool string
 
-// maxReserveFiles is the number of files that a diskReserve keeps. A running command uses one or two.
+// maxReserveFiles is the number of files that a spareFilePool keeps. A running command uses one or two.
 const maxReserveFiles = 16
 
-func (r diskReserve) filePath(n int) string {
+func (r spareFilePool) filePath(n int) string {
 	return filepath.Join(string(r), fmt.Sprintf("spare-%d", n))
 }
 
-// moveSpareFileTo moves a file from the reserve to path, which must not exist. It returns ENOSPC if the reserve is
+// moveSpareFileTo moves a spare file from the pool to path, which must not exist. It returns ENOSPC if the pool is
 // empty.
-func (r diskReserve) moveSpareFileTo(path string) error {
+func (r spareFilePool) moveSpareFileTo(path string) error {
 	for n := range maxReserveFiles {
 		if err := renameNoReplace(r.filePath(n), path); !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -32,9 +33,9 @@ func (r diskReserve) moveSpareFileTo(path string) error {
 	return unix.ENOSPC
 }
 
-// recycle moves a file that is no longer needed into the reserve. If the reserve is full or the move fails, it removes
-// the file.
-func (r diskReserve) recycle(path string) error {
+// recycle moves a file that is no longer needed into the pool. If the pool is full or the move fails, it removes the
+// file.
+func (r spareFilePool) recycle(path string) error {
 	for n := range maxReserveFiles {
 		err := renameNoReplace(path, r.filePath(n))
 		if err == nil {

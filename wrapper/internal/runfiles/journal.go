@@ -16,8 +16,7 @@ import (
 )
 
 // Entry is the journal's record of a command that may be running. It has enough information to find the command after
-// the command's wrapper has died. The wrapper's secret is left out, so that a reader of the journal can't send updates
-// for the run.
+// its wrapper has died. It omits the wrapper's secret, so that a reader of the journal can't impersonate the wrapper.
 type Entry struct {
 	Run     string `json:"run"`
 	RunNum  uint64 `json:"run_num"`
@@ -45,7 +44,7 @@ type Journal interface {
 // FileJournal is a Journal that keeps one file per command. Files are written atomically.
 type FileJournal struct {
 	dir       string
-	reserve   diskReserve
+	reserve   spareFilePool
 	bootID    string
 	pid       int    // this wrapper's PID
 	startTime uint64 // this wrapper's start time, in clock ticks since boot
@@ -55,7 +54,7 @@ type FileJournal struct {
 // IDs, to recognize commands from before a reboot.
 func NewFileJournal(stateDir, currentBootID string) *FileJournal {
 	dir := filepath.Join(stateDir, "journal")
-	j := &FileJournal{dir: dir, reserve: diskReserve(dir), bootID: currentBootID, pid: os.Getpid()}
+	j := &FileJournal{dir: dir, reserve: spareFilePool(dir), bootID: currentBootID, pid: os.Getpid()}
 	// On an error, startTime stays 0, which matches any process with this PID.
 	if self, err := procfs.ReadStat(j.pid); err == nil {
 		j.startTime = self.StartTime
@@ -91,8 +90,8 @@ func (j *FileJournal) Write(entry Entry) error {
 	return nil
 }
 
-// writeUsingSpareFile writes data to path atomically, even on a full disk. It reuses a file from the disk reserve
-// instead of creating one.
+// writeUsingSpareFile writes data to path atomically, even on a full disk. It reuses a file from the pool of spare
+// files instead of creating one.
 func (j *FileJournal) writeUsingSpareFile(path string, data []byte) error {
 	tempPath := path + ".new"
 	if err := j.reserve.moveSpareFileTo(tempPath); err != nil {

@@ -34,7 +34,7 @@ type HeldError struct {
 	PID int // the holder's PID, or 0 if unknown
 }
 
-// Error returns the same message as the Python Saltpeter's wrapper, which users already know.
+// Error returns the same message as the older Python wrapper, because users already know it.
 func (e *HeldError) Error() string {
 	return fmt.Sprintf("LOCKFILE ERROR: Job %s already running (PID %d), overlap not allowed", e.Job, e.PID)
 }
@@ -56,21 +56,23 @@ type LockRequest struct {
 
 // fileLocker is a Locker that uses lock files.
 //
-// A lock file contains only its owner's PID, for compatibility with the Python Saltpeter's wrapper. Further details are
-// in a separate owner file. This wrapper also holds an flock(2) on the lock file, which the kernel releases if the
-// process dies. A lock file without an flock is honored only while the process with its PID is alive.
+// A lock file contains only its owner's PID, for compatibility with the older Python wrapper. Further details about the
+// owner are in a separate file.
+//
+// The owner also holds an flock(2) on the lock file, which the kernel releases if the process dies. A lock file without
+// an flock counts as held only while the process that it names is alive.
 type fileLocker struct {
 	dir       string // directory of the default lock files
 	guardPath string // set if dir is world-writable and the wrapper is root; see openRootOnlyLockFile
 	// reserve provides a lock file when the disk is full.
-	reserve diskReserve
+	reserve spareFilePool
 }
 
 // NewFileLocker returns a Locker that keeps the jobs' default lock files in dir. When the disk is full, the Locker
-// reuses the journal's spare files.
+// reuses the spare files that the journal has set aside.
 //
-// If dir is world-writable and the wrapper is root, guardPath must name a file that only root can open. In all other
-// cases, guardPath must be empty.
+// guardPath protects root's locks in a world-writable dir, and must then name a file that only root can open. It must
+// be empty if the wrapper is not root or dir is not world-writable.
 func NewFileLocker(dir, guardPath string, journal *FileJournal) Locker {
 	return fileLocker{dir: dir, guardPath: guardPath, reserve: journal.reserve}
 }
@@ -135,8 +137,8 @@ func (l fileLocker) Acquire(ctx context.Context, req LockRequest) (func(), error
 
 // resolveLockPath returns the path of the requested lock file, and the function that opens the file.
 //
-// If the wrapper is root, it also returns a fallback path, for when no file can be created in /tmp. That directory may
-// be full or read-only, and the job may be the one that frees up space.
+// For root, it also returns a fallback path to use if /tmp is full or read-only. The job must still run then, because
+// it may be the one that frees up space.
 func (l fileLocker) resolveLockPath(req LockRequest) (path, fallback string, open func(path string) (*os.File, error)) {
 	if req.Path != "" {
 		return req.Path, "", openLockFile
@@ -155,7 +157,7 @@ func tryLock(open func(path string) (*os.File, error), path string, self lockOwn
 	if err != nil {
 		return nil, lockOwner{}, err
 	}
-	other, err := claimLock(f, path, self)
+	other, err := lockAndWritePID(f, path, self)
 	if err != nil {
 		f.Close()
 		return nil, other, err
@@ -199,9 +201,9 @@ func openOrCreate(path string) (f *os.File, created bool, err error) {
 	return nil, false, fmt.Errorf("open: the file keeps being created and deleted")
 }
 
-// claimLock locks the open file f and writes the claimant's PID to it. If the lock is already held, it returns the
-// current owner and errLockHeld.
-func claimLock(f *os.File, path string, claimant lockOwner) (lockOwner, error) {
+// lockAndWritePID locks the open file f and writes the claimant's PID to it. If the lock is already held, it returns
+// the current owner and errLockHeld.
+func lockAndWritePID(f *os.File, path string, claimant lockOwner) (lockOwner, error) {
 	err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
 		return readLockOwner(f, path), errLockHeld
@@ -237,8 +239,8 @@ func claimLock(f *os.File, path string, claimant lockOwner) (lockOwner, error) {
 	return claimant, nil
 }
 
-// releaseLockFile releases the flock on f. It first removes the lock file and the owner file, if they still belong to
-// this owner.
+// releaseLockFile releases the flock on f. First it removes the lock file and the file with the owner's details, unless
+// another process has taken them over.
 func releaseLockFile(path string, f *os.File, self lockOwner, remove func(string) error) {
 	if owner, _ := readOwnerFile(path); owner == self {
 		os.Remove(path + ownerFileSuffix)

@@ -24,10 +24,10 @@ type lockOwner struct {
 // Locks also work without an owner file.
 const ownerFileSuffix = ".holder"
 
-// readLockOwner returns the owner of the lock file f at path, or the zero value if f holds no PID.
+// readLockOwner returns the owner of the open lock file f, or the zero value if the file holds no PID.
 //
-// Details other than the PID come from the separate owner file, which may be forged or left over from a dead wrapper.
-// So they are used only if both files have the same PID and belong to the same user.
+// All details except the PID come from a second file, the owner file. That file may be forged or stale, so it is used
+// only if both files name the same PID and belong to the same user.
 func readLockOwner(f *os.File, path string) lockOwner {
 	var owner lockOwner
 	text, _ := io.ReadAll(io.NewSectionReader(f, 0, 64))
@@ -61,9 +61,9 @@ func (o lockOwner) writeOwnerFile(path string) {
 	}
 }
 
-// canReplaceOwnerFile reports whether a new owner file may replace the file at path. That is allowed if the existing
-// content looks like an owner file. It is also allowed if path can't be opened, for example because it is a symlink or
-// does not exist.
+// canReplaceOwnerFile reports whether the file at path may be overwritten with the details of a lock's owner. That is
+// allowed if the file already seems to hold such details, or if it can't be opened, for example because it is missing
+// or a symlink.
 func canReplaceOwnerFile(path string) bool {
 	f, err := os.OpenFile(path, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {

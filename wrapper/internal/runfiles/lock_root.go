@@ -14,10 +14,10 @@ import (
 )
 
 // openRootOnlyLockFile opens or creates a lock file that only root can lock, in a world-writable directory such as
-// /tmp. Anything that another user has put at path is replaced, because it could keep root's jobs from running.
+// /tmp. It replaces anything that another user has put at path, which could otherwise keep root's jobs from running.
 //
-// guardPath names a file that only root can open, which is locked during the call. Otherwise another wrapper could
-// create a lock file at the same time, and this wrapper could mistake it for another user's file.
+// During the call it locks guardPath, a file that only root can open. This keeps two wrappers from creating the lock
+// file at once and mistaking each other's file for another user's.
 func openRootOnlyLockFile(path, guardPath string) (*os.File, error) {
 	guard, err := os.OpenFile(guardPath, unix.O_RDWR|unix.O_CREAT|unix.O_CLOEXEC, 0o600)
 	if err != nil {
@@ -51,8 +51,9 @@ func openRootOnlyLockFile(path, guardPath string) (*os.File, error) {
 	return f, nil
 }
 
-// isTrustedRootLock reports whether the open lock file belongs to root, and no other user can have locked it. The
-// Python Saltpeter's lock files are world-readable, so they are trusted only while their process is alive.
+// isTrustedRootLock reports whether the open lock file belongs to root and can't have been locked by another user. A
+// world-readable lock file, as the older Python wrapper creates, is trusted only while the process that it names is
+// alive.
 func isTrustedRootLock(f *os.File, path string) bool {
 	var st unix.Stat_t
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil {

@@ -21,8 +21,8 @@ import (
 // allows.
 const maxUserLookupBytes = 1 << 20
 
-// account is the user that a command runs as.
-type account struct {
+// userAccount is the user that a command runs as.
+type userAccount struct {
 	Name        string `json:"name"`
 	UID         int    `json:"uid"`
 	GID         int    `json:"gid"`
@@ -37,7 +37,7 @@ const userLookupTimeout = 10 * time.Second
 
 // lookupAccount returns the account of the named user. It returns nil for an empty name, which means that the command
 // runs as the wrapper's own user.
-func lookupAccount(ctx context.Context, name string) (*account, error) {
+func lookupAccount(ctx context.Context, name string) (*userAccount, error) {
 	if name == "" {
 		return nil, nil
 	}
@@ -56,7 +56,7 @@ func lookupAccount(ctx context.Context, name string) (*account, error) {
 	if err := errors.Join(err1, err2); err != nil {
 		return nil, fmt.Errorf("look up user %q: %w", name, err)
 	}
-	acct := &account{
+	acct := &userAccount{
 		Name: fields[0], UID: uid, GID: gid, Home: fields[5], Shell: fields[6], NeedsSwitch: uid != os.Geteuid(),
 	}
 	acct.Home = cmp.Or(acct.Home, "/")
@@ -95,7 +95,7 @@ func lookupPasswdEntry(ctx context.Context, name string) (string, error) {
 
 // lookupGroups returns the IDs of the user's groups, as initgroups(3) would set them. It runs the id command, and falls
 // back to the local group file.
-func lookupGroups(ctx context.Context, acct *account) ([]int, error) {
+func lookupGroups(ctx context.Context, acct *userAccount) ([]int, error) {
 	var ids []string
 	out, err := bounded.Output(exec.CommandContext(ctx, "id", "-G", acct.Name), maxUserLookupBytes)
 	if err == nil {
@@ -118,7 +118,7 @@ func lookupGroups(ctx context.Context, acct *account) ([]int, error) {
 }
 
 // credential returns the account's user and groups, for starting a new process as that user.
-func (a *account) credential() *syscall.Credential {
+func (a *userAccount) credential() *syscall.Credential {
 	groups := make([]uint32, len(a.Groups))
 	for i, gid := range a.Groups {
 		groups[i] = uint32(gid)
@@ -127,7 +127,7 @@ func (a *account) credential() *syscall.Credential {
 }
 
 // switchUser permanently changes the user and groups of the calling process to those of the account.
-func (a *account) switchUser() error {
+func (a *userAccount) switchUser() error {
 	if err := syscall.Setgroups(a.Groups); err != nil {
 		return fmt.Errorf("set groups of %q: %w", a.Name, err)
 	}

@@ -49,9 +49,9 @@ func RunChild(bootTime func() time.Duration) int {
 	return 1
 }
 
-// CloseExtraFilesOnExec marks all file descriptors except stdin, stdout and stderr as close-on-exec. This drops
-// descriptors that the wrapper's callers have leaked. It also keeps a command from inheriting the status pipe, whose
-// closing tells the parent that the command has started.
+// CloseExtraFilesOnExec marks all file descriptors except stdin, stdout and stderr as close-on-exec, so that commands
+// don't inherit them. This covers descriptors leaked by the wrapper's callers. It also covers the status pipe, which
+// must close on exec to tell the parent that the command has started.
 func CloseExtraFilesOnExec() {
 	syscall.CloseOnExec(childStatusFD)
 	fds, err := os.ReadDir("/proc/self/fd")

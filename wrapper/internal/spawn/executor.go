@@ -62,21 +62,21 @@ var ErrTooLate = errors.New("the grant expired before the command could start")
 
 // execParams describes how to execute a command. A child receives it as JSON on its control pipe.
 type execParams struct {
-	Argv     rawStrings    `json:"argv"`
-	Env      rawStrings    `json:"env"`
-	Dirs     rawStrings    `json:"dirs"` // the first one that can be entered is used
-	User     *account      `json:"user,omitempty"`
+	Argv     base64Strings `json:"argv"`
+	Env      base64Strings `json:"env"`
+	Dirs     base64Strings `json:"dirs"` // the first one that can be entered is used
+	User     *userAccount  `json:"user,omitempty"`
 	OOMScore string        `json:"oom,omitempty"` // the oom_score_adj to restore
 	Limits   []rlimit      `json:"limits,omitempty"`
 	Deadline time.Duration `json:"deadline"` // latest CLOCK_BOOTTIME for the exec
 }
 
-// rawStrings is a list of strings that survives JSON encoding byte for byte. Paths and environment variables need not
-// be valid UTF-8.
-type rawStrings []string
+// base64Strings is a list of strings that survives JSON encoding byte for byte. Paths and environment variables need
+// not be valid UTF-8.
+type base64Strings []string
 
 // MarshalJSON encodes the strings as an array of base64 values.
-func (s rawStrings) MarshalJSON() ([]byte, error) {
+func (s base64Strings) MarshalJSON() ([]byte, error) {
 	out := make([][]byte, len(s))
 	for i := range s {
 		out[i] = []byte(s[i])
@@ -85,12 +85,12 @@ func (s rawStrings) MarshalJSON() ([]byte, error) {
 }
 
 // UnmarshalJSON decodes the output of MarshalJSON.
-func (s *rawStrings) UnmarshalJSON(b []byte) error {
+func (s *base64Strings) UnmarshalJSON(b []byte) error {
 	var in [][]byte
 	if err := json.Unmarshal(b, &in); err != nil {
 		return err
 	}
-	*s = make(rawStrings, len(in))
+	*s = make(base64Strings, len(in))
 	for i := range in {
 		(*s)[i] = string(in[i])
 	}
@@ -120,7 +120,7 @@ type LocalExecutor struct {
 // locate Salt's configuration.
 func NewLocalExecutor(ctx context.Context, launchID, saltKeyPath string, log *slog.Logger) *LocalExecutor {
 	return &LocalExecutor{
-		ChildCommand:  selfChildCommand(),
+		ChildCommand:  selfReexecCommand(),
 		Env:           withUTF8Locale(os.Environ()),
 		usePtrace:     true,
 		oomScore:      lowerOOMScore(),
@@ -129,9 +129,9 @@ func NewLocalExecutor(ctx context.Context, launchID, saltKeyPath string, log *sl
 	}
 }
 
-// selfChildCommand returns the path and argv that start the running binary as a child. The path works even if the
+// selfReexecCommand returns the path and argv that start the running binary as a child. The path works even if the
 // binary has been replaced on disk.
-func selfChildCommand() []string { return []string{"/proc/self/exe", "sp_wrapper", ChildMode} }
+func selfReexecCommand() []string { return []string{"/proc/self/exe", "sp_wrapper", ChildMode} }
 
 // Prepare implements Executor.
 func (e *LocalExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec) (Process, error) {
@@ -190,12 +190,12 @@ func (e *LocalExecutor) startProcess(params execParams) (Process, error) {
 		}
 	}
 	// The child also reports exactly what is wrong with the user, directory or limits.
-	return e.startWaitingChild(params)
+	return e.startWaitingWrapperCopy(params)
 }
 
-// startWaitingChild starts a copy of the wrapper that waits to execute the command. The child reads its execParams from
-// file descriptor 3, and writes its status to file descriptor 4.
-func (e *LocalExecutor) startWaitingChild(params execParams) (Process, error) {
+// startWaitingWrapperCopy starts a copy of the wrapper that waits to execute the command. The child reads its
+// execParams from file descriptor 3, and writes its status to file descriptor 4.
+func (e *LocalExecutor) startWaitingWrapperCopy(params execParams) (Process, error) {
 	p := &localProcess{params: params}
 	var childFiles [4]*os.File // stdin, output, control, status
 	defer func() {
@@ -251,7 +251,7 @@ func newOutputPipe() (reader, writer *os.File, err error) {
 //   - the variables of the user's account, such as HOME
 //   - the variables that every job gets
 //   - the job's own env setting
-func commandEnv(inheritedEnv []string, spec *saltpeter.CommandSpec, acct *account) []string {
+func commandEnv(inheritedEnv []string, spec *saltpeter.CommandSpec, acct *userAccount) []string {
 	vars := make(map[string]string, len(inheritedEnv)+len(spec.Env)+10)
 	var order []string
 	set := func(name, value string) {
@@ -262,7 +262,7 @@ func commandEnv(inheritedEnv []string, spec *saltpeter.CommandSpec, acct *accoun
 	}
 	for _, entry := range inheritedEnv {
 		name, value, _ := strings.Cut(entry, "=")
-		if !isWrapperVariable(name) {
+		if !isWrapperOnlyEnvVariable(name) {
 			set(name, value)
 		}
 	}
@@ -293,9 +293,9 @@ func commandEnv(inheritedEnv []string, spec *saltpeter.CommandSpec, acct *accoun
 	return env
 }
 
-// isWrapperVariable reports whether an environment variable is meant for the wrapper only, and must not reach commands.
-// That includes PWD, which names the wrapper's own directory.
-func isWrapperVariable(name string) bool {
+// isWrapperOnlyEnvVariable reports whether an environment variable is meant for the wrapper only, and must not reach
+// commands. That includes PWD, which names the wrapper's own directory.
+func isWrapperOnlyEnvVariable(name string) bool {
 	switch name {
 	case "", "SP_CRASHPOINT", "SP_CRASHLOG", "SP_CRASHARM", "NOTIFY_SOCKET", "PWD", "OLDPWD":
 		return true
@@ -311,14 +311,14 @@ type localProcess struct {
 	control   *os.File
 	status    *os.File
 	out       *os.File
-	suspended *suspendedExec // set instead of control and status if ptrace is used
+	suspended *ptraceStoppedCommand // set instead of control and status if ptrace is used
 }
 
 func (p *localProcess) PID() int      { return p.proc.Pid }
 func (p *localProcess) Start() uint64 { return p.startTime }
 
-// Exec implements Process. If the child reported that it was ready and wrote nothing more, it either executed the
-// command or was killed at that very moment. The two cases look the same, so both count as started.
+// Exec implements Process. The command counts as started if the child reported that it was ready and then wrote nothing
+// more. A child that was killed at that very moment looks the same, so it counts as started too.
 func (p *localProcess) Exec(deadline time.Duration) error {
 	if p.suspended != nil {
 		return p.suspended.exec(deadline)

@@ -24,7 +24,7 @@ func newSpec(command string) *saltpeter.CommandSpec {
 
 // newTestExecutor returns an executor that starts this test binary as its child, and does not use ptrace.
 func newTestExecutor() *LocalExecutor {
-	return &LocalExecutor{ChildCommand: selfChildCommand(), Env: os.Environ()}
+	return &LocalExecutor{ChildCommand: selfReexecCommand(), Env: os.Environ()}
 }
 
 // runAndReadOutput runs a command with executor, and returns its output. It returns an error if the command

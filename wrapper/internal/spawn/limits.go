@@ -144,9 +144,11 @@ func commandUnitName(run string, pid int) string {
 	return fmt.Sprintf("sp_command-%s-%d.scope", name[max(0, len(name)-maxRunLength):], pid)
 }
 
-// isCgroupLimitEnforced reports whether the kernel enforces a cgroup controller's limits on a systemd unit. The check
-// is needed because systemd also accepts limits that have no effect, as in some containers. cgroups is the content of
-// /proc/PID/cgroup for a process in the unit, and root is the cgroup mount point.
+// isCgroupLimitEnforced reports whether the kernel enforces a cgroup controller's limits on a systemd unit. In some
+// containers, systemd accepts limits that have no effect.
+//
+// The cgroups argument is the content of /proc/PID/cgroup for a process in the unit. The root argument is the cgroup
+// mount point.
 func isCgroupLimitEnforced(cgroups, unit, controller, root string) bool {
 	for line := range strings.Lines(cgroups) {
 		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)

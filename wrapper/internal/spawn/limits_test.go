@@ -23,8 +23,8 @@ func TestPrepareAppliesLimitsAndSecrets(t *testing.T) {
 		Limits:  saltpeter.Limits{"nofile": 77, "core": 0},
 	}
 	for name, executor := range map[string]*LocalExecutor{
-		"held":  {usePtrace: true, ChildCommand: selfChildCommand(), Env: os.Environ()},
-		"child": {ChildCommand: selfChildCommand(), Env: os.Environ()},
+		"held":  {usePtrace: true, ChildCommand: selfReexecCommand(), Env: os.Environ()},
+		"child": {ChildCommand: selfReexecCommand(), Env: os.Environ()},
 	} {
 		if got, err := runAndReadOutput(t, executor, spec); err != nil || got != "77\n0\nit is ***\n" {
 			t.Errorf("%s: %q, %v", name, got, err)

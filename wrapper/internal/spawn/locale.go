@@ -13,8 +13,8 @@ const utf8Locale = "LC_CTYPE=C.UTF-8"
 // withUTF8Locale returns env with LC_CTYPE set to C.UTF-8. It returns env unchanged if LC_ALL is set, or if the
 // selected locale is neither C nor POSIX.
 //
-// Salt starts programs with LC_CTYPE=C, which Python turns into C.UTF-8 (PEP 538). Commands inherited that locale from
-// the Python Saltpeter's wrapper, and rely on it to sort, count and print non-ASCII text.
+// Commands rely on this locale to sort, count and print non-ASCII text. They got it from the older Python wrapper,
+// because Python turns the LC_CTYPE=C that Salt sets into C.UTF-8 (PEP 538).
 func withUTF8Locale(env []string) []string {
 	// Commands would print warnings about a locale that is not installed.
 	if _, err := os.Stat("/usr/lib/locale/C.utf8"); err != nil {

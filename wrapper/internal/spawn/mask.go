@@ -13,9 +13,9 @@ const minMaskedLength = 6
 // outputRange is a range of offsets in a command's output.
 type outputRange struct{ start, end int64 }
 
-// maskedProcess is a Process that hides secrets in its output. Each line of a secret is replaced by ***, and
+// secretMaskingProcess is a Process that hides secrets in its output. Each line of a secret is replaced by ***, and
 // overlapping matches become a single ***. The result does not depend on how the output is split into reads.
-type maskedProcess struct {
+type secretMaskingProcess struct {
 	Process
 	matcher   *patternMatcher
 	state     int32         // the matcher's state after the last byte read
@@ -26,8 +26,8 @@ type maskedProcess struct {
 	err       error         // returned once ready is empty
 }
 
-// maskSecrets wraps p so that the secrets are masked in its output. It returns p itself if no line of any secret is
-// long enough to mask.
+// maskSecrets wraps p so that the secrets are masked in its output. It returns p itself if every line of every secret
+// is too short to mask.
 func maskSecrets(p Process, secrets map[string]string) Process {
 	var lines []string
 	for _, value := range secrets {
@@ -41,16 +41,18 @@ func maskSecrets(p Process, secrets map[string]string) Process {
 	if len(lines) == 0 {
 		return p
 	}
-	return &maskedProcess{Process: p, matcher: newPatternMatcher(lines)}
+	return &secretMaskingProcess{Process: p, matcher: newPatternMatcher(lines)}
 }
 
 // Read implements Process.
-func (m *maskedProcess) Read(p []byte) (int, error) { return m.readMasked(m.Process.Read, p) }
+func (m *secretMaskingProcess) Read(p []byte) (int, error) { return m.readMasked(m.Process.Read, p) }
 
 // ReadRest implements Process.
-func (m *maskedProcess) ReadRest(p []byte) (int, error) { return m.readMasked(m.Process.ReadRest, p) }
+func (m *secretMaskingProcess) ReadRest(p []byte) (int, error) {
+	return m.readMasked(m.Process.ReadRest, p)
+}
 
-func (m *maskedProcess) readMasked(read func([]byte) (int, error), p []byte) (int, error) {
+func (m *secretMaskingProcess) readMasked(read func([]byte) (int, error), p []byte) (int, error) {
 	for len(m.ready) == 0 {
 		if err := m.err; err != nil {
 			m.err = nil
@@ -62,7 +64,7 @@ func (m *maskedProcess) readMasked(read func([]byte) (int, error), p []byte) (in
 		if errors.Is(m.err, io.EOF) {
 			m.state = 0
 		}
-		m.releaseMaskedOutput(m.bytesRead - int64(m.matcher.nodes[m.state].partial))
+		m.maskAndFlushOutput(m.bytesRead - int64(m.matcher.nodes[m.state].partial))
 	}
 	n := copy(p, m.ready)
 	m.ready = m.ready[n:]
@@ -71,7 +73,7 @@ func (m *maskedProcess) readMasked(read func([]byte) (int, error), p []byte) (in
 
 // scanForSecrets appends newly read output to m.pending, and records the occurrences of secrets that end in that
 // output.
-func (m *maskedProcess) scanForSecrets(output []byte) {
+func (m *secretMaskingProcess) scanForSecrets(output []byte) {
 	m.pending = append(m.pending, output...)
 	for _, c := range output {
 		m.bytesRead++
@@ -89,9 +91,9 @@ func (m *maskedProcess) scanForSecrets(output []byte) {
 	}
 }
 
-// releaseMaskedOutput masks the held-back output up to endOffset, and makes it available to the reader in m.ready. The
-// caller must ensure that no future match can start before endOffset.
-func (m *maskedProcess) releaseMaskedOutput(endOffset int64) {
+// maskAndFlushOutput replaces the secrets in the buffered output up to endOffset with ***, and makes that output
+// readable. The caller must ensure that no secret found later can start before endOffset.
+func (m *secretMaskingProcess) maskAndFlushOutput(endOffset int64) {
 	offset := m.bytesRead - int64(len(m.pending))
 	for len(m.matches) > 0 && m.matches[0].start < max(endOffset, offset) {
 		match := m.matches[0]

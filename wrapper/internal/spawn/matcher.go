@@ -8,13 +8,13 @@ import (
 // patternMatcher finds many patterns at once in a stream, using the Aho-Corasick algorithm. The time per byte hardly
 // depends on the number of patterns. A state is an index into the nodes slice, and 0 is the initial state.
 type patternMatcher struct {
-	nodes  []matcherNode // a trie in breadth-first order, so that a node's children are adjacent
-	labels []byte        // labels[i] is the byte that leads from its parent to nodes[i]
-	root   [256]int32    // the next state after state 0, where most output stays
+	nodes  []trieNode // a trie in breadth-first order, so that a node's children are adjacent
+	labels []byte     // labels[i] is the byte that leads from its parent to nodes[i]
+	root   [256]int32 // the next state after state 0, where most output stays
 }
 
-// matcherNode is a node in a patternMatcher's trie. It stands for a prefix of at least one pattern.
-type matcherNode struct {
+// trieNode is a node in a patternMatcher's trie. It stands for a prefix of at least one pattern.
+type trieNode struct {
 	firstChild, endChild int32
 	fallback             int32 // the node of the longest proper suffix that is in the trie
 	matched              int32 // length of the longest pattern that ends here, or 0
@@ -30,7 +30,7 @@ func newPatternMatcher(patterns []string) *patternMatcher {
 		patterns []string
 	}
 	queue := []entry{{0, slices.Compact(patterns)}}
-	m := &patternMatcher{nodes: make([]matcherNode, 1), labels: make([]byte, 1)}
+	m := &patternMatcher{nodes: make([]trieNode, 1), labels: make([]byte, 1)}
 	for i := 0; len(queue) > 0; i++ {
 		depth := queue[0].depth
 		rest := queue[0].patterns
@@ -50,7 +50,7 @@ func newPatternMatcher(patterns []string) *patternMatcher {
 			for n < len(rest) && rest[n][depth] == label {
 				n++
 			}
-			var child matcherNode
+			var child trieNode
 			if i == 0 {
 				m.root[label] = int32(len(m.nodes))
 			} else {

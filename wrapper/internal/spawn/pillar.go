@@ -31,7 +31,7 @@ const pillarTemplate = `{% set values = [] %}` +
 	`{% endfor %}` +
 	`{% do salt['file.write']('/proc/self/fd/3', dict(values=values, failed='_errors' in pillar) | json) %}`
 
-// pillarResponse is the output of pillarTemplate.
+// pillarResponse is the output of salt-call for pillarTemplate, with the requested pillar values.
 type pillarResponse struct {
 	Values []any `json:"values"` // one for each key: a string, json.Number or bool, otherwise nil
 	Failed bool  `json:"failed"` // part of the pillar failed to render or decrypt
@@ -40,8 +40,8 @@ type pillarResponse struct {
 // saltMask is what Salt 3008 puts in place of a pillar value.
 const saltMask = "**********"
 
-// readPillarSecrets reads secrets from Salt's pillar. keys maps environment variable names to pillar keys, and the
-// result maps the same names to their values. All keys are queried at once, because each salt-call takes seconds.
+// readPillarSecrets reads secrets from Salt's pillar, and returns their values by environment variable name. The keys
+// map gives the pillar key for each variable name. All keys are queried at once, because each salt-call takes seconds.
 func readPillarSecrets(ctx context.Context, saltDir string, keys map[string]string) (map[string]string, error) {
 	values := make(map[string]string, len(keys))
 	if len(keys) == 0 {

@@ -57,7 +57,7 @@ func TestPrepareAcceptsUnlimitedNofile(t *testing.T) {
 	}
 	spec := &saltpeter.CommandSpec{Script: "ulimit -n", Limits: saltpeter.Limits{"nofile": saltpeter.Unlimited}}
 	for _, usePtrace := range []bool{true, false} {
-		got, err := runAndReadOutput(t, &LocalExecutor{usePtrace: usePtrace, ChildCommand: selfChildCommand()}, spec)
+		got, err := runAndReadOutput(t, &LocalExecutor{usePtrace: usePtrace, ChildCommand: selfReexecCommand()}, spec)
 		if err != nil || (got != fmt.Sprintln(maxOpenFiles()) && got != fmt.Sprintln(own.Max)) {
 			t.Errorf("holds %v: got %q, %v", usePtrace, got, err)
 		}

@@ -15,12 +15,12 @@ import (
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
-// suspendedExec controls a command that ptrace has stopped before its first instruction. The command already has a PID
-// for the journal, and runs as soon as the tracer detaches.
+// ptraceStoppedCommand controls a command that ptrace has stopped before its first instruction. The command already has
+// a PID to record in the journal, and runs as soon as the tracer detaches.
 //
-// This is cheaper than starting a waiting copy of the wrapper (see RunChild), which costs 3 ms of CPU time. The copy is
-// the fallback if the kernel forbids tracing, or if the command's directory can't be entered right away.
-type suspendedExec struct {
+// The alternative is a copy of the wrapper that waits and then executes the command (see RunChild), which costs 3 ms of
+// CPU time. That is used only if the kernel forbids tracing, or if the command's directory can't be entered right away.
+type ptraceStoppedCommand struct {
 	deadline chan time.Duration // receives the deadline of Exec; if closed instead, the command never runs
 	done     chan error
 	once     sync.Once
@@ -55,7 +55,7 @@ func (e *LocalExecutor) startSuspended(params execParams) (*localProcess, error)
 		attr.Sys.Credential = acct.credential()
 	}
 	p := &localProcess{
-		out: reader, suspended: &suspendedExec{deadline: make(chan time.Duration), done: make(chan error, 1)},
+		out: reader, suspended: &ptraceStoppedCommand{deadline: make(chan time.Duration), done: make(chan error, 1)},
 	}
 	started := make(chan error)
 	go p.runTracer(params, attr, started)
@@ -88,14 +88,14 @@ func isResponsiveDir(dir string) bool {
 func (p *localProcess) runTracer(params execParams, attr *os.ProcAttr, started chan<- error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	// pathViaThreadProcDir doesn't work on the main thread, so use another goroutine.
+	// pathValidWhileThreadLives doesn't work on the main thread, so use another goroutine.
 	if unix.Gettid() == os.Getpid() {
 		done := make(chan struct{})
 		go func() { defer close(done); p.runTracer(params, attr, started) }()
 		<-done
 		return
 	}
-	proc, err := os.StartProcess(pathViaThreadProcDir(params.Argv[0]), params.Argv, attr)
+	proc, err := os.StartProcess(pathValidWhileThreadLives(params.Argv[0]), params.Argv, attr)
 	if err != nil {
 		started <- err
 		return
@@ -129,14 +129,14 @@ func (p *localProcess) runTracer(params execParams, attr *os.ProcAttr, started c
 	}
 }
 
-// pathViaThreadProcDir rewrites an absolute path so that it is valid only while the calling thread exists. The new path
-// leads through the thread's directory in /proc.
+// pathValidWhileThreadLives returns an equivalent of an absolute path that stops working when the calling thread exits.
+// The new path leads through the thread's directory in /proc.
 //
-// This makes the exec fail if the wrapper is killed just after the fork. Otherwise init would inherit the child and
-// become its tracer, and the command would stay stopped forever.
+// Executing such a path fails if the wrapper is killed just after the fork. Without that failure, init would inherit
+// the child and become its tracer, and the command would stay stopped forever.
 //
-// The caller must not be the main thread, whose directory exists until the wrapper has been reaped.
-func pathViaThreadProcDir(path string) string {
+// Do not call it on the main thread, whose /proc directory exists until the wrapper has been reaped.
+func pathValidWhileThreadLives(path string) string {
 	return fmt.Sprintf("/proc/%d/task/%d/../../../..%s", os.Getpid(), unix.Gettid(), path)
 }
 
@@ -170,7 +170,7 @@ func (p *localProcess) awaitPtraceStop(oomScore string) error {
 }
 
 // exec lets the command run. It fails if the deadline has passed, or if the process died while it was suspended.
-func (s *suspendedExec) exec(deadline time.Duration) (err error) {
+func (s *ptraceStoppedCommand) exec(deadline time.Duration) (err error) {
 	s.once.Do(func() {
 		s.deadline <- deadline
 		err = <-s.done
@@ -179,4 +179,4 @@ func (s *suspendedExec) exec(deadline time.Duration) (err error) {
 }
 
 // close kills the command, unless exec was called first.
-func (s *suspendedExec) close() { s.once.Do(func() { close(s.deadline) }) }
+func (s *ptraceStoppedCommand) close() { s.once.Do(func() { close(s.deadline) }) }

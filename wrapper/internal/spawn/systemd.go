@@ -20,12 +20,11 @@ const (
 )
 
 // moveToOwnSystemdUnit moves the wrapper into its own systemd scope, in the background. Otherwise an upgrade of the
-// minion, which stops the minion's whole unit, would end running commands.
+// Salt minion would stop the minion's whole unit, and with it the running commands.
 //
-// The returned channel is closed when the move has finished or failed. Without systemd, it is closed at once.
-//
-// The move uses busctl to make the same call as `systemd-run --scope`. Because the wrapper is already running, a
-// rejection by systemd does no harm: the wrapper just stays in its unit.
+// The returned channel is closed when the move has finished or failed, or at once if there is no systemd. After a
+// failure, the wrapper just stays in its current unit. The move uses busctl to make the same call as `systemd-run
+// --scope`.
 func moveToOwnSystemdUnit(ctx context.Context, launch string, log *slog.Logger) <-chan struct{} {
 	done := make(chan struct{})
 	if _, err := os.Stat(systemdDir); err != nil {
@@ -61,7 +60,7 @@ func startSystemdScope(ctx context.Context, unit, pid string, extraProperties ..
 		if policy != nil {
 			properties = append(slices.Clip(extraProperties), policy)
 		}
-		cmd := exec.CommandContext(ctx, "busctl", startScopeBusctlArgs(unit, pid, properties...)...)
+		cmd := exec.CommandContext(ctx, "busctl", busctlArgsToStartScope(unit, pid, properties...)...)
 		if out, err = bounded.CombinedOutput(cmd); err == nil {
 			return out, nil
 		}
@@ -69,12 +68,12 @@ func startSystemdScope(ctx context.Context, unit, pid string, extraProperties ..
 	return out, err
 }
 
-// startScopeBusctlArgs returns the busctl arguments that create a systemd scope, with extraProperties in addition to
-// the standard properties.
+// busctlArgsToStartScope returns the busctl arguments that create a systemd scope with the standard properties plus
+// extraProperties.
 //
-// The scope is ordered after network.target, so that at shutdown it is stopped before the network. The command's result
-// can then still reach a node, and the shutdown doesn't wait for a wrapper that has no network.
-func startScopeBusctlArgs(unit, pid string, extraProperties ...[]string) []string {
+// The scope is ordered after network.target, so that a shutdown stops the scope while the network is still up. The
+// command's result can then reach a node, and the shutdown doesn't wait for a disconnected wrapper.
+func busctlArgsToStartScope(unit, pid string, extraProperties ...[]string) []string {
 	bus := "--system"
 	if os.Geteuid() != 0 {
 		bus = "--user"
