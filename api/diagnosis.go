@@ -1,7 +1,7 @@
 package api
 
-// Diagnosis is the result of checking whether a node can reach machines through Salt. A diagnosis of all machines fills
-// in every field. Any other diagnosis fills in only the embedded [Health].
+// Diagnosis is the result of checking whether a node can reach machines through Salt. The fields other than [Health]
+// are set only when all machines are checked.
 type Diagnosis struct {
 	Health
 	Machines int `json:"machines,omitempty"` // number of machines checked for this response

@@ -1,6 +1,7 @@
 package api
 
-// FleetMachine is a machine that is known to the launcher, or that took part in a run in the history.
+// FleetMachine describes one machine of the fleet. A machine belongs to the fleet if the launcher (such as Salt) knows
+// it, or if it appears in the run history.
 type FleetMachine struct {
 	Machine string `json:"machine"`
 	// Heard is the time of the last recorded report from the machine's wrapper, or null if there is none.

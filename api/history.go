@@ -14,8 +14,8 @@ type RunCounts struct {
 	Shorter map[string]Time `json:"shorter"`
 }
 
-// Trend reports when a job last succeeded and how its usual duration has changed. The duration for a point in time is 0
-// if the history has no successful run from around then.
+// Trend reports when a job last succeeded, and its usual duration now, a week ago and a month ago. A duration is 0 if
+// the history has no successful run near that time.
 type Trend struct {
 	// LastOK is the last successful run, however old it is. It is null if there is none.
 	LastOK *RunSummary `json:"last_ok"`
@@ -58,8 +58,8 @@ type JobFailures struct {
 	FailureCount
 }
 
-// FailureCount counts the runs that failed on a machine. A run also counts if it timed out or did not start there, or
-// if the machine was lost or unreachable.
+// FailureCount counts the runs that failed on one machine. Failures include timeouts, commands that did not start, and
+// runs in which the machine was lost or unreachable.
 type FailureCount struct {
 	Failed int `json:"failed"`
 	// Alone is the number of runs that failed on this machine but succeeded on at least 90% of their other machines.

@@ -31,7 +31,7 @@ type JobDetail struct {
 	Trend      *Trend `json:"trend"`
 }
 
-// JobStart is either a run or a series of consecutive skipped starts.
+// JobStart is an entry in a job's history: either one run, or several consecutive scheduled starts that were skipped.
 type JobStart struct {
 	RunSummary
 	Skip *Skip `json:"skip"` // null for a run

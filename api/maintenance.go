@@ -21,8 +21,7 @@ type Window struct {
 	Planned bool `json:"planned,omitempty"`
 }
 
-// Maintenance is the response to setting one or more maintenance windows. The embedded Window repeats the first entry
-// of the list.
+// Maintenance is the response to setting one or more maintenance windows. The embedded Window is a copy of Windows[0].
 type Maintenance struct {
 	Window
 	Windows []Window `json:"windows"` // one window for each name in the request

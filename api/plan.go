@@ -23,7 +23,7 @@ type Plan struct {
 	Incomplete bool `json:"incomplete"`
 }
 
-// PlanHour is one hour of a [Plan]. It excludes frequent jobs.
+// PlanHour lists the predicted starts in one hour of a [Plan]. It omits jobs that start too often to be listed.
 type PlanHour struct {
 	From Time `json:"from"`
 	// Starts and Skipped count the starts in this hour that will happen and that will be skipped.

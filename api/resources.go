@@ -12,7 +12,7 @@ type ResourceUse struct {
 	Waiting []PlacesOf `json:"waiting"` // in the order in which free slots are assigned
 }
 
-// PlacesOf counts the machines of one run that hold a resource slot, or that wait for one.
+// PlacesOf reports one run's use of a shared resource: how many of its machines hold a slot, or wait for one.
 type PlacesOf struct {
 	Run      string `json:"run"`
 	Job      string `json:"job"`

@@ -59,8 +59,8 @@ type Run struct {
 	Machine *Machine `json:"machine,omitempty"`
 }
 
-// Attempt describes a run's place in a retry chain, which consists of a first run and its retries. The last attempt
-// decides the result.
+// Attempt gives a run's position among the original run and its automatic retries. The last attempt decides the overall
+// result.
 type Attempt struct {
 	Number int    `json:"number"` // 0 for the first run, 1 for the first retry, and so on
 	First  string `json:"first"`  // ID of the first run in the chain

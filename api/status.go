@@ -87,8 +87,8 @@ type ClusterInfo struct {
 	Members []Member `json:"members"`
 }
 
-// Launcher is the status of the component that starts wrappers. It is empty on a node that is not a working member of a
-// cluster.
+// Launcher is the status of the component that starts commands on machines, such as Salt. It is empty unless the node
+// is a working cluster member.
 type Launcher struct {
 	Kind    string `json:"kind"`
 	Problem string `json:"problem,omitempty"`
@@ -145,7 +145,8 @@ type RunsInfo struct {
 	DroppedEarly uint64 `json:"dropped_early"`
 }
 
-// FeedInfo describes the change feed, which is the sequence of events that job logs are written from.
+// FeedInfo describes the stored part of the change feed. The feed is the cluster's ordered stream of events, from which
+// job logs are written.
 type FeedInfo struct {
 	First   uint64 `json:"first"`   // number of the oldest stored event
 	Next    uint64 `json:"next"`    // number that the next event will get

@@ -47,7 +47,8 @@ type JobSummary struct {
 	FailsOn []string `json:"fails_on,omitempty"`
 }
 
-// Known records that a user marked a job's failure as known. It lasts until the job's next success.
+// Known records that a user acknowledged a job's failure as a known problem. The mark lasts until the job's next
+// success.
 type Known struct {
 	By     string `json:"by"`
 	Remark string `json:"remark"`

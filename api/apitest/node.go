@@ -180,7 +180,7 @@ func (n *Node) AddWindow(w saltpeter.Window) {
 	n.updateState(func(state *fakeState) { state.windows = append(state.windows, w) })
 }
 
-// SetReaders sets the delivery progress of the change feed's destinations.
+// SetReaders sets the delivery progress that the node reports for each consumer of the change feed.
 func (n *Node) SetReaders(readers ...saltpeter.FeedReader) {
 	n.updateState(func(state *fakeState) { state.readers = readers })
 }
@@ -193,11 +193,11 @@ func (n *Node) SetAlerts(alerts []saltpeter.JobAlert, events ...saltpeter.Event)
 	})
 }
 
-// AddRun adds a scheduled run of job for tick. Its machines start in the waiting state.
+// AddRun adds a run of the job that was scheduled for the given time. Its machines start in the waiting state.
 func (n *Node) AddRun(job string, tick time.Time, machines ...string) *saltpeter.Run {
 	var run *saltpeter.Run
 	n.updateState(func(state *fakeState) {
-		run = state.claimRun(job, tick.Unix())
+		run = state.createRun(job, tick.Unix())
 		run.Tick = tick.Unix()
 		run.Actor = "schedule"
 		run.Origin = "node sp-1"
@@ -208,7 +208,7 @@ func (n *Node) AddRun(job string, tick time.Time, machines ...string) *saltpeter
 	return run
 }
 
-func (s *fakeState) claimRun(job string, unixSeconds int64) *saltpeter.Run {
+func (s *fakeState) createRun(job string, unixSeconds int64) *saltpeter.Run {
 	run := &saltpeter.Run{
 		Num: uint64(len(s.runs) + 1), ID: job + "_" + strconv.FormatInt(unixSeconds, 10), Job: job, Term: 3,
 		Digest: s.jobs[job].Digest, Group: "main",
@@ -229,7 +229,7 @@ func (s *fakeState) addTargets(run *saltpeter.Run, machines []string) {
 	}
 }
 
-// AddTargets adds machines to the claimed run with number num.
+// AddTargets adds machines to the existing run with the given number.
 func (n *Node) AddTargets(num uint64, machines ...string) {
 	n.updateRun(num, func(state *fakeState, run *saltpeter.Run) { state.addTargets(run, machines) })
 }
@@ -245,7 +245,8 @@ func (n *Node) updateRun(num uint64, f func(*fakeState, *saltpeter.Run)) {
 	})
 }
 
-// UpdateTarget applies f to the target at index in run num, and then updates the run's counts and state.
+// UpdateTarget applies f to one machine's state in a run, and then recomputes the run's counts and state. num is the
+// run's number, and index is the machine's position in the run.
 func (n *Node) UpdateTarget(num uint64, index int, f func(*saltpeter.Target)) {
 	n.updateRun(num, func(state *fakeState, run *saltpeter.Run) {
 		f(&state.targets[num][index])
@@ -286,7 +287,8 @@ func (n *Node) EndRun(num uint64, state saltpeter.RunState, text string) {
 	})
 }
 
-// AppendOutput appends data to the output of the target at index in run num.
+// AppendOutput appends data to the output of one machine in a run. num is the run's number, and index is the machine's
+// position in the run.
 func (n *Node) AppendOutput(num uint64, index int, data []byte) {
 	n.UpdateTarget(num, index, func(t *saltpeter.Target) { t.Stored += uint64(len(data)) })
 	n.updateState(func(state *fakeState) {
@@ -345,7 +347,7 @@ func (n *Node) DropEvents(first uint64) {
 	n.updateState(func(state *fakeState) { state.firstEvent = first })
 }
 
-// BeginEpoch starts the next epoch with an empty change feed.
+// BeginEpoch starts a new event history (epoch) with an empty change feed, as a restore from backup does.
 func (n *Node) BeginEpoch() {
 	n.updateState(func(state *fakeState) {
 		state.epoch++

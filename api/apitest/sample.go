@@ -187,7 +187,8 @@ func (n *Node) addSampleRuns() {
 	n.AppendOutput(running.Num, 0, []byte("warming\n"))
 }
 
-// finishTarget sets a confirmed result on a target that was launched at from and ended after duration.
+// finishTarget is like FinishTarget, but takes the machine's launch time and duration instead of using the current
+// time.
 func (n *Node) finishTarget(
 	num uint64, index int, state saltpeter.TargetState, code int, from time.Time, duration time.Duration,
 ) {
@@ -200,7 +201,8 @@ func (n *Node) finishTarget(
 	})
 }
 
-// FinishTarget sets a confirmed result on the target at index in run num, with the current time as its end.
+// FinishTarget makes one machine of a run finish now, with the given state and exit code. num is the run's number, and
+// index is the machine's position in the run.
 func (n *Node) FinishTarget(num uint64, index int, state saltpeter.TargetState, code int) {
 	n.UpdateTarget(num, index, func(t *saltpeter.Target) {
 		t.State = state
@@ -209,7 +211,8 @@ func (n *Node) FinishTarget(num uint64, index int, state saltpeter.TargetState, 
 	})
 }
 
-// StartTarget marks the command of the target at index in run num as started at the current time.
+// StartTarget marks one machine of a run as started at the current time. num is the run's number, and index is the
+// machine's position in the run.
 func (n *Node) StartTarget(num uint64, index int) {
 	n.UpdateTarget(num, index, func(t *saltpeter.Target) {
 		t.State = saltpeter.Started

@@ -26,7 +26,7 @@ func (n *Node) Scan(ctx context.Context, s *grep.Scan) (int, error) {
 	return 0, ctx.Err()
 }
 
-// outputsOf returns each output of a run as a single grep.Line that holds the whole text.
+// outputsOf returns one grep.Line for each machine of a run. The line holds that machine's entire output.
 func (n *Node) outputsOf(run uint64) (outputs []grep.Line) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -7,12 +7,12 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// snapshot implements summary.View.
-type snapshot struct{ fakeState }
+// fakeStateView implements summary.View.
+type fakeStateView struct{ fakeState }
 
 // newSnapshot returns a snapshot of the current replicated state.
-func (s *fakeState) newSnapshot() *snapshot {
-	v := &snapshot{*s}
+func (s *fakeState) newSnapshot() *fakeStateView {
+	v := &fakeStateView{*s}
 	v.jobs = maps.Clone(s.jobs)
 	v.skips = maps.Clone(s.skips)
 	v.targets = maps.Clone(s.targets)
@@ -22,23 +22,23 @@ func (s *fakeState) newSnapshot() *snapshot {
 	return v
 }
 
-func (v *snapshot) Index() uint64                      { return v.index }
-func (v *snapshot) ClusterID() string                  { return "aaaaaaaa-bbbb-cccc-dddd-eeeeeeeeeeee" }
-func (v *snapshot) Epoch() uint64                      { return v.epoch }
-func (v *snapshot) Settings() *saltpeter.Settings      { return &v.settings }
-func (v *snapshot) Revision() *saltpeter.Revision      { return &v.revision }
-func (v *snapshot) History() []saltpeter.PastRevision  { return v.history }
-func (v *snapshot) Readers() []saltpeter.FeedReader    { return v.readers }
-func (v *snapshot) Told() []saltpeter.Event            { return v.alertEvents }
-func (v *snapshot) DroppedEarly() uint64               { return v.droppedEarly }
-func (v *snapshot) JobCount() int                      { return len(v.jobs) }
-func (v *snapshot) Windows() []saltpeter.Window        { return v.windows }
-func (v *snapshot) Skips(job string) []saltpeter.Skip  { return v.skips[job] }
-func (v *snapshot) Resources() []saltpeter.ResourceUse { return v.resources }
-func (v *snapshot) WaitsFor(run uint64) string         { return v.waitReasons[run] }
-func (v *snapshot) Tokens() []saltpeter.Token          { return v.tokens }
+func (v *fakeStateView) Index() uint64                      { return v.index }
+func (v *fakeStateView) ClusterID() string                  { return "aaaaaaaa-bbbb-cccc-dddd-eeeeeeeeeeee" }
+func (v *fakeStateView) Epoch() uint64                      { return v.epoch }
+func (v *fakeStateView) Settings() *saltpeter.Settings      { return &v.settings }
+func (v *fakeStateView) Revision() *saltpeter.Revision      { return &v.revision }
+func (v *fakeStateView) History() []saltpeter.PastRevision  { return v.history }
+func (v *fakeStateView) Readers() []saltpeter.FeedReader    { return v.readers }
+func (v *fakeStateView) Told() []saltpeter.Event            { return v.alertEvents }
+func (v *fakeStateView) DroppedEarly() uint64               { return v.droppedEarly }
+func (v *fakeStateView) JobCount() int                      { return len(v.jobs) }
+func (v *fakeStateView) Windows() []saltpeter.Window        { return v.windows }
+func (v *fakeStateView) Skips(job string) []saltpeter.Skip  { return v.skips[job] }
+func (v *fakeStateView) Resources() []saltpeter.ResourceUse { return v.resources }
+func (v *fakeStateView) WaitsFor(run uint64) string         { return v.waitReasons[run] }
+func (v *fakeStateView) Tokens() []saltpeter.Token          { return v.tokens }
 
-func (v *snapshot) Alerts(yield func(saltpeter.JobAlert) bool) {
+func (v *fakeStateView) Alerts(yield func(saltpeter.JobAlert) bool) {
 	for _, a := range v.alerts {
 		if !yield(a) {
 			return
@@ -46,7 +46,7 @@ func (v *snapshot) Alerts(yield func(saltpeter.JobAlert) bool) {
 	}
 }
 
-func (v *snapshot) Token(hash saltpeter.Digest) (saltpeter.Token, bool) {
+func (v *fakeStateView) Token(hash saltpeter.Digest) (saltpeter.Token, bool) {
 	for _, t := range v.tokens {
 		if t.Hash == hash {
 			return t, true
@@ -55,7 +55,7 @@ func (v *snapshot) Token(hash saltpeter.Digest) (saltpeter.Token, bool) {
 	return saltpeter.Token{}, false
 }
 
-func (v *snapshot) Job(name string) (saltpeter.JobStatus, bool) {
+func (v *fakeStateView) Job(name string) (saltpeter.JobStatus, bool) {
 	j, ok := v.jobs[name]
 	for _, r := range v.runs {
 		if r.Job == name {
@@ -75,7 +75,7 @@ func (v *snapshot) Job(name string) (saltpeter.JobStatus, bool) {
 	return j, ok && !j.Job.OneOff
 }
 
-func (v *snapshot) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
+func (v *fakeStateView) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
 	for _, name := range slices.Sorted(maps.Keys(v.jobs)) {
 		if j, ok := v.Job(name); ok && name > after && !yield(j) {
 			return
@@ -83,7 +83,7 @@ func (v *snapshot) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
 	}
 }
 
-func (v *snapshot) Definition(d saltpeter.Digest) (*saltpeter.Job, bool) {
+func (v *fakeStateView) Definition(d saltpeter.Digest) (*saltpeter.Job, bool) {
 	for _, j := range v.jobs {
 		if j.Digest == d {
 			return j.Job, true
@@ -92,14 +92,14 @@ func (v *snapshot) Definition(d saltpeter.Digest) (*saltpeter.Job, bool) {
 	return nil, false
 }
 
-func (v *snapshot) Run(num uint64) (*saltpeter.Run, bool) {
+func (v *fakeStateView) Run(num uint64) (*saltpeter.Run, bool) {
 	if num == 0 || num > uint64(len(v.runs)) {
 		return nil, false
 	}
 	return v.runs[num-1], true
 }
 
-func (v *snapshot) RunByID(id string) (*saltpeter.Run, bool) {
+func (v *fakeStateView) RunByID(id string) (*saltpeter.Run, bool) {
 	for _, r := range v.runs {
 		if r.ID == id {
 			return r, true
@@ -108,7 +108,7 @@ func (v *snapshot) RunByID(id string) (*saltpeter.Run, bool) {
 	return nil, false
 }
 
-func (v *snapshot) Runs(before uint64, yield func(*saltpeter.Run) bool) {
+func (v *fakeStateView) Runs(before uint64, yield func(*saltpeter.Run) bool) {
 	for _, r := range slices.Backward(v.runs) {
 		if (before == 0 || r.Num < before) && !yield(r) {
 			return
@@ -116,11 +116,11 @@ func (v *snapshot) Runs(before uint64, yield func(*saltpeter.Run) bool) {
 	}
 }
 
-func (v *snapshot) RunsOfJob(job string, before uint64, yield func(*saltpeter.Run) bool) {
+func (v *fakeStateView) RunsOfJob(job string, before uint64, yield func(*saltpeter.Run) bool) {
 	v.Runs(before, func(r *saltpeter.Run) bool { return r.Job != job || yield(r) })
 }
 
-func (v *snapshot) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
+func (v *fakeStateView) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
 	v.Runs(0, func(r *saltpeter.Run) bool {
 		if !f.Passes(r) {
 			return true
@@ -133,11 +133,11 @@ func (v *snapshot) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *s
 	})
 }
 
-func (v *snapshot) Outcomes(run uint64, yield func(uint32, string, saltpeter.TargetState) bool) {
+func (v *fakeStateView) Outcomes(run uint64, yield func(uint32, string, saltpeter.TargetState) bool) {
 	v.TargetsOf(run, 0, func(t saltpeter.Target) bool { return yield(t.Ref.Target, t.Machine, t.State) })
 }
 
-func (v *snapshot) FindOutcomes(run uint64, wanted func(saltpeter.TargetState) bool, yield func(string)) {
+func (v *fakeStateView) FindOutcomes(run uint64, wanted func(saltpeter.TargetState) bool, yield func(string)) {
 	for _, t := range v.targets[run] {
 		if wanted(t.State) {
 			yield(t.Machine)
@@ -145,14 +145,14 @@ func (v *snapshot) FindOutcomes(run uint64, wanted func(saltpeter.TargetState) b
 	}
 }
 
-func (v *snapshot) HistoryFrom(job string) int64 {
+func (v *fakeStateView) HistoryFrom(job string) int64 {
 	if len(v.runs) == 0 {
 		return 0
 	}
 	return v.runs[max(0, slices.IndexFunc(v.runs, func(r *saltpeter.Run) bool { return r.Job == job }))].ClaimedMillis
 }
 
-func (v *snapshot) LastSkips(job string, since int64, minCount int) []saltpeter.Skip {
+func (v *fakeStateView) LastSkips(job string, since int64, minCount int) []saltpeter.Skip {
 	skips := v.skips[job]
 	for len(skips) > minCount && skips[0].Last < since {
 		skips = skips[1:]
@@ -160,7 +160,7 @@ func (v *snapshot) LastSkips(job string, since int64, minCount int) []saltpeter.
 	return skips
 }
 
-func (v *snapshot) Unfinished(yield func(*saltpeter.Run) bool) {
+func (v *fakeStateView) Unfinished(yield func(*saltpeter.Run) bool) {
 	for _, r := range v.runs {
 		if !r.State.Final() && !yield(r) {
 			return
@@ -168,7 +168,7 @@ func (v *snapshot) Unfinished(yield func(*saltpeter.Run) bool) {
 	}
 }
 
-func (v *snapshot) FindTarget(run uint64, machine string) (saltpeter.Target, bool) {
+func (v *fakeStateView) FindTarget(run uint64, machine string) (saltpeter.Target, bool) {
 	for _, t := range v.targets[run] {
 		if t.Machine == machine {
 			return t, true
@@ -177,7 +177,7 @@ func (v *snapshot) FindTarget(run uint64, machine string) (saltpeter.Target, boo
 	return saltpeter.Target{}, false
 }
 
-func (v *snapshot) TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool) {
+func (v *fakeStateView) TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool) {
 	for i, t := range v.targets[run] {
 		if i >= int(from) && !yield(t) {
 			return

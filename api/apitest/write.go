@@ -28,8 +28,8 @@ func (n *Node) Read(_ context.Context, stale bool) (summary.View, error) {
 	return n.state.newSnapshot(), nil
 }
 
-// Reload implements server.Node. The files become active unless the node's status lists a configuration error. If force
-// is set, all problems are ignored.
+// Reload implements server.Node. It reports the configuration files as activated, unless the node's status lists a
+// configuration error and force is false.
 func (n *Node) Reload(ctx context.Context, actor saltpeter.Actor, force bool) (api.FilesRead, error) {
 	if err := n.recordWrite(actor); err != nil {
 		return api.FilesRead{}, err
@@ -91,7 +91,7 @@ func (n *Node) Start(_ context.Context, actor saltpeter.Actor, req saltpeter.Sta
 				break
 			}
 		}
-		run = state.claimRun(req.Job, second)
+		run = state.createRun(req.Job, second)
 		run.Actor = actor.Name
 		run.Origin = actor.Origin
 		run.Cause = "manual"
@@ -107,7 +107,8 @@ func (n *Node) Start(_ context.Context, actor saltpeter.Actor, req saltpeter.Sta
 	return run, err
 }
 
-// BlockOnResource makes run wait for a resource whose only slot is held by the run holder.
+// BlockOnResource makes one run wait for a resource. The resource has a single slot, and holder is the run that
+// occupies it.
 func (n *Node) BlockOnResource(run *saltpeter.Run, holder *saltpeter.Run, resource string) {
 	n.updateState(func(state *fakeState) {
 		state.waitReasons = map[uint64]string{run.Num: resource + " (1 before it)"}
@@ -149,7 +150,7 @@ func (n *Node) Kill(_ context.Context, actor saltpeter.Actor, num uint64, machin
 		return 0, err
 	}
 	var indexes []int
-	for i, t := range view.(*snapshot).targets[num] {
+	for i, t := range view.(*fakeStateView).targets[num] {
 		if !t.State.Final() && (len(machines) == 0 || slices.Contains(machines, t.Machine)) {
 			indexes = append(indexes, i)
 		}
@@ -185,7 +186,7 @@ func (n *Node) SetWindow(_ context.Context, actor saltpeter.Actor, w saltpeter.W
 			return !other.File && other.Scope == w.Scope && other.Name == w.Name && other.Pause == w.Pause
 		})
 		state.windows = append(state.windows, w)
-		state.syncJobPause(w.Name, w.Pause, &w)
+		state.setJobPausedField(w.Name, w.Pause, &w)
 	})
 	return w, nil
 }
@@ -201,8 +202,8 @@ func (n *Node) SetWindows(
 	return windows, nil
 }
 
-// syncJobPause sets the job's Paused field to w if isPause is true. A nil w clears the pause.
-func (s *fakeState) syncJobPause(job string, isPause bool, w *saltpeter.Window) {
+// setJobPausedField sets the job's Paused field to w if isPause is true. A nil w clears the pause.
+func (s *fakeState) setJobPausedField(job string, isPause bool, w *saltpeter.Window) {
 	if status, ok := s.jobs[job]; ok && isPause {
 		status.Paused = w
 		s.jobs[job] = status
@@ -226,7 +227,7 @@ func (n *Node) LiftWindow(
 				lifted++
 			}
 		}
-		state.syncJobPause(name, pause, nil)
+		state.setJobPausedField(name, pause, nil)
 	})
 	return lifted, nil
 }

@@ -64,7 +64,7 @@ type Config struct {
 
 // Client is a client for one cluster. It is safe for concurrent use.
 type Client struct {
-	nodes      []*node
+	nodes      []*nodeClient
 	userAgent  string
 	token      string
 	lastNode   atomic.Int64 // index of the node that responded last
@@ -73,7 +73,7 @@ type Client struct {
 	ageMillis  atomic.Int64 // time since the last responding node had contact with a leader; 0 if not reported
 }
 
-type node struct {
+type nodeClient struct {
 	addr         Addr
 	http         *http.Client
 	authDisabled atomic.Bool // the node reported that it requires no token
@@ -87,7 +87,7 @@ func New(cfg Config) (*Client, error) {
 	c := &Client{userAgent: cfg.UserAgent, token: cfg.Token, allowStale: cfg.Stale}
 	for _, a := range cfg.Addrs {
 		httpClient := &http.Client{Transport: newTransport(a, cfg), CheckRedirect: noRedirect}
-		c.nodes = append(c.nodes, &node{addr: a, http: httpClient})
+		c.nodes = append(c.nodes, &nodeClient{addr: a, http: httpClient})
 	}
 	return c, nil
 }
@@ -100,7 +100,7 @@ func (c *Client) First() *Client {
 
 // Unguarded reports whether any node that the client has contacted has authentication turned off (auth: none).
 func (c *Client) Unguarded() bool {
-	return slices.ContainsFunc(c.nodes, func(n *node) bool { return n.authDisabled.Load() })
+	return slices.ContainsFunc(c.nodes, func(n *nodeClient) bool { return n.authDisabled.Load() })
 }
 
 // Stale reports whether the last read came from a node's local state because there was no leader.
@@ -162,8 +162,10 @@ type request struct {
 }
 
 // send sends a request and returns the response, whose body the caller must close. Any status other than 2xx and 304 is
-// returned as an error. If stale reads are allowed and one read finds no leader, later reads no longer wait for a
-// leader.
+// returned as an error.
+//
+// If stale reads are allowed, a read that finds no leader falls back to the node's local state. Later reads then use
+// local state without waiting for a leader.
 func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 	if !c.allowStale || r.method != http.MethodGet || r.neverStale {
 		resp, err := c.sendWithRetries(ctx, r)
@@ -216,7 +218,7 @@ func (c *Client) sendWithRetries(ctx context.Context, r request) (*http.Response
 			c.lastNode.Store(int64(nodeIndex))
 			return resp, nil
 		}
-		if saltpeter.CodeOf(lastErr) != saltpeter.CodeNoLeader || isDefinitive(err) {
+		if saltpeter.CodeOf(lastErr) != saltpeter.CodeNoLeader || isPermanentNodeError(err) {
 			lastErr = err // "no leader" is more informative than a later node being down
 		}
 		if r.mayHaveApplied(err) {
@@ -226,15 +228,15 @@ func (c *Client) sendWithRetries(ctx context.Context, r request) (*http.Response
 			break
 		}
 	}
-	if ambiguousErr != nil && !isDefinitive(lastErr) && !errors.Is(ctx.Err(), context.Canceled) {
+	if ambiguousErr != nil && !isPermanentNodeError(lastErr) && !errors.Is(ctx.Err(), context.Canceled) {
 		return nil, outcomeUnknownError(ambiguousErr)
 	}
 	return nil, c.explainError(ctx, lastErr)
 }
 
-// isDefinitive reports whether err is a node's final response to the request, rather than a connection error or a
-// temporary failure.
-func isDefinitive(err error) bool {
+// isPermanentNodeError reports whether err is a node's final response to the request, rather than a connection error or
+// a temporary failure.
+func isPermanentNodeError(err error) bool {
 	_, isUnreachable := errors.AsType[*unreachableError](err)
 	return !isUnreachable && !api.Retryable(saltpeter.CodeOf(err))
 }
@@ -249,7 +251,7 @@ func outcomeUnknownError(err error) error {
 
 // sendToNode sends the request to one node. retry reports whether another attempt is safe and may succeed.
 func (c *Client) sendToNode(
-	ctx context.Context, n *node, r request, body []byte,
+	ctx context.Context, n *nodeClient, r request, body []byte,
 ) (resp *http.Response, retry bool, err error) {
 	target := n.addr.baseURL() + "/api/v1/" + r.path
 	if len(r.query) > 0 {
@@ -478,8 +480,8 @@ type Answer[T any] struct {
 	Raw   json.RawMessage
 }
 
-// call sends a request and decodes its JSON response.
-func call[T any](ctx context.Context, c *Client, r request) (Answer[T], error) {
+// doJSONRequest sends a request and decodes its JSON response.
+func doJSONRequest[T any](ctx context.Context, c *Client, r request) (Answer[T], error) {
 	resp, err := c.send(ctx, r)
 	if err != nil {
 		return Answer[T]{}, err

@@ -10,26 +10,26 @@ import (
 
 // Cluster returns the state of the cluster's members, as seen by the responding node.
 func (c *Client) Cluster(ctx context.Context) (Answer[api.Cluster], error) {
-	return call[api.Cluster](ctx, c, request{method: http.MethodGet, path: "cluster"})
+	return doJSONRequest[api.Cluster](ctx, c, request{method: http.MethodGet, path: "cluster"})
 }
 
 // Health returns the results of the responding node's health checks for the cluster.
 func (c *Client) Health(ctx context.Context) (Answer[api.Health], error) {
-	return call[api.Health](ctx, c, request{method: http.MethodGet, path: "cluster/health"})
+	return doJSONRequest[api.Health](ctx, c, request{method: http.MethodGet, path: "cluster/health"})
 }
 
 // InitCluster makes the node at the first address the first member of a new cluster. The node restarts after it
 // responds. The request never fails over, because a second node would create a second cluster that runs the same jobs.
 func (c *Client) InitCluster(ctx context.Context) (Answer[api.ClusterBegun], error) {
-	return call[api.ClusterBegun](ctx, c.First(), request{
+	return doJSONRequest[api.ClusterBegun](ctx, c.First(), request{
 		method: http.MethodPost, path: "cluster/init", body: struct{}{},
 	})
 }
 
-// InitClusterBeside is like InitCluster, but proceeds even if the nodes that it should join don't respond or belong to
-// another cluster.
+// InitClusterBeside forces the creation of a new cluster. Unlike InitCluster, it proceeds even if the node's configured
+// peers don't respond or already belong to another cluster.
 func (c *Client) InitClusterBeside(ctx context.Context) (Answer[api.ClusterBegun], error) {
-	return call[api.ClusterBegun](ctx, c.First(), request{
+	return doJSONRequest[api.ClusterBegun](ctx, c.First(), request{
 		method: http.MethodPost, path: "cluster/init", body: api.ForceBody{Force: true},
 	})
 }
@@ -37,13 +37,15 @@ func (c *Client) InitClusterBeside(ctx context.Context) (Answer[api.ClusterBegun
 // ConfirmMove confirms that the node at the first address has moved, and that no other node is running with its data
 // directory.
 func (c *Client) ConfirmMove(ctx context.Context) (Answer[api.Member], error) {
-	return call[api.Member](ctx, c.First(), request{method: http.MethodPost, path: "cluster/moved", body: struct{}{}})
+	return doJSONRequest[api.Member](ctx, c.First(), request{method: http.MethodPost, path: "cluster/moved", body: struct{}{}})
 }
 
-// TransferLeader transfers the leadership to the named member. If to is empty, the leader chooses one. A node that
-// knows no leader, for example because it has just started, has transferred nothing, so the next node is tried.
+// TransferLeader makes the named member the leader. If the name is empty, the current leader chooses its successor.
+//
+// If a node answers that it knows no leader, the request is sent to the next node. This is safe, because no transfer
+// has begun.
 func (c *Client) TransferLeader(ctx context.Context, to string) (Answer[api.Transferred], error) {
-	return call[api.Transferred](ctx, c, request{
+	return doJSONRequest[api.Transferred](ctx, c, request{
 		method:             http.MethodPost,
 		path:               "cluster/transfer-leader",
 		body:               api.ToBody{To: to},
@@ -58,12 +60,12 @@ func (c *Client) RemoveMember(ctx context.Context, node string, force bool) (Ans
 	if force {
 		r.query = url.Values{"force": {"true"}}
 	}
-	return call[api.Removed](ctx, c, r)
+	return doJSONRequest[api.Removed](ctx, c, r)
 }
 
 // LeaveCluster removes the node at the first address from the cluster. The request never fails over to another node.
 func (c *Client) LeaveCluster(ctx context.Context, force bool) (Answer[api.Removed], error) {
-	return call[api.Removed](ctx, c.First(), request{
+	return doJSONRequest[api.Removed](ctx, c.First(), request{
 		method: http.MethodPost, path: "cluster/leave", body: api.ForceBody{Force: force}, nonIdempotent: true,
 	})
 }

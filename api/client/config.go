@@ -15,42 +15,44 @@ const reloadTimeout = 20 * time.Second
 // Reload makes the leader read its configuration files immediately. With force, it activates them even if they are
 // older than the active configuration.
 func (c *Client) Reload(ctx context.Context, force bool) (Answer[api.Reloaded], error) {
-	return call[api.Reloaded](ctx, c, request{
+	return doJSONRequest[api.Reloaded](ctx, c, request{
 		method: http.MethodPost, path: "config/reload", body: api.ForceBody{Force: force}, extraTimeout: reloadTimeout,
 	})
 }
 
 // ConfigSource returns the active configuration's revision and where it came from.
 func (c *Client) ConfigSource(ctx context.Context) (Answer[api.ConfigSource], error) {
-	got, err := get[api.ConfigSource](ctx, c, "config")
-	return got, explainOldNode(err)
+	got, err := getJSON[api.ConfigSource](ctx, c, "config")
+	return got, explainNotFoundAsOldNode(err)
 }
 
 // PushConfig activates the files in p instead of the nodes' own files. With p.DryRun, it only reports what would
 // change. It is safe to repeat, because a configuration that is already active is not pushed again.
 func (c *Client) PushConfig(ctx context.Context, p api.ConfigPush) (Answer[api.ConfigPushed], error) {
 	body := api.PushBody{Files: append(api.ConfigFiles{}, p.Files...), From: &p.From, DryRun: p.DryRun}
-	got, err := call[api.ConfigPushed](ctx, c, request{
+	got, err := doJSONRequest[api.ConfigPushed](ctx, c, request{
 		method: http.MethodPut, path: "config", body: body, readOnly: p.DryRun, extraTimeout: reloadTimeout,
 	})
-	return got, explainOldNode(err)
+	return got, explainNotFoundAsOldNode(err)
 }
 
-// UseFiles switches back from a pushed configuration to the nodes' own files. With dryRun, it only reports what would
-// change. Nothing changes unless from is 0 or the revision that was pushed.
+// UseFiles discards a configuration that was pushed through the API, and returns to the configuration files on the
+// nodes. If the from argument is not 0, it must be the pushed revision's number, or nothing changes. If dryRun is true,
+// UseFiles only reports what would change.
 func (c *Client) UseFiles(ctx context.Context, from uint64, dryRun bool) (Answer[api.Reloaded], error) {
-	got, err := call[api.Reloaded](ctx, c, request{
+	got, err := doJSONRequest[api.Reloaded](ctx, c, request{
 		method:       http.MethodPost,
 		path:         "config/files",
 		body:         api.BackBody{From: from, DryRun: dryRun},
 		readOnly:     dryRun,
 		extraTimeout: reloadTimeout,
 	})
-	return got, explainOldNode(err)
+	return got, explainNotFoundAsOldNode(err)
 }
 
-// explainOldNode replaces a "not found" error with one that explains that the node is too old for the request.
-func explainOldNode(err error) error {
+// explainNotFoundAsOldNode replaces a "not found" error with an error saying that the node's version is too old for the
+// request.
+func explainNotFoundAsOldNode(err error) error {
 	if err == nil || saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
 		return err
 	}

@@ -39,7 +39,7 @@ func (p Plan) body() api.MaintenanceBody {
 // BeginMaintenance starts or schedules a maintenance window. scope is "all", "group", "job" or "machine". name may be a
 // comma-separated list, and may contain wildcards. The response describes what the window covers.
 func (c *Client) BeginMaintenance(ctx context.Context, scope, name string, p Plan) (Answer[api.Maintenance], error) {
-	got, err := call[api.Maintenance](ctx, c, request{
+	got, err := doJSONRequest[api.Maintenance](ctx, c, request{
 		method: http.MethodPut, path: windowPath(scope, name), body: p.body(),
 	})
 	isPatternOrList := saltpeter.IsPattern(name) || strings.Contains(name, ",")

@@ -32,9 +32,8 @@ var errStreamIdle = errors.New("the stream was idle for too long")
 // errWriteOutput wraps the errors of the writer that a stream is copied to.
 var errWriteOutput = errors.New("write output")
 
-// Output writes a machine's raw output to w, starting at offset. It writes the output stored so far or, with follow,
-// continues until the machine has an outcome. If the stream breaks, it resumes at the same position, on another node if
-// there is one.
+// Output writes a machine's raw output to w, starting at offset. If follow is true, it keeps writing new output until
+// the machine has a result. A broken stream is resumed at the same position, on another node if there is one.
 func (c *Client) Output(ctx context.Context, run, machine string, offset int64, follow bool, w io.Writer) error {
 	timeout := streamRetryTimeout
 	if follow {
@@ -56,9 +55,9 @@ func outputPath(run, machine string) string {
 	return "runs/" + pathEscape(run) + "/machines/" + pathEscape(machine) + "/output"
 }
 
-// Pieces calls handle for each chunk of a machine's output, with the JSON of an api.OutputPiece. It delivers the output
-// stored so far or, with follow, continues until the machine has an outcome. The first chunk is delivered even if there
-// is no output.
+// Pieces calls handle with each chunk of a machine's output, encoded as the JSON of an api.OutputPiece. If follow is
+// true, it keeps delivering new output until the machine has a result. It delivers at least one chunk, even if there is
+// no output.
 func (c *Client) Pieces(
 	ctx context.Context, run, machine string, follow bool, handle func(json.RawMessage) error,
 ) error {
@@ -71,11 +70,11 @@ func (c *Client) PiecesFrom(
 ) error {
 	from := strconv.FormatInt(offset, 10)
 	if follow {
-		return c.followChunks(ctx, outputPath(run, machine), from, handle)
+		return c.followOutputChunks(ctx, outputPath(run, machine), from, handle)
 	}
 	query := url.Values{"offset": {from}}
 	for {
-		chunk, err := call[api.OutputPiece](ctx, c, request{
+		chunk, err := doJSONRequest[api.OutputPiece](ctx, c, request{
 			method: http.MethodGet, path: outputPath(run, machine), query: query,
 		})
 		if err != nil {
@@ -88,7 +87,7 @@ func (c *Client) PiecesFrom(
 	}
 }
 
-func (c *Client) followChunks(ctx context.Context, path, next string, handle func(json.RawMessage) error) error {
+func (c *Client) followOutputChunks(ctx context.Context, path, next string, handle func(json.RawMessage) error) error {
 	return c.retryStream(ctx, followRetryTimeout, nil, func() (progressed, done bool, err error) {
 		from, ended := next, false
 		query := url.Values{"format": {"sse"}, "offset": {from}}
@@ -108,8 +107,9 @@ func (c *Client) followChunks(ctx context.Context, path, next string, handle fun
 	})
 }
 
-// retryStream calls read until the stream is done, and retries whenever it breaks. It fails once read has made no
-// progress for timeout. If onError is set, it is called with the error before each retry while no node responds.
+// retryStream calls the read function until the stream is done, and retries whenever the stream breaks. It gives up
+// when the timeout passes without progress. While no node responds, the optional onError callback gets the error before
+// each retry.
 func (c *Client) retryStream(
 	ctx context.Context, timeout time.Duration, onError func(error), read func() (progressed, done bool, err error),
 ) error {
@@ -120,7 +120,7 @@ func (c *Client) retryStream(
 			lastProgress, failures = time.Now(), 0
 		}
 		switch {
-		case done || (err != nil && !isResumable(err)):
+		case done || (err != nil && !isResumableStreamError(err)):
 			return err
 		case ctx.Err() != nil:
 			return c.explainError(ctx, err)
@@ -142,7 +142,7 @@ func (c *Client) retryStream(
 // errStreamBroken means that a stream ended prematurely.
 var errStreamBroken = errors.New("the connection broke off")
 
-func isResumable(err error) bool {
+func isResumableStreamError(err error) bool {
 	return errors.Is(err, errStreamBroken) || saltpeter.CodeOf(err) == saltpeter.CodeUnavailable ||
 		saltpeter.CodeOf(err) == saltpeter.CodeNoLeader
 }
@@ -213,9 +213,9 @@ func (o outputWriter) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// TailOffset returns the offset at which the given number of last lines of a machine's output begins.
+// TailOffset returns the byte offset at which the last lines of a machine's output begin, like tail -n.
 func (c *Client) TailOffset(ctx context.Context, run, machine string, lines int) (int64, error) {
-	chunk, err := call[api.OutputPiece](ctx, c, request{
+	chunk, err := doJSONRequest[api.OutputPiece](ctx, c, request{
 		method: http.MethodGet,
 		path:   "runs/" + pathEscape(run) + "/machines/" + pathEscape(machine) + "/output",
 		query:  url.Values{"tail": {strconv.Itoa(lines)}, "limit": {"1"}},
@@ -225,5 +225,5 @@ func (c *Client) TailOffset(ctx context.Context, run, machine string, lines int)
 
 // RunGroups returns a run with its machines grouped by outcome and output.
 func (c *Client) RunGroups(ctx context.Context, id string) (Answer[api.RunDetail], error) {
-	return get[api.RunDetail](ctx, c, "runs/"+pathEscape(id)+"/groups")
+	return getJSON[api.RunDetail](ctx, c, "runs/"+pathEscape(id)+"/groups")
 }

@@ -44,7 +44,7 @@ func listAll[T any](ctx context.Context, c *Client, path string, query url.Value
 			pageSize = min(pageSize, limit-len(result.Raw))
 		}
 		params.Set("limit", strconv.Itoa(pageSize))
-		page, err := call[api.Page[json.RawMessage]](ctx, c, request{method: http.MethodGet, path: path, query: params})
+		page, err := doJSONRequest[api.Page[json.RawMessage]](ctx, c, request{method: http.MethodGet, path: path, query: params})
 		if err != nil {
 			return result, err
 		}
@@ -66,20 +66,20 @@ func listAll[T any](ctx context.Context, c *Client, path string, query url.Value
 	return result, nil
 }
 
-func get[T any](ctx context.Context, c *Client, path string) (Answer[T], error) {
-	return call[T](ctx, c, request{method: http.MethodGet, path: path})
+func getJSON[T any](ctx context.Context, c *Client, path string) (Answer[T], error) {
+	return doJSONRequest[T](ctx, c, request{method: http.MethodGet, path: path})
 }
 
 func pathEscape(name string) string { return api.PathEscape(name) }
 
 // Status returns the status of the responding node.
 func (c *Client) Status(ctx context.Context) (Answer[api.Status], error) {
-	return get[api.Status](ctx, c, "status")
+	return getJSON[api.Status](ctx, c, "status")
 }
 
 // Version returns the version of the responding node.
 func (c *Client) Version(ctx context.Context) (Answer[api.Version], error) {
-	return get[api.Version](ctx, c, "version")
+	return getJSON[api.Version](ctx, c, "version")
 }
 
 // Jobs lists the active jobs. A limit of 0 means no limit.
@@ -89,12 +89,12 @@ func (c *Client) Jobs(ctx context.Context, query url.Values, limit int) (List[ap
 
 // Job returns the named job.
 func (c *Client) Job(ctx context.Context, name string) (Answer[api.Job], error) {
-	return get[api.Job](ctx, c, "jobs/"+pathEscape(name))
+	return getJSON[api.Job](ctx, c, "jobs/"+pathEscape(name))
 }
 
 // NextOf returns the next n scheduled times of a job after the given time, and the days that its schedule excludes.
 func (c *Client) NextOf(ctx context.Context, job string, after time.Time, n int) (Answer[api.NextStarts], error) {
-	return call[api.NextStarts](ctx, c, request{method: http.MethodGet, path: "jobs/" + pathEscape(job) + "/next",
+	return doJSONRequest[api.NextStarts](ctx, c, request{method: http.MethodGet, path: "jobs/" + pathEscape(job) + "/next",
 		query: url.Values{"after": {after.UTC().Format(time.RFC3339)}, "n": {strconv.Itoa(n)}}})
 }
 
@@ -116,19 +116,20 @@ func (c *Client) Runs(ctx context.Context, query url.Values, limit int) (List[ap
 
 // Run returns the run with the given ID.
 func (c *Client) Run(ctx context.Context, id string) (Answer[api.Run], error) {
-	return get[api.Run](ctx, c, "runs/"+pathEscape(id))
+	return getJSON[api.Run](ctx, c, "runs/"+pathEscape(id))
 }
 
-// WaitRun waits until a run's ETag differs from tag, and returns the run and its new ETag. If nothing changes within
-// wait, it returns an empty result and the same tag. Pass an empty tag in the first call, which does not wait.
+// WaitRun long-polls a run until its ETag differs from the given tag, and returns the run and its new ETag. If the wait
+// time passes without a change, it returns an empty result and the same tag. An empty tag returns immediately, so use
+// one for the first call.
 func (c *Client) WaitRun(
 	ctx context.Context, id, tag string, wait time.Duration,
 ) (result Answer[api.Run], newTag string, err error) {
 	return longPoll[api.Run](ctx, c, "runs/"+pathEscape(id), url.Values{}, tag, wait)
 }
 
-// WaitNewest is like WaitRun, for a list that holds only the newest run of a job. The list is empty until the job's
-// first run.
+// WaitNewest long-polls a job's newest run, in the same way as WaitRun. The result is a list with that one run, or an
+// empty list if the job has never run.
 func (c *Client) WaitNewest(
 	ctx context.Context, job, tag string, wait time.Duration,
 ) (result Answer[api.Page[api.Run]], newTag string, err error) {
@@ -163,7 +164,7 @@ func (c *Client) Machines(ctx context.Context, run string, query url.Values, lim
 
 // Machine returns the state of one machine in a run.
 func (c *Client) Machine(ctx context.Context, run, machine string) (Answer[api.Machine], error) {
-	return get[api.Machine](ctx, c, "runs/"+pathEscape(run)+"/machines/"+pathEscape(machine))
+	return getJSON[api.Machine](ctx, c, "runs/"+pathEscape(run)+"/machines/"+pathEscape(machine))
 }
 
 // Start is a request for a manual run.
@@ -193,17 +194,17 @@ func (c *Client) Start(ctx context.Context, s Start) (Answer[api.Run], error) {
 	if s.Key != "" {
 		r.header.Set("Idempotency-Key", s.Key)
 	}
-	return call[api.Run](ctx, c, r)
+	return doJSONRequest[api.Run](ctx, c, r)
 }
 
-// Exec runs a single command that belongs to no job. Requests with the same key return the same run. Without a key, a
-// request with an unknown outcome is not retried.
+// Exec runs an ad hoc command that belongs to no job. The key is an idempotency key: requests that repeat it return the
+// same run. If it is empty, a request that may have taken effect is not retried.
 func (c *Client) Exec(ctx context.Context, body api.ExecBody, key string) (Answer[api.Run], error) {
 	r := request{method: http.MethodPost, path: "exec", body: body, header: http.Header{}, nonIdempotent: key == ""}
 	if key != "" {
 		r.header.Set("Idempotency-Key", key)
 	}
-	return call[api.Run](ctx, c, r)
+	return doJSONRequest[api.Run](ctx, c, r)
 }
 
 // Resources lists the resources, with the runs that hold their slots or wait for them.
@@ -213,7 +214,7 @@ func (c *Client) Resources(ctx context.Context) (List[api.ResourceUse], error) {
 
 // Kill kills a run on the named machines, or on all of them if machines is nil. An empty list is rejected.
 func (c *Client) Kill(ctx context.Context, run string, machines []string) (Answer[api.Killed], error) {
-	return call[api.Killed](ctx, c, request{
+	return doJSONRequest[api.Killed](ctx, c, request{
 		method: http.MethodPost, path: "runs/" + pathEscape(run) + "/kill", body: api.MachinesBody{Machines: machines},
 	})
 }
@@ -238,19 +239,19 @@ func windowPath(scope, name string) string {
 
 // MaintenanceOn starts a maintenance window. It replaces any window with the same scope and name.
 func (c *Client) MaintenanceOn(ctx context.Context, scope, name string, s Span) (Answer[api.Window], error) {
-	return call[api.Window](ctx, c, request{
+	return doJSONRequest[api.Window](ctx, c, request{
 		method: http.MethodPut, path: windowPath(scope, name), body: Plan{For: s.For, Reason: s.Reason}.body(),
 	})
 }
 
 // MaintenanceOff ends a maintenance window.
 func (c *Client) MaintenanceOff(ctx context.Context, scope, name string) (Answer[api.Lifted], error) {
-	return call[api.Lifted](ctx, c, request{method: http.MethodDelete, path: windowPath(scope, name)})
+	return doJSONRequest[api.Lifted](ctx, c, request{method: http.MethodDelete, path: windowPath(scope, name)})
 }
 
 // Pause pauses a job, so that its scheduled starts are skipped.
 func (c *Client) Pause(ctx context.Context, job string, s Span) (Answer[api.Window], error) {
-	return call[api.Window](ctx, c, request{
+	return doJSONRequest[api.Window](ctx, c, request{
 		method: http.MethodPost,
 		path:   "jobs/" + pathEscape(job) + "/pause",
 		body:   api.PauseBody{For: api.Duration(max(s.For, 0)), Reason: s.Reason},
@@ -259,24 +260,24 @@ func (c *Client) Pause(ctx context.Context, job string, s Span) (Answer[api.Wind
 
 // MarkKnown marks a job's failure as known until the job's next success.
 func (c *Client) MarkKnown(ctx context.Context, job, remark string) (Answer[api.KnownJob], error) {
-	return call[api.KnownJob](ctx, c, request{
+	return doJSONRequest[api.KnownJob](ctx, c, request{
 		method: http.MethodPut, path: "jobs/" + pathEscape(job) + "/known", body: api.KnownBody{Remark: remark},
 	})
 }
 
 // UnmarkKnown removes the mark that MarkKnown set.
 func (c *Client) UnmarkKnown(ctx context.Context, job string) (Answer[api.KnownJob], error) {
-	return call[api.KnownJob](ctx, c, request{method: http.MethodDelete, path: "jobs/" + pathEscape(job) + "/known"})
+	return doJSONRequest[api.KnownJob](ctx, c, request{method: http.MethodDelete, path: "jobs/" + pathEscape(job) + "/known"})
 }
 
 // Notifications returns the notification channels, the open alerts and the recent notifications.
 func (c *Client) Notifications(ctx context.Context) (Answer[api.Notifications], error) {
-	return call[api.Notifications](ctx, c, request{method: http.MethodGet, path: "notifications"})
+	return doJSONRequest[api.Notifications](ctx, c, request{method: http.MethodGet, path: "notifications"})
 }
 
 // TestChannel makes every node send a test message to a notification channel.
 func (c *Client) TestChannel(ctx context.Context, channel string) (Answer[api.ChannelTested], error) {
-	return call[api.ChannelTested](ctx, c, request{
+	return doJSONRequest[api.ChannelTested](ctx, c, request{
 		method:       http.MethodPost,
 		path:         "notifications/" + pathEscape(channel) + "/test",
 		body:         struct{}{},
@@ -286,7 +287,7 @@ func (c *Client) TestChannel(ctx context.Context, channel string) (Answer[api.Ch
 
 // Resume resumes a paused job.
 func (c *Client) Resume(ctx context.Context, job string) (Answer[api.Lifted], error) {
-	return call[api.Lifted](ctx, c, request{
+	return doJSONRequest[api.Lifted](ctx, c, request{
 		method: http.MethodPost, path: "jobs/" + pathEscape(job) + "/resume", body: struct{}{},
 	})
 }

@@ -63,7 +63,7 @@ func (c *Client) Search(
 	}
 }
 
-// searchStream is the state of a search in progress. Each event advances the cursor in its query.
+// searchStream tracks the progress of a streaming output search. Its query holds the cursor of the last event received.
 type searchStream struct {
 	query    url.Values
 	handle   func(Answer[api.FoundRun]) error
@@ -102,10 +102,11 @@ func (s *searchStream) handleEvent(e sseEvent) error {
 	return nil
 }
 
-// Messages groups the output lines that match the query's q by message. Without q, it groups the last lines of the
-// machines that failed. If the history is too long for one response, NextCursor continues with older runs.
+// Messages returns the output lines that match the search parameter "q", with similar lines grouped together. Without
+// "q", it groups the last output line of each failed machine. If the history is too long for one response, the result's
+// NextCursor continues with older runs.
 func (c *Client) Messages(ctx context.Context, query url.Values) (Answer[api.Messages], error) {
-	return call[api.Messages](ctx, c, request{
+	return doJSONRequest[api.Messages](ctx, c, request{
 		method: http.MethodGet, path: "messages", query: query, extraTimeout: messagesTimeout,
 	})
 }

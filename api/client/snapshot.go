@@ -44,7 +44,8 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, withOutput, stal
 	return nil
 }
 
-// RestoreSnapshot restores the cluster from a backup. It reads backup only once, and so sends it to a single node.
+// RestoreSnapshot restores the cluster from a backup. The request goes to a single node, because the backup stream can
+// be read only once.
 func (c *Client) RestoreSnapshot(
 	ctx context.Context, backup io.Reader, dryRun, foreign bool,
 ) (Answer[api.Restored], error) {
@@ -55,7 +56,7 @@ func (c *Client) RestoreSnapshot(
 	if foreign {
 		query.Set("foreign", "true")
 	}
-	return call[api.Restored](ctx, c, request{
+	return doJSONRequest[api.Restored](ctx, c, request{
 		method:        http.MethodPut,
 		path:          "snapshot",
 		query:         query,

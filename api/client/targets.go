@@ -21,20 +21,20 @@ func (c *Client) Targets(ctx context.Context, job string, ping bool) (Answer[api
 		r.readOnly = true
 		r.extraTimeout = diagnoseTimeout
 	}
-	return call[api.JobTargets](ctx, c, r)
+	return doJSONRequest[api.JobTargets](ctx, c, r)
 }
 
 // Match returns the machines that a target expression currently matches.
 func (c *Client) Match(ctx context.Context, targetType string, targets []string) (Answer[api.Matched], error) {
 	body := api.TargetsBody{TargetType: targetType, Targets: targets}
-	return call[api.Matched](ctx, c, request{method: http.MethodPost, path: "targets", body: body, readOnly: true})
+	return doJSONRequest[api.Matched](ctx, c, request{method: http.MethodPost, path: "targets", body: body, readOnly: true})
 }
 
-// DoctorAll diagnoses one page of all machines, starting with the first name that sorts after the given one. The node
-// chooses the page size. To continue, pass the response's Next as after.
+// DoctorAll checks the connections to all machines, one page per call. The node chooses the page size. To get the next
+// page, pass the response's Next field as the after argument.
 func (c *Client) DoctorAll(ctx context.Context, after string) (Answer[api.Diagnosis], error) {
 	body := api.DoctorBody{All: true, After: after}
-	return call[api.Diagnosis](ctx, c, request{
+	return doJSONRequest[api.Diagnosis](ctx, c, request{
 		method: http.MethodPost, path: "doctor", body: body, readOnly: true, extraTimeout: diagnoseTimeout,
 	})
 }
@@ -42,7 +42,7 @@ func (c *Client) DoctorAll(ctx context.Context, after string) (Answer[api.Diagno
 // Doctor diagnoses the connections between the responding node, Salt and the named machines.
 func (c *Client) Doctor(ctx context.Context, machines []string) (Answer[api.Health], error) {
 	body := api.DoctorBody{Machines: machines}
-	return call[api.Health](ctx, c, request{
+	return doJSONRequest[api.Health](ctx, c, request{
 		method: http.MethodPost, path: "doctor", body: body, readOnly: true, extraTimeout: diagnoseTimeout,
 	})
 }

@@ -11,7 +11,7 @@ import (
 
 // Whoami returns the caller's name and role.
 func (c *Client) Whoami(ctx context.Context) (Answer[api.Whoami], error) {
-	return call[api.Whoami](ctx, c, request{method: http.MethodGet, path: "auth/me"})
+	return doJSONRequest[api.Whoami](ctx, c, request{method: http.MethodGet, path: "auth/me"})
 }
 
 // Tokens lists the API tokens. With all, it includes recently revoked tokens.
@@ -27,12 +27,12 @@ func (c *Client) Tokens(ctx context.Context, all bool) (List[api.Token], error) 
 // the token's secret, which can't be retrieved later.
 func (c *Client) CreateToken(ctx context.Context, name, role string, expires time.Duration) (Answer[api.Token], error) {
 	body := api.TokenBody{Name: name, Role: role, Expires: api.Duration(max(expires, 0))}
-	return call[api.Token](ctx, c, request{method: http.MethodPost, path: "tokens", body: body, nonIdempotent: true})
+	return doJSONRequest[api.Token](ctx, c, request{method: http.MethodPost, path: "tokens", body: body, nonIdempotent: true})
 }
 
 // RevokeToken revokes the named API token.
 func (c *Client) RevokeToken(ctx context.Context, name string) (Answer[api.Token], error) {
-	return call[api.Token](ctx, c, request{
+	return doJSONRequest[api.Token](ctx, c, request{
 		method: http.MethodDelete, path: "tokens/" + pathEscape(name), nonIdempotent: true,
 	})
 }

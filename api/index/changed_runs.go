@@ -5,7 +5,8 @@ import "sync"
 // maxChangedRuns limits how many changed runs are tracked individually. Beyond it, everything counts as changed.
 const maxChangedRuns = 100_000
 
-// ChangeTracker collects the runs that log entries have changed, until an Index consumes them.
+// ChangeTracker records which runs have changed in the replicated state, so that an [Index] can update just their
+// summaries.
 type ChangeTracker struct {
 	mu         sync.Mutex // guards what follows
 	advanced   *sync.Cond
@@ -23,8 +24,9 @@ func NewChangeTracker() *ChangeTracker {
 	return t
 }
 
-// Record notes which runs one log entry changed. If allChanged is true, any run may have changed. Record must be called
-// for every entry, in order, after the entry is applied. Its cost is proportional to len(runs).
+// Record notes the runs that one Raft log entry changed. If allChanged is true, any run may have changed.
+//
+// It must be called after each entry is applied, in log order. Its cost is proportional to len(runs).
 func (t *ChangeTracker) Record(index uint64, runs []uint64, allChanged bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -44,8 +46,8 @@ func (t *ChangeTracker) Record(index uint64, runs []uint64, allChanged bool) {
 	}
 }
 
-// Advance is like Record, but for a log entry that changed nothing, such as the barrier that a consistent read waits
-// for.
+// Advance records that a Raft log entry was applied without changing any state. An example is the barrier entry of a
+// consistent read.
 func (t *ChangeTracker) Advance(index uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -64,8 +66,8 @@ func (t *ChangeTracker) LastChange() (index uint64, next <-chan struct{}) {
 	return t.lastChange, t.changed
 }
 
-// takeChanges returns and clears the changes since the last call. It first waits until the log entry with the given
-// index is recorded, because readers can see an entry's effect shortly before the tracker does.
+// takeChanges returns and clears the set of changed runs. It first waits until the tracker has recorded the given Raft
+// index, because an entry becomes visible to readers shortly before it is recorded.
 func (t *ChangeTracker) takeChanges(index uint64) (runs map[uint64]struct{}, all bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -35,9 +35,10 @@ type Result struct {
 	Target    uint32
 }
 
-// Fleet calls yield for every machine that took part in a retained run, in no particular order. The Machine is valid
-// only during the call. After startup, machines that last ran long ago are missing until RefreshLoop has loaded the
-// whole history.
+// Fleet calls yield with the summary of each machine in the stored run history, in no particular order. The summary is
+// valid only during the call.
+//
+// After startup, machines that last ran long ago are missing until RefreshLoop has loaded the whole history.
 func (x *Index) Fleet(ctx context.Context, index uint64, yield func(*Machine)) error {
 	x.fleetMu.Lock()
 	defer x.fleetMu.Unlock()
@@ -64,10 +65,10 @@ func (x *Index) Machine(ctx context.Context, name string, index uint64, yield fu
 // updateMachineSummaries applies the recorded changes to the summaries of all machines. x.fleetMu must be held.
 func (x *Index) updateMachineSummaries(ctx context.Context, index uint64) error {
 	x.mu.Lock()
-	view, err := x.discardOutdated(ctx, index)
+	view, err := x.discardStaleSummaries(ctx, index)
 	changes := x.fleetChanges
 	if err == nil {
-		x.fleetChanges = changeSet{}
+		x.fleetChanges = changedRunSet{}
 	}
 	x.mu.Unlock()
 	if err != nil {
@@ -92,8 +93,8 @@ func (x *Index) updateMachineSummaries(ctx context.Context, index uint64) error 
 	return nil
 }
 
-// loadOlderRuns adds the next batch of older runs to the machine summaries, newest run first. It unpacks only the
-// results that a machine's summary needs. x.fleetMu must be held.
+// loadOlderRuns adds the next batch of older runs to the machine summaries, newest run first. It decodes a machine's
+// result only if that machine's summary still needs it. x.fleetMu must be held.
 func (x *Index) loadOlderRuns(view View) {
 	before := x.unloadedBelow
 	work := 0
@@ -102,7 +103,7 @@ func (x *Index) loadOlderRuns(view View) {
 	view.Runs(before, func(r *saltpeter.Run) bool {
 		needed = needed[:0]
 		view.Outcomes(r.Num, func(target uint32, name string, state saltpeter.TargetState) bool {
-			if m := x.fleet[name]; m == nil || m.needsOlderResult(state) {
+			if m := x.fleet[name]; m == nil || m.hasRoomForOlderResult(state) {
 				needed = append(needed, target)
 			}
 			return true
@@ -123,8 +124,9 @@ func (x *Index) loadOlderRuns(view View) {
 	})
 }
 
-// needsOlderResult reports whether an older result with the given state could still add to the machine's summary.
-func (m *Machine) needsOlderResult(state saltpeter.TargetState) bool {
+// hasRoomForOlderResult reports whether the machine's summary still needs a result with the given state from an older
+// run.
+func (m *Machine) hasRoomForOlderResult(state saltpeter.TargetState) bool {
 	if len(m.Results) < maxRecent {
 		return true
 	}
@@ -182,8 +184,8 @@ func IsFailure(s saltpeter.TargetState) bool {
 	return s.Final() && s != saltpeter.OK && s != saltpeter.Killed && !s.IsSkipped()
 }
 
-// lastSeenMillis returns the time of the last message that the machine itself sent for t. An assumed result does not
-// count.
+// lastSeenMillis returns when the machine last reported on its part of a run, in Unix milliseconds. A result that the
+// cluster presumed, without a report from the machine, does not count.
 func lastSeenMillis(t *saltpeter.Target) int64 {
 	at := max(t.GrantedMillis, t.StartedMillis)
 	switch t.State {
@@ -195,8 +197,8 @@ func lastSeenMillis(t *saltpeter.Target) int64 {
 	return at
 }
 
-// updateRecentResults inserts or replaces res in a list of recent results that is sorted by run. If include is false,
-// it removes that run's result instead. The list holds at most maxRecent results.
+// updateRecentResults inserts, replaces or removes one run's result in a list that is sorted by run number. It removes
+// the result if the include flag is false. The list keeps at most the newest maxRecent results.
 func updateRecentResults(list []Result, res Result, include bool) []Result {
 	i, found := slices.BinarySearchFunc(list, res.Run, func(r Result, num uint64) int {
 		return cmp.Compare(r.Run, num)
@@ -225,10 +227,10 @@ func updateRecentResults(list []Result, res Result, include bool) []Result {
 func (x *Index) evictMachines(view View) {
 	retained := map[uint64]bool{} // cached, because thousands of machines can share a run
 	for name, m := range x.fleet {
-		if !retained[m.lastRun()] {
-			_, retained[m.lastRun()] = view.Run(m.lastRun())
+		if !retained[m.lastRunNumber()] {
+			_, retained[m.lastRunNumber()] = view.Run(m.lastRunNumber())
 		}
-		if !retained[m.lastRun()] {
+		if !retained[m.lastRunNumber()] {
 			delete(x.fleet, name)
 		}
 	}
@@ -237,11 +239,11 @@ func (x *Index) evictMachines(view View) {
 		return
 	}
 	all := slices.SortedFunc(maps.Values(x.fleet), func(a, b *Machine) int {
-		return cmp.Compare(a.lastRun(), b.lastRun())
+		return cmp.Compare(a.lastRunNumber(), b.lastRunNumber())
 	})
 	for _, m := range all[:excess] {
 		delete(x.fleet, m.Name)
 	}
 }
 
-func (m *Machine) lastRun() uint64 { return m.Results[len(m.Results)-1].Run }
+func (m *Machine) lastRunNumber() uint64 { return m.Results[len(m.Results)-1].Run }

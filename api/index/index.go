@@ -27,37 +27,37 @@ type View interface {
 	TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool)
 }
 
-// Index holds the summaries of one node.
+// Index caches summaries of the run history on one node: per job, per machine and per minute.
 type Index struct {
 	tracker  *ChangeTracker
 	readView func(context.Context) (View, error) // returns the current replicated state
 
 	mu           sync.Mutex // guards the following fields; held while summaries are built
 	jobs         map[string]*Job
-	minutes      minuteCounter
-	lastIndex    uint64    // index of the view at the last discardOutdated; used only without a tracker
-	fleetChanges changeSet // changes that are not yet applied to fleet
+	minutes      runsPerMinuteCounter
+	lastIndex    uint64        // index of the view at the last discardStaleSummaries; used only without a tracker
+	fleetChanges changedRunSet // changes that are not yet applied to fleet
 
 	fleetMu       sync.Mutex // guards the following fields; must be locked before mu
 	fleet         map[string]*Machine
 	unloadedBelow uint64 // runs below this number are not in fleet yet; 0 if all are loaded
 }
 
-// changeSet is a set of changed runs. It can also represent that every run has changed.
-type changeSet struct {
+// changedRunSet is a set of changed runs. It can also represent that every run has changed.
+type changedRunSet struct {
 	runs map[uint64]struct{}
 	all  bool
 }
 
-// New returns an Index over the state that readView returns. If tracker is nil, every change of the state invalidates
-// all summaries.
+// New returns an Index that gets the replicated state by calling readView. The tracker tells it which runs have
+// changed. If the tracker is nil, every state change invalidates all cached summaries.
 func New(tracker *ChangeTracker, readView func(context.Context) (View, error)) *Index {
-	return &Index{tracker: tracker, readView: readView, jobs: map[string]*Job{}, fleetChanges: changeSet{all: true}}
+	return &Index{tracker: tracker, readView: readView, jobs: map[string]*Job{}, fleetChanges: changedRunSet{all: true}}
 }
 
-// discardOutdated discards outdated summaries and returns the view from which to rebuild them. The view includes at
-// least the log entry with the given index. x.mu must be held.
-func (x *Index) discardOutdated(ctx context.Context, index uint64) (View, error) {
+// discardStaleSummaries drops the cached summaries of jobs whose runs have changed. It returns a view of the state to
+// rebuild them from, which is at least as recent as the given Raft index. x.mu must be held.
+func (x *Index) discardStaleSummaries(ctx context.Context, index uint64) (View, error) {
 	if x.tracker == nil {
 		view, err := x.readView(ctx)
 		if err == nil && view.Index() != x.lastIndex {
@@ -90,11 +90,11 @@ func (x *Index) discardOutdated(ctx context.Context, index uint64) (View, error)
 // reset discards all summaries.
 func (x *Index) reset() {
 	clear(x.jobs)
-	x.minutes = minuteCounter{}
-	x.fleetChanges = changeSet{all: true}
+	x.minutes = runsPerMinuteCounter{}
+	x.fleetChanges = changedRunSet{all: true}
 }
 
-func (c *changeSet) add(num uint64) {
+func (c *changedRunSet) add(num uint64) {
 	if c.all {
 		return
 	}
@@ -103,7 +103,7 @@ func (c *changeSet) add(num uint64) {
 	}
 	c.runs[num] = struct{}{}
 	if len(c.runs) > maxChangedRuns {
-		*c = changeSet{all: true}
+		*c = changedRunSet{all: true}
 	}
 }
 
@@ -143,7 +143,7 @@ func (x *Index) Job(ctx context.Context, name string, index uint64) (*Job, error
 func (x *Index) Jobs(ctx context.Context, names []string, index uint64) ([]*Job, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	view, err := x.discardOutdated(ctx, index)
+	view, err := x.discardStaleSummaries(ctx, index)
 	if err != nil {
 		return nil, err
 	}

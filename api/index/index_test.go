@@ -211,7 +211,7 @@ func TestFleetLoadsHistoryInSteps(t *testing.T) {
 		t.Errorf("more is left after the second step: %t, after the third: %t", more, last)
 	}
 	if busy := x.fleet["busy"]; x.fleet["rare"] == nil || len(busy.Failed) != 1 || len(busy.Results) != maxRecent ||
-		busy.lastRun() != 2*perStep+1 {
+		busy.lastRunNumber() != 2*perStep+1 {
 		t.Errorf("rare is %+v, busy is %+v", x.fleet["rare"], busy)
 	}
 }

@@ -68,6 +68,6 @@ func medianDuration(runs []RecentRun) time.Duration {
 	return time.Duration(durations[len(durations)/2]) * time.Millisecond
 }
 
-// RunStartMillis returns the time when a run's first machine was launched, or else when the run was claimed, in Unix
-// milliseconds.
+// RunStartMillis returns when a run's first machine was launched, in Unix milliseconds. If none was, it returns when
+// the run was created (claimed).
 func RunStartMillis(r *saltpeter.Run) int64 { return cmp.Or(r.StartedMillis, r.ClaimedMillis) }

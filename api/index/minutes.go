@@ -17,21 +17,22 @@ const maxCountedRuns = 500_000
 // Minute counts the runs that started in one minute.
 type Minute struct{ OK, Failed int }
 
-// minuteCounter counts the runs of the last hour by group and by the minute in which they were claimed.
-type minuteCounter struct {
-	runs   []countedRun // sorted by run number
-	counts map[minuteKey]*Minute
+// runsPerMinuteCounter counts the runs of the last hour, by job group and by minute of creation.
+type runsPerMinuteCounter struct {
+	runs   []runCounterEntry // sorted by run number
+	counts map[minuteAndJobGroup]*Minute
 }
 
-type minuteKey struct {
+type minuteAndJobGroup struct {
 	minute int64 // minutes since the Unix epoch
 	group  string
 }
 
-// countedRun records how one run is counted in a minuteCounter.
-type countedRun struct {
+// runCounterEntry remembers the minute, job group and outcome under which a run was counted, so that the count can be
+// corrected later.
+type runCounterEntry struct {
 	num    uint64
-	key    minuteKey
+	key    minuteAndJobGroup
 	failed bool
 }
 
@@ -43,12 +44,12 @@ func (x *Index) Minutes(
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	var out [MinutesBack + 1]Minute
-	view, err := x.discardOutdated(ctx, index)
+	view, err := x.discardStaleSummaries(ctx, index)
 	if err != nil {
 		return out, err
 	}
 	firstMinute := nowUnix/60 - MinutesBack
-	x.minutes.advance(view, firstMinute)
+	x.minutes.countNewRuns(view, firstMinute)
 	for key, count := range x.minutes.counts {
 		if i := key.minute - firstMinute; i >= 0 && i <= MinutesBack && includeGroup(key.group) {
 			out[i].OK += count.OK
@@ -58,10 +59,10 @@ func (x *Index) Minutes(
 	return out, nil
 }
 
-// advance counts the new runs, and drops the runs that were claimed before firstMinute.
-func (m *minuteCounter) advance(view View, firstMinute int64) {
+// countNewRuns counts the runs created since the last call, and drops those created before firstMinute.
+func (m *runsPerMinuteCounter) countNewRuns(view View, firstMinute int64) {
 	if m.counts == nil {
-		m.counts = map[minuteKey]*Minute{}
+		m.counts = map[minuteAndJobGroup]*Minute{}
 	}
 	newest := uint64(0)
 	if n := len(m.runs); n > 0 {
@@ -73,20 +74,21 @@ func (m *minuteCounter) advance(view View, firstMinute int64) {
 		if r.Num <= newest || minute < firstMinute || len(m.runs)-oldLen == maxCountedRuns {
 			return false
 		}
-		m.runs = append(m.runs, countedRun{r.Num, minuteKey{minute, r.Group}, false})
-		m.addToCount(&m.runs[len(m.runs)-1], 1)
+		m.runs = append(m.runs, runCounterEntry{r.Num, minuteAndJobGroup{minute, r.Group}, false})
+		m.adjustMinuteCount(&m.runs[len(m.runs)-1], 1)
 		m.updateOutcome(&m.runs[len(m.runs)-1], r)
 		return true
 	})
 	slices.Reverse(m.runs[oldLen:])
-	m.trim(firstMinute)
+	m.dropOldRuns(firstMinute)
 }
 
-// trim drops the runs that were claimed before firstMinute, and the oldest runs beyond maxCountedRuns.
-func (m *minuteCounter) trim(firstMinute int64) {
+// dropOldRuns stops counting the runs that were created before firstMinute. It also drops the oldest runs until at most
+// maxCountedRuns remain.
+func (m *runsPerMinuteCounter) dropOldRuns(firstMinute int64) {
 	dropped := 0
 	for dropped < len(m.runs) && (m.runs[dropped].key.minute < firstMinute || len(m.runs)-dropped > maxCountedRuns) {
-		m.addToCount(&m.runs[dropped], -1)
+		m.adjustMinuteCount(&m.runs[dropped], -1)
 		dropped++
 	}
 	if dropped > len(m.runs)/2 {
@@ -101,7 +103,7 @@ func (m *minuteCounter) trim(firstMinute int64) {
 	}
 }
 
-func (m *minuteCounter) addToCount(entry *countedRun, delta int) {
+func (m *runsPerMinuteCounter) adjustMinuteCount(entry *runCounterEntry, delta int) {
 	count := m.counts[entry.key]
 	if count == nil {
 		count = new(Minute)
@@ -115,8 +117,8 @@ func (m *minuteCounter) addToCount(entry *countedRun, delta int) {
 }
 
 // updateRun updates the counts for a changed run, if that run is already counted.
-func (m *minuteCounter) updateRun(r *saltpeter.Run) {
-	i, found := slices.BinarySearchFunc(m.runs, r.Num, func(entry countedRun, num uint64) int {
+func (m *runsPerMinuteCounter) updateRun(r *saltpeter.Run) {
+	i, found := slices.BinarySearchFunc(m.runs, r.Num, func(entry runCounterEntry, num uint64) int {
 		return cmp.Compare(entry.num, num)
 	})
 	if found {
@@ -124,10 +126,10 @@ func (m *minuteCounter) updateRun(r *saltpeter.Run) {
 	}
 }
 
-func (m *minuteCounter) updateOutcome(entry *countedRun, r *saltpeter.Run) {
+func (m *runsPerMinuteCounter) updateOutcome(entry *runCounterEntry, r *saltpeter.Run) {
 	if failed := IsRunFailure(r.State); failed != entry.failed {
-		m.addToCount(entry, -1)
+		m.adjustMinuteCount(entry, -1)
 		entry.failed = failed
-		m.addToCount(entry, 1)
+		m.adjustMinuteCount(entry, 1)
 	}
 }

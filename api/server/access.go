@@ -84,7 +84,7 @@ func connIdentity(r *http.Request, origin Origin) (name, addr string) {
 }
 
 // authorize returns an error unless the caller has the given permission. It logs rejected requests.
-func (c *call) authorize(need Need) error {
+func (c *apiCall) authorize(need Need) error {
 	c.need = need
 	err := c.checkAccess(need)
 	switch saltpeter.CodeOf(err) {
@@ -96,7 +96,7 @@ func (c *call) authorize(need Need) error {
 
 // checkAccess is like authorize, but does not log. It uses this node's copy of the active settings, because access must
 // not depend on having a leader.
-func (c *call) checkAccess(need Need) error {
+func (c *apiCall) checkAccess(need Need) error {
 	view, err := c.srv.cfg.Node.Read(c.r.Context(), true)
 	if err == nil && view.Settings().Auth == "none" {
 		c.w.Header().Set("X-Saltpeter-Auth", "none")
@@ -135,8 +135,8 @@ func (c *call) checkAccess(need Need) error {
 }
 
 // authenticate identifies the caller by its socket credentials, bearer token or cookie.
-func (c *call) authenticate(view summary.View) (principal, error) {
-	caller := principal{name: "anonymous", limitKey: "addr " + addrLimitKey(c.r.RemoteAddr)}
+func (c *apiCall) authenticate(view summary.View) (principal, error) {
+	caller := principal{name: "anonymous", limitKey: "addr " + rateLimitKeyForAddr(c.r.RemoteAddr)}
 	if c.origin == OriginSocket {
 		socketUser := socketCallerOf(c.r)
 		caller.name = socketUser.name
@@ -186,12 +186,12 @@ func (c *call) authenticate(view summary.View) (principal, error) {
 	}, nil
 }
 
-// lookupValidToken returns the token with the given hash, or an error if the token is unknown, revoked or expired. If
-// the credentials could not be parsed, it just returns parseErr.
+// lookupValidToken returns the token with the given hash, or an error if the token is unknown, revoked or expired. A
+// non-nil parseErr, from parsing the credentials, is returned at once.
 //
-// A token that this node doesn't know may be new, so it is also looked up with the leader. That step is skipped for
-// callers that have failed too often, because they are guessing.
-func (c *call) lookupValidToken(
+// An unknown token may have just been created, so the lookup is repeated after catching up with the leader. Callers
+// with too many failed attempts don't get this second lookup, because they are guessing.
+func (c *apiCall) lookupValidToken(
 	view summary.View, hash saltpeter.Digest, limitKey string, parseErr error,
 ) (saltpeter.Token, error) {
 	if parseErr != nil {
@@ -199,9 +199,9 @@ func (c *call) lookupValidToken(
 	}
 	token, ok := findToken(view, hash)
 	if !ok && c.srv.authFailures.Delay(limitKey) == 0 {
-		fresh, err := c.readAfterBarrier()
+		fresh, err := c.readLinearizableState()
 		if err != nil && !c.srv.cfg.Node.Contact().Working {
-			return token, c.notMemberError()
+			return token, c.notClusterMemberError()
 		}
 		if err != nil {
 			return token, saltpeter.Errorf(saltpeter.CodeUnavailable,
@@ -218,7 +218,7 @@ func (c *call) lookupValidToken(
 }
 
 // checkTokenValid returns an error if the token has been revoked or has expired.
-func (c *call) checkTokenValid(token *saltpeter.Token) error {
+func (c *apiCall) checkTokenValid(token *saltpeter.Token) error {
 	switch {
 	case token.RevokedMillis != 0:
 		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "token %s was revoked at %s",
@@ -233,9 +233,9 @@ func (c *call) checkTokenValid(token *saltpeter.Token) error {
 
 func formatUnixMillis(millis int64) string { return api.Time(millis).Time().Format(time.RFC3339) }
 
-// readAfterBarrier waits until this node has applied all acknowledged writes (a barrier), and then reads the replicated
-// state. It waits at most leaderConfirmTimeout. The request's next strongly consistent read reuses the view.
-func (c *call) readAfterBarrier() (summary.View, error) {
+// readLinearizableState waits until this node has applied all acknowledged writes, and then reads the replicated state.
+// The wait is limited to leaderConfirmTimeout. The result is saved for the request's next strongly consistent read.
+func (c *apiCall) readLinearizableState() (summary.View, error) {
 	ctx, cancel := context.WithTimeout(c.r.Context(), leaderConfirmTimeout)
 	defer cancel()
 	view, err := c.srv.cfg.Node.Read(ctx, false)
@@ -246,9 +246,8 @@ func (c *call) readAfterBarrier() (summary.View, error) {
 }
 
 // confirmTokenWithLeader checks that the caller's token was not revoked on another node. If the leader does not
-// respond, write requests fail but read requests proceed. This lets an isolated node keep serving its state to callers
-// whose tokens it knows.
-func (c *call) confirmTokenWithLeader(perm permission) error {
+// respond, writes fail but reads are allowed, so that a partitioned node can still serve reads.
+func (c *apiCall) confirmTokenWithLeader(perm permission) error {
 	if !c.caller.hasToken {
 		return nil
 	}
@@ -258,7 +257,7 @@ func (c *call) confirmTokenWithLeader(perm permission) error {
 	leaderReachable := contact.Leader != "" && contact.Working
 	if view == nil && (isWrite || leaderReachable) {
 		var err error
-		view, err = c.readAfterBarrier()
+		view, err = c.readLinearizableState()
 		if err != nil && isWrite {
 			return err
 		}
@@ -274,7 +273,7 @@ func (c *call) confirmTokenWithLeader(perm permission) error {
 
 // recheckToken returns an error if the request's token has been revoked or has expired since the request was
 // authorized. Streams call it periodically.
-func (c *call) recheckToken(view summary.View) error {
+func (c *apiCall) recheckToken(view summary.View) error {
 	if !c.caller.hasToken {
 		return nil
 	}
@@ -288,14 +287,14 @@ func (c *call) recheckToken(view summary.View) error {
 }
 
 // isTokenInvalidated reports whether the request's token is no longer valid, so that its stream must end.
-func (c *call) isTokenInvalidated() bool {
+func (c *apiCall) isTokenInvalidated() bool {
 	view, err := c.srv.cfg.Node.Read(c.r.Context(), true)
 	return err == nil && c.recheckToken(view) != nil
 }
 
 // accessDeniedError explains why a request lacks a permission: the caller's role is too low, it sent no token, or this
 // node is not ready to decide.
-func (c *call) accessDeniedError(view summary.View, perm permission) error {
+func (c *apiCall) accessDeniedError(view summary.View, perm permission) error {
 	if c.caller.role > 0 {
 		return saltpeter.Errorf(saltpeter.CodeForbidden, "%s has the role %s, and this needs %s",
 			c.caller.name, c.caller.role, perm.minRole).
@@ -303,7 +302,7 @@ func (c *call) accessDeniedError(view summary.View, perm permission) error {
 				perm.description, perm.minRole, perm.minRole)
 	}
 	if !c.srv.cfg.Node.Contact().Working {
-		return c.notMemberError()
+		return c.notClusterMemberError()
 	}
 	if view.Revision().Number == 0 {
 		// A node that has just started has no settings yet, so it can neither accept nor finally reject the caller.
@@ -316,20 +315,20 @@ func (c *call) accessDeniedError(view summary.View, perm permission) error {
 		WithHint("%s", c.tokenHint())
 }
 
-// notMemberError returns the error that unauthenticated callers get while this node is not a working cluster member.
-// The error does not reveal why the node is in that state, only how to find out.
-func (c *call) notMemberError() error {
+// notClusterMemberError returns the error that unauthenticated callers get while this node is not a working cluster
+// member. The error does not reveal why the node is in that state, only how to find out.
+func (c *apiCall) notClusterMemberError() error {
 	return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node is not part of a cluster").
 		WithHint("as root or a member of the group saltpeter, check the status or create a cluster:\n"+
 			"SPCTL_ADDR=%[1]s spctl status\nSPCTL_ADDR=%[1]s spctl cluster init", c.adminSocketURL())
 }
 
-func (c *call) adminSocketURL() string {
+func (c *apiCall) adminSocketURL() string {
 	return "unix://" + cmp.Or(c.srv.cfg.Socket, "/run/saltpeter/admin.sock")
 }
 
 // tokenHint returns a hint that explains how to send and create a token.
-func (c *call) tokenHint() string {
+func (c *apiCall) tokenHint() string {
 	return "send Authorization: Bearer sp_… (spctl: SPCTL_TOKEN, SPCTL_TOKEN_FILE or --token-file); " +
 		"to make a token, on a node as root or in the group saltpeter:\n" +
 		"SPCTL_ADDR=" + c.adminSocketURL() + " spctl token create NAME --role " + c.minRole.String()
@@ -344,7 +343,7 @@ func rateLimitError(wait time.Duration, format string, args ...any) error {
 // checkLoopbackHost protects against DNS rebinding. It rejects loopback requests that carry no token and whose Host
 // header names another host. A malicious web page could send such requests by pointing its domain at 127.0.0.1, because
 // the browser would then treat the page and the API as one origin.
-func (c *call) checkLoopbackHost() error {
+func (c *apiCall) checkLoopbackHost() error {
 	if c.origin == OriginSocket || c.caller.hasToken || c.caller.role == 0 || !arrivedOverLoopback(c.r) {
 		return nil
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // parseActivityQuery parses the filters of a request for the list of user actions.
-func (c *call) parseActivityQuery() summary.ActivityQuery {
+func (c *apiCall) parseActivityQuery() summary.ActivityQuery {
 	query := summary.ActivityQuery{
 		Person: c.params["person"],
 		Kinds:  summary.SplitNames(c.params["kind"]),
@@ -32,7 +32,7 @@ func (c *call) parseActivityQuery() summary.ActivityQuery {
 	return query
 }
 
-func (c *call) buildActivityPage(summarizer *summary.Summarizer, query summary.ActivityQuery) (api.Activity, error) {
+func (c *apiCall) buildActivityPage(summarizer *summary.Summarizer, query summary.ActivityQuery) (api.Activity, error) {
 	out, err := summarizer.Activity(c.r.Context(), query)
 	if out.Before != 0 {
 		out.NextCursor = encodeNumericCursor(cursorActivity, uint64(out.Before))
@@ -40,7 +40,7 @@ func (c *call) buildActivityPage(summarizer *summary.Summarizer, query summary.A
 	return out, err
 }
 
-func (c *call) getActivity() error {
+func (c *apiCall) getUserActivityLog() error {
 	query := c.parseActivityQuery()
 	return c.respondFromView(func(view summary.View) (any, error) {
 		return c.buildActivityPage(c.srv.summaries.At(view), query)

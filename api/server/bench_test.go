@@ -33,7 +33,7 @@ func BenchmarkJobPage(b *testing.B) {
 	now := time.Date(2026, 11, 23, 7, 5, 0, 0, time.UTC)
 	var s Server
 	encodePage := func(b *testing.B, now time.Time) {
-		page := encodedPage{}
+		page := preencodedListPage{}
 		for i := range jobs {
 			item, err := s.encodeJob(&jobs[i], now, api.TimeOf(now))
 			if err != nil {

@@ -27,12 +27,12 @@ const (
 	maxMachines          = 10_000 // machine names in one request
 )
 
-// decodeBody decodes the JSON request body into dst, a pointer to a struct. The body may be empty. If dst is nil, no
-// keys are allowed. The error lists all invalid fields at once.
-func (c *call) decodeBody(dst any) error { return c.decodeBodyWithLimit(dst, maxBodySize) }
+// decodeBody decodes the JSON request body into dst, a pointer to a struct. An empty body is valid. If dst is nil, the
+// body must have no fields. The returned error lists every invalid field.
+func (c *apiCall) decodeBody(dst any) error { return c.decodeBodyWithLimit(dst, maxBodySize) }
 
 // decodeBodyWithLimit is like decodeBody, but accepts a body of up to limit bytes.
-func (c *call) decodeBodyWithLimit(dst any, limit int64) error {
+func (c *apiCall) decodeBodyWithLimit(dst any, limit int64) error {
 	raw, err := io.ReadAll(http.MaxBytesReader(c.w, c.r.Body, limit))
 	if tooLarge, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return saltpeter.Errorf(saltpeter.CodeTooLarge, "the body has more than %d bytes", tooLarge.Limit)
@@ -182,8 +182,8 @@ func checkMachineNames(names []string) ([]string, error) {
 	return unique, nil
 }
 
-// checkMachineSelection validates the list of machines in a request body. An omitted list means all machines. An empty
-// list is rejected, so that a client whose search for failed machines found none can't select the whole fleet by
+// checkMachineSelection validates the list of machines in a request body. An omitted list means all machines, but an
+// empty list is an error. Otherwise a client that filters its list down to nothing would select the whole fleet by
 // accident.
 func checkMachineSelection(names []string) ([]string, error) {
 	if names != nil && len(names) == 0 {

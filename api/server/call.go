@@ -14,8 +14,8 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// call holds the state of one API request.
-type call struct {
+// apiCall holds the state of one API request.
+type apiCall struct {
 	srv        *Server
 	w          http.ResponseWriter
 	r          *http.Request
@@ -33,13 +33,13 @@ type call struct {
 }
 
 // routeFunc serves one route. If it returns an error, the client gets the error as an api.Problem.
-type routeFunc func(*call) error
+type routeFunc func(*apiCall) error
 
-// readRequestedView reads the replicated state with the consistency that the request specifies. It fails if any query
+// readStateForRequest reads the replicated state with the consistency that the request specifies. It fails if any query
 // parameter that was parsed earlier is invalid.
-func (c *call) readRequestedView() (summary.View, error) {
+func (c *apiCall) readStateForRequest() (summary.View, error) {
 	consistency := c.enumParam("consistency", "strong", "stale")
-	minIndex := c.parseMinIndex()
+	minIndex := c.parseMinRaftIndex()
 	if c.paramErr != nil {
 		return nil, c.paramErr
 	}
@@ -54,7 +54,7 @@ func (c *call) readRequestedView() (summary.View, error) {
 }
 
 // readState reads the replicated state and sets the response headers that describe its index and the leader.
-func (c *call) readState(ctx context.Context, stale bool) (summary.View, error) {
+func (c *apiCall) readState(ctx context.Context, stale bool) (summary.View, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var err error
@@ -77,7 +77,7 @@ func (c *call) readState(ctx context.Context, stale bool) (summary.View, error) 
 
 // setLeaderHeaders sets the response headers that name this node and the leader, and the time since their last contact.
 // Clients can use them to estimate how old a stale read is.
-func (c *call) setLeaderHeaders() {
+func (c *apiCall) setLeaderHeaders() {
 	h := c.w.Header()
 	contact := c.srv.cfg.Node.Contact()
 	h.Set("X-Saltpeter-Served-By", url.PathEscape(contact.Name))
@@ -91,11 +91,12 @@ func (c *call) setLeaderHeaders() {
 }
 
 // readLocalState reads this node's copy of the replicated state, without waiting for the leader.
-func (c *call) readLocalState() (summary.View, error) { return c.readState(c.r.Context(), true) }
+func (c *apiCall) readLocalState() (summary.View, error) { return c.readState(c.r.Context(), true) }
 
-// readAfterWrite reads the replicated state after a write, so that the response's index header covers the write. If no
-// leader responds, it omits that header and returns this node's local state, which may lack the write.
-func (c *call) readAfterWrite() (summary.View, error) {
+// readStateAfterWrite returns a view of the replicated state that includes the request's write, and sets the
+// X-Saltpeter-Index header. If no leader responds, it omits the header and returns this node's local state, which may
+// lack the write.
+func (c *apiCall) readStateAfterWrite() (summary.View, error) {
 	ctx, cancel := context.WithTimeout(c.r.Context(), leaderConfirmTimeout)
 	defer cancel()
 	c.barrierView = nil // the cached view predates the write
@@ -109,7 +110,7 @@ func (c *call) readAfterWrite() (summary.View, error) {
 }
 
 // respond sends v as a JSON response.
-func (c *call) respond(status int, v any) error {
+func (c *apiCall) respond(status int, v any) error {
 	body, err := encodeJSON(v)
 	if err == nil {
 		c.sendJSON(status, body)
@@ -119,8 +120,8 @@ func (c *call) respond(status int, v any) error {
 
 // respondFromView reads the replicated state, builds a response from it, and sends the response. Routes that support
 // long polling use respondWithLongPoll instead.
-func (c *call) respondFromView(build func(summary.View) (any, error)) error {
-	view, err := c.readRequestedView()
+func (c *apiCall) respondFromView(build func(summary.View) (any, error)) error {
+	view, err := c.readStateForRequest()
 	if err != nil {
 		return err
 	}
@@ -128,14 +129,14 @@ func (c *call) respondFromView(build func(summary.View) (any, error)) error {
 }
 
 // respondOrError sends result with status 200. If err is not nil, it sends nothing and returns err.
-func (c *call) respondOrError(result any, err error) error {
+func (c *apiCall) respondOrError(result any, err error) error {
 	if err != nil {
 		return err
 	}
 	return c.respond(http.StatusOK, result)
 }
 
-func (c *call) sendJSON(status int, body []byte) {
+func (c *apiCall) sendJSON(status int, body []byte) {
 	h := c.w.Header()
 	h.Set("Content-Type", "application/json")
 	h.Set("Content-Length", strconv.Itoa(len(body)))
@@ -144,7 +145,7 @@ func (c *call) sendJSON(status int, body []byte) {
 }
 
 // writeBody writes p to the response body. A failure only means that the client has disconnected, so it is just logged.
-func (c *call) writeBody(p []byte) {
+func (c *apiCall) writeBody(p []byte) {
 	if _, err := c.w.Write(p); err != nil {
 		c.srv.cfg.Log.Debug("client is gone", "request", c.actor.Request, "err", err)
 	}

@@ -26,7 +26,7 @@ type Members interface {
 	Transfer(ctx context.Context, by saltpeter.Actor, node string) (api.Transferred, error)
 }
 
-func (c *call) removeMember() error {
+func (c *apiCall) removeMember() error {
 	force := c.boolParam("force")
 	if c.paramErr != nil {
 		return c.paramErr

@@ -9,11 +9,11 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// listRevisions lists the revisions of the configuration, newest first.
-func (c *call) listRevisions() error {
+// listConfigRevisions lists the revisions of the configuration, newest first.
+func (c *apiCall) listConfigRevisions() error {
 	limit, before := c.parseNumericPagination(cursorConfig, 64)
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
-		page := listPage[api.Revision]{Items: []api.Revision{}, Index: view.Index()}
+		page := etagListPage[api.Revision]{Items: []api.Revision{}, Index: view.Index()}
 		for _, revision := range slices.Backward(view.History()) {
 			if before != 0 && revision.Number >= before {
 				continue
@@ -29,13 +29,13 @@ func (c *call) listRevisions() error {
 }
 
 // reloadConfig makes the leader reload its configuration files, and responds with the revision that is then active.
-func (c *call) reloadConfig(body api.ForceBody) error {
-	return c.respondReloaded(c.srv.cfg.Node.Reload(c.r.Context(), c.actor, body.Force))
+func (c *apiCall) reloadConfig(body api.ForceBody) error {
+	return c.respondWithReloadResult(c.srv.cfg.Node.Reload(c.r.Context(), c.actor, body.Force))
 }
 
-// respondReloaded sends the response to a configuration reload: the outcome of reading the leader's files, and the
-// active revision. If err is not nil, it sends nothing and returns err.
-func (c *call) respondReloaded(result api.FilesRead, err error) error {
+// respondWithReloadResult sends the response to a configuration reload: the outcome of reading the leader's files, and
+// the active revision. If err is not nil, it sends nothing and returns err.
+func (c *apiCall) respondWithReloadResult(result api.FilesRead, err error) error {
 	if err != nil {
 		return err
 	}

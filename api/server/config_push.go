@@ -13,7 +13,7 @@ const maxConfigPushSize = 64 << 20
 
 // getConfigSource responds with where the active configuration came from, and whether each node's own files match that
 // configuration.
-func (c *call) getConfigSource() error {
+func (c *apiCall) getConfigSource() error {
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		rev := view.Revision()
 		out := api.ConfigSource{
@@ -38,7 +38,7 @@ func (c *call) getConfigSource() error {
 
 // pushConfig activates the files in the request body. It is idempotent: files that are already active are not pushed
 // again.
-func (c *call) pushConfig() error {
+func (c *apiCall) pushConfig() error {
 	var body api.PushBody
 	if err := c.decodeBodyWithLimit(&body, maxConfigPushSize); err != nil {
 		return err
@@ -56,7 +56,7 @@ func (c *call) pushConfig() error {
 	return c.respondOrError(result, err)
 }
 
-// revertToNodeFiles switches from a pushed configuration back to the nodes' own configuration files.
-func (c *call) revertToNodeFiles(body api.BackBody) error {
-	return c.respondReloaded(c.srv.cfg.Node.UseFiles(c.r.Context(), c.actor, body.From, body.DryRun))
+// revertToLocalConfigFiles switches from a pushed configuration back to the nodes' own configuration files.
+func (c *apiCall) revertToLocalConfigFiles(body api.BackBody) error {
+	return c.respondWithReloadResult(c.srv.cfg.Node.UseFiles(c.r.Context(), c.actor, body.From, body.DryRun))
 }

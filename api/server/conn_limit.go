@@ -73,8 +73,8 @@ func (c *connLimiter) isIdle(conn net.Conn) bool {
 	return open && (state == http.StateNew || state == http.StateIdle)
 }
 
-// evictOldestIdleConn closes the connection that has been idle longest. If newConn is the only idle connection, it gets
-// a 503 response before it is closed. c.mu must be held.
+// evictOldestIdleConn closes the connection that has been idle longest. If that is newConn itself, the client is first
+// sent a 503 response. c.mu must be held.
 func (c *connLimiter) evictOldestIdleConn(newConn net.Conn) {
 	for len(c.idleQueue) > 0 {
 		oldest := c.idleQueue[0]

@@ -20,7 +20,7 @@ const (
 )
 
 // requestTokenHash returns the hash of the request's token. It tries the Authorization header first, then the cookies.
-func (c *call) requestTokenHash() (hash saltpeter.Digest, present bool, err error) {
+func (c *apiCall) requestTokenHash() (hash saltpeter.Digest, present bool, err error) {
 	hash, present, err = parseBearerToken(c.r.Header)
 	if present {
 		return hash, present, err
@@ -44,7 +44,7 @@ func (c *call) requestTokenHash() (hash saltpeter.Digest, present bool, err erro
 
 // checkSameSite rejects cross-site requests, so that another site's page can't use the browser's cookie. Following a
 // link is allowed from any site.
-func (c *call) checkSameSite() error {
+func (c *apiCall) checkSameSite() error {
 	h := c.r.Header
 	isRead := c.r.Method == http.MethodGet || c.r.Method == http.MethodHead
 	isNavigation := isRead && h.Get("Sec-Fetch-Mode") == "navigate" && h.Get("Sec-Fetch-Dest") == "document"

@@ -95,8 +95,10 @@ func (s *Server) withSocketCaller(ctx context.Context, conn net.Conn) context.Co
 	return context.WithValue(ctx, socketCallerKey{}, caller)
 }
 
-// socketCallerOf returns the user who sent a request on the unix socket. Only [Server.Serve] identifies such users. If
-// other code serves the handler, every caller counts as an admin, so that code must restrict access itself.
+// socketCallerOf returns the user who sent a request over the unix socket.
+//
+// Users are identified only on connections that [Server.Serve] accepted. On any other connection the caller is treated
+// as an admin, so a custom http.Server must restrict access itself.
 func socketCallerOf(r *http.Request) socketCaller {
 	if caller, ok := r.Context().Value(socketCallerKey{}).(socketCaller); ok {
 		return caller

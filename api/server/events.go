@@ -61,7 +61,7 @@ const topicHint = "a list of runs, machines, skips, maintenance, alerts, cluster
 // topicUnescaper decodes the commas and percent signs in a topic of a comma-separated list.
 var topicUnescaper = strings.NewReplacer("%2C", ",", "%2c", ",", "%25", "%")
 
-func (c *call) parseTopics() topicFilter {
+func (c *apiCall) parseEventTopicFilter() topicFilter {
 	text, present := c.params["topics"]
 	if !present {
 		return nil
@@ -88,11 +88,11 @@ func (f topicFilter) matches(e *saltpeter.Event) bool {
 		case hasName:
 			return e.Run == name
 		}
-		return topic == topicOf(e.Type)
+		return topic == eventTopic(e.Type)
 	})
 }
 
-func topicOf(t saltpeter.EventType) string {
+func eventTopic(t saltpeter.EventType) string {
 	switch t {
 	case saltpeter.EventRunClaimed, saltpeter.EventRunFinished, saltpeter.EventRunKilled, saltpeter.EventNoTargets,
 		saltpeter.EventLauncherError, saltpeter.EventKnownFailureSet, saltpeter.EventKnownFailureCleared,
@@ -112,8 +112,8 @@ func topicOf(t saltpeter.EventType) string {
 	}
 }
 
-// feedStream streams the change feed to one client.
-type feedStream struct {
+// changeFeedStream streams the change feed to one client.
+type changeFeedStream struct {
 	*eventStream
 	feed          summary.Feed
 	epoch         uint64
@@ -126,16 +126,16 @@ type feedStream struct {
 // getEvents streams the change feed as server-sent events. The client may pass an event ID to resume after, in the
 // Last-Event-ID header or the "since" parameter. The ID "0" starts at the oldest available event. Without an ID, only
 // new events are sent. With follow=false, the stream stops at the end of the feed.
-func (c *call) getEvents() error {
+func (c *apiCall) getEvents() error {
 	_, hasFollow := c.params["follow"]
 	follow := !hasFollow || c.boolParam("follow")
-	s := &feedStream{
+	s := &changeFeedStream{
 		eventStream: &eventStream{c: c}, feed: c.srv.cfg.Node.Events(), resumeAfterID: c.r.Header.Get("Last-Event-ID"),
 	}
 	if since, present := c.params["since"]; present && s.resumeAfterID == "" {
 		s.resumeAfterID = since
 	}
-	s.topics = c.parseTopics()
+	s.topics = c.parseEventTopicFilter()
 	if err := s.seekToStart(); err != nil {
 		return err
 	}
@@ -161,11 +161,12 @@ func (c *call) getEvents() error {
 	return nil
 }
 
-// seekToStart sets the position at which the stream starts. Unless the client asked for a stale read, it first waits
-// until this node has applied all acknowledged writes. A stream of new events then repeats nothing that the client has
-// already seen happen.
-func (s *feedStream) seekToStart() error {
-	view, err := s.c.readRequestedView()
+// seekToStart chooses the first event to send, based on the event ID that the client wants to resume after.
+//
+// Unless the client asked for a stale read, it first waits until this node has applied all acknowledged writes.
+// Otherwise old writes could be streamed as new events.
+func (s *changeFeedStream) seekToStart() error {
+	view, err := s.c.readStateForRequest()
 	if err != nil {
 		return err
 	}
@@ -191,12 +192,12 @@ func (s *feedStream) seekToStart() error {
 	return nil
 }
 
-func (s *feedStream) queueGapEvent() {
+func (s *changeFeedStream) queueGapEvent() {
 	s.queueEvent("gap", "", api.EventGap{Since: s.resumeAfterID, Next: eventID(s.epoch, s.next-1)})
 }
 
 // run sends the available events. If follow is set, it then keeps sending new events as they arrive.
-func (s *feedStream) run(follow bool) {
+func (s *changeFeedStream) run(follow bool) {
 	for {
 		changed := s.feed.Moved()
 		more, err := s.queueEventBatch()
@@ -214,7 +215,7 @@ func (s *feedStream) run(follow bool) {
 }
 
 // queueEventBatch queues the next batch of events for sending, and reports whether more are available.
-func (s *feedStream) queueEventBatch() (more bool, err error) {
+func (s *changeFeedStream) queueEventBatch() (more bool, err error) {
 	if first, _ := s.feed.Bounds(); s.next < first {
 		s.resumeAfterID = eventID(s.epoch, s.next-1)
 		s.next = first
@@ -247,7 +248,7 @@ const (
 )
 
 // queueLeaderChange queues an event if this node has lost its leader or has a new one.
-func (s *feedStream) queueLeaderChange() {
+func (s *changeFeedStream) queueLeaderChange() {
 	current := s.c.srv.cfg.Node.Contact().Leader
 	if s.pollInterval == 0 || current == s.leader {
 		return
@@ -262,10 +263,11 @@ func (s *feedStream) queueLeaderChange() {
 	s.queueEvent(e.Type, "", e)
 }
 
-// waitForMore waits for new events and reports whether the stream should continue. The stream ends if the cluster's
-// epoch changes, as it does after a restore, because a different history begins. When the client reconnects with its
-// old event ID, it gets a gap event.
-func (s *feedStream) waitForMore(changed <-chan struct{}) bool {
+// waitForMore waits for new events and reports whether the stream should continue.
+//
+// The stream ends when the cluster begins a new event history (epoch), as it does after a restore. A client that then
+// reconnects with its old event ID is told that events are missing.
+func (s *changeFeedStream) waitForMore(changed <-chan struct{}) bool {
 	if !s.eventStream.waitForMore(changed) {
 		return false
 	}

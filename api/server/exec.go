@@ -17,8 +17,8 @@ const (
 	defaultExecTimeout = time.Hour
 )
 
-// startExecRun starts a run of an ad hoc command.
-func (c *call) startExecRun(body api.ExecBody) error {
+// startAdHocCommand starts a run of an ad hoc command.
+func (c *apiCall) startAdHocCommand(body api.ExecBody) error {
 	if strings.TrimSpace(body.Command) == "" || len(body.Targets) == 0 {
 		return saltpeter.Errorf(saltpeter.CodeInvalid, "command or targets is missing").
 			WithHint("give both a command and its targets")
@@ -26,7 +26,7 @@ func (c *call) startExecRun(body api.ExecBody) error {
 	for _, err := range []error{
 		checkTextField("command", body.Command, maxCommandLen), checkTextField("user", body.User, maxNameLen),
 		checkTextField("cwd", body.Cwd, maxNoteLen), checkTextField("note", body.Note, maxNoteLen),
-		checkVariableSizes("env", body.Env),
+		checkEnvVariableLimits("env", body.Env),
 	} {
 		if err != nil {
 			return err
@@ -44,7 +44,7 @@ func (c *call) startExecRun(body api.ExecBody) error {
 	if err != nil {
 		return err
 	}
-	view, err := c.readRequestedView()
+	view, err := c.readStateForRequest()
 	if err != nil {
 		return err
 	}
@@ -80,10 +80,10 @@ func (c *call) startExecRun(body api.ExecBody) error {
 	return c.respond(http.StatusCreated, summary.RunOf(run))
 }
 
-// checkJobParameters validates the parameters of a manual run against its job. It records the job's digest in req, so
-// that the replicated state rejects the request if the job changes in the meantime.
-func (c *call) checkJobParameters(req *saltpeter.StartRequest) error {
-	view, err := c.readRequestedView()
+// checkJobParameters validates the parameters of a manual run against the job's definition. It stores a hash of that
+// definition in req, so that the start is rejected if the job changes after this check.
+func (c *apiCall) checkJobParameters(req *saltpeter.StartRequest) error {
+	view, err := c.readStateForRequest()
 	if err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func (c *call) checkJobParameters(req *saltpeter.StartRequest) error {
 	if len(status.Job.Parameters)+len(req.Parameters) == 0 {
 		return nil
 	}
-	if err := checkVariableSizes("parameters", req.Parameters); err != nil {
+	if err := checkEnvVariableLimits("parameters", req.Parameters); err != nil {
 		return err
 	}
 	if problem := jobparams.Check(status.Job, req.Parameters); problem != nil {
@@ -117,7 +117,7 @@ func jobParameterError(message, hint string) error {
 	return e
 }
 
-func (c *call) listResources() error {
+func (c *apiCall) listResourceUsage() error {
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		found := map[string]api.ResourceUse{}
 		for _, r := range view.Resources() {

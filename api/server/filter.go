@@ -19,7 +19,7 @@ var runFilterParams = []string{"job", "state", "group", "machine", "outcome", "c
 const maxFilterNames = 1000
 
 // parseRunQuery parses the query parameters that filter runs.
-func (c *call) parseRunQuery() summary.RunQuery {
+func (c *apiCall) parseRunQuery() summary.RunQuery {
 	query := summary.RunQuery{
 		SinceMillis: c.timeParam("since", time.UnixMilli(0)).UnixMilli(),
 		UntilMillis: c.timeParam("until", time.UnixMilli(0)).UnixMilli(),

@@ -2,7 +2,7 @@ package server
 
 import "github.com/syscollective/saltpeter/api/summary"
 
-func (c *call) listFleet() error {
+func (c *apiCall) listFleetMachines() error {
 	return c.respondFromView(func(view summary.View) (any, error) {
 		machines, err := c.srv.summaries.At(view).Fleet(c.r.Context())
 		if err != nil {

@@ -14,11 +14,13 @@ import (
 const defaultMaxLag = 1000
 
 // healthz responds with 200 unless this process has a fault.
-func (c *call) healthz() error { return c.respondHealth(c.srv.cfg.Node.Status(c.r.Context()).Faults) }
+func (c *apiCall) healthz() error {
+	return c.respondHealth(c.srv.cfg.Node.Status(c.r.Context()).Faults)
+}
 
-// readyz responds with 200 if this node should receive requests: it knows a leader, a configuration is active, its
-// state lags by at most max_lag entries, and it has no faults.
-func (c *call) readyz() error {
+// readyz responds with 200 if this node is ready for requests. A ready node knows a leader, has an active configuration
+// and has no faults. It also has no more unapplied log entries than the max_lag query parameter allows.
+func (c *apiCall) readyz() error {
 	maxLag := c.intParam("max_lag", defaultMaxLag, 0, math.MaxInt64)
 	leaderlessSeconds := c.intParam("leaderless", 0, 0, math.MaxInt32)
 	node := c.srv.cfg.Node.Status(c.r.Context())
@@ -45,8 +47,8 @@ func (c *call) readyz() error {
 	return c.respondHealth(problems)
 }
 
-// serveLeaderCheck responds with 200 only on the leader.
-func (c *call) serveLeaderCheck() error {
+// serveIsLeaderProbe responds with 200 only on the leader.
+func (c *apiCall) serveIsLeaderProbe() error {
 	node := c.srv.cfg.Node.Status(c.r.Context())
 	if node.Leader == "" || node.Leader != node.Name || node.Role != "leader" {
 		return c.respondHealth([]string{"this node does not lead"})
@@ -56,7 +58,7 @@ func (c *call) serveLeaderCheck() error {
 
 // respondHealth sends the result of a health check as plain text, for load balancers. Anyone may request the result.
 // Only callers with read access see the problems, because those name nodes, addresses and paths.
-func (c *call) respondHealth(problems []string) error {
+func (c *apiCall) respondHealth(problems []string) error {
 	verbose := c.boolParam("verbose")
 	if c.paramErr != nil {
 		return c.paramErr
@@ -78,7 +80,7 @@ func (c *call) respondHealth(problems []string) error {
 	return nil
 }
 
-func (c *call) serveMetrics() error {
+func (c *apiCall) serveMetrics() error {
 	c.srv.cfg.Metrics.ServeHTTP(c.w, c.r)
 	return nil
 }

@@ -2,7 +2,7 @@ package server
 
 import "github.com/syscollective/saltpeter/api/summary"
 
-func (c *call) countRuns() error {
+func (c *apiCall) countRuns() error {
 	_, before := c.parseNumericPagination(cursorRuns, 64)
 	query := c.parseRunQuery()
 	return c.respondFromView(func(view summary.View) (any, error) {
@@ -14,7 +14,7 @@ func (c *call) countRuns() error {
 	})
 }
 
-func (c *call) rankMachines() error {
+func (c *apiCall) rankMachinesByFailures() error {
 	query := c.parseRunQuery()
 	limit := c.limitParam()
 	return c.respondFromView(func(view summary.View) (any, error) {

@@ -12,12 +12,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-func (c *call) listJobs() error {
+func (c *apiCall) listJobs() error {
 	limit, after := c.parsePagination(cursorJobs)
 	group, hasGroup := c.params["group"]
 	name := c.params["name"]
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
-		page := encodedPage{index: view.Index()}
+		page := preencodedListPage{index: view.Index()}
 		var jobs []*saltpeter.JobStatus
 		view.Jobs(after, func(job saltpeter.JobStatus) bool {
 			if (hasGroup && job.Job.Group != group) || !api.HasText(job.Job.Name, name) {
@@ -47,11 +47,11 @@ func (c *call) listJobs() error {
 }
 
 // jobFromPath returns the job that the request path names.
-func (c *call) jobFromPath(view summary.View) (saltpeter.JobStatus, error) {
+func (c *apiCall) jobFromPath(view summary.View) (saltpeter.JobStatus, error) {
 	return summary.FindJob(view, c.r.PathValue("job"))
 }
 
-func (c *call) getJob() error {
+func (c *apiCall) getJob() error {
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		job, err := c.jobFromPath(view)
 		if err != nil {
@@ -69,7 +69,7 @@ func (c *call) getJob() error {
 	})
 }
 
-func (c *call) listSkips() error {
+func (c *apiCall) listJobSkippedStarts() error {
 	limit, after := c.parseNumericPagination(cursorSkips, 63)
 	name := c.r.PathValue("job")
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
@@ -77,7 +77,7 @@ func (c *call) listSkips() error {
 		if _, err := summary.FindJob(view, name); err != nil && len(skips) == 0 {
 			return nil, err
 		}
-		page := listPage[api.Skip]{Items: []api.Skip{}, Index: view.Index()}
+		page := etagListPage[api.Skip]{Items: []api.Skip{}, Index: view.Index()}
 		var last int64
 		for _, skip := range skips {
 			if skip.First <= int64(after) {
@@ -94,8 +94,8 @@ func (c *call) listSkips() error {
 	})
 }
 
-// listNextTicks lists a job's next scheduled times.
-func (c *call) listNextTicks() error {
+// listNextScheduledTimes lists a job's next scheduled times.
+func (c *apiCall) listNextScheduledTimes() error {
 	count := c.intParam("n", 10, 1, maxNextTicks)
 	after := c.timeParam("after", c.srv.cfg.Now())
 	return c.respondFromView(func(view summary.View) (any, error) {
@@ -107,14 +107,14 @@ func (c *call) listNextTicks() error {
 	})
 }
 
-func (c *call) pauseJob(body api.PauseBody) error {
+func (c *apiCall) pauseJob(body api.PauseBody) error {
 	forever := body.For == 0 && body.Until == 0 // without an end, the pause lasts until the job is resumed
 	window := saltpeter.Window{Scope: saltpeter.ScopeJob, Name: c.r.PathValue("job"), Pause: true}
 	return c.respondOrError(c.startMaintenanceOrPause(window, api.MaintenanceBody{PauseBody: body, Forever: forever}))
 }
 
-func (c *call) resumeJob() error {
-	view, err := c.readRequestedView()
+func (c *apiCall) resumeJob() error {
+	view, err := c.readStateForRequest()
 	if err != nil {
 		return err
 	}
@@ -124,9 +124,10 @@ func (c *call) resumeJob() error {
 	return c.respondOrError(c.endMaintenanceOrPause(saltpeter.ScopeJob, c.r.PathValue("job"), true))
 }
 
-// jobCacheKey holds everything that a job's JSON depends on, except the current time. The replicated state never
-// modifies a value that it has returned, so equal pointers mean equal content. The pointers to runs are weak, so that
-// the cache does not keep a deleted run with up to 10,000 machines in memory.
+// jobCacheKey holds everything that a job's JSON depends on, except the current time.
+//
+// Comparing pointers is enough, because values from the replicated state are immutable. The run pointers are weak, so
+// that the cache does not keep deleted runs in memory: a run can have 10,000 machines.
 type jobCacheKey struct {
 	job              *saltpeter.Job
 	digest           saltpeter.Digest
@@ -141,7 +142,7 @@ type jobCacheKey struct {
 }
 
 // encodeJob returns the JSON of a job, from the cache if possible. A cached entry expires when the job is next due.
-func (s *Server) encodeJob(job *saltpeter.JobStatus, now time.Time, next api.Time) (*encodedItem, error) {
+func (s *Server) encodeJob(job *saltpeter.JobStatus, now time.Time, next api.Time) (*preencodedListItem, error) {
 	key := jobCacheKey{
 		job: job.Job, digest: job.Digest, revision: job.Revision, active: job.Active, skipped: job.Skipped,
 		lastRun: weak.Make(job.LastRun), lastEnd: weak.Make(job.LastEnd), failsOn: strings.Join(job.FailsOn, "\x00"),

@@ -7,18 +7,18 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-func (c *call) putKnownFailure(body api.KnownBody) error {
-	return c.updateKnownFailure(body.Remark, false)
+func (c *apiCall) markJobFailureAsKnown(body api.KnownBody) error {
+	return c.serveKnownFailureUpdate(body.Remark, false)
 }
 
-func (c *call) deleteKnownFailure() error { return c.updateKnownFailure("", true) }
+func (c *apiCall) unmarkJobFailureAsKnown() error { return c.serveKnownFailureUpdate("", true) }
 
-func (c *call) updateKnownFailure(remark string, unmark bool) error {
+func (c *apiCall) serveKnownFailureUpdate(remark string, unmark bool) error {
 	name := c.r.PathValue("job")
-	if err := c.markFailureKnown(name, remark, unmark); err != nil {
+	if err := c.setKnownFailureMark(name, remark, unmark); err != nil {
 		return err
 	}
-	view, err := c.readAfterWrite()
+	view, err := c.readStateAfterWrite()
 	if err != nil {
 		return err
 	}
@@ -26,11 +26,11 @@ func (c *call) updateKnownFailure(remark string, unmark bool) error {
 	return c.respond(http.StatusOK, api.KnownJob{Job: name, Known: summary.KnownOf(job.Known)})
 }
 
-func (c *call) markFailureKnown(job, remark string, unmark bool) error {
+func (c *apiCall) setKnownFailureMark(job, remark string, unmark bool) error {
 	if err := checkTextField("remark", remark, maxNoteLen); err != nil {
 		return err
 	}
-	view, err := c.readRequestedView()
+	view, err := c.readStateForRequest()
 	if err != nil {
 		return err
 	}

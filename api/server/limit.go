@@ -57,9 +57,9 @@ func (l *streamLimiter) release(limitKey string) {
 	}
 }
 
-// addrLimitKey returns the part of a remote address that rate limits apply to. That is the whole IPv4 address, or the
-// /64 network of an IPv6 address, because a client with one IPv6 address usually controls its whole network.
-func addrLimitKey(remoteAddr string) string {
+// rateLimitKeyForAddr returns the part of a remote address that rate limits apply to. That is the whole IPv4 address,
+// or the /64 network of an IPv6 address, because a client with one IPv6 address usually controls its whole network.
+func rateLimitKeyForAddr(remoteAddr string) string {
 	host, _, err := net.SplitHostPort(remoteAddr)
 	if err != nil {
 		host = remoteAddr
@@ -77,17 +77,17 @@ func addrLimitKey(remoteAddr string) string {
 	return addr.String()
 }
 
-// rejectionLog logs rejected requests at a limited rate.
-type rejectionLog struct {
+// rejectedRequestLogger logs rejected requests at a limited rate.
+type rejectedRequestLogger struct {
 	log     *slog.Logger
 	limiter *ratelimit.LogLimiter
 }
 
-func newRejectionLog(log *slog.Logger) *rejectionLog {
-	return &rejectionLog{log: log, limiter: ratelimit.NewLogLimiter(rejectionLogInterval, rejectionLogBurst)}
+func newRejectedRequestLogger(log *slog.Logger) *rejectedRequestLogger {
+	return &rejectedRequestLogger{log: log, limiter: ratelimit.NewLogLimiter(rejectionLogInterval, rejectionLogBurst)}
 }
 
-func (r *rejectionLog) record(ctx context.Context, c *call, err error) {
+func (r *rejectedRequestLogger) record(ctx context.Context, c *apiCall, err error) {
 	dropped, ok := r.limiter.Allow("")
 	if !ok {
 		return

@@ -18,7 +18,7 @@ func TestAddrLimitKey(t *testing.T) {
 		"10.0.0.1:99": "10.0.0.1", "[::ffff:10.0.0.1]:99": "10.0.0.1", "[2001:db8:1:2:3::4]:99": "2001:db8:1:2::/64",
 		"[2001:db8:1:2:ffff::]:1": "2001:db8:1:2::/64", "[fe80::1%eth0]:1": "fe80::/64", "@": "@", "": "",
 	} {
-		if got := addrLimitKey(remote); got != want {
+		if got := rateLimitKeyForAddr(remote); got != want {
 			t.Errorf("%q: %q, want %q", remote, got, want)
 		}
 	}
@@ -27,8 +27,8 @@ func TestAddrLimitKey(t *testing.T) {
 func TestRejectionLogIsRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var text bytes.Buffer
-		r := newRejectionLog(slog.New(slog.NewTextHandler(&text, nil)))
-		c := &call{r: httptest.NewRequest("GET", "/api/v1/jobs", nil)}
+		r := newRejectedRequestLogger(slog.New(slog.NewTextHandler(&text, nil)))
+		c := &apiCall{r: httptest.NewRequest("GET", "/api/v1/jobs", nil)}
 		for range 1000 {
 			r.record(t.Context(), c, saltpeter.Errorf(saltpeter.CodeUnauthenticated, "no"))
 		}

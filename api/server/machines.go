@@ -6,7 +6,7 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-func (c *call) listRunMachines() error {
+func (c *apiCall) listRunMachines() error {
 	limit, from := c.parseNumericPagination(cursorMachines, 32)
 	matchesState := stateFilterParam(c, "state", saltpeter.ParseTargetState, api.MachineWords())
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
@@ -14,7 +14,7 @@ func (c *call) listRunMachines() error {
 		if err != nil {
 			return nil, err
 		}
-		page := listPage[api.Machine]{Items: []api.Machine{}, Index: view.Index()}
+		page := etagListPage[api.Machine]{Items: []api.Machine{}, Index: view.Index()}
 		view.TargetsOf(run.Num, uint32(from), func(target saltpeter.Target) bool {
 			if matchesState != nil && !matchesState(target.State) {
 				return true
@@ -31,7 +31,7 @@ func (c *call) listRunMachines() error {
 }
 
 // targetFromPath returns the run and the target that the request path names.
-func (c *call) targetFromPath(view summary.View) (*saltpeter.Run, saltpeter.Target, error) {
+func (c *apiCall) targetFromPath(view summary.View) (*saltpeter.Run, saltpeter.Target, error) {
 	run, err := c.runFromPath(view)
 	if err != nil {
 		return nil, saltpeter.Target{}, err
@@ -40,11 +40,13 @@ func (c *call) targetFromPath(view summary.View) (*saltpeter.Run, saltpeter.Targ
 	return run, target, err
 }
 
-func (c *call) getRunMachine() error {
+func (c *apiCall) getRunMachine() error {
 	return c.respondFromView(func(view summary.View) (any, error) {
 		_, target, err := c.targetFromPath(view)
 		return summary.MachineOf(&target), err
 	})
 }
 
-func (c *call) killMachine() error { return c.serveKillRequest([]string{c.r.PathValue("machine")}) }
+func (c *apiCall) killRunOnPathMachine() error {
+	return c.serveKillRequest([]string{c.r.PathValue("machine")})
+}

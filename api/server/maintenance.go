@@ -15,9 +15,9 @@ import (
 // maxWindowDuration is the longest duration of a maintenance window. A longer window must be open-ended.
 const maxWindowDuration = 10 * 365 * 24 * time.Hour
 
-// windowScopeFromPath returns the scope and name of the maintenance window in the request path. A path without a scope
-// means all jobs.
-func (c *call) windowScopeFromPath() (saltpeter.Scope, string, error) {
+// maintenanceScopeFromPath returns the scope and name of the maintenance window in the request path. A path without a
+// scope means all jobs.
+func (c *apiCall) maintenanceScopeFromPath() (saltpeter.Scope, string, error) {
 	scopeName := c.r.PathValue("scope")
 	name := c.r.PathValue("name")
 	if scopeName == "" {
@@ -34,9 +34,9 @@ func (c *call) windowScopeFromPath() (saltpeter.Scope, string, error) {
 	return scope, name, nil
 }
 
-// namedWindowScopeFromPath is like windowScopeFromPath, but requires a name for every scope except "all".
-func (c *call) namedWindowScopeFromPath() (saltpeter.Scope, string, error) {
-	scope, name, err := c.windowScopeFromPath()
+// requireMaintenanceScopeAndName is like maintenanceScopeFromPath, but requires a name for every scope except "all".
+func (c *apiCall) requireMaintenanceScopeAndName() (saltpeter.Scope, string, error) {
+	scope, name, err := c.maintenanceScopeFromPath()
 	if err == nil && scope != saltpeter.ScopeAll && name == "" {
 		err = saltpeter.Errorf(saltpeter.CodeInvalid, "scope %s needs a name", scope).
 			WithHint("use maintenance/%s/NAME", scope)
@@ -44,8 +44,8 @@ func (c *call) namedWindowScopeFromPath() (saltpeter.Scope, string, error) {
 	return scope, name, err
 }
 
-func (c *call) listMaintenanceWindows() error {
-	scope, name, err := c.windowScopeFromPath()
+func (c *apiCall) listMaintenanceWindows() error {
+	scope, name, err := c.maintenanceScopeFromPath()
 	if err != nil {
 		return err
 	}
@@ -57,26 +57,26 @@ func (c *call) listMaintenanceWindows() error {
 			if hasScope && w.Scope != scope {
 				continue
 			}
-			if hasScope && name != "" && !windowMatchesName(&w, name) {
+			if hasScope && name != "" && !maintenanceAppliesToName(&w, name) {
 				continue
 			}
 			apiWindow := summary.WindowOf(&w, c.srv.cfg.Now())
 			if !w.Pause && (apiWindow.Active || includeInactive) {
-				windows[windowSortKey(&w)] = apiWindow
+				windows[maintenanceSortKey(&w)] = apiWindow
 			}
 		}
 		return paginate(c, view, cursorWindows, windows)
 	})
 }
 
-// windowSortKey returns a unique key that sorts maintenance windows oldest first. The key does not change when the same
-// window is set again.
-func windowSortKey(w *saltpeter.Window) string {
+// maintenanceSortKey returns a unique key that sorts maintenance windows oldest first. The key does not change when the
+// same window is set again.
+func maintenanceSortKey(w *saltpeter.Window) string {
 	return fmt.Sprintf("%016d %t %s %s", w.FromMillis, w.File, w.Scope, w.Name)
 }
 
-func (c *call) putMaintenanceWindow() error {
-	scope, name, err := c.namedWindowScopeFromPath()
+func (c *apiCall) putMaintenanceWindow() error {
+	scope, name, err := c.requireMaintenanceScopeAndName()
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (c *call) putMaintenanceWindow() error {
 	if err != nil {
 		return err
 	}
-	view, err := c.readAfterWrite()
+	view, err := c.readStateAfterWrite()
 	if err != nil {
 		return err
 	}
@@ -103,24 +103,24 @@ func (c *call) putMaintenanceWindow() error {
 
 // setMaintenanceWindows atomically sets one maintenance window for each name listed in template.Name. If the template
 // describes a pause, it pauses the named job instead.
-func (c *call) setMaintenanceWindows(template saltpeter.Window, req api.MaintenanceBody) ([]saltpeter.Window, error) {
+func (c *apiCall) setMaintenanceWindows(template saltpeter.Window, req api.MaintenanceBody) ([]saltpeter.Window, error) {
 	if err := checkTextField("reason", req.Reason, maxNoteLen); err != nil {
 		return nil, err
 	}
 	template.Actor = c.actor.Name
 	template.Reason = req.Reason
-	if err := setWindowTimes(&req, &template, c.srv.cfg.Now()); err != nil {
+	if err := setMaintenancePeriod(&req, &template, c.srv.cfg.Now()); err != nil {
 		return nil, err
 	}
-	view, err := c.readRequestedView()
+	view, err := c.readStateForRequest()
 	if err != nil {
 		return nil, err
 	}
-	windows, err := windowsFromTemplate(view, template, template.Name)
+	windows, err := expandMaintenanceTemplate(view, template, template.Name)
 	if err != nil {
 		return nil, err
 	}
-	if err := checkWindowNames(view, windows); err != nil {
+	if err := checkMaintenanceNamesExist(view, windows); err != nil {
 		return nil, err
 	}
 	// SetWindow works with nodes of every version.
@@ -131,13 +131,13 @@ func (c *call) setMaintenanceWindows(template saltpeter.Window, req api.Maintena
 	return c.srv.cfg.Node.SetWindows(c.r.Context(), c.actor, windows)
 }
 
-// windowsFromTemplate returns one maintenance window for each name in nameList, copied from the template. If the
-// template describes a pause, it is returned unchanged, because a pause applies to exactly one job.
-func windowsFromTemplate(view summary.View, template saltpeter.Window, nameList string) ([]saltpeter.Window, error) {
+// expandMaintenanceTemplate returns a copy of the template window for each name in nameList. A template for a pause is
+// returned as the only element, because a pause applies to exactly one job.
+func expandMaintenanceTemplate(view summary.View, template saltpeter.Window, nameList string) ([]saltpeter.Window, error) {
 	if template.Pause {
 		return []saltpeter.Window{template}, nil
 	}
-	names, err := parseWindowNames(view, template.Scope, nameList)
+	names, err := parseMaintenanceNames(view, template.Scope, nameList)
 	if err != nil {
 		return nil, err
 	}
@@ -152,10 +152,10 @@ func windowsFromTemplate(view summary.View, template saltpeter.Window, nameList 
 	return windows, nil
 }
 
-// checkWindowNames rejects maintenance windows for jobs and groups that don't exist. Otherwise, after a typo, the
-// operator would believe that a job is stopped while it keeps running. Machine names are not checked, because only Salt
-// knows them.
-func checkWindowNames(view summary.View, windows []saltpeter.Window) error {
+// checkMaintenanceNamesExist rejects maintenance windows for jobs and groups that don't exist. Otherwise, after a typo,
+// the operator would believe that a job is stopped while it keeps running. Machine names are not checked, because only
+// Salt knows them.
+func checkMaintenanceNamesExist(view summary.View, windows []saltpeter.Window) error {
 	for i := range windows {
 		w := &windows[i]
 		if w.Pattern {
@@ -176,17 +176,17 @@ func checkWindowNames(view summary.View, windows []saltpeter.Window) error {
 }
 
 // startMaintenanceOrPause sets maintenance windows or pauses a job. It returns the first window, or the pause.
-func (c *call) startMaintenanceOrPause(w saltpeter.Window, req api.MaintenanceBody) (api.Window, error) {
+func (c *apiCall) startMaintenanceOrPause(w saltpeter.Window, req api.MaintenanceBody) (api.Window, error) {
 	windows, err := c.setMaintenanceWindows(w, req)
 	if err != nil {
 		return api.Window{}, err
 	}
-	_, err = c.readAfterWrite()
+	_, err = c.readStateAfterWrite()
 	return summary.WindowOf(&windows[0], c.srv.cfg.Now()), err
 }
 
-// setWindowTimes validates the times in req and sets the start and end of w.
-func setWindowTimes(req *api.MaintenanceBody, w *saltpeter.Window, now time.Time) error {
+// setMaintenancePeriod validates the times in req and sets the start and end of w.
+func setMaintenancePeriod(req *api.MaintenanceBody, w *saltpeter.Window, now time.Time) error {
 	endCount := 0
 	for _, isSet := range []bool{req.For != 0, req.Until != 0, req.Forever} {
 		if isSet {
@@ -228,8 +228,8 @@ func setWindowTimes(req *api.MaintenanceBody, w *saltpeter.Window, now time.Time
 	return nil
 }
 
-func (c *call) deleteMaintenanceWindow() error {
-	scope, name, err := c.namedWindowScopeFromPath()
+func (c *apiCall) deleteMaintenanceWindow() error {
+	scope, name, err := c.requireMaintenanceScopeAndName()
 	if err != nil {
 		return err
 	}
@@ -242,41 +242,41 @@ func (c *call) deleteMaintenanceWindow() error {
 // endMaintenanceOrPause ends the maintenance windows that nameList names within a scope. If isPause is true, it ends
 // pauses instead. A pattern in the list ends every window whose name matches. Windows defined in the configuration
 // files are not ended.
-func (c *call) endMaintenanceOrPause(scope saltpeter.Scope, nameList string, isPause bool) (api.Lifted, error) {
-	view, err := c.readRequestedView()
+func (c *apiCall) endMaintenanceOrPause(scope saltpeter.Scope, nameList string, isPause bool) (api.Lifted, error) {
+	view, err := c.readStateForRequest()
 	if err != nil {
 		return api.Lifted{}, err
 	}
 	names := []string{nameList}
 	if !isPause {
-		if names, err = parseWindowNames(view, scope, nameList); err != nil {
+		if names, err = parseMaintenanceNames(view, scope, nameList); err != nil {
 			return api.Lifted{}, err
 		}
 	}
 	result := api.Lifted{Active: []api.Window{}}
-	for _, name := range appendMatchingWindowNames(view, scope, names, isPause) {
+	for _, name := range expandMaintenancePatterns(view, scope, names, isPause) {
 		n, err := c.srv.cfg.Node.LiftWindow(c.r.Context(), c.actor, scope, name, isPause)
 		if err != nil {
 			return result, err
 		}
 		result.Lifted += n
 	}
-	if view, err = c.readAfterWrite(); err != nil {
+	if view, err = c.readStateAfterWrite(); err != nil {
 		return api.Lifted{}, err
 	}
 	for _, w := range view.Windows() {
 		apiWindow := summary.WindowOf(&w, c.srv.cfg.Now())
 		if w.Scope == scope && w.Pause == isPause && apiWindow.Active &&
-			slices.ContainsFunc(names, func(name string) bool { return windowMatchesName(&w, name) }) {
+			slices.ContainsFunc(names, func(name string) bool { return maintenanceAppliesToName(&w, name) }) {
 			result.Active = append(result.Active, apiWindow)
 		}
 	}
 	return result, nil
 }
 
-// appendMatchingWindowNames returns a copy of the given names, extended by the name of every maintenance window or
-// pause that matches a pattern among them.
-func appendMatchingWindowNames(view summary.View, scope saltpeter.Scope, names []string, pause bool) []string {
+// expandMaintenancePatterns resolves the wildcard patterns in a list of names against the existing maintenance windows
+// or pauses. It returns a copy of the list with the matching window names appended.
+func expandMaintenancePatterns(view summary.View, scope saltpeter.Scope, names []string, pause bool) []string {
 	all := slices.Clone(names)
 	for _, w := range view.Windows() {
 		if w.Scope != scope || w.Pause != pause || w.File || w.OffMillis != 0 || slices.Contains(all, w.Name) {
@@ -292,8 +292,9 @@ func appendMatchingWindowNames(view summary.View, scope saltpeter.Scope, names [
 	return all
 }
 
-// windowMatchesName reports whether a maintenance window applies to the given name. Either side may be a pattern.
-func windowMatchesName(w *saltpeter.Window, name string) bool {
+// maintenanceAppliesToName reports whether a maintenance window applies to the given name. Either side may be a
+// pattern.
+func maintenanceAppliesToName(w *saltpeter.Window, name string) bool {
 	if w.Name == name {
 		return true
 	}

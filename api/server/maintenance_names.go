@@ -8,17 +8,17 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// parseWindowNames splits text into the job, group or machine names that a maintenance window applies to. Names are
-// separated by commas. Machine names may also be separated by semicolons and whitespace. The exact name of a job or
+// parseMaintenanceNames splits text into the job, group or machine names that a maintenance window applies to. Names
+// are separated by commas. Machine names may also be separated by semicolons and whitespace. The exact name of a job or
 // group is never split.
-func parseWindowNames(view summary.View, scope saltpeter.Scope, text string) ([]string, error) {
+func parseMaintenanceNames(view summary.View, scope saltpeter.Scope, text string) ([]string, error) {
 	if scope == saltpeter.ScopeAll || (scope != saltpeter.ScopeMachine && jobOrGroupExists(view, scope, text)) {
 		return []string{text}, nil
 	}
 	if err := checkTextField("name", text, maxBodySize); err != nil {
 		return nil, err
 	}
-	if err := rejectTargetExpression(scope, text); err != nil {
+	if err := rejectSaltTargetSyntax(scope, text); err != nil {
 		return nil, err
 	}
 	isSeparator := func(r rune) bool { return r == ',' }
@@ -47,9 +47,9 @@ func parseWindowNames(view summary.View, scope saltpeter.Scope, text string) ([]
 	return names, nil
 }
 
-// rejectTargetExpression rejects machine names in a syntax that only Salt or a shell can expand. Here such names would
-// be taken literally and match no machine.
-func rejectTargetExpression(scope saltpeter.Scope, text string) error {
+// rejectSaltTargetSyntax returns an error if a maintenance window names its machines with a Salt target expression or
+// shell syntax. Such text would be taken literally and match no machine.
+func rejectSaltTargetSyntax(scope saltpeter.Scope, text string) error {
 	if scope != saltpeter.ScopeMachine {
 		return nil
 	}

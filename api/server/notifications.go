@@ -9,8 +9,8 @@ import (
 
 // testNotificationChannel makes every node send a test message to a channel, because any node may become the leader and
 // have to send notifications.
-func (c *call) testNotificationChannel(name string) (api.ChannelTested, error) {
-	view, err := c.readRequestedView()
+func (c *apiCall) testNotificationChannel(name string) (api.ChannelTested, error) {
+	view, err := c.readStateForRequest()
 	if err != nil {
 		return api.ChannelTested{}, err
 	}

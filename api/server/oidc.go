@@ -135,8 +135,8 @@ func newOIDCHTTPClient(settings *saltpeter.OIDC) (*http.Client, error) {
 	return client, nil
 }
 
-// oauthConfig returns this client's OAuth 2.0 configuration. redirectURL is the callback URL, at the same address that
-// the browser used to reach the cluster.
+// oauthConfig returns this server's OAuth 2.0 client configuration. redirectURL is the sign-on callback, on the host
+// through which the browser reached the cluster.
 func (p *oidcProviderCache) oauthConfig(
 	settings *saltpeter.OIDC, provider *oidc.Provider, redirectURL string,
 ) (*oauth2.Config, error) {
@@ -180,8 +180,8 @@ func (s *Server) signOnHandler(origin Origin) http.Handler {
 	})
 }
 
-func (c *call) beginSignOn(settings *saltpeter.OIDC) error {
-	if wait := c.srv.authFailures.Delay("addr " + addrLimitKey(c.r.RemoteAddr)); wait > 0 {
+func (c *apiCall) beginSignOn(settings *saltpeter.OIDC) error {
+	if wait := c.srv.authFailures.Delay("addr " + rateLimitKeyForAddr(c.r.RemoteAddr)); wait > 0 {
 		return rateLimitError(wait, "too many failed sign-ins from this address")
 	}
 	next := safeRedirectPath(c.r.URL.Query().Get("next"))
@@ -221,11 +221,11 @@ func (c *call) beginSignOn(settings *saltpeter.OIDC) error {
 
 // clusterBaseURL returns the URL at which browsers reach this cluster. If none is configured, it returns the URL that
 // this request used.
-func (c *call) clusterBaseURL(settings *saltpeter.OIDC) string {
+func (c *apiCall) clusterBaseURL(settings *saltpeter.OIDC) string {
 	return cmp.Or(strings.TrimSuffix(settings.URL, "/"), c.requestBaseURL())
 }
 
-func (c *call) requestBaseURL() string {
+func (c *apiCall) requestBaseURL() string {
 	if browserUsesTLS(c.r) {
 		return "https://" + requestedHost(c.r)
 	}
@@ -234,7 +234,7 @@ func (c *call) requestBaseURL() string {
 
 // sharesCookiesWith reports whether the browser will also send this request's cookies to otherURL. Browsers ignore the
 // port for cookies.
-func (c *call) sharesCookiesWith(otherURL string) bool {
+func (c *apiCall) sharesCookiesWith(otherURL string) bool {
 	other, otherErr := url.Parse(otherURL)
 	current, currentErr := url.Parse(c.requestBaseURL())
 	if otherErr != nil || currentErr != nil || !strings.EqualFold(other.Hostname(), current.Hostname()) {
@@ -243,7 +243,7 @@ func (c *call) sharesCookiesWith(otherURL string) bool {
 	return other.Scheme == "https" || !browserUsesTLS(c.r)
 }
 
-func (c *call) setSignInCookie(value string, maxAge int) {
+func (c *apiCall) setSignInCookie(value string, maxAge int) {
 	http.SetCookie(c.w, &http.Cookie{
 		Name:     signOnCookie,
 		Value:    value,
@@ -266,7 +266,7 @@ func safeRedirectPath(text string) string {
 	return u.String()
 }
 
-func (c *call) finishSignOn(settings *saltpeter.OIDC) error {
+func (c *apiCall) finishSignOn(settings *saltpeter.OIDC) error {
 	state, err := c.readSignInState()
 	if err != nil {
 		return err
@@ -283,13 +283,13 @@ func (c *call) finishSignOn(settings *saltpeter.OIDC) error {
 	}
 	claims, err := c.exchangeCodeForClaims(settings, &state, query.Get("code"))
 	if err != nil {
-		c.srv.authFailures.Take("addr " + addrLimitKey(c.r.RemoteAddr))
+		c.srv.authFailures.Take("addr " + rateLimitKeyForAddr(c.r.RemoteAddr))
 		return err
 	}
 	return c.startSession(settings, claims, state.Next)
 }
 
-func (c *call) readSignInState() (state signInState, err error) {
+func (c *apiCall) readSignInState() (state signInState, err error) {
 	cookie, err := c.r.Cookie(signOnCookie)
 	if err == nil {
 		var text []byte
@@ -306,7 +306,7 @@ func (c *call) readSignInState() (state signInState, err error) {
 }
 
 // exchangeCodeForClaims exchanges the authorization code for the user's verified claims.
-func (c *call) exchangeCodeForClaims(
+func (c *apiCall) exchangeCodeForClaims(
 	settings *saltpeter.OIDC, state *signInState, code string,
 ) (map[string]any, error) {
 	provider, client, err := c.srv.oidcProvider.get(c.r.Context(), settings)
@@ -355,7 +355,8 @@ func (c *call) exchangeCodeForClaims(
 	return claims, nil
 }
 
-// mergeClaims calls decode to get additional OpenID claims, and adds them to the map without overwriting existing ones.
+// mergeClaims adds more OpenID claims to the claims map, without overwriting existing ones. It gets the additional
+// claims from the decode function.
 func mergeClaims(claims map[string]any, settings *saltpeter.OIDC, decode func(any) error) {
 	extra := map[string]any{}
 	if decode(&extra) != nil {
@@ -394,13 +395,13 @@ func findClaim(claims map[string]any, name string) any {
 
 // startSession creates a session token for the user identified by the OpenID claims, and sends the browser to
 // redirectPath.
-func (c *call) startSession(settings *saltpeter.OIDC, claims map[string]any, redirectPath string) error {
+func (c *apiCall) startSession(settings *saltpeter.OIDC, claims map[string]any, redirectPath string) error {
 	name := userNameFromClaims(claims, settings.NameClaim)
 	groups := claimStrings(findClaim(claims, settings.GroupsClaim))
 	role, allowedGroups := roleForGroups(settings.Roles, groups)
-	withheldErr := withheldGroupsError(settings, claims, name)
+	withheldErr := checkGroupsClaimOverage(settings, claims, name)
 	if role == 0 {
-		return cmp.Or(withheldErr, noRoleError(settings, groups, name))
+		return cmp.Or(withheldErr, groupsHaveNoRoleError(settings, groups, name))
 	}
 	secret := api.NewSecret()
 	now := c.srv.cfg.Now()
@@ -434,9 +435,9 @@ func (c *call) startSession(settings *saltpeter.OIDC, claims map[string]any, red
 	return nil
 }
 
-// withheldGroupsError returns an error if the provider omitted the user's groups because there are too many, as Entra
-// ID does. Otherwise it returns nil.
-func withheldGroupsError(settings *saltpeter.OIDC, claims map[string]any, name string) error {
+// checkGroupsClaimOverage returns an error if the OpenID provider left out the user's groups because there are too
+// many. Microsoft Entra ID does this.
+func checkGroupsClaimOverage(settings *saltpeter.OIDC, claims map[string]any, name string) error {
 	distributed, _ := claims["_claim_names"].(map[string]any)
 	hasGroups := settings.GroupsClaim == "groups" && fmt.Sprint(claims["hasgroups"]) == "true"
 	withheld := distributed[settings.GroupsClaim] != nil || hasGroups
@@ -449,9 +450,9 @@ func withheldGroupsError(settings *saltpeter.OIDC, claims map[string]any, name s
 			"or use app roles, with groups_claim: roles in saltpeter_config")
 }
 
-// noRoleError returns the error for a user whose groups map to no role. It lists the groups that the provider sent,
-// because they often just have unexpected names.
-func noRoleError(settings *saltpeter.OIDC, groups []string, name string) error {
+// groupsHaveNoRoleError returns the error for a user whose groups map to no role. It lists the groups that the provider
+// sent, because they often just have unexpected names.
+func groupsHaveNoRoleError(settings *saltpeter.OIDC, groups []string, name string) error {
 	if len(groups) == 0 {
 		return saltpeter.Errorf(saltpeter.CodeForbidden,
 			"no group of %s may use this cluster: the provider sent nothing in the claim %s",
@@ -500,8 +501,8 @@ func claimStrings(claim any) (list []string) {
 	return list
 }
 
-// roleForGroups returns the highest role that the user's groups at the OpenID provider map to, or 0 if there is none.
-// For an operator, it also returns all the job groups that the user may act on, where nil means no restriction.
+// roleForGroups maps a user's OpenID groups to roles and returns the highest role, or 0 if there is none. For the
+// operator role, jobGroupNames lists the job groups that the user may act on; nil means all.
 func roleForGroups(roles map[string]string, groups []string) (role saltpeter.Role, jobGroupNames []string) {
 	unrestricted := false
 	for _, group := range slices.Sorted(maps.Keys(roles)) {

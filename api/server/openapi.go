@@ -13,7 +13,7 @@ import (
 )
 
 // getOpenAPI responds with the OpenAPI 3.1 description of the routes that this node serves.
-func (c *call) getOpenAPI() error { return c.respond(http.StatusOK, c.srv.openAPIDocument()) }
+func (c *apiCall) getOpenAPI() error { return c.respond(http.StatusOK, c.srv.openAPIDocument()) }
 
 type jsonObject = map[string]any
 

@@ -27,7 +27,7 @@ const streamWriteTimeout = 30 * time.Second
 
 // getOutput responds with one machine's output. By default it sends one chunk as JSON. With format=raw or follow, it
 // sends the exact bytes. With format=sse, it sends chunks as server-sent events until the output is final.
-func (c *call) getOutput() error {
+func (c *apiCall) getOutput() error {
 	format := c.enumParam("format", "json", "raw", "sse")
 	follow := c.boolParam("follow")
 	if _, present := c.params["format"]; follow && present && format == "json" {
@@ -37,7 +37,7 @@ func (c *call) getOutput() error {
 	if limit >= 0 && format == "sse" {
 		c.recordParamError(invalidParamError("limit", c.params["limit"], "allowed with format=sse"))
 	}
-	view, err := c.readRequestedView()
+	view, err := c.readStateForRequest()
 	if err != nil {
 		return err
 	}
@@ -68,7 +68,7 @@ func (c *call) getOutput() error {
 	}
 }
 
-func (c *call) sendJSONOutput(
+func (c *apiCall) sendJSONOutput(
 	run *saltpeter.Run, target *saltpeter.Target, out summary.Output, offset, limit int64,
 ) error {
 	if limit < 0 {
@@ -110,7 +110,7 @@ func readOutputChunk(
 
 // sendOutputEvents sends each chunk as an "output" event whose ID is the next offset, and an "end" event when the
 // output is final. A disconnected client can resume from Last-Event-ID on any node.
-func (c *call) sendOutputEvents(run *saltpeter.Run, target *saltpeter.Target, out summary.Output, offset int64) error {
+func (c *apiCall) sendOutputEvents(run *saltpeter.Run, target *saltpeter.Target, out summary.Output, offset int64) error {
 	if last := c.r.Header.Get("Last-Event-ID"); last != "" {
 		var err error
 		if offset, err = strconv.ParseInt(last, 10, 64); err != nil || offset < 0 {
@@ -151,7 +151,7 @@ func (c *call) sendOutputEvents(run *saltpeter.Run, target *saltpeter.Target, ou
 
 // sendRawOutput sends the output that is stored so far. It sets Content-Length, so that the client can detect
 // truncation.
-func (c *call) sendRawOutput(out summary.Output, offset, limit int64) error {
+func (c *apiCall) sendRawOutput(out summary.Output, offset, limit int64) error {
 	final, size := out.Final(), out.Size()
 	length := max(size-offset, 0)
 	if limit >= 0 {
@@ -169,10 +169,10 @@ func (c *call) sendRawOutput(out summary.Output, offset, limit int64) error {
 	return nil
 }
 
-// copyOutput sends up to length bytes of stored output and returns the offset that it reached. It returns false if
-// reading or writing failed. The client then just gets a shorter response than announced, because an error can't be
-// reported once the body has started.
-func (c *call) copyOutput(out summary.Output, offset, length int64, buf []byte) (int64, bool) {
+// copyOutput writes up to length bytes of stored output to the response. It returns the offset reached, and false if a
+// read or write failed. After a failure the response is simply truncated, because an error can't be sent once the body
+// has started.
+func (c *apiCall) copyOutput(out summary.Output, offset, length int64, buf []byte) (int64, bool) {
 	rc := http.NewResponseController(c.w)
 	for length > 0 {
 		n, err := out.ReadAt(buf[:min(length, int64(len(buf)))], offset)
@@ -195,8 +195,8 @@ func (c *call) copyOutput(out summary.Output, offset, length int64, buf []byte) 
 }
 
 // writeStreamChunk writes one chunk of a stream with a new write deadline, and reports whether the write succeeded.
-func (c *call) writeStreamChunk(rc *http.ResponseController, p []byte) bool {
-	err := ignoreUnsupported(rc.SetWriteDeadline(time.Now().Add(streamWriteTimeout)))
+func (c *apiCall) writeStreamChunk(rc *http.ResponseController, p []byte) bool {
+	err := ignoreErrNotSupported(rc.SetWriteDeadline(time.Now().Add(streamWriteTimeout)))
 	if err == nil {
 		_, err = c.w.Write(p)
 	}
@@ -209,7 +209,7 @@ func (c *call) writeStreamChunk(rc *http.ResponseController, p []byte) bool {
 // followOutput streams a machine's output until the machine has a result. If the whole output was sent, the
 // X-Saltpeter-Output-Final trailer is "true". Otherwise the client should resume at the offset that it reached, on any
 // node.
-func (c *call) followOutput(out summary.Output, offset, limit int64) error {
+func (c *apiCall) followOutput(out summary.Output, offset, limit int64) error {
 	release, err := c.beginStream()
 	if err != nil {
 		return err
@@ -234,7 +234,7 @@ func (c *call) followOutput(out summary.Output, offset, limit int64) error {
 
 // streamOutput sends output as it arrives, up to endOffset. It reports whether the output is final and was sent
 // completely.
-func (c *call) streamOutput(out summary.Output, offset, endOffset int64) bool {
+func (c *apiCall) streamOutput(out summary.Output, offset, endOffset int64) bool {
 	rc := http.NewResponseController(c.w)
 	buf := make([]byte, outputChunkSize)
 	for {

@@ -12,7 +12,7 @@ import (
 // have been authorized for the action.
 
 // withContext replaces the request's context with ctx and returns the underlying call.
-func (p *PageRequest) withContext(ctx context.Context) *call {
+func (p *PageRequest) withContext(ctx context.Context) *apiCall {
 	p.c.r = p.c.r.WithContext(ctx)
 	return p.c
 }
@@ -33,7 +33,7 @@ func (p *PageRequest) Start(ctx context.Context, req saltpeter.StartRequest) (ap
 
 // FailedMachines returns the machines on which a run failed.
 func (p *PageRequest) FailedMachines(ctx context.Context, run string) ([]string, error) {
-	view, err := p.withContext(ctx).readRequestedView()
+	view, err := p.withContext(ctx).readStateForRequest()
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func (p *PageRequest) FailedMachines(ctx context.Context, run string) ([]string,
 
 // RerunFailed starts a failing job on the machines where it is failing, with the parameters of its last failed run.
 func (p *PageRequest) RerunFailed(ctx context.Context, job, key, note string) (api.Run, error) {
-	view, err := p.withContext(ctx).readRequestedView()
+	view, err := p.withContext(ctx).readStateForRequest()
 	if err != nil {
 		return api.Run{}, err
 	}
@@ -125,7 +125,7 @@ func (p *PageRequest) Leader() string { return p.c.srv.cfg.Node.Contact().Leader
 
 // MarkKnown marks a job's failure as known until the job's next success. An empty remark removes the mark.
 func (p *PageRequest) MarkKnown(ctx context.Context, job, remark string) error {
-	return p.withContext(ctx).markFailureKnown(job, remark, remark == "")
+	return p.withContext(ctx).setKnownFailureMark(job, remark, remark == "")
 }
 
 // TestChannel makes every node send a test message to a notification channel.
@@ -144,9 +144,9 @@ func (p *PageRequest) Impact(ctx context.Context, scope, name string, endTime ap
 		return api.Impact{}, err
 	}
 	template := saltpeter.Window{Scope: parsedScope, UntilMillis: int64(endTime)}
-	windows, err := windowsFromTemplate(summarizer.View, template, name)
+	windows, err := expandMaintenanceTemplate(summarizer.View, template, name)
 	if err == nil {
-		err = checkWindowNames(summarizer.View, windows)
+		err = checkMaintenanceNamesExist(summarizer.View, windows)
 	}
 	if err != nil {
 		return api.Impact{}, err

@@ -10,7 +10,7 @@ import (
 // Pages parse their filters like the API does, with the same parameter names, cursors and errors.
 
 // withParams replaces the call's parameters with query and returns the call. Empty form fields are ignored.
-func (p *PageRequest) withParams(query url.Values) *call {
+func (p *PageRequest) withParams(query url.Values) *apiCall {
 	p.c.params = queryParams{}
 	p.c.paramErr = nil
 	for name := range query {
@@ -23,13 +23,13 @@ func (p *PageRequest) withParams(query url.Values) *call {
 
 // ParseSearch parses query as the parameters of GET /api/v1/search.
 func (p *PageRequest) ParseSearch(query url.Values) (summary.Search, error) {
-	search := p.withParams(query).parseSearch()
+	search := p.withParams(query).parseSearchParams()
 	return search, p.c.paramErr
 }
 
 // SearchCursor returns the cursor that continues a search, or "" if the search is complete.
 func (p *PageRequest) SearchCursor(end api.SearchEnd) string {
-	setSearchCursor(&end)
+	setSearchNextCursor(&end)
 	return end.NextCursor
 }
 

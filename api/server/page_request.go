@@ -13,7 +13,7 @@ import (
 // PageRequest is an authorized request for a web page. It has passed the same access check as an API request, and
 // offers the page the same operations as the API.
 type PageRequest struct {
-	c          *call
+	c          *apiCall
 	summarizer *summary.Summarizer // set by the first call of Summarizer
 }
 

@@ -13,12 +13,12 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// listPage is an api.Page that computes its own ETag.
-type listPage[T any] api.Page[T]
+// etagListPage is an api.Page that computes its own ETag.
+type etagListPage[T any] api.Page[T]
 
 // encodeWithETag returns the page as JSON, and its ETag. The ETag excludes the index, which grows with every change of
 // the replicated state.
-func (p listPage[T]) encodeWithETag() (body []byte, tag string, err error) {
+func (p etagListPage[T]) encodeWithETag() (body []byte, tag string, err error) {
 	body, err = encodeJSON(struct {
 		Items      []T    `json:"items"`
 		NextCursor string `json:"next_cursor"`
@@ -40,14 +40,14 @@ const (
 	cursorMachines  = 'm' // key: next position in the run
 	cursorSkips     = 's' // key: first skipped tick
 	cursorConfig    = 'c' // key: revision number
-	cursorWindows   = 'w' // key: windowSortKey
+	cursorWindows   = 'w' // key: maintenanceSortKey
 	cursorFleet     = 'f' // key: machine name
 	cursorResources = 'u' // key: resource name
 	cursorTokens    = 't' // key: token name and creation time
 )
 
 // parsePagination returns the requested page size, and the key after which the page starts.
-func (c *call) parsePagination(kind byte) (limit int, after string) {
+func (c *apiCall) parsePagination(kind byte) (limit int, after string) {
 	limit = c.limitParam()
 	after, err := decodeCursor(kind, c.params["cursor"])
 	c.recordParamError(err)
@@ -55,16 +55,17 @@ func (c *call) parsePagination(kind byte) (limit int, after string) {
 }
 
 // parseNumericPagination is like parsePagination, but for lists whose keys are numbers with the given bit size.
-func (c *call) parseNumericPagination(kind byte, bits int) (limit int, after uint64) {
+func (c *apiCall) parseNumericPagination(kind byte, bits int) (limit int, after uint64) {
 	limit = c.limitParam()
 	after, err := decodeNumericCursor(kind, c.params["cursor"], bits)
 	c.recordParamError(err)
 	return limit, after
 }
 
-// paginate returns the requested page of a short list. The list is given as a map, and is sorted by the map's keys.
-func paginate[T any](c *call, view summary.View, kind byte, items map[string]T) (listPage[T], error) {
-	page := listPage[T]{Items: []T{}, Index: view.Index()}
+// paginate sorts the items by their map keys and returns the page that the request asks for. It is meant for short
+// lists.
+func paginate[T any](c *apiCall, view summary.View, kind byte, items map[string]T) (etagListPage[T], error) {
+	page := etagListPage[T]{Items: []T{}, Index: view.Index()}
 	limit, after := c.parsePagination(kind)
 	if c.paramErr != nil {
 		return page, c.paramErr

@@ -16,7 +16,7 @@ import (
 )
 
 // isIdempotent reports whether the request is safe to send again, even if it has already been carried out.
-func (c *call) isIdempotent() bool {
+func (c *apiCall) isIdempotent() bool {
 	if c.r.Method != http.MethodPost || c.r.Header.Get("Idempotency-Key") != "" {
 		return true
 	}
@@ -24,7 +24,7 @@ func (c *call) isIdempotent() bool {
 }
 
 // respondError sends err as a problem response. It replaces the headers that described the successful response.
-func (c *call) respondError(err error) {
+func (c *apiCall) respondError(err error) {
 	if c.r.Context().Err() != nil && errors.Is(err, context.Canceled) {
 		return // the client has disconnected
 	}
@@ -69,7 +69,7 @@ func (c *call) respondError(err error) {
 }
 
 // logInternalError logs an error that is the server's fault.
-func (c *call) logInternalError(err error) {
+func (c *apiCall) logInternalError(err error) {
 	c.srv.cfg.Log.Error("request failed",
 		"request", c.actor.Request, "method", c.r.Method, "path", c.r.URL.EscapedPath(), "err", err)
 }

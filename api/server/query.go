@@ -48,16 +48,16 @@ func parseQuery(raw string, allowed []string) (queryParams, error) {
 }
 
 // recordParamError records that a query parameter is invalid. Only the first error is kept. It is later returned by
-// readRequestedView, respondFromView and respondWithLongPoll. A handler that calls none of these must check c.paramErr
-// itself.
-func (c *call) recordParamError(err error) { c.paramErr = cmp.Or(c.paramErr, err) }
+// readStateForRequest, respondFromView and respondWithLongPoll. A handler that calls none of these must check
+// c.paramErr itself.
+func (c *apiCall) recordParamError(err error) { c.paramErr = cmp.Or(c.paramErr, err) }
 
 func invalidParamError(name, value, want string) error {
 	return saltpeter.Errorf(saltpeter.CodeInvalid, "parameter %s: %q is not %s", name, value, want)
 }
 
 // intParam parses an integer parameter in the range [lo, hi]. It returns fallback if the parameter is absent.
-func (c *call) intParam(name string, fallback, lo, hi int64) int64 {
+func (c *apiCall) intParam(name string, fallback, lo, hi int64) int64 {
 	text, present := c.params[name]
 	if !present {
 		return fallback
@@ -72,12 +72,12 @@ func (c *call) intParam(name string, fallback, lo, hi int64) int64 {
 }
 
 // limitParam returns the requested page size.
-func (c *call) limitParam() int {
+func (c *apiCall) limitParam() int {
 	return int(min(c.intParam("limit", defaultPageSize, 1, 1<<31), maxPageSize))
 }
 
 // boolParam parses a boolean parameter. A name without a value means true.
-func (c *call) boolParam(name string) bool {
+func (c *apiCall) boolParam(name string) bool {
 	text, present := c.params[name]
 	isTrue := present && slices.Contains([]string{"", "true", "1", "yes"}, text)
 	if present && !isTrue && !slices.Contains([]string{"false", "0", "no"}, text) {
@@ -87,7 +87,7 @@ func (c *call) boolParam(name string) bool {
 }
 
 // timeParam parses an RFC 3339 time parameter. It returns fallback if the parameter is absent.
-func (c *call) timeParam(name string, fallback time.Time) time.Time {
+func (c *apiCall) timeParam(name string, fallback time.Time) time.Time {
 	text, present := c.params[name]
 	if !present {
 		return fallback
@@ -100,7 +100,7 @@ func (c *call) timeParam(name string, fallback time.Time) time.Time {
 }
 
 // enumParam parses a parameter that must be one of the allowed values. The first value is the default.
-func (c *call) enumParam(name string, allowed ...string) string {
+func (c *apiCall) enumParam(name string, allowed ...string) string {
 	text, present := c.params[name]
 	if !present {
 		return allowed[0]
@@ -116,7 +116,7 @@ func (c *call) enumParam(name string, allowed ...string) string {
 func stateFilterParam[S interface {
 	~uint8
 	Final() bool
-}](c *call, name string, parse func(string) (S, bool), stateNames []string) func(S) bool {
+}](c *apiCall, name string, parse func(string) (S, bool), stateNames []string) func(S) bool {
 	text, present := c.params[name]
 	if !present {
 		return nil

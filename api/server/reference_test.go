@@ -42,10 +42,10 @@ func TestResponsesAreDocumented(t *testing.T) {
 		}
 	}
 	for e := saltpeter.EventRunClaimed; !strings.HasPrefix(e.String(), "event "); e++ {
-		_, types, _ := strings.Cut(string(doc), "\n| `"+topicOf(e)+"` |")
+		_, types, _ := strings.Cut(string(doc), "\n| `"+eventTopic(e)+"` |")
 		types, _, _ = strings.Cut(types, "\n")
 		if !strings.Contains(types, "`"+e.String()+"`") {
-			t.Errorf("%s is not among the events of %s", e, topicOf(e))
+			t.Errorf("%s is not among the events of %s", e, eventTopic(e))
 		}
 	}
 }

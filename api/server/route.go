@@ -69,15 +69,15 @@ func streamRoute(h routeFunc, params ...string) route {
 }
 
 // summaryRoute returns a longPollRoute whose response is built with a summary.Summarizer.
-func summaryRoute(build func(c *call, summarizer *summary.Summarizer) (any, error), params ...string) route {
-	return longPollRoute(func(c *call) error {
+func summaryRoute(build func(c *apiCall, summarizer *summary.Summarizer) (any, error), params ...string) route {
+	return longPollRoute(func(c *apiCall) error {
 		return c.respondWithLongPoll(func(view summary.View) (any, error) { return build(c, c.srv.summaries.At(view)) })
 	}, params...)
 }
 
 // bodylessWriteRoute returns a route for a write that takes no request body.
 func bodylessWriteRoute(need Need, h routeFunc) route {
-	return route{need: need, handle: func(c *call) error {
+	return route{need: need, handle: func(c *apiCall) error {
 		if err := c.decodeBody(nil); err != nil {
 			return err
 		}
@@ -86,9 +86,9 @@ func bodylessWriteRoute(need Need, h routeFunc) route {
 }
 
 // jsonWriteRoute returns a route for a write that takes a JSON request body of type B.
-func jsonWriteRoute[B any](need Need, handle func(*call, B) error) route {
+func jsonWriteRoute[B any](need Need, handle func(*apiCall, B) error) route {
 	var zero B
-	return route{need: need, requestType: zero, handle: func(c *call) error {
+	return route{need: need, requestType: zero, handle: func(c *apiCall) error {
 		var body B
 		if err := c.decodeBody(&body); err != nil {
 			return err
@@ -97,8 +97,10 @@ func jsonWriteRoute[B any](need Need, handle func(*call, B) error) route {
 	}}
 }
 
-// withPageParams returns the given query parameter names together with those for pagination.
-func withPageParams(params ...string) []string { return append([]string{"limit", "cursor"}, params...) }
+// withPaginationParams returns the given query parameter names together with those for pagination.
+func withPaginationParams(params ...string) []string {
+	return append([]string{"limit", "cursor"}, params...)
+}
 
 // groupRoutesByPath converts a map of routes keyed by "METHOD path" into a nested map, keyed by path and then by
 // method.

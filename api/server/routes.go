@@ -13,157 +13,157 @@ import (
 func (s *Server) routes() map[string]route {
 	all := map[string]route{
 		// Jobs.
-		"GET jobs": longPollRoute((*call).listJobs, withPageParams("group", "name")...).
+		"GET jobs": longPollRoute((*apiCall).listJobs, withPaginationParams("group", "name")...).
 			withDoc("List the active jobs", api.Page[api.Job]{}),
-		"GET jobs/{job}": longPollRoute((*call).getJob).
+		"GET jobs/{job}": longPollRoute((*apiCall).getJob).
 			withDoc("Show a job", api.Job{}),
-		"GET jobs/{job}/next": readRoute((*call).listNextTicks, "n", "after").
+		"GET jobs/{job}/next": readRoute((*apiCall).listNextScheduledTimes, "n", "after").
 			withDoc("List a job's next scheduled times", cronexpr.Explanation{}),
-		"GET jobs/{job}/skips": longPollRoute((*call).listSkips, withPageParams()...).
+		"GET jobs/{job}/skips": longPollRoute((*apiCall).listJobSkippedStarts, withPaginationParams()...).
 			withDoc("List a job's skipped times, with reasons", api.Page[api.Skip]{}),
-		"GET jobs/{job}/runs": longPollRoute((*call).listRuns, withPageParams(runFilterParams[1:]...)...).
+		"GET jobs/{job}/runs": longPollRoute((*apiCall).listRuns, withPaginationParams(runFilterParams[1:]...)...).
 			withDoc("List the runs of a job, newest first", api.Page[api.Run]{}),
-		"POST jobs/{job}/runs": jsonWriteRoute(NeedStart, (*call).postRun).
+		"POST jobs/{job}/runs": jsonWriteRoute(NeedStart, (*apiCall).postRun).
 			withDoc("Start a run", api.Run{}, `{"note": "again", "machines": ["db07"]}`),
-		"POST jobs/{job}/pause": jsonWriteRoute(NeedMaintenance, (*call).pauseJob).
+		"POST jobs/{job}/pause": jsonWriteRoute(NeedMaintenance, (*apiCall).pauseJob).
 			withDoc("Pause a job", api.Window{}, `{"for": "2h", "reason": "why"}`),
-		"POST jobs/{job}/resume": bodylessWriteRoute(NeedMaintenance, (*call).resumeJob).
+		"POST jobs/{job}/resume": bodylessWriteRoute(NeedMaintenance, (*apiCall).resumeJob).
 			withDoc("Resume a paused job", api.Lifted{}),
-		"PUT jobs/{job}/known": jsonWriteRoute(NeedMaintenance, (*call).putKnownFailure).
+		"PUT jobs/{job}/known": jsonWriteRoute(NeedMaintenance, (*apiCall).markJobFailureAsKnown).
 			withDoc("Mark a job's failure as known until its next success",
 				api.KnownJob{}, `{"remark": "disk is ordered"}`),
-		"DELETE jobs/{job}/known": bodylessWriteRoute(NeedMaintenance, (*call).deleteKnownFailure).
+		"DELETE jobs/{job}/known": bodylessWriteRoute(NeedMaintenance, (*apiCall).unmarkJobFailureAsKnown).
 			withDoc("Clear a job's known failure", api.KnownJob{}),
-		"GET skips": longPollRoute((*call).listAllSkips, withPageParams("group", "reason", "since", "until")...).
+		"GET skips": longPollRoute((*apiCall).listAllSkippedStarts, withPaginationParams("group", "reason", "since", "until")...).
 			withDoc("List the skipped times of all jobs, newest first", api.Page[api.JobSkip]{}),
-		"POST schedule/explain": route{handle: (*call).explainSchedule, requestType: api.ExplainBody{}, need: NeedRead}.
+		"POST schedule/explain": route{handle: (*apiCall).explainSchedule, requestType: api.ExplainBody{}, need: NeedRead}.
 			withDoc("Explain a schedule", cronexpr.Explanation{}, `{"expr": "0 2 * * *"}`),
 
 		// Runs.
-		"GET runs": longPollRoute((*call).listRuns, withPageParams(runFilterParams...)...).
+		"GET runs": longPollRoute((*apiCall).listRuns, withPaginationParams(runFilterParams...)...).
 			withDoc("List runs, newest first", api.Page[api.Run]{}),
-		"GET runs/{run}": longPollRoute((*call).getRun).
+		"GET runs/{run}": longPollRoute((*apiCall).getRun).
 			withDoc("Show a run", api.Run{}),
-		"GET runs/{run}/groups": summaryRoute(func(c *call, sum *summary.Summarizer) (any, error) {
+		"GET runs/{run}/groups": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {
 			return sum.Run(c.r.Context(), c.r.PathValue("run"), c.params["q"])
 		}, "q").withDoc("List a run's machines, grouped by outcome and output", api.RunDetail{}),
 		"GET runs/{run}/machines/{machine}/new-lines": summaryRoute(
-			func(c *call, sum *summary.Summarizer) (any, error) {
+			func(c *apiCall, sum *summary.Summarizer) (any, error) {
 				return sum.NewLines(c.r.Context(), c.r.PathValue("run"), c.r.PathValue("machine"))
 			},
 		).withDoc("List the lines of a machine's output that the job's last success did not print", api.NewLines{}),
-		"POST runs/{run}/kill": jsonWriteRoute(NeedKill, (*call).postKillRun).
+		"POST runs/{run}/kill": jsonWriteRoute(NeedKill, (*apiCall).postKillRun).
 			withDoc("Kill a run, on all or some of its machines", api.Killed{}, `{}`),
-		"GET runs/{run}/machines": longPollRoute((*call).listRunMachines, withPageParams("state")...).
+		"GET runs/{run}/machines": longPollRoute((*apiCall).listRunMachines, withPaginationParams("state")...).
 			withDoc("List the machines of a run", api.Page[api.Machine]{}),
-		"GET runs/{run}/machines/{machine}": readRoute((*call).getRunMachine).
+		"GET runs/{run}/machines/{machine}": readRoute((*apiCall).getRunMachine).
 			withDoc("Show a machine of a run", api.Machine{}),
-		"POST runs/{run}/machines/{machine}/kill": bodylessWriteRoute(NeedKill, (*call).killMachine).
+		"POST runs/{run}/machines/{machine}/kill": bodylessWriteRoute(NeedKill, (*apiCall).killRunOnPathMachine).
 			withDoc("Kill the command on one machine", api.Killed{}),
-		"GET runs/{run}/machines/{machine}/output": streamRoute((*call).getOutput,
+		"GET runs/{run}/machines/{machine}/output": streamRoute((*apiCall).getOutput,
 			"format", "offset", "tail", "limit", "follow").
 			withDoc("Get a machine's output", api.OutputPiece{}),
-		"POST exec": jsonWriteRoute(needExec, (*call).startExecRun).
+		"POST exec": jsonWriteRoute(needExec, (*apiCall).startAdHocCommand).
 			withDoc("Run a single command on machines", api.Run{}, `{"command": "uptime", "targets": ["web-*"]}`),
-		"GET resources": longPollRoute((*call).listResources, withPageParams()...).
+		"GET resources": longPollRoute((*apiCall).listResourceUsage, withPaginationParams()...).
 			withDoc("Show which runs hold or wait for each resource", api.Page[api.ResourceUse]{}),
-		"GET machines": readRoute((*call).listFleet, withPageParams()...).
+		"GET machines": readRoute((*apiCall).listFleetMachines, withPaginationParams()...).
 			withDoc("List the known machines", api.Page[api.FleetMachine]{}),
 
 		// Searching the output of many runs.
-		"GET search": streamRoute((*call).getSearch, searchParams("lines", "format")...).
+		"GET search": streamRoute((*apiCall).searchRunOutput, searchQueryParamNames("lines", "format")...).
 			withDoc("Find the runs whose output matches, newest first", api.Found{}),
-		"GET messages": streamRoute((*call).getMessages, searchParams()...).
+		"GET messages": streamRoute((*apiCall).getGroupedOutputLines, searchQueryParamNames()...).
 			withDoc("Group matching lines, or the last lines of failed machines, by message", api.Messages{}),
 
 		// User activity and name search.
-		"GET activity": readRoute((*call).getActivity, withPageParams("person", "kind", "group")...).
+		"GET activity": readRoute((*apiCall).getUserActivityLog, withPaginationParams("person", "kind", "group")...).
 			withDoc("List user actions, newest first; token actions only if the caller may list tokens",
 				api.Activity{}),
-		"GET summaries/names": summaryRoute(func(c *call, sum *summary.Summarizer) (any, error) {
+		"GET summaries/names": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {
 			return sum.Names(c.r.Context(), c.params["q"])
 		}, "q").withDoc("Find jobs, machines and runs by part of their name", api.Names{}),
 
 		// Summaries, which the web pages also show.
-		"GET overview": longPollRoute((*call).getOverview, "group", "new_since").
+		"GET overview": longPollRoute((*apiCall).getJobsOverview, "group", "new_since").
 			withDoc("Summarize the current state", api.Overview{}),
-		"GET summaries/jobs": longPollRoute((*call).getJobSummaries, withPageParams("q", "state", "group")...).
+		"GET summaries/jobs": longPollRoute((*apiCall).getJobSummaries, withPaginationParams("q", "state", "group")...).
 			withDoc("Summarize the recent runs of each job", api.JobList{}),
-		"GET summaries/jobs/{job}": summaryRoute(func(c *call, sum *summary.Summarizer) (any, error) {
+		"GET summaries/jobs/{job}": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {
 			return sum.Job(c.r.Context(), c.r.PathValue("job"))
 		}).withDoc("Summarize a job's recent runs", api.JobDetail{}),
-		"GET summaries/machines": longPollRoute((*call).getMachineSummaries, "q", "state", "group").
+		"GET summaries/machines": longPollRoute((*apiCall).getMachineSummaries, "q", "state", "group").
 			withDoc("Summarize the recent runs on each machine", api.MachineList{}),
-		"GET summaries/machines/{machine}": summaryRoute(func(c *call, sum *summary.Summarizer) (any, error) {
+		"GET summaries/machines/{machine}": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {
 			return sum.Machine(c.r.Context(), c.r.PathValue("machine"), c.params["group"])
 		}, "group").withDoc("Summarize the recent runs on a machine", api.MachineSummary{}),
-		"GET summaries/runs": readRoute((*call).countRuns, append([]string{"cursor"}, runFilterParams...)...).
+		"GET summaries/runs": readRoute((*apiCall).countRuns, append([]string{"cursor"}, runFilterParams...)...).
 			withDoc("Count runs by state, and show how far back the history goes", api.RunCounts{}),
-		"GET summaries/failures": readRoute((*call).rankMachines, append([]string{"limit"}, runFilterParams...)...).
+		"GET summaries/failures": readRoute((*apiCall).rankMachinesByFailures, append([]string{"limit"}, runFilterParams...)...).
 			withDoc("Rank the machines that fail where others don't", api.MachineRanking{}),
-		"GET summaries/maintenance": longPollRoute((*call).listWindowDetails).
+		"GET summaries/maintenance": longPollRoute((*apiCall).listMaintenanceDetails).
 			withDoc("List maintenance windows and pauses, with what they cover", api.Page[api.WindowDetail]{}),
-		"GET summaries/config": summaryRoute(func(c *call, sum *summary.Summarizer) (any, error) {
+		"GET summaries/config": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {
 			return sum.Config(c.r.Context()), nil
 		}).withDoc("Show the configuration and any problems in its files", api.ConfigDetail{}),
-		"GET summaries/timeline": longPollRoute((*call).getTimeline, "from", "to", "q", "group").
+		"GET summaries/timeline": longPollRoute((*apiCall).getJobTimeline, "from", "to", "q", "group").
 			withDoc("Summarize past and upcoming runs in a time range", api.Timeline{}),
-		"GET summaries/plan": readRoute((*call).getPlan, "from", "to", "q", "group").
+		"GET summaries/plan": readRoute((*apiCall).getRunForecast, "from", "to", "q", "group").
 			withDoc("List upcoming runs by hour, with collisions; by default for the next 24 hours", api.Plan{}),
-		"GET coverage/{scope}": readRoute((*call).getImpact, "until").
+		"GET coverage/{scope}": readRoute((*apiCall).previewMaintenanceImpact, "until").
 			withDoc("Preview which runs a maintenance would block", api.Impact{}),
-		"GET coverage/{scope}/{name}": readRoute((*call).getImpact, "until").
+		"GET coverage/{scope}/{name}": readRoute((*apiCall).previewMaintenanceImpact, "until").
 			withDoc("Preview which runs a maintenance would block", api.Impact{}),
 
 		// The node, its configuration and access control.
-		"GET status": readRoute((*call).getStatus).
+		"GET status": readRoute((*apiCall).getStatus).
 			withDoc("Show this node's status", api.Status{}),
-		"GET version": readRoute((*call).getVersion).
+		"GET version": readRoute((*apiCall).getVersion).
 			withDoc("Show this node's version", api.Version{}),
-		"GET openapi.json": publicRoute((*call).getOpenAPI).
+		"GET openapi.json": publicRoute((*apiCall).getOpenAPI).
 			withDoc("Get this API description", map[string]any{}),
-		"GET events": streamRoute((*call).getEvents, "topics", "since", "follow").
+		"GET events": streamRoute((*apiCall).getEvents, "topics", "since", "follow").
 			withDoc("Stream events", mediaEvents),
-		"GET notifications": summaryRoute(func(_ *call, sum *summary.Summarizer) (any, error) {
+		"GET notifications": summaryRoute(func(_ *apiCall, sum *summary.Summarizer) (any, error) {
 			return sum.Notifications(), nil
 		}).withDoc("Show notifications and their delivery status", api.Notifications{}),
-		"POST notifications/{channel}/test": bodylessWriteRoute(NeedDiagnose, func(c *call) error {
+		"POST notifications/{channel}/test": bodylessWriteRoute(NeedDiagnose, func(c *apiCall) error {
 			return c.respondOrError(c.testNotificationChannel(c.r.PathValue("channel")))
 		}).withDoc("Have every node send a test message to a channel", api.ChannelTested{}),
-		"GET config": longPollRoute((*call).getConfigSource).
+		"GET config": longPollRoute((*apiCall).getConfigSource).
 			withDoc("Show the active configuration and its source", api.ConfigSource{}),
-		"PUT config": route{handle: (*call).pushConfig, requestType: api.PushBody{}, need: NeedCluster}.
+		"PUT config": route{handle: (*apiCall).pushConfig, requestType: api.PushBody{}, need: NeedCluster}.
 			withDoc("Activate pushed files instead of the nodes' own", api.ConfigPushed{},
 				`{"files": [{"name": "jobs.yaml", "text": "saltpeter_config: {}"}], "from": 7, "dry_run": true}`),
-		"POST config/files": jsonWriteRoute(NeedCluster, (*call).revertToNodeFiles).
+		"POST config/files": jsonWriteRoute(NeedCluster, (*apiCall).revertToLocalConfigFiles).
 			withDoc("Return to the nodes' own files after a push", api.Reloaded{}, `{"from": 7, "dry_run": true}`),
-		"GET config/history": longPollRoute((*call).listRevisions, withPageParams()...).
+		"GET config/history": longPollRoute((*apiCall).listConfigRevisions, withPaginationParams()...).
 			withDoc("List the revisions of the configuration, newest first", api.Page[api.Revision]{}),
-		"POST config/reload": jsonWriteRoute(NeedCluster, (*call).reloadConfig).
+		"POST config/reload": jsonWriteRoute(NeedCluster, (*apiCall).reloadConfig).
 			withDoc("Make the leader reload its files now", api.Reloaded{}, `{}`),
-		"GET auth/me": readRoute((*call).whoami).
+		"GET auth/me": readRoute((*apiCall).whoami).
 			withDoc("Show the caller's identity", api.Whoami{}),
-		"GET tokens": longPollRoute((*call).listTokens, withPageParams("all")...).withPermission(needTokens).
+		"GET tokens": longPollRoute((*apiCall).listTokens, withPaginationParams("all")...).withPermission(needTokens).
 			withDoc("List the tokens", api.Page[api.Token]{}),
-		"POST tokens": jsonWriteRoute(needTokens, (*call).createToken).
+		"POST tokens": jsonWriteRoute(needTokens, (*apiCall).createToken).
 			withDoc("Create a token", api.Token{}, `{"name": "ci", "role": "viewer"}`),
-		"DELETE tokens/{token}": bodylessWriteRoute(needTokens, (*call).revokeToken).
+		"DELETE tokens/{token}": bodylessWriteRoute(needTokens, (*apiCall).revokeToken).
 			withDoc("Revoke a token; any role may revoke its own", api.Token{}),
 
 		// Routes outside /api/v1, for load balancers and Prometheus.
-		"GET /healthz": publicRoute((*call).healthz, "verbose").
+		"GET /healthz": publicRoute((*apiCall).healthz, "verbose").
 			withDoc("Check that this process is alive", mediaText),
-		"GET /readyz": publicRoute((*call).readyz, "verbose", "max_lag", "leaderless").
+		"GET /readyz": publicRoute((*apiCall).readyz, "verbose", "max_lag", "leaderless").
 			withDoc("Check that this node is ready for requests", mediaText),
-		"GET /leader": publicRoute((*call).serveLeaderCheck, "verbose").
+		"GET /leader": publicRoute((*apiCall).serveIsLeaderProbe, "verbose").
 			withDoc("Check that this node is the leader", mediaText),
 	}
 	maintenance := map[string]route{
-		"GET ": longPollRoute((*call).listMaintenanceWindows, withPageParams("all")...).
+		"GET ": longPollRoute((*apiCall).listMaintenanceWindows, withPaginationParams("all")...).
 			withDoc("List the active maintenance windows", api.Page[api.Window]{}),
-		"PUT ": route{handle: (*call).putMaintenanceWindow, requestType: api.MaintenanceBody{}, need: NeedMaintenance}.
+		"PUT ": route{handle: (*apiCall).putMaintenanceWindow, requestType: api.MaintenanceBody{}, need: NeedMaintenance}.
 			withDoc("Start or schedule a maintenance", api.Maintenance{}, `{"for": "2h"}`),
-		"DELETE ": route{handle: (*call).deleteMaintenanceWindow, need: NeedMaintenance}.
+		"DELETE ": route{handle: (*apiCall).deleteMaintenanceWindow, need: NeedMaintenance}.
 			withDoc("End a maintenance", api.Lifted{}),
 	}
 	for method, rt := range maintenance {
@@ -173,27 +173,27 @@ func (s *Server) routes() map[string]route {
 	}
 	if s.cfg.Cluster != nil {
 		maps.Copy(all, map[string]route{
-			"GET cluster": readRoute(func(c *call) error {
+			"GET cluster": readRoute(func(c *apiCall) error {
 				return c.respondOrError(s.cfg.Cluster.Cluster(c.r.Context()))
 			}).withDoc("Show the status of all nodes", api.Cluster{}),
-			"GET cluster/health": readRoute(func(c *call) error {
+			"GET cluster/health": readRoute(func(c *apiCall) error {
 				return c.respondOrError(s.cfg.Cluster.Health(c.r.Context()))
 			}).withDoc("List problems that need attention", api.Health{}),
-			"POST cluster/init": jsonWriteRoute(NeedCluster, func(c *call, body api.ForceBody) error {
+			"POST cluster/init": jsonWriteRoute(NeedCluster, func(c *apiCall, body api.ForceBody) error {
 				return c.respondOrError(s.cfg.Cluster.Init(c.r.Context(), c.actor, body.Force))
 			}).withDoc("Start a new cluster with this node", api.ClusterBegun{}, `{}`),
-			"POST cluster/moved": bodylessWriteRoute(NeedCluster, func(c *call) error {
+			"POST cluster/moved": bodylessWriteRoute(NeedCluster, func(c *apiCall) error {
 				return c.respondOrError(s.cfg.Cluster.Moved(c.r.Context(), c.actor))
 			}).withDoc("Confirm that this node has moved and that no copy of its data directory is running",
 				api.Member{}),
-			"POST cluster/leave": jsonWriteRoute(NeedCluster, func(c *call, body api.ForceBody) error {
+			"POST cluster/leave": jsonWriteRoute(NeedCluster, func(c *apiCall, body api.ForceBody) error {
 				return c.respondOrError(s.cfg.Cluster.Leave(c.r.Context(), c.actor, body.Force))
 			}).withDoc("Remove this node from its cluster", api.Removed{}, `{}`),
-			"POST cluster/transfer-leader": jsonWriteRoute(NeedCluster, func(c *call, body api.ToBody) error {
+			"POST cluster/transfer-leader": jsonWriteRoute(NeedCluster, func(c *apiCall, body api.ToBody) error {
 				return c.respondOrError(s.cfg.Cluster.Transfer(c.r.Context(), c.actor, body.To))
 			}).withDoc("Transfer leadership to another node", api.Transferred{}, `{}`),
 			"DELETE cluster/members/{node}": route{
-				handle: (*call).removeMember,
+				handle: (*apiCall).removeMember,
 				params: []string{"force"},
 				need:   NeedCluster,
 			}.withDoc("Remove a node from the cluster", api.Removed{}),
@@ -201,24 +201,24 @@ func (s *Server) routes() map[string]route {
 	}
 	if s.cfg.Machines != nil {
 		maps.Copy(all, map[string]route{
-			"GET jobs/{job}/targets": readRoute(func(c *call) error {
+			"GET jobs/{job}/targets": readRoute(func(c *apiCall) error {
 				return c.listJobTargets(false)
 			}).withDoc("List the machines that a job matches now", api.JobTargets{}),
-			"POST jobs/{job}/targets": bodylessWriteRoute(NeedDiagnose, func(c *call) error {
+			"POST jobs/{job}/targets": bodylessWriteRoute(NeedDiagnose, func(c *apiCall) error {
 				return c.listJobTargets(true)
 			}).withDoc("List the machines that a job matches now, and ping them", api.JobTargets{}),
-			"POST targets": route{handle: (*call).matchTargets, requestType: api.TargetsBody{}, need: needMatch}.
+			"POST targets": route{handle: (*apiCall).resolveTargetExpression, requestType: api.TargetsBody{}, need: needMatch}.
 				withDoc("List the machines that an expression matches", api.Matched{}, `{"targets": ["db*"]}`),
-			"POST doctor": jsonWriteRoute(NeedDiagnose, (*call).diagnoseMachines).
+			"POST doctor": jsonWriteRoute(NeedDiagnose, (*apiCall).diagnoseMachines).
 				withDoc("Diagnose problems in reaching machines", api.Diagnosis{}, `{}`),
 		})
 	}
 	if s.cfg.Backups != nil {
 		maps.Copy(all, map[string]route{
-			"GET snapshot": streamRoute((*call).saveSnapshot, "output").withPermission(NeedCluster).
+			"GET snapshot": streamRoute((*apiCall).saveSnapshot, "output").withPermission(NeedCluster).
 				withDoc("Save a backup", mediaBytes),
 			"PUT snapshot": route{
-				handle:      (*call).restoreSnapshot,
+				handle:      (*apiCall).restoreSnapshot,
 				params:      []string{"dry_run", "foreign"},
 				requestType: mediaBytes,
 				need:        NeedCluster,
@@ -227,7 +227,7 @@ func (s *Server) routes() map[string]route {
 		})
 	}
 	if s.cfg.Metrics != nil {
-		all["GET /metrics"] = readRoute((*call).serveMetrics).withDoc("Get Prometheus metrics", mediaText)
+		all["GET /metrics"] = readRoute((*apiCall).serveMetrics).withDoc("Get Prometheus metrics", mediaText)
 	}
 	return all
 }

@@ -16,13 +16,13 @@ import (
 const maxScannedRuns = 100_000
 
 // listRuns lists runs, newest first. The path or the query may restrict the list to one job.
-func (c *call) listRuns() error {
+func (c *apiCall) listRuns() error {
 	limit, before := c.parseNumericPagination(cursorRuns, 64)
 	query := c.parseRunQuery()
 	query.Job = cmp.Or(c.r.PathValue("job"), query.Job)
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		runs, next := summary.ListRuns(view, &query, before, limit, maxScannedRuns)
-		page := listPage[api.Run]{Items: runs, Index: view.Index()}
+		page := etagListPage[api.Run]{Items: runs, Index: view.Index()}
 		if next != 0 {
 			page.NextCursor = encodeNumericCursor(cursorRuns, next)
 		}
@@ -31,11 +31,11 @@ func (c *call) listRuns() error {
 }
 
 // runFromPath returns the run that the request path names.
-func (c *call) runFromPath(view summary.View) (*saltpeter.Run, error) {
+func (c *apiCall) runFromPath(view summary.View) (*saltpeter.Run, error) {
 	return summary.FindRun(view, c.r.PathValue("run"))
 }
 
-func (c *call) getRun() error {
+func (c *apiCall) getRun() error {
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		run, err := c.runFromPath(view)
 		if err != nil {
@@ -46,7 +46,7 @@ func (c *call) getRun() error {
 }
 
 // postRun starts a manual run and responds with it.
-func (c *call) postRun(body api.StartBody) error {
+func (c *apiCall) postRun(body api.StartBody) error {
 	req := saltpeter.StartRequest{
 		Job: c.r.PathValue("job"), Note: body.Note, Parent: body.Parent, Parameters: body.Parameters,
 	}
@@ -58,7 +58,7 @@ func (c *call) postRun(body api.StartBody) error {
 		return err
 	}
 	if body.FailedOf != "" {
-		if err := c.selectFailedMachines(&req, body.FailedOf); err != nil {
+		if err := c.selectMachinesForRerun(&req, body.FailedOf); err != nil {
 			return err
 		}
 	}
@@ -70,13 +70,14 @@ func (c *call) postRun(body api.StartBody) error {
 	return c.respond(http.StatusCreated, summary.RunOf(run))
 }
 
-// selectFailedMachines sets up req to repeat a run on the machines where that run failed.
-func (c *call) selectFailedMachines(req *saltpeter.StartRequest, runID string) error {
+// selectMachinesForRerun turns req into a rerun of the run with the given ID, limited to the machines on which that run
+// failed.
+func (c *apiCall) selectMachinesForRerun(req *saltpeter.StartRequest, runID string) error {
 	if len(req.Machines) > 0 || req.Parent != "" {
 		return saltpeter.Errorf(saltpeter.CodeInvalid,
 			"failed_of already selects the run and its machines: leave out machines and parent")
 	}
-	view, err := c.readRequestedView()
+	view, err := c.readStateForRequest()
 	if err != nil {
 		return err
 	}
@@ -96,7 +97,7 @@ func (c *call) selectFailedMachines(req *saltpeter.StartRequest, runID string) e
 }
 
 // startManualRun validates req and starts a manual run. When it returns, this node's replicated state contains the run.
-func (c *call) startManualRun(req saltpeter.StartRequest) (*saltpeter.Run, error) {
+func (c *apiCall) startManualRun(req saltpeter.StartRequest) (*saltpeter.Run, error) {
 	if err := checkTextField("note", req.Note, maxNoteLen); err != nil {
 		return nil, err
 	}
@@ -133,7 +134,7 @@ func parseIdempotencyKey(values []string) (string, error) {
 }
 
 // postKillRun kills a run on the machines that the body names, or on all of them.
-func (c *call) postKillRun(body api.MachinesBody) error {
+func (c *apiCall) postKillRun(body api.MachinesBody) error {
 	machines, err := checkMachineSelection(body.Machines)
 	if err != nil {
 		return err
@@ -141,7 +142,7 @@ func (c *call) postKillRun(body api.MachinesBody) error {
 	return c.serveKillRequest(machines)
 }
 
-func (c *call) serveKillRequest(machines []string) error {
+func (c *apiCall) serveKillRequest(machines []string) error {
 	killed, err := c.killRunOnMachines(c.r.PathValue("run"), machines)
 	if err != nil {
 		return err
@@ -150,8 +151,8 @@ func (c *call) serveKillRequest(machines []string) error {
 }
 
 // killRunOnMachines kills a run on the given machines, or on all of its machines if the list is empty.
-func (c *call) killRunOnMachines(runID string, machines []string) (api.Killed, error) {
-	view, err := c.readRequestedView()
+func (c *apiCall) killRunOnMachines(runID string, machines []string) (api.Killed, error) {
+	view, err := c.readStateForRequest()
 	if err != nil {
 		return api.Killed{}, err
 	}
@@ -168,6 +169,6 @@ func (c *call) killRunOnMachines(runID string, machines []string) (api.Killed, e
 	if err != nil {
 		return api.Killed{}, err
 	}
-	_, err = c.readAfterWrite()
+	_, err = c.readStateAfterWrite()
 	return api.Killed{Run: run.ID, Killed: killed}, err
 }

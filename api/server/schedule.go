@@ -11,7 +11,7 @@ import (
 const maxNextTicks = 1000
 
 // explainSchedule explains a schedule expression. An invalid expression gets a normal response, not an error.
-func (c *call) explainSchedule() error {
+func (c *apiCall) explainSchedule() error {
 	body := api.ExplainBody{After: api.TimeOf(c.srv.cfg.Now()), N: 10}
 	if err := c.decodeBody(&body); err != nil {
 		return err

@@ -18,13 +18,13 @@ const (
 	defaultSearchLines = 10
 )
 
-// searchParams returns the names of the query parameters that a search route accepts, plus any extra names.
-func searchParams(extra ...string) []string {
-	return withPageParams(slices.Concat([]string{"q", "regexp", "ignore_case"}, extra, runFilterParams)...)
+// searchQueryParamNames returns the names of the query parameters that a search route accepts, plus any extra names.
+func searchQueryParamNames(extra ...string) []string {
+	return withPaginationParams(slices.Concat([]string{"q", "regexp", "ignore_case"}, extra, runFilterParams)...)
 }
 
-// parseSearch parses the query parameters of a search.
-func (c *call) parseSearch() summary.Search {
+// parseSearchParams parses the query parameters of a search.
+func (c *apiCall) parseSearchParams() summary.Search {
 	search := summary.Search{
 		RunQuery:   c.parseRunQuery(),
 		Text:       c.params["q"],
@@ -39,9 +39,9 @@ func (c *call) parseSearch() summary.Search {
 
 // serveSearch parses the search parameters and calls respond to run the search. The search counts against the limit on
 // open streams.
-func (c *call) serveSearch(respond func(*summary.Summarizer, summary.Search) error) error {
-	search := c.parseSearch()
-	view, err := c.readRequestedView()
+func (c *apiCall) serveSearch(respond func(*summary.Summarizer, summary.Search) error) error {
+	search := c.parseSearchParams()
+	view, err := c.readStateForRequest()
 	if err != nil {
 		return err
 	}
@@ -55,26 +55,26 @@ func (c *call) serveSearch(respond func(*summary.Summarizer, summary.Search) err
 
 // respondWithSearchResult adds the cursor for the next page to a search result, and sends the result. searchEnd must
 // point to the SearchEnd that is embedded in the result.
-func (c *call) respondWithSearchResult(result any, searchEnd *api.SearchEnd, err error) error {
+func (c *apiCall) respondWithSearchResult(result any, searchEnd *api.SearchEnd, err error) error {
 	c.resetWriteDeadline()
-	setSearchCursor(searchEnd)
+	setSearchNextCursor(searchEnd)
 	return c.respondOrError(result, err)
 }
 
-func setSearchCursor(end *api.SearchEnd) {
+func setSearchNextCursor(end *api.SearchEnd) {
 	if end.Before != 0 {
 		end.NextCursor = encodeNumericCursor(cursorRuns, end.Before)
 	}
 }
 
-func (c *call) getMessages() error {
+func (c *apiCall) getGroupedOutputLines() error {
 	return c.serveSearch(func(summarizer *summary.Summarizer, search summary.Search) error {
 		messages, err := summarizer.Messages(c.r.Context(), search)
 		return c.respondWithSearchResult(&messages, &messages.SearchEnd, err)
 	})
 }
 
-func (c *call) getSearch() error {
+func (c *apiCall) searchRunOutput() error {
 	format := c.enumParam("format", "json", "sse")
 	if last := c.r.Header.Get("Last-Event-ID"); last != "" && format == "sse" {
 		c.params["cursor"] = last
@@ -90,7 +90,7 @@ func (c *call) getSearch() error {
 
 // sendSearchEvents sends a "run" event for each matching run as it is found, followed by an "end" or "error" event. The
 // event IDs are cursors.
-func (c *call) sendSearchEvents(summarizer *summary.Summarizer, search summary.Search) error {
+func (c *apiCall) sendSearchEvents(summarizer *summary.Summarizer, search summary.Search) error {
 	// The stream starts lazily, so that a search that can't start is rejected with an HTTP status.
 	var events *eventStream
 	search.Budget = 0
@@ -120,7 +120,7 @@ func (c *call) sendSearchEvents(summarizer *summary.Summarizer, search summary.S
 	if events == nil {
 		events = startEventStream(c)
 	}
-	setSearchCursor(&end)
+	setSearchNextCursor(&end)
 	if err == nil {
 		events.queueEvent("end", end.NextCursor, end)
 	} else if c.r.Context().Err() == nil {

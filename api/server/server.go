@@ -18,7 +18,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/ratelimit"
 )
 
-// Origin identifies the listener on which a request arrived. It determines which requests need no token.
+// Origin identifies the kind of listener on which a request arrived. Whether a request needs a token depends on its
+// origin.
 type Origin int
 
 // The listeners on which a request can arrive.
@@ -88,7 +89,7 @@ type Server struct {
 	readerStreams, adminStreams *streamLimiter
 	writeLimiter                *ratelimit.RateLimiter[string] // by principal
 	authFailures                *ratelimit.RateLimiter[string] // by address
-	rejections                  *rejectionLog
+	rejections                  *rejectedRequestLogger
 
 	mounted map[string]func(Origin) http.Handler // by ServeMux pattern
 
@@ -118,7 +119,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{
 		cfg:           cfg,
-		rejections:    newRejectionLog(cfg.Log),
+		rejections:    newRejectedRequestLogger(cfg.Log),
 		writeLimiter:  ratelimit.New[string](time.Second/writeRate, writeBurst),
 		authFailures:  ratelimit.New[string](authFailureInterval, authFailureBurst),
 		readerStreams: newStreamLimiter(cfg.MaxStreams, max(cfg.MaxStreams/4, 1)),
@@ -147,7 +148,8 @@ func (s *Server) Mount(pattern string, newHandler func(Origin) http.Handler) {
 	s.mounted[pattern] = newHandler
 }
 
-// KeepSummaries refreshes the data behind the summaries until ctx ends. Config.Touched must be set.
+// KeepSummaries updates the cached job and machine summaries periodically, until ctx ends. It requires the change
+// tracker in Config.Touched.
 func (s *Server) KeepSummaries(ctx context.Context) error { return s.summaries.RefreshIndex(ctx) }
 
 // Serve serves requests on ln until ctx ends. It then ends streams immediately and allows other requests 5 seconds to
@@ -173,7 +175,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener, origin Origin) erro
 	srv.ConnState = conns.onConnState
 	if s.certs != nil && origin == OriginNetwork {
 		srv.TLSConfig = s.certs.tlsConfig()
-		sniffer := newSniffingListener(ln, srv.TLSConfig)
+		sniffer := newTLSSniffingListener(ln, srv.TLSConfig)
 		ln = sniffer
 		snifferDone := make(chan struct{})
 		go func() { defer close(snifferDone); sniffer.run() }()
@@ -216,7 +218,7 @@ type serveContextKey struct{}
 
 // shutdownChan returns a channel that is closed when the server begins to shut down. It returns nil if the request did
 // not come through [Server.Serve].
-func (c *call) shutdownChan() <-chan struct{} {
+func (c *apiCall) shutdownChan() <-chan struct{} {
 	if serveCtx, ok := c.r.Context().Value(serveContextKey{}).(context.Context); ok {
 		return serveCtx.Done()
 	}
@@ -266,8 +268,8 @@ func (s *Server) Handler(origin Origin) http.Handler {
 }
 
 // newCall creates the call for a request, assigns its request ID, and sets the common response headers.
-func (s *Server) newCall(w http.ResponseWriter, r *http.Request, origin Origin) *call {
-	c := &call{srv: s, w: w, r: r, origin: origin, actor: saltpeter.Actor{Request: requestID(r)}}
+func (s *Server) newCall(w http.ResponseWriter, r *http.Request, origin Origin) *apiCall {
+	c := &apiCall{srv: s, w: w, r: r, origin: origin, actor: saltpeter.Actor{Request: requestID(r)}}
 	c.actor.Name, c.actor.Origin = connIdentity(r, origin)
 	h := w.Header()
 	h.Set("X-Request-Id", c.actor.Request)
@@ -280,7 +282,7 @@ func (s *Server) newCall(w http.ResponseWriter, r *http.Request, origin Origin) 
 // method. The handler checks access, and sends errors as problem responses.
 func (s *Server) routeHandler(origin Origin, findRoutes func(*http.Request) (map[string]route, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		tracked := &startTrackingWriter{ResponseWriter: w}
+		tracked := &responseStartRecorder{ResponseWriter: w}
 		c := s.newCall(tracked, r, origin)
 		defer c.recoverPanic(tracked)
 		methods, err := findRoutes(r)
@@ -299,28 +301,28 @@ func (s *Server) routeHandler(origin Origin, findRoutes func(*http.Request) (map
 	})
 }
 
-// startTrackingWriter records whether a handler has started its response.
-type startTrackingWriter struct {
+// responseStartRecorder records whether a handler has started its response.
+type responseStartRecorder struct {
 	http.ResponseWriter
 	started bool
 }
 
-func (w *startTrackingWriter) WriteHeader(status int) {
+func (w *responseStartRecorder) WriteHeader(status int) {
 	w.started = true
 	w.ResponseWriter.WriteHeader(status)
 }
 
-func (w *startTrackingWriter) Write(p []byte) (int, error) {
+func (w *responseStartRecorder) Write(p []byte) (int, error) {
 	w.started = true
 	return w.ResponseWriter.Write(p)
 }
 
 // Unwrap returns the underlying writer, for http.ResponseController.
-func (w *startTrackingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+func (w *responseStartRecorder) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // recoverPanic turns a panic in a handler into an error response, because net/http would just close the connection. If
 // the response has already started, it is aborted, so that the client can't mistake it for complete.
-func (c *call) recoverPanic(w *startTrackingWriter) {
+func (c *apiCall) recoverPanic(w *responseStartRecorder) {
 	value := recover()
 	if value == nil {
 		return
@@ -341,7 +343,7 @@ func routeMethod(r *http.Request) string {
 	return r.Method
 }
 
-func (c *call) serveRoute(rt route) error {
+func (c *apiCall) serveRoute(rt route) error {
 	if err := c.authorize(rt.need); err != nil {
 		return err
 	}
@@ -358,7 +360,7 @@ func (c *call) serveRoute(rt route) error {
 }
 
 // respondAllowedMethods handles OPTIONS, and any method that the resource does not support.
-func (c *call) respondAllowedMethods(methods map[string]route) {
+func (c *apiCall) respondAllowedMethods(methods map[string]route) {
 	allowed := allowedMethods(methods)
 	c.w.Header().Set("Allow", strings.Join(allowed, ", "))
 	if c.r.Method == http.MethodOptions {
@@ -374,7 +376,7 @@ func (c *call) respondAllowedMethods(methods map[string]route) {
 
 // beginStream prepares the request for a long streaming response. It counts the request against the limit on open
 // streams, and removes the connection's deadlines. The caller must call release when the stream ends.
-func (c *call) beginStream() (release func(), err error) {
+func (c *apiCall) beginStream() (release func(), err error) {
 	limiter := c.srv.readerStreams
 	if c.caller.role == saltpeter.RoleAdmin {
 		limiter = c.srv.adminStreams
@@ -384,8 +386,8 @@ func (c *call) beginStream() (release func(), err error) {
 			WithHint("try another node, or follow fewer machines")
 	}
 	rc := http.NewResponseController(c.w)
-	readErr := ignoreUnsupported(rc.SetReadDeadline(time.Time{}))
-	writeErr := ignoreUnsupported(rc.SetWriteDeadline(time.Time{}))
+	readErr := ignoreErrNotSupported(rc.SetReadDeadline(time.Time{}))
+	writeErr := ignoreErrNotSupported(rc.SetWriteDeadline(time.Time{}))
 	if err := errors.Join(readErr, writeErr); err != nil {
 		limiter.release(c.caller.limitKey)
 		return nil, fmt.Errorf("clear connection deadlines: %w", err)
@@ -394,14 +396,14 @@ func (c *call) beginStream() (release func(), err error) {
 }
 
 // resetWriteDeadline sets a new deadline for the data that net/http writes after a streaming handler returns.
-func (c *call) resetWriteDeadline() {
+func (c *apiCall) resetWriteDeadline() {
 	deadline := time.Now().Add(streamWriteTimeout)
 	if err := http.NewResponseController(c.w).SetWriteDeadline(deadline); err != nil {
 		c.srv.cfg.Log.Debug("client is gone", "request", c.actor.Request, "err", err)
 	}
 }
 
-func ignoreUnsupported(err error) error {
+func ignoreErrNotSupported(err error) error {
 	if errors.Is(err, http.ErrNotSupported) {
 		return nil // httptest.ResponseRecorder does not support deadlines
 	}

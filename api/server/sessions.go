@@ -38,12 +38,12 @@ func sessionUser(session *saltpeter.Token) string {
 	return session.Name[:max(strings.LastIndexByte(session.Name, '-'), 0)]
 }
 
-// evictTokens makes room for a new token by revoking:
+// evictTokens makes room for a new token. It revokes all expired sessions, and the user's oldest sessions if that user
+// has too many.
 //
-//   - expired sessions,
-//   - the given user's oldest sessions, if the user has too many,
-//   - near the token limit, other expired tokens and then the oldest sessions of other users.
-func (c *call) evictTokens(user string) error {
+// If the cluster is near its token limit, it also revokes other expired tokens, and then the oldest sessions of other
+// users.
+func (c *apiCall) evictTokens(user string) error {
 	view, err := c.srv.cfg.Node.Read(c.r.Context(), false)
 	if err != nil {
 		return err
@@ -103,7 +103,7 @@ func (s *Server) SignOut(w http.ResponseWriter, r *http.Request) error {
 }
 
 // revokeCookieSession revokes the session token in the browser's cookie, unless the token's hash is keepHash.
-func (c *call) revokeCookieSession(keepHash saltpeter.Digest) error {
+func (c *apiCall) revokeCookieSession(keepHash saltpeter.Digest) error {
 	hash, present, err := c.requestTokenHash()
 	if err != nil || !present || !c.fromCookie || hash == keepHash {
 		return nil //nolint:nilerr // there is nothing to end
@@ -137,9 +137,9 @@ func (c *call) revokeCookieSession(keepHash saltpeter.Digest) error {
 	return nil
 }
 
-// revokePreviousSession revokes the browser's old session when the browser gets a new token, whose hash is newHash. If
-// that fails, the old session just expires later.
-func (c *call) revokePreviousSession(newHash saltpeter.Digest) {
+// revokePreviousSession revokes the session in the browser's cookie, because a new token is replacing it. newHash
+// identifies the new token. A failure is only logged, since the old session expires eventually.
+func (c *apiCall) revokePreviousSession(newHash saltpeter.Digest) {
 	if err := c.revokeCookieSession(newHash); err != nil {
 		c.srv.cfg.Log.Warn("the browser's previous session could not be revoked",
 			"request", c.actor.Request, "err", err)

@@ -22,8 +22,8 @@ func skipReasonNames() (names []string) {
 // farFutureMillis is a Unix time in milliseconds that is later than any scheduled time.
 const farFutureMillis = int64(1) << 62
 
-// listAllSkips lists the skipped ticks of all jobs, newest first.
-func (c *call) listAllSkips() error {
+// listAllSkippedStarts lists the scheduled starts that were skipped, for all jobs, newest first.
+func (c *apiCall) listAllSkippedStarts() error {
 	since := c.timeParam("since", time.UnixMilli(0))
 	until := c.timeParam("until", time.UnixMilli(farFutureMillis))
 	var reasons []string

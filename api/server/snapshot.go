@@ -20,7 +20,7 @@ type Backups interface {
 	Restore(ctx context.Context, by saltpeter.Actor, r io.Reader, o api.RestoreOptions) (api.Restored, error)
 }
 
-func (c *call) saveSnapshot() error {
+func (c *apiCall) saveSnapshot() error {
 	withOutput := c.boolParam("output")
 	consistency := c.enumParam("consistency", "strong", "stale")
 	if c.paramErr != nil {
@@ -34,7 +34,7 @@ func (c *call) saveSnapshot() error {
 		return err
 	}
 	defer release()
-	w := &deadlineWriter{c: c}
+	w := &deadlineResponseWriter{c: c}
 	err = c.srv.cfg.Backups.Save(c.r.Context(), w, api.SaveOptions{Output: withOutput, Stale: consistency == "stale"})
 	// The backup lacks its ending, so the client can't mistake it for complete.
 	if err != nil && w.started {
@@ -44,25 +44,26 @@ func (c *call) saveSnapshot() error {
 	return err
 }
 
-// deadlineWriter sets a new deadline for each write, because a whole backup may take a long time.
-type deadlineWriter struct {
-	c       *call
+// deadlineResponseWriter writes a backup to the response and renews the write deadline for each write, because the
+// whole backup may take a long time.
+type deadlineResponseWriter struct {
+	c       *apiCall
 	started bool
 }
 
-func (w *deadlineWriter) Write(p []byte) (int, error) {
+func (w *deadlineResponseWriter) Write(p []byte) (int, error) {
 	if !w.started {
 		w.started = true
 		w.c.w.Header().Set("Content-Type", "application/octet-stream")
 	}
 	err := http.NewResponseController(w.c.w).SetWriteDeadline(time.Now().Add(streamWriteTimeout))
-	if err := ignoreUnsupported(err); err != nil {
+	if err := ignoreErrNotSupported(err); err != nil {
 		return 0, err
 	}
 	return w.c.w.Write(p)
 }
 
-func (c *call) restoreSnapshot() error {
+func (c *apiCall) restoreSnapshot() error {
 	dryRun := c.boolParam("dry_run")
 	foreign := c.boolParam("foreign")
 	if c.paramErr != nil {
@@ -80,18 +81,18 @@ func (c *call) restoreSnapshot() error {
 		return err
 	}
 	defer release()
-	result, err := c.srv.cfg.Backups.Restore(c.r.Context(), c.actor, &deadlineReader{c: c},
+	result, err := c.srv.cfg.Backups.Restore(c.r.Context(), c.actor, &deadlineBodyReader{c: c},
 		api.RestoreOptions{DryRun: dryRun, Foreign: foreign})
 	c.resetWriteDeadline()
 	return c.respondOrError(result, err)
 }
 
-// deadlineReader reads the request body with a new deadline for each read.
-type deadlineReader struct{ c *call }
+// deadlineBodyReader reads the request body with a new deadline for each read.
+type deadlineBodyReader struct{ c *apiCall }
 
-func (r *deadlineReader) Read(p []byte) (int, error) {
+func (r *deadlineBodyReader) Read(p []byte) (int, error) {
 	err := http.NewResponseController(r.c.w).SetReadDeadline(time.Now().Add(bodyTimeout))
-	if err := ignoreUnsupported(err); err != nil {
+	if err := ignoreErrNotSupported(err); err != nil {
 		return 0, fmt.Errorf("read body: %w", err)
 	}
 	return r.c.r.Body.Read(p)

@@ -16,7 +16,7 @@ const keepAliveInterval = 15 * time.Second
 
 // eventStream writes a response that consists of server-sent events.
 type eventStream struct {
-	c            *call
+	c            *apiCall
 	rc           *http.ResponseController
 	buf          bytes.Buffer  // queued data that has not been sent yet
 	lastSent     time.Time     // time of the last write
@@ -24,7 +24,7 @@ type eventStream struct {
 }
 
 // startEventStream sends the response headers and returns the stream.
-func startEventStream(c *call) *eventStream {
+func startEventStream(c *apiCall) *eventStream {
 	s := &eventStream{c: c, rc: http.NewResponseController(c.w)}
 	h := c.w.Header()
 	h.Set("Content-Type", "text/event-stream")
@@ -48,8 +48,8 @@ func (s *eventStream) queueEvent(kind, id string, v any) {
 	fmt.Fprintf(&s.buf, "data: %s\n\n", body)
 }
 
-// queueID queues an ID without an event. A reconnecting client then resumes after that ID, even if no event matched its
-// filter.
+// queueID queues a server-sent event that has only an ID. This advances the position from which a client resumes, even
+// when no event matches the client's filter.
 func (s *eventStream) queueID(id string) { fmt.Fprintf(&s.buf, "id: %s\n\n", id) }
 
 // flush sends the queued data, and reports whether the client is still connected.
@@ -60,7 +60,7 @@ func (s *eventStream) flush() bool {
 	s.lastSent = time.Now()
 	ok := s.c.writeStreamChunk(s.rc, s.buf.Bytes())
 	s.buf.Reset()
-	return ok && ignoreUnsupported(s.rc.Flush()) == nil
+	return ok && ignoreErrNotSupported(s.rc.Flush()) == nil
 }
 
 // waitForMore blocks until the channel is closed, the poll interval passes, or a keep-alive comment is due. In the last

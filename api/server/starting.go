@@ -22,8 +22,8 @@ func Starting(startupErr func() error, cfg Config) *Server {
 	return s
 }
 
-// startingHandler fails the health checks, so that load balancers avoid this node, and makes browsers reload their
-// pages until the node has started.
+// startingHandler returns the handler to use while the node is starting. It fails health checks, so that load balancers
+// avoid the node. It also tells browsers to keep reloading the page.
 func (s *Server) startingHandler(origin Origin) http.Handler {
 	unavailable := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/ui/") {

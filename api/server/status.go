@@ -12,7 +12,7 @@ import (
 const statusTimeout = 2 * time.Second
 
 // getStatus responds with this node's status. It works without a leader, because that is when it is needed most.
-func (c *call) getStatus() error {
+func (c *apiCall) getStatus() error {
 	ctx, cancel := context.WithTimeout(c.r.Context(), statusTimeout)
 	defer cancel()
 	consistency := c.enumParam("consistency", "strong", "stale")
@@ -38,6 +38,6 @@ func (c *call) getStatus() error {
 	return c.respond(http.StatusOK, status)
 }
 
-func (c *call) getVersion() error {
+func (c *apiCall) getVersion() error {
 	return c.respond(http.StatusOK, api.Version{Version: c.srv.cfg.Node.Status(c.r.Context()).Version, API: "v1"})
 }

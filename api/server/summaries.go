@@ -10,14 +10,14 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-func (c *call) getOverview() error {
+func (c *apiCall) getJobsOverview() error {
 	since := c.timeParam("new_since", time.Time{})
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		return c.srv.summaries.At(view).Overview(c.r.Context(), c.params["group"], since)
 	})
 }
 
-func (c *call) getJobSummaries() error {
+func (c *apiCall) getJobSummaries() error {
 	filter := summary.JobFilter{Query: c.params["q"], State: c.params["state"], Group: c.params["group"]}
 	if filter.State != "" && !slices.Contains(summary.JobStates, filter.State) {
 		return invalidParamError("state", filter.State, "one of "+strings.Join(summary.JobStates, ", "))
@@ -32,7 +32,7 @@ func (c *call) getJobSummaries() error {
 	})
 }
 
-func (c *call) getMachineSummaries() error {
+func (c *apiCall) getMachineSummaries() error {
 	state := c.params["state"]
 	if state != "" && !slices.Contains(summary.MachineStates, state) {
 		return invalidParamError("state", state, "one of "+strings.Join(summary.MachineStates, ", "))
@@ -42,9 +42,9 @@ func (c *call) getMachineSummaries() error {
 	})
 }
 
-func (c *call) listWindowDetails() error {
+func (c *apiCall) listMaintenanceDetails() error {
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
-		return listPage[api.WindowDetail]{
+		return etagListPage[api.WindowDetail]{
 			Items: c.srv.summaries.At(view).Maintenance(c.r.Context()), Index: view.Index(),
 		}, nil
 	})
@@ -56,7 +56,7 @@ const (
 	defaultTimelineFuture = time.Hour
 )
 
-func (c *call) getTimeline() error {
+func (c *apiCall) getJobTimeline() error {
 	from := c.timeParam("from", c.srv.cfg.Now().Add(-defaultTimelinePast))
 	to := c.timeParam("to", c.srv.cfg.Now().Add(defaultTimelineFuture))
 	filter := summary.JobFilter{Query: c.params["q"], Group: c.params["group"]}
@@ -65,7 +65,7 @@ func (c *call) getTimeline() error {
 	})
 }
 
-func (c *call) getPlan() error {
+func (c *apiCall) getRunForecast() error {
 	from := c.timeParam("from", c.srv.cfg.Now().Truncate(time.Hour))
 	to := c.timeParam("to", from.Add(24*time.Hour))
 	filter := summary.JobFilter{Query: c.params["q"], Group: c.params["group"]}
@@ -74,8 +74,8 @@ func (c *call) getPlan() error {
 	})
 }
 
-func (c *call) getImpact() error {
-	scope, name, err := c.namedWindowScopeFromPath()
+func (c *apiCall) previewMaintenanceImpact() error {
+	scope, name, err := c.requireMaintenanceScopeAndName()
 	if err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (c *call) getImpact() error {
 		template.UntilMillis = until.UnixMilli()
 	}
 	return c.respondFromView(func(view summary.View) (any, error) {
-		windows, err := windowsFromTemplate(view, template, name)
+		windows, err := expandMaintenanceTemplate(view, template, name)
 		if err != nil {
 			// No maintenance can have such a name, so report an empty impact with a warning.
 			return api.Impact{Next: []api.Next{}, Warnings: []string{api.NewProblem(err).Detail}}, nil

@@ -15,7 +15,7 @@ const maxTailLines = 1_000_000
 
 // requestedOutputOffset returns the offset at which an output response starts, based on the "offset" or "tail" query
 // parameter.
-func (c *call) requestedOutputOffset(out summary.Output) (int64, error) {
+func (c *apiCall) requestedOutputOffset(out summary.Output) (int64, error) {
 	offset := c.intParam("offset", 0, 0, 1<<62)
 	lines := c.intParam("tail", 0, 0, maxTailLines)
 	if _, hasTail := c.params["tail"]; c.paramErr != nil || !hasTail {

@@ -26,7 +26,7 @@ type Machines interface {
 }
 
 // listJobTargets responds with the machines that a job currently matches. If ping is set, it also pings them.
-func (c *call) listJobTargets(ping bool) error {
+func (c *apiCall) listJobTargets(ping bool) error {
 	return c.respondFromView(func(view summary.View) (any, error) {
 		job, err := c.jobFromPath(view)
 		if err != nil {
@@ -37,8 +37,9 @@ func (c *call) listJobTargets(ping bool) error {
 	})
 }
 
-// matchTargets responds with the machines that match an arbitrary expression, which need not belong to a job.
-func (c *call) matchTargets() error {
+// resolveTargetExpression responds with the machines that match an arbitrary expression, which need not belong to a
+// job.
+func (c *apiCall) resolveTargetExpression() error {
 	body := api.TargetsBody{TargetType: "glob"}
 	if err := c.decodeBody(&body); err != nil {
 		return err
@@ -53,7 +54,7 @@ func (c *call) matchTargets() error {
 }
 
 // diagnoseMachines checks for problems between this node, Salt and the machines.
-func (c *call) diagnoseMachines(body api.DoctorBody) error {
+func (c *apiCall) diagnoseMachines(body api.DoctorBody) error {
 	machines, err := checkMachineNames(body.Machines)
 	switch {
 	case err != nil:

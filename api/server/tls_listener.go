@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// sniffingListener serves TLS to all clients, but also accepts plain HTTP over loopback, so that existing local
+// tlsSniffingListener serves TLS to all clients, but also accepts plain HTTP over loopback, so that existing local
 // programs keep working.
-type sniffingListener struct {
+type tlsSniffingListener struct {
 	net.Listener
 	config    *tls.Config
 	ready     chan net.Conn
@@ -21,12 +21,12 @@ type sniffingListener struct {
 	sniffers  sync.WaitGroup
 }
 
-func newSniffingListener(ln net.Listener, config *tls.Config) *sniffingListener {
-	return &sniffingListener{Listener: ln, config: config, ready: make(chan net.Conn), closed: make(chan struct{})}
+func newTLSSniffingListener(ln net.Listener, config *tls.Config) *tlsSniffingListener {
+	return &tlsSniffingListener{Listener: ln, config: config, ready: make(chan net.Conn), closed: make(chan struct{})}
 }
 
 // run accepts connections until the listener is closed, then waits for all sniffProtocol goroutines to finish.
-func (l *sniffingListener) run() {
+func (l *tlsSniffingListener) run() {
 	for {
 		conn, err := l.Listener.Accept()
 		if err != nil {
@@ -38,7 +38,7 @@ func (l *sniffingListener) run() {
 	}
 }
 
-func (l *sniffingListener) stop(err error) {
+func (l *tlsSniffingListener) stop(err error) {
 	l.closeOnce.Do(func() {
 		l.acceptErr = err
 		close(l.closed)
@@ -47,7 +47,7 @@ func (l *sniffingListener) stop(err error) {
 
 // sniffProtocol decides whether a new connection uses TLS, and hands the connection to Accept. A loopback connection
 // may use plain HTTP, which its first byte reveals. All other connections are treated as TLS.
-func (l *sniffingListener) sniffProtocol(conn net.Conn) {
+func (l *tlsSniffingListener) sniffProtocol(conn net.Conn) {
 	peeked := &peekedConn{Conn: conn, r: bufio.NewReaderSize(conn, 512)}
 	var out net.Conn = tls.Server(peeked, l.config)
 	if remote, ok := conn.RemoteAddr().(*net.TCPAddr); ok && remote.IP.IsLoopback() {
@@ -72,7 +72,7 @@ func (l *sniffingListener) sniffProtocol(conn net.Conn) {
 const tlsHandshakeRecord = 22
 
 // Accept implements net.Listener.
-func (l *sniffingListener) Accept() (net.Conn, error) {
+func (l *tlsSniffingListener) Accept() (net.Conn, error) {
 	select {
 	case conn := <-l.ready:
 		return conn, nil

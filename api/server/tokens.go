@@ -35,7 +35,7 @@ func toAPIToken(t *saltpeter.Token, now time.Time) api.Token {
 	return out
 }
 
-func (c *call) whoami() error {
+func (c *apiCall) whoami() error {
 	return c.respond(http.StatusOK, api.Whoami{
 		Name: c.actor.Name,
 		Role: saltpeter.FormatRoleSpec(c.caller.role, c.caller.groups),
@@ -45,7 +45,7 @@ func (c *call) whoami() error {
 }
 
 // listTokens lists the tokens by name. With all=1, it includes recently revoked tokens.
-func (c *call) listTokens() error {
+func (c *apiCall) listTokens() error {
 	all := c.boolParam("all")
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		tokens := map[string]api.Token{}
@@ -58,7 +58,7 @@ func (c *call) listTokens() error {
 	})
 }
 
-func (c *call) createToken(body api.TokenBody) error {
+func (c *apiCall) createToken(body api.TokenBody) error {
 	if err := saltpeter.CheckTokenName(body.Name); err != nil {
 		return invalidFieldError("name", err.Error(), "")
 	}
@@ -89,13 +89,13 @@ func (c *call) createToken(body api.TokenBody) error {
 
 // revokesOwnToken reports whether the request revokes the token that authenticated it. Any role may do that, so that
 // the owner of a leaked token need not find an admin first.
-func (c *call) revokesOwnToken() bool {
+func (c *apiCall) revokesOwnToken() bool {
 	return c.need == needTokens && c.r.Method == http.MethodDelete && c.caller.hasToken &&
 		c.r.PathValue("token") == c.caller.name
 }
 
-func (c *call) revokeToken() error {
-	view, err := c.readRequestedView()
+func (c *apiCall) revokeToken() error {
+	view, err := c.readStateForRequest()
 	if err != nil {
 		return err
 	}

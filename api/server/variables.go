@@ -21,9 +21,9 @@ const (
 	oversizedVariableHint = "put the data in a file on the machines, and pass its path"
 )
 
-// checkVariableSizes rejects parameters or environment variables that can't be passed to a command unchanged. key is
-// the request field that holds them.
-func checkVariableSizes(key string, values map[string]string) error {
+// checkEnvVariableLimits rejects parameters or environment variables that can't be passed to a command unchanged. key
+// is the request field that holds them.
+func checkEnvVariableLimits(key string, values map[string]string) error {
 	total := 0
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if name == "" || strings.ContainsAny(name, "=\x00") {

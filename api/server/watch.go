@@ -25,7 +25,7 @@ var longPollParams = []string{"wait", "index"}
 
 // waitParam parses the "wait" query parameter, which is a number of seconds or a duration such as 30s, up to
 // maxLongPollWait.
-func (c *call) waitParam() time.Duration {
+func (c *apiCall) waitParam() time.Duration {
 	text, present := c.params["wait"]
 	if !present {
 		return 0
@@ -41,19 +41,20 @@ func (c *call) waitParam() time.Duration {
 	return d
 }
 
-// etagEncoder is a response that computes its own ETag. Lists implement it, so that their ETag stays the same when only
-// the index of the replicated state grows.
+// etagEncoder is a response that computes its own ETag. List responses implement it to leave the Raft index out of the
+// ETag, because that index also grows with unrelated changes.
 type etagEncoder interface {
 	encodeWithETag() (body []byte, tag string, err error)
 }
 
 // respondWithLongPoll builds a response from the replicated state and sends it. If the request has a "wait" parameter,
-// it first waits until the response is new to the client. The caller must validate the request beforehand, because
-// build may run many times.
-func (c *call) respondWithLongPoll(build func(summary.View) (any, error)) error {
+// it first waits until the response differs from what the client already has.
+//
+// The build function may run many times, so validate the request before calling this method.
+func (c *apiCall) respondWithLongPoll(build func(summary.View) (any, error)) error {
 	wait := c.waitParam()
 	afterIndex := c.intParam("index", -1, 0, 1<<62)
-	view, err := c.readRequestedView()
+	view, err := c.readStateForRequest()
 	if err != nil {
 		return err
 	}
@@ -111,7 +112,7 @@ func buildWithETag(view summary.View, build func(summary.View) (any, error)) (bo
 }
 
 // longPoll rebuilds the response after every change, until the response is new to the client or maxDuration has passed.
-func (c *call) longPoll(
+func (c *apiCall) longPoll(
 	build func(summary.View) (any, error), clientTags etagList, afterIndex int64, maxDuration time.Duration,
 ) (body []byte, tag string, err error) {
 	timeout := time.NewTimer(maxDuration)
@@ -135,9 +136,9 @@ func (c *call) longPoll(
 	}
 }
 
-// waitForChange waits for a change and then for minRebuildInterval, so that a burst of changes costs only one rebuild.
-// It reports whether the long poll should continue.
-func (c *call) waitForChange(changed <-chan struct{}, timeout <-chan time.Time) bool {
+// waitForChange waits for the state to change, and reports whether the long poll should continue. After a change, it
+// sleeps for minRebuildInterval, so that a burst of changes rebuilds the response only once.
+func (c *apiCall) waitForChange(changed <-chan struct{}, timeout <-chan time.Time) bool {
 	select {
 	case <-changed:
 	case <-timeout:
@@ -165,8 +166,9 @@ const minIndexHeader = "X-Saltpeter-Min-Index"
 // the read goes through the leader.
 const minIndexTimeout = 2 * time.Second
 
-// parseMinIndex returns the lowest index that the response may have, or 0 if the client set none.
-func (c *call) parseMinIndex() uint64 {
+// parseMinRaftIndex returns the Raft index that the client requires this node to have applied, or 0 if the request sets
+// none.
+func (c *apiCall) parseMinRaftIndex() uint64 {
 	text := c.r.Header.Get(minIndexHeader)
 	if text == "" {
 		return 0
@@ -180,7 +182,7 @@ func (c *call) parseMinIndex() uint64 {
 }
 
 // waitForIndex waits until this node's replicated state reaches index, and reports whether it did in time.
-func (c *call) waitForIndex(index uint64) bool {
+func (c *apiCall) waitForIndex(index uint64) bool {
 	timeout := time.NewTimer(minIndexTimeout)
 	defer timeout.Stop()
 	for {

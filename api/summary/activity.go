@@ -33,8 +33,8 @@ func (q *ActivityQuery) includesAnyKind(kinds ...string) bool {
 		slices.ContainsFunc(kinds, func(kind string) bool { return slices.Contains(q.Kinds, kind) })
 }
 
-// activityCollector collects the actions that match a query from several sources.
-type activityCollector struct {
+// userActionCollector builds a page of the activity log by collecting the user actions that match a query.
+type userActionCollector struct {
 	ActivityQuery
 	view    View
 	actions []api.Action
@@ -46,7 +46,7 @@ type activityCollector struct {
 // millisecond.
 func (s *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activity, error) {
 	q.Before = cmp.Or(q.Before, math.MaxInt64)
-	collector := &activityCollector{ActivityQuery: q, view: s.View}
+	collector := &userActionCollector{ActivityQuery: q, view: s.View}
 	out := api.Activity{}
 	if q.includesAnyKind(api.ActionStart) {
 		collector.addStartActions()
@@ -74,7 +74,7 @@ func (s *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activit
 
 // add records action if it matches the query. group is the job group that the action affects, or empty if there is
 // none.
-func (c *activityCollector) add(action api.Action, group string) {
+func (c *userActionCollector) add(action api.Action, group string) {
 	inPeriod := action.Time != 0 && action.Time < c.Before
 	matchesPerson := c.Person == "" || action.Person == c.Person
 	matchesGroup := c.Group == "" || group == "" || group == c.Group
@@ -83,9 +83,9 @@ func (c *activityCollector) add(action api.Action, group string) {
 	}
 }
 
-// buildPage sorts the collected actions and returns one page of them, with the [ActivityQuery.Before] value for the
-// next page. If one request set or ended several maintenance windows, those actions are merged into one.
-func (c *activityCollector) buildPage() (items []api.Action, before api.Time) {
+// buildPage returns one page of the collected actions, newest first, and the [ActivityQuery.Before] value for the next
+// page. Maintenance windows that one request set or ended together appear as a single action.
+func (c *userActionCollector) buildPage() (items []api.Action, before api.Time) {
 	slices.SortStableFunc(c.actions, func(x, y api.Action) int {
 		return cmp.Or(cmp.Compare(y.Time, x.Time), cmp.Compare(x.Verb, y.Verb), cmp.Compare(x.Subject, y.Subject))
 	})
@@ -110,9 +110,9 @@ func (c *activityCollector) buildPage() (items []api.Action, before api.Time) {
 	return items, c.completeFrom
 }
 
-// walkRuns calls yield for each run that matches q, until yield returns false or the time is up. If the walk stops
-// early, c.completeFrom is advanced to exclude the unread runs.
-func (c *activityCollector) walkRuns(q RunQuery, yield func(*saltpeter.Run) bool) {
+// walkRuns calls yield for each run that matches q, until yield returns false or the read times out. If runs remain
+// unread, it records in c.completeFrom how far back the results are complete.
+func (c *userActionCollector) walkRuns(q RunQuery, yield func(*saltpeter.Run) bool) {
 	q.Person = c.Person
 	q.Group = c.Group
 	q.UntilMillis = int64(c.Before)
@@ -121,12 +121,12 @@ func (c *activityCollector) walkRuns(q RunQuery, yield func(*saltpeter.Run) bool
 		return yield(r)
 	})
 	if next != 0 {
-		newestUnread := newestRunBelow(c.view, saltpeter.RunFilter{}, next)
+		newestUnread := newestRunBeforeNumber(c.view, saltpeter.RunFilter{}, next)
 		c.completeFrom = max(c.completeFrom, min(api.Time(newestUnread.ClaimedMillis+1), c.Before-1))
 	}
 }
 
-func (c *activityCollector) addStartActions() {
+func (c *userActionCollector) addStartActions() {
 	initialCount := len(c.actions)
 	lastClaimed := int64(0)
 	query := RunQuery{Causes: []string{saltpeter.CauseManual, saltpeter.CauseRerun, saltpeter.CauseExec}}
@@ -134,7 +134,7 @@ func (c *activityCollector) addStartActions() {
 		if len(c.actions)-initialCount >= c.Limit && r.ClaimedMillis < lastClaimed {
 			return false
 		}
-		action := newRunAction(r, api.ActionStart, "started", r.Actor, r.ClaimedMillis)
+		action := newUserActionOnRun(r, api.ActionStart, "started", r.Actor, r.ClaimedMillis)
 		action.Note = r.Note
 		switch r.Cause {
 		case saltpeter.CauseExec:
@@ -148,18 +148,18 @@ func (c *activityCollector) addStartActions() {
 	})
 }
 
-// addKillActions adds an action for each run that a user killed. It can't stop at the page limit, because an old run
-// may have been killed just now.
-func (c *activityCollector) addKillActions() {
+// addKillActions adds an action for each run that a user killed. It keeps reading after a page is full, because runs
+// are ordered by start and an old run may have been killed just now.
+func (c *userActionCollector) addKillActions() {
 	c.walkRuns(RunQuery{base: saltpeter.RunFilter{Killed: true}}, func(r *saltpeter.Run) bool {
 		if !strings.HasPrefix(r.KilledBy, saltpeter.KilledByNextStart) {
-			c.add(newRunAction(r, api.ActionKill, "killed", r.KilledBy, r.KilledMillis), r.Group)
+			c.add(newUserActionOnRun(r, api.ActionKill, "killed", r.KilledBy, r.KilledMillis), r.Group)
 		}
 		return true
 	})
 }
 
-func newRunAction(r *saltpeter.Run, kind, verb, person string, millis int64) api.Action {
+func newUserActionOnRun(r *saltpeter.Run, kind, verb, person string, millis int64) api.Action {
 	return api.Action{
 		Time:    api.Time(millis),
 		Kind:    kind,
@@ -171,10 +171,11 @@ func newRunAction(r *saltpeter.Run, kind, verb, person string, millis int64) api
 	}
 }
 
-// addMaintenanceActions adds the actions that set or ended maintenance windows and pauses. It needs two sources: only
-// the replicated state has a window's end time, and only the events name the user who ended the window. Events from
-// before eventsFrom (Unix milliseconds) may be missing.
-func (c *activityCollector) addMaintenanceActions(events []saltpeter.Event, eventsFrom int64) {
+// addMaintenanceActions adds the user actions that set or ended maintenance windows and pauses. Events older than
+// eventsFrom (Unix milliseconds) may be missing.
+//
+// It combines two sources. Only the replicated state has a window's end time, and only the events say who ended it.
+func (c *userActionCollector) addMaintenanceActions(events []saltpeter.Event, eventsFrom int64) {
 	type windowStart struct {
 		scope  saltpeter.Scope
 		name   string
@@ -196,7 +197,7 @@ func (c *activityCollector) addMaintenanceActions(events []saltpeter.Event, even
 		}
 	}
 	for _, e := range events {
-		w, ok := parseWindowEvent(&e)
+		w, ok := parseMaintenanceEvent(&e)
 		if !ok {
 			continue
 		}
@@ -208,9 +209,8 @@ func (c *activityCollector) addMaintenanceActions(events []saltpeter.Event, even
 	}
 }
 
-// addMaintenanceAction adds one action on a maintenance window or pause: setting it if isSet is true, and otherwise
-// ending it.
-func (c *activityCollector) addMaintenanceAction(w *saltpeter.Window, isSet bool, millis int64) {
+// addMaintenanceAction records that a user started or ended a maintenance window or pause. isSet is true for a start.
+func (c *userActionCollector) addMaintenanceAction(w *saltpeter.Window, isSet bool, millis int64) {
 	action := api.Action{
 		Time:    api.Time(millis),
 		Kind:    api.ActionMaintenance,
@@ -248,7 +248,7 @@ func (c *activityCollector) addMaintenanceAction(w *saltpeter.Window, isSet bool
 	c.add(action, group)
 }
 
-func (c *activityCollector) addKnownFailureActions(events []saltpeter.Event) {
+func (c *userActionCollector) addKnownFailureActions(events []saltpeter.Event) {
 	for _, e := range events {
 		action := api.Action{
 			Time: api.Time(e.Millis), Kind: api.ActionKnown, Person: e.Actor, Subject: e.Job, Job: e.Job,
@@ -266,7 +266,7 @@ func (c *activityCollector) addKnownFailureActions(events []saltpeter.Event) {
 	}
 }
 
-func (c *activityCollector) addTokenActions() {
+func (c *userActionCollector) addTokenActions() {
 	for _, t := range c.view.Tokens() {
 		c.add(api.Action{
 			Time:    api.Time(t.CreatedMillis),
@@ -287,7 +287,7 @@ func (c *activityCollector) addTokenActions() {
 	}
 }
 
-func (c *activityCollector) addConfigActions() {
+func (c *userActionCollector) addConfigActions() {
 	for _, r := range c.view.History() {
 		action := api.Action{
 			Time:    api.Time(r.Millis),

@@ -18,40 +18,40 @@ const (
 	maxActionEvents = 50_000
 )
 
-// actionEventCache caches the few events in the change feed that report pauses, maintenance windows and known failures.
-// The feed is too large to read for one response, so the cache fills gradually: each request reads the new events, and
-// then some more of the older ones.
-type actionEventCache struct {
+// userActionEventCache caches the events that report user actions: pauses, maintenance windows and acknowledged
+// failures. The event feed is too large to scan in one request, so each request loads the new events and one more
+// portion of the older ones.
+type userActionEventCache struct {
 	mu     sync.Mutex // guards the fields below
 	epoch  uint64
-	chunks map[uint64]*eventChunk // keyed by event number divided by eventsPerChunk
+	chunks map[uint64]*cachedEventRange // keyed by event number divided by eventsPerChunk
 }
 
-// eventChunk holds the cached events from one range of eventsPerChunk event numbers.
-type eventChunk struct {
+// cachedEventRange holds the cached events from one range of eventsPerChunk event numbers.
+type cachedEventRange struct {
 	next        uint64 // number of the first unread event
 	firstMillis int64  // time of the first event in the range, in Unix milliseconds
 	events      []saltpeter.Event
 }
 
-// read adds events from the feed to the cache until the deadline, and returns all cached events. Events from before
-// completeFrom (Unix milliseconds) may be missing. completeFrom is 0 if no event is missing.
-func (c *actionEventCache) read(
+// read returns all cached events, after loading more from the feed until the deadline. If the events are incomplete,
+// completeFrom is the time from which none is missing, in Unix milliseconds. Otherwise it is 0.
+func (c *userActionEventCache) read(
 	ctx context.Context, feed Feed, epoch uint64, deadline time.Time,
 ) (events []saltpeter.Event, completeFrom int64, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.chunks == nil || c.epoch != epoch {
-		c.chunks = map[uint64]*eventChunk{}
+		c.chunks = map[uint64]*cachedEventRange{}
 		c.epoch = epoch
 	}
 	first, next := feed.Bounds()
-	maps.DeleteFunc(c.chunks, func(chunkNum uint64, _ *eventChunk) bool { return chunkNum < first/eventsPerChunk })
+	maps.DeleteFunc(c.chunks, func(chunkNum uint64, _ *cachedEventRange) bool { return chunkNum < first/eventsPerChunk })
 	for end := next; end > first; {
 		chunkNum := (end - 1) / eventsPerChunk
 		begin := max(chunkNum*eventsPerChunk, first)
 		if c.chunks[chunkNum] == nil {
-			c.chunks[chunkNum] = &eventChunk{}
+			c.chunks[chunkNum] = &cachedEventRange{}
 		}
 		chunk := c.chunks[chunkNum]
 		if chunk.next < end && completeFrom != 0 {
@@ -73,7 +73,7 @@ func (c *actionEventCache) read(
 }
 
 // read reads the events with numbers in [begin, end) from feed, and stores those that report user actions.
-func (c *eventChunk) read(feed Feed, begin, end uint64) error {
+func (c *cachedEventRange) read(feed Feed, begin, end uint64) error {
 	if begin >= end {
 		return nil
 	}
@@ -94,9 +94,9 @@ func (c *eventChunk) read(feed Feed, begin, end uint64) error {
 	})
 }
 
-// parseWindowEvent reconstructs a maintenance window or pause from the text of its event, such as `pause of job
+// parseMaintenanceEvent reconstructs a maintenance window or pause from the text of its event, such as `pause of job
 // "backup" by mira (a reason)`. It returns false for other events.
-func parseWindowEvent(e *saltpeter.Event) (w saltpeter.Window, ok bool) {
+func parseMaintenanceEvent(e *saltpeter.Event) (w saltpeter.Window, ok bool) {
 	if e.Type != saltpeter.EventWindowSet && e.Type != saltpeter.EventWindowLifted {
 		return w, false
 	}

@@ -32,7 +32,7 @@ func (f *fakeLongFeed) Events(from uint64, yield func(saltpeter.Event) bool) err
 }
 
 func TestActionEventCacheReadsEachEventOnceNewestFirst(t *testing.T) {
-	var cache actionEventCache
+	var cache userActionEventCache
 	feed := &fakeLongFeed{next: 2*eventsPerChunk + 1000}
 	events, from, err := cache.read(t.Context(), feed, 1, time.Time{})
 	if err != nil || len(events) != 1 || from != 2*eventsPerChunk {

@@ -29,7 +29,8 @@ func (s *Summarizer) retryChainOf(r *saltpeter.Run) (attempts []*saltpeter.Run) 
 	return attempts
 }
 
-// addRetryChain adds a run's attempts and their combined result to the run's details.
+// addRetryChain fills in the retry information of detail: a summary of each attempt, and the combined result of all
+// attempts.
 func addRetryChain(detail *api.RunDetail, attempts []*saltpeter.Run, usual time.Duration) {
 	for _, r := range attempts {
 		detail.Attempts = append(detail.Attempts, basicRunSummary(r, usual))

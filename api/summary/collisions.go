@@ -18,16 +18,16 @@ const (
 	minSharedMillis      = 60_000 // runs that share a machine for less time don't collide
 )
 
-// collision is an [api.Collision] together with the runs that cause it.
-type collision struct {
+// predictedRunConflict is an [api.Collision] together with the predicted runs that conflict.
+type predictedRunConflict struct {
 	api.Collision
-	runs []*plannedStart
+	runs []*predictedRun
 }
 
-// addCollisions adds to the plan every collision that involves a job selected by the filter. A job that starts very
-// frequently is checked only against its own runs, because it would collide with every other job.
-func (f *forecast) addCollisions(out *api.Plan, jobs []plannedJob, starts []*plannedStart) {
-	var overruns, resources []collision
+// addRunConflictsToPlan adds to the plan the predicted conflicts that involve a job selected by the plan's filter. A
+// very frequent job is checked only for overlapping itself, because it would conflict with every other job.
+func (f *runForecaster) addRunConflictsToPlan(out *api.Plan, jobs []jobForecast, starts []*predictedRun) {
+	var overruns, resources []predictedRunConflict
 	for i := range jobs {
 		if job := &jobs[i]; job.firstOverrun != 0 {
 			c := api.Collision{
@@ -36,11 +36,11 @@ func (f *forecast) addCollisions(out *api.Plan, jobs []plannedJob, starts []*pla
 				UsualMillis: job.history.Usual.Milliseconds(),
 				Overlap:     overlapPolicy(job.Job),
 			}
-			overruns = append(overruns, collision{c, []*plannedStart{{job: job}}})
+			overruns = append(overruns, predictedRunConflict{c, []*predictedRun{{job: job}}})
 		}
 	}
-	var longStarts []*plannedStart
-	startsByResource := map[string][]*plannedStart{}
+	var longStarts []*predictedRun
+	startsByResource := map[string][]*predictedRun{}
 	settings := f.summarizer.View.Settings()
 	for _, start := range starts {
 		if start.skipReason != 0 {
@@ -58,7 +58,7 @@ func (f *forecast) addCollisions(out *api.Plan, jobs []plannedJob, starts []*pla
 		}
 	}
 	for _, name := range settings.ResourceNames() {
-		var found []collision
+		var found []predictedRunConflict
 		resource := settings.Resources[name]
 		if resource.Each {
 			found = f.findMachineConflicts(startsByResource[name], 1, resource.Most)
@@ -77,11 +77,11 @@ func (f *forecast) addCollisions(out *api.Plan, jobs []plannedJob, starts []*pla
 		machines[i].Kind = api.CollisionMachine
 		machines[i].Needed = 0
 	}
-	for _, collisions := range [][]collision{overruns, resources, machines} {
-		collisions = slices.DeleteFunc(collisions, func(c collision) bool {
-			return !slices.ContainsFunc(c.runs, func(s *plannedStart) bool { return s.job.selected })
+	for _, collisions := range [][]predictedRunConflict{overruns, resources, machines} {
+		collisions = slices.DeleteFunc(collisions, func(c predictedRunConflict) bool {
+			return !slices.ContainsFunc(c.runs, func(s *predictedRun) bool { return s.job.selected })
 		})
-		slices.SortStableFunc(collisions, func(a, b collision) int { return cmp.Compare(a.At, b.At) })
+		slices.SortStableFunc(collisions, func(a, b predictedRunConflict) int { return cmp.Compare(a.At, b.At) })
 		out.CollisionCount += len(collisions)
 		for i, c := range collisions {
 			for _, s := range c.runs {
@@ -94,8 +94,8 @@ func (f *forecast) addCollisions(out *api.Plan, jobs []plannedJob, starts []*pla
 	}
 }
 
-func (c *collision) toAPI() api.Collision {
-	seen := map[*plannedJob]bool{}
+func (c *predictedRunConflict) toAPI() api.Collision {
+	seen := map[*jobForecast]bool{}
 	for _, s := range c.runs {
 		if !seen[s.job] && len(c.Jobs) < maxCollisionJobs {
 			c.Jobs = append(c.Jobs, s.job.Job.Name)
@@ -106,34 +106,34 @@ func (c *collision) toAPI() api.Collision {
 	return c.Collision
 }
 
-// effectiveEnd returns the end of the run in Unix milliseconds. A run lasts at least one second, so that a run of
-// unknown length still overlaps others that start in the same second.
-func (s *plannedStart) effectiveEnd() int64 { return max(s.end, s.at+1000) }
+// endMillisForOverlap returns the run's end in Unix milliseconds, but at least one second after its start. The minimum
+// lets a run of unknown duration overlap runs that start in the same second.
+func (s *predictedRun) endMillisForOverlap() int64 { return max(s.end, s.at+1000) }
 
-// resourceSlotsNeeded returns the number of machines on which the job runs at the same time. Each needs a resource
-// slot.
-func (s *plannedStart) resourceSlotsNeeded() int {
+// resourceSlotsNeeded returns how many slots of a shared resource the run needs: one for each machine that it runs on
+// at the same time.
+func (s *predictedRun) resourceSlotsNeeded() int {
 	return s.job.Job.Batch.SizeFor(max(s.job.machineCount, 1))
 }
 
 // findResourceShortages finds the times at which several runs together need more slots than a resource has. For each
 // period of continuous use, it reports only the peak. The runs must be sorted by start time.
-func findResourceShortages(runs []*plannedStart, slots int) (found []collision) {
+func findResourceShortages(runs []*predictedRun, slots int) (found []predictedRunConflict) {
 	for len(runs) > 0 {
 		n := 1
-		for end := runs[0].effectiveEnd(); n < len(runs) && runs[n].at < end; n++ {
-			end = max(end, runs[n].effectiveEnd())
+		for end := runs[0].endMillisForOverlap(); n < len(runs) && runs[n].at < end; n++ {
+			end = max(end, runs[n].endMillisForOverlap())
 		}
 		overlapping := runs[:n]
 		runs = runs[n:]
-		byEnd := slices.SortedFunc(slices.Values(overlapping), func(a, b *plannedStart) int {
-			return cmp.Compare(a.effectiveEnd(), b.effectiveEnd())
+		byEnd := slices.SortedFunc(slices.Values(overlapping), func(a, b *predictedRun) int {
+			return cmp.Compare(a.endMillisForOverlap(), b.endMillisForOverlap())
 		})
 		needed := 0
 		ended := 0
 		worst := api.Collision{Needed: slots}
 		for i, start := range overlapping {
-			for ; byEnd[ended].effectiveEnd() <= start.at; ended++ {
+			for ; byEnd[ended].endMillisForOverlap() <= start.at; ended++ {
 				needed -= byEnd[ended].resourceSlotsNeeded()
 			}
 			needed += start.resourceSlotsNeeded()
@@ -143,10 +143,10 @@ func findResourceShortages(runs []*plannedStart, slots int) (found []collision) 
 			}
 		}
 		if at := int64(worst.At); at != 0 {
-			found = append(found, collision{
+			found = append(found, predictedRunConflict{
 				worst,
-				slices.DeleteFunc(slices.Clone(overlapping), func(s *plannedStart) bool {
-					return s.at > at || s.effectiveEnd() <= at
+				slices.DeleteFunc(slices.Clone(overlapping), func(s *predictedRun) bool {
+					return s.at > at || s.endMillisForOverlap() <= at
 				}),
 			})
 		}
@@ -154,17 +154,17 @@ func findResourceShortages(runs []*plannedStart, slots int) (found []collision) 
 	return found
 }
 
-// concurrentRuns is a set of runs that are in progress on a machine at the same time. Machines with the same sequence
-// of runs share one value.
+// concurrentRuns is a set of predicted runs that overlap on a machine. Machines that have the same runs share one
+// value.
 type concurrentRuns struct {
-	runs         []*plannedStart // in order of their start
+	runs         []*predictedRun // in order of their start
 	machines     []string        // the first few machines that have these runs
 	machineCount int             // machines on which no larger set has replaced this one
 }
 
 // findMachineConflicts finds the times at which more than maxRuns runs share a machine for at least minOverlapMillis.
 // It assumes that each job uses the machines of its last run, and ignores jobs that pick their machines at random.
-func (f *forecast) findMachineConflicts(runs []*plannedStart, minOverlapMillis int64, maxRuns int) (found []collision) {
+func (f *runForecaster) findMachineConflicts(runs []*predictedRun, minOverlapMillis int64, maxRuns int) (found []predictedRunConflict) {
 	var groups []*concurrentRuns
 	groupByMachine := map[string]*concurrentRuns{}
 	for _, start := range runs {
@@ -180,7 +180,7 @@ func (f *forecast) findMachineConflicts(runs []*plannedStart, minOverlapMillis i
 			previous := groupByMachine[machine]
 			group := successors[previous]
 			if group == nil {
-				group = previous.withRun(start, minOverlapMillis)
+				group = previous.withOverlappingRun(start, minOverlapMillis)
 				f.comparisons += len(group.runs)
 				successors[previous] = group
 				groups = append(groups, group)
@@ -199,7 +199,7 @@ func (f *forecast) findMachineConflicts(runs []*plannedStart, minOverlapMillis i
 	}
 	for _, group := range groups {
 		if len(group.runs) > maxRuns && group.machineCount > 0 {
-			found = append(found, collision{
+			found = append(found, predictedRunConflict{
 				api.Collision{
 					At:           api.Time(group.runs[len(group.runs)-1].at),
 					Needed:       len(group.runs),
@@ -213,13 +213,13 @@ func (f *forecast) findMachineConflicts(runs []*plannedStart, minOverlapMillis i
 	return found
 }
 
-// withRun returns a copy of the set with the run s added. The copy omits earlier runs that overlap s by less than
+// withOverlappingRun returns a new set that holds the run s, plus the runs in c that overlap s by at least
 // minOverlapMillis. The receiver may be nil.
-func (c *concurrentRuns) withRun(s *plannedStart, minOverlapMillis int64) *concurrentRuns {
+func (c *concurrentRuns) withOverlappingRun(s *predictedRun, minOverlapMillis int64) *concurrentRuns {
 	next := &concurrentRuns{}
 	if c != nil {
 		for _, other := range c.runs[max(len(c.runs)+1-maxConcurrentRuns, 0):] {
-			if other.job != s.job && other.effectiveEnd()-s.at >= minOverlapMillis {
+			if other.job != s.job && other.endMillisForOverlap()-s.at >= minOverlapMillis {
 				next.runs = append(next.runs, other)
 			}
 		}

@@ -26,15 +26,15 @@ func (s *Summarizer) summarizeRun(r *saltpeter.Run, usual time.Duration) api.Run
 	return out
 }
 
-// execPseudoJob returns a pseudo-job that represents the runs of spctl exec in job lists. It returns nil if spctl exec
-// has no stored runs, or if a configured job has the pseudo-job's name.
-func (s *Summarizer) execPseudoJob() *jobInfo {
+// pseudoJobForAdHocCommands returns a placeholder job under which job lists show the runs of "spctl exec". It returns
+// nil if there are no such runs, or if a real job has the placeholder's name.
+func (s *Summarizer) pseudoJobForAdHocCommands() *jobWithHistory {
 	if _, exists := s.View.Job(saltpeter.ExecJob); exists {
 		return nil
 	}
-	var found *jobInfo
+	var found *jobWithHistory
 	s.View.RunsOfJob(saltpeter.ExecJob, 0, func(*saltpeter.Run) bool {
-		found = &jobInfo{
+		found = &jobWithHistory{
 			JobStatus: saltpeter.JobStatus{
 				Job: &saltpeter.Job{Name: saltpeter.ExecJob, Group: saltpeter.ExecJob, OneOff: true},
 			},
@@ -46,13 +46,13 @@ func (s *Summarizer) execPseudoJob() *jobInfo {
 }
 
 // HasCommands reports whether the history contains a run of spctl exec.
-func (s *Summarizer) HasCommands() bool { return s.execPseudoJob() != nil }
+func (s *Summarizer) HasCommands() bool { return s.pseudoJobForAdHocCommands() != nil }
 
-// Commands returns the 50 newest runs of spctl exec.
+// Commands returns the 50 newest runs of ad hoc commands, which users start with "spctl exec".
 func (s *Summarizer) Commands(ctx context.Context) []api.JobStart {
-	j := s.execPseudoJob()
+	j := s.pseudoJobForAdHocCommands()
 	if j == nil {
 		return nil
 	}
-	return s.jobStartHistory(j, s.newLastLineReader(ctx))
+	return s.jobStartHistory(j, s.newLastOutputLineReader(ctx))
 }

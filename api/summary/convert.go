@@ -24,7 +24,7 @@ func RevisionOf(r *saltpeter.PastRevision) api.Revision {
 	}
 }
 
-// MachineOf converts a target to its API form.
+// MachineOf converts one machine's state in a run to its API form.
 func MachineOf(t *saltpeter.Target) api.Machine {
 	m := api.Machine{
 		Machine:        t.Machine,
@@ -96,7 +96,7 @@ func RunOf(r *saltpeter.Run) api.Run {
 		Job:               r.Job,
 		Group:             r.Group,
 		State:             r.State.String(),
-		Scheduled:         tickToAPITime(r.Tick),
+		Scheduled:         unixSecondsToAPITime(r.Tick),
 		Claimed:           api.Time(r.ClaimedMillis),
 		Started:           api.Time(r.StartedMillis),
 		Ended:             api.Time(r.EndedMillis),
@@ -129,8 +129,8 @@ func runToAPIOrNil(r *saltpeter.Run) *api.Run {
 	return new(RunOf(r))
 }
 
-// FailedOn returns the machines on which r failed or was killed. These are the machines that spctl start --failed-of
-// selects.
+// FailedOn returns the machines on which a run failed or was killed. The command "spctl start --failed-of" reruns the
+// job on these machines.
 func FailedOn(v View, r *saltpeter.Run) []string {
 	names := []string{}
 	v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
@@ -142,6 +142,6 @@ func FailedOn(v View, r *saltpeter.Run) []string {
 	return names
 }
 
-// tickToAPITime converts a tick (a scheduled time in Unix seconds) to an [api.Time]. Zero stays zero, which is null in
-// JSON.
-func tickToAPITime(seconds int64) api.Time { return api.Time(seconds * 1000) }
+// unixSecondsToAPITime converts a tick (a scheduled time in Unix seconds) to an [api.Time]. Zero stays zero, which is
+// null in JSON.
+func unixSecondsToAPITime(seconds int64) api.Time { return api.Time(seconds * 1000) }

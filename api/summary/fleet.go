@@ -8,7 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/api/index"
 )
 
-// Fleet returns the machines that the launcher knows or that took part in runs, keyed by name.
+// Fleet returns all known machines, keyed by name. A machine is known if the launcher (such as Salt) lists it, or if it
+// appears in the run history.
 func (s *Summarizer) Fleet(ctx context.Context) (map[string]api.FleetMachine, error) {
 	machines := map[string]api.FleetMachine{}
 	for _, name := range s.knownMachines(ctx, true) {
@@ -35,7 +36,7 @@ func (s *Summarizer) Fleet(ctx context.Context) (map[string]api.FleetMachine, er
 		}
 		for name, m := range machines {
 			if w.CoversMachine(name) {
-				m.Maintenance = describeWindow(&w)
+				m.Maintenance = describeMaintenanceWindow(&w)
 				machines[name] = m
 			}
 		}
@@ -43,29 +44,29 @@ func (s *Summarizer) Fleet(ctx context.Context) (map[string]api.FleetMachine, er
 	return machines, err
 }
 
-// Targets returns the machines that a job would run on now. It takes the machines that match the job's target
-// expression, and notes any maintenance window or pause that blocks the job or a machine.
+// Targets returns the machines that a job would run on now, given the machines that match its target expression. The
+// result notes any maintenance window or pause that blocks the job or one of the machines.
 func (s *Summarizer) Targets(job *saltpeter.Job, matched api.Matched) api.JobTargets {
 	out := api.JobTargets{
-		Job: job.Name, NumberOfTargets: job.NumberOfTargets, Batch: formatBatch(job.Batch), Matched: matched,
+		Job: job.Name, NumberOfTargets: job.NumberOfTargets, Batch: formatBatchSize(job.Batch), Matched: matched,
 	}
 	now := s.Now.UnixMilli()
 	for _, w := range s.View.Windows() {
 		if w.OffMillis == 0 && w.ActiveAt(now) && w.CoversJob(job.Name, job.Group) {
-			out.Maintenance = describeWindow(&w)
+			out.Maintenance = describeMaintenanceWindow(&w)
 		}
 	}
 	for i := range out.Machines {
 		if w := s.windows.activeForMachine(out.Machines[i].Machine); w != nil {
-			out.Machines[i].Maintenance = describeWindow(w)
+			out.Machines[i].Maintenance = describeMaintenanceWindow(w)
 		}
 	}
 	return out
 }
 
-// describeWindow returns a short description of a maintenance window or pause for users, including the reason if one
-// was given.
-func describeWindow(w *saltpeter.Window) string {
+// describeMaintenanceWindow returns a short description of a maintenance window or pause for users, including the
+// reason if one was given.
+func describeMaintenanceWindow(w *saltpeter.Window) string {
 	text := "maintenance of " + w.Scope.String()
 	if w.Pause {
 		text = "paused"

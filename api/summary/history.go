@@ -5,8 +5,8 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// CountRuns counts the runs that match q, by state. It can count in several steps: see [RunQuery.Walk] for the
-// parameters beforeNum and budget, and the result next.
+// CountRuns counts the runs that match q, by state. A long history can be counted over several calls: beforeNum, budget
+// and the second result work as in [RunQuery.Walk].
 func CountRuns(v View, q *RunQuery, beforeNum uint64, budget int) (out api.RunCounts, next uint64) {
 	out = api.RunCounts{States: map[string]int{}}
 	next = q.Walk(v, beforeNum, budget, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
@@ -17,9 +17,8 @@ func CountRuns(v View, q *RunQuery, beforeNum uint64, budget int) (out api.RunCo
 	return out, next
 }
 
-// historyStart returns when the stored history begins. If q names a single job, the result is for that job. Otherwise
-// it is for the whole history, and laterStartByJob has the start times of the selected jobs whose own history begins
-// later.
+// historyStart returns the time at which the stored run history begins, or the job's history if q names a single job.
+// Otherwise laterStartByJob lists the selected jobs whose history begins later, each with its start time.
 func historyStart(v View, q *RunQuery) (from api.Time, laterStartByJob map[string]api.Time) {
 	m := q.newMatcher(v)
 	from = api.Time(v.HistoryFrom(m.filter.Job))

@@ -30,7 +30,7 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.J
 			Expr:     formatSchedule(&job.Schedule),
 			Written:  job.Schedule.Written,
 			Timezone: cmp.Or(job.Schedule.Timezone, "UTC"),
-			DayMatch: formatDayMatch(job.Schedule.MatchAny),
+			DayMatch: formatCronDayOperator(job.Schedule.MatchAny),
 			Every:    job.Schedule.Every,
 		},
 		Command:         job.Command,
@@ -40,9 +40,9 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.J
 		Targets:         job.Targets,
 		TargetType:      job.TargetType,
 		NumberOfTargets: job.NumberOfTargets,
-		Batch:           formatBatch(job.Batch),
-		Unreachable:     formatUnreachable(job.Unreachable),
-		Success:         formatShare(job.Success),
+		Batch:           formatBatchSize(job.Batch),
+		Unreachable:     formatUnreachableTolerance(job.Unreachable),
+		Success:         formatPercentOrEmpty(job.Success),
 		After:           job.After,
 		AfterAll:        job.AfterAll,
 		AfterFailure:    job.AfterFailure,
@@ -69,7 +69,7 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.J
 		HeartbeatURL:    job.HeartbeatURL,
 		Active:          status.Active,
 		LastRun:         runToAPIOrNil(status.LastRun),
-		LastEnd:         runToAPIOrNil(lastEndForAPI(status)),
+		LastEnd:         runToAPIOrNil(lastFinishedRunToReport(status)),
 		FailsOn:         failingMachineNames(status),
 		Skipped:         status.Skipped,
 		Digest:          status.Digest.String(),
@@ -86,8 +86,8 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.J
 	return out
 }
 
-// lastEndForAPI returns the run to report as [api.Job.LastEnd].
-func lastEndForAPI(status *saltpeter.JobStatus) *saltpeter.Run {
+// lastFinishedRunToReport returns the run that the API shows as a job's last finished run, in [api.Job.LastEnd].
+func lastFinishedRunToReport(status *saltpeter.JobStatus) *saltpeter.Run {
 	last := status.LastRun
 	if last == nil || len(last.Machines) > 0 {
 		return status.LastEnd
@@ -125,7 +125,7 @@ func describeTriggers(j *saltpeter.Job, scheduleText string, hasFutureTicks bool
 	return cmp.Or(strings.Join(parts, ", and "), scheduleText)
 }
 
-func formatBatch(b saltpeter.Batch) string {
+func formatBatchSize(b saltpeter.Batch) string {
 	switch {
 	case b.Size == 0:
 		return ""
@@ -136,14 +136,14 @@ func formatBatch(b saltpeter.Batch) string {
 	}
 }
 
-func formatUnreachable(s saltpeter.Share) string {
+func formatUnreachableTolerance(s saltpeter.Share) string {
 	if s == saltpeter.FullShare {
 		return "ignore"
 	}
-	return formatShare(s)
+	return formatPercentOrEmpty(s)
 }
 
-func formatShare(s saltpeter.Share) string {
+func formatPercentOrEmpty(s saltpeter.Share) string {
 	if s == 0 {
 		return ""
 	}
@@ -162,7 +162,7 @@ func formatSchedule(s *saltpeter.Schedule) string {
 	return s.Sec + " " + s.Min + " " + s.Hour + " " + s.Dom + " " + s.Mon + " " + s.Dow + " " + s.Year
 }
 
-func formatDayMatch(matchAny bool) string {
+func formatCronDayOperator(matchAny bool) string {
 	if matchAny {
 		return "or"
 	}
@@ -183,7 +183,7 @@ func basicRunSummary(r *saltpeter.Run, usualDuration time.Duration) api.RunSumma
 		Job:         r.Job,
 		Group:       r.Group,
 		State:       r.State.String(),
-		Started:     cmp.Or(tickToAPITime(r.Tick), api.Time(r.ClaimedMillis)),
+		Started:     cmp.Or(unixSecondsToAPITime(r.Tick), api.Time(r.ClaimedMillis)),
 		Ended:       api.Time(r.EndedMillis),
 		Cause:       r.Cause,
 		Actor:       r.Actor,
@@ -193,14 +193,14 @@ func basicRunSummary(r *saltpeter.Run, usualDuration time.Duration) api.RunSumma
 		Failed:      r.Counts.Counted() - int(r.Counts[saltpeter.OK]) - r.Ignored,
 		UsualMillis: usualDuration.Milliseconds(),
 		Retry:       attemptToAPI(r.Attempt),
-		Partial:     isPartialRun(r),
+		Partial:     isRunOnMachineSubset(r),
 	}
 }
 
 // summarizeJob returns the summary of j. If lastLines is not nil, the summary includes the first failure of the last
 // run.
-func (s *Summarizer) summarizeJob(j *jobInfo, lastLines *lastLineReader) api.JobSummary {
-	isDue := j.nextStart != 0 || !s.isNeverDue(j)
+func (s *Summarizer) summarizeJob(j *jobWithHistory, lastLines *lastOutputLineReader) api.JobSummary {
+	isDue := j.nextStart != 0 || !s.hasNoFutureScheduledTime(j)
 	out := api.JobSummary{
 		Name:        j.Job.Name,
 		Group:       j.Job.Group,
@@ -211,7 +211,7 @@ func (s *Summarizer) summarizeJob(j *jobInfo, lastLines *lastLineReader) api.Job
 		Timezone:    cmp.Or(j.Job.Schedule.Timezone, "UTC"),
 		Expr:        formatSchedule(&j.Job.Schedule),
 		Targets:     j.machineCount,
-		Recent:      recentStarts(j.history.Recent, s.lastSkips(j.Job.Name, farFuture, 2*maxRecentStarts)),
+		Recent:      recentStarts(j.history.Recent, s.recentSkippedStarts(j.Job.Name, farFuture, 2*maxRecentStarts)),
 	}
 	if r := j.LastEnd; r != nil {
 		last := basicRunSummary(r, j.history.Usual)
@@ -254,12 +254,12 @@ func recentStarts(runs []index.RecentRun, skips []saltpeter.Skip) []api.Start {
 		starts = append(starts, api.Start{At: api.Time(r.At), State: r.State.String(), Run: r.ID, Millis: r.Took})
 	}
 	for _, skip := range slices.Backward(skips) {
-		if len(runs) > 0 && len(starts) >= maxRecentStarts && tickToAPITime(skip.Last) < starts[0].At {
+		if len(runs) > 0 && len(starts) >= maxRecentStarts && unixSecondsToAPITime(skip.Last) < starts[0].At {
 			break
 		}
 		for i := range min(skip.Count, maxRecentStarts) {
 			starts = append(starts, api.Start{
-				At: tickToAPITime(estimateSkipTick(&skip, skip.Count-1-i)), State: stateSkipped,
+				At: unixSecondsToAPITime(estimateSkippedStartTime(&skip, skip.Count-1-i)), State: stateSkipped,
 			})
 		}
 	}
@@ -267,9 +267,9 @@ func recentStarts(runs []index.RecentRun, skips []saltpeter.Skip) []api.Start {
 	return starts[max(0, len(starts)-maxRecentStarts):]
 }
 
-// estimateSkipTick estimates the scheduled time of the i-th start in a series of consecutive skipped starts, in Unix
-// seconds. Only the first and last times are recorded, so it assumes that the starts are evenly spaced.
-func estimateSkipTick(skip *saltpeter.Skip, i uint64) int64 {
+// estimateSkippedStartTime estimates when the i-th of several consecutive skipped starts was due, in Unix seconds. It
+// assumes even spacing, because only the first and last times are recorded.
+func estimateSkippedStartTime(skip *saltpeter.Skip, i uint64) int64 {
 	if skip.Count < 2 {
 		return skip.Last
 	}

@@ -19,7 +19,7 @@ func TestLastEndForAPIWhileJobFails(t *testing.T) {
 		{saltpeter.Run{ID: "killed", State: saltpeter.RunKilled}, "killed"},
 		{saltpeter.Run{ID: "no machine", State: saltpeter.RunNoTargets}, "no machine"},
 	} {
-		if got := lastEndForAPI(&saltpeter.JobStatus{LastRun: &tc.last, LastEnd: failed}); got.ID != tc.want {
+		if got := lastFinishedRunToReport(&saltpeter.JobStatus{LastRun: &tc.last, LastEnd: failed}); got.ID != tc.want {
 			t.Errorf("after %s: %s, want %s", tc.last.ID, got.ID, tc.want)
 		}
 	}

@@ -32,12 +32,12 @@ func (s *Summarizer) Jobs(ctx context.Context, filter JobFilter, cursor string, 
 		return out, err
 	}
 	matchesQuery := s.newJobMatcher(ctx, filter.Query)
-	jobs := slices.DeleteFunc(slices.Clone(all.byGroup), func(j *jobInfo) bool {
+	jobs := slices.DeleteFunc(slices.Clone(all.byGroup), func(j *jobWithHistory) bool {
 		if (filter.Group != "" && j.Job.Group != filter.Group) || !matchesQuery(j) {
 			return true
 		}
 		out.Counts["all"]++
-		states := s.filterStatesOf(j)
+		states := s.jobStateLabels(j)
 		for _, state := range states {
 			out.Counts[state]++
 		}
@@ -60,15 +60,16 @@ func (s *Summarizer) Jobs(ctx context.Context, filter JobFilter, cursor string, 
 	return out, nil
 }
 
-// filterStatesOf returns the values of [JobStates] that apply to j.
-func (s *Summarizer) filterStatesOf(j *jobInfo) (states []string) {
+// jobStateLabels returns the states, such as "failing" or "paused", under which a job list filter finds the job. See
+// [JobStates].
+func (s *Summarizer) jobStateLabels(j *jobWithHistory) (states []string) {
 	_, pause := s.windows.activeForJob(j.Job.Name, j.Job.Group)
 	for state, applies := range map[string]bool{
 		"failing": isFailing(&j.JobStatus),
 		"running": j.LastRun != nil && !j.LastRun.State.Final(),
 		"paused":  pause != nil,
 		"skipped": s.lastStartWasSkipped(j),
-		"hand":    s.isNeverDue(j) && len(j.Job.Predecessors()) == 0 && j.Job.AfterFailure == "",
+		"hand":    s.hasNoFutureScheduledTime(j) && len(j.Job.Predecessors()) == 0 && j.Job.AfterFailure == "",
 	} {
 		if applies {
 			states = append(states, state)
@@ -78,13 +79,13 @@ func (s *Summarizer) filterStatesOf(j *jobInfo) (states []string) {
 }
 
 // lastStartWasSkipped reports whether the job's most recent start was skipped, and was due within the last day.
-func (s *Summarizer) lastStartWasSkipped(j *jobInfo) bool {
+func (s *Summarizer) lastStartWasSkipped(j *jobWithHistory) bool {
 	if j.Skipped == 0 {
 		return false
 	}
-	// Fetch two skip records. lastSkips drops the records of shadow mode, and at most one of two consecutive records
-	// can be of that kind.
-	skips := s.lastSkips(j.Job.Name, farFuture, 2)
+	// Fetch two skip records. recentSkippedStarts drops the records of shadow mode, and at most one of two consecutive
+	// records can be of that kind.
+	skips := s.recentSkippedStarts(j.Job.Name, farFuture, 2)
 	if len(skips) == 0 {
 		return false
 	}
@@ -92,8 +93,8 @@ func (s *Summarizer) lastStartWasSkipped(j *jobInfo) bool {
 	return last >= s.Now.Add(-recentPeriod).Unix() && (j.LastRun == nil || last*1000 > j.LastRun.ClaimedMillis)
 }
 
-// isNeverDue reports whether the job's schedule has no future ticks.
-func (s *Summarizer) isNeverDue(j *jobInfo) bool {
+// hasNoFutureScheduledTime reports whether the job's schedule will never be due again.
+func (s *Summarizer) hasNoFutureScheduledTime(j *jobWithHistory) bool {
 	_, due := cronexpr.Of(&j.Job.Schedule).NextUnix(s.Now.Unix())
 	return !due
 }
@@ -116,11 +117,11 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 	if err != nil {
 		return api.JobDetail{}, err
 	}
-	j := &jobInfo{JobStatus: status, history: history, nextStart: s.nextStartOf(&status, history.Usual)}
-	j.machineCount = s.lastMachineCount(&status)
-	lastLines := s.newLastLineReader(ctx)
+	j := &jobWithHistory{JobStatus: status, history: history, nextStart: s.nextStartOf(&status, history.Usual)}
+	j.machineCount = s.machineCountOfLastFullRun(&status)
+	lastLines := s.newLastOutputLineReader(ctx)
 	out := api.JobDetail{
-		JobSummary: s.summarizeJob(j, lastLines), Starts: s.jobStartHistory(j, lastLines), Upcoming: s.upcomingTicks(j),
+		JobSummary: s.summarizeJob(j, lastLines), Starts: s.jobStartHistory(j, lastLines), Upcoming: s.upcomingStartTimes(j),
 	}
 	out.FailingMachines = s.summarizeFailingMachines(j, lastLines)
 	if len(out.FailingMachines) > 0 {
@@ -130,8 +131,8 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 		running := s.summarizeRun(j.LastRun, history.Usual)
 		out.Running = &running
 	}
-	out.Trend = s.trendOf(name)
-	out.Off = s.daysOff(&status.Job.Schedule)
+	out.Trend = s.jobDurationTrend(name)
+	out.Off = s.upcomingExcludedDays(&status.Job.Schedule)
 	out.Job = JobOf(&status, s.Now, j.nextStart)
 	out.Job.Written = status.Job.Written
 	out.Job.Source = s.service.Node.Source(name, status.Digest)
@@ -140,7 +141,7 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 }
 
 // jobStartHistory returns the job's latest runs and skipped starts, newest first.
-func (s *Summarizer) jobStartHistory(j *jobInfo, lastLines *lastLineReader) []api.JobStart {
+func (s *Summarizer) jobStartHistory(j *jobWithHistory, lastLines *lastOutputLineReader) []api.JobStart {
 	starts := []api.JobStart{}
 	s.View.RunsOfJob(j.Job.Name, 0, func(r *saltpeter.Run) bool {
 		runSummary := s.summarizeRun(r, j.history.Usual)
@@ -154,7 +155,7 @@ func (s *Summarizer) jobStartHistory(j *jobInfo, lastLines *lastLineReader) []ap
 		apiSkip := SkipOf(&skip)
 		starts = append(starts, api.JobStart{
 			RunSummary: api.RunSummary{
-				Job: j.Job.Name, Group: j.Job.Group, State: stateSkipped, Started: tickToAPITime(skip.Last),
+				Job: j.Job.Name, Group: j.Job.Group, State: stateSkipped, Started: unixSecondsToAPITime(skip.Last),
 			},
 			Skip: &apiSkip,
 		})
@@ -163,8 +164,8 @@ func (s *Summarizer) jobStartHistory(j *jobInfo, lastLines *lastLineReader) []ap
 	return starts[:min(len(starts), maxJobStarts)]
 }
 
-// upcomingTicks returns the job's next ticks that won't be skipped.
-func (s *Summarizer) upcomingTicks(j *jobInfo) []api.Time {
+// upcomingStartTimes returns the job's next scheduled times, except those that will be skipped.
+func (s *Summarizer) upcomingStartTimes(j *jobWithHistory) []api.Time {
 	next := []api.Time{}
 	if j.nextStart == 0 {
 		return next
@@ -173,15 +174,15 @@ func (s *Summarizer) upcomingTicks(j *jobInfo) []api.Time {
 	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
 	at, due := int64(j.nextStart)/1000, true
 	for due && len(next) < maxUpcoming {
-		next = append(next, tickToAPITime(at))
-		at, due = nextUnblockedTick(schedule, windows, at)
+		next = append(next, unixSecondsToAPITime(at))
+		at, due = nextStartOutsideMaintenance(schedule, windows, at)
 	}
 	return next
 }
 
-// daysOff returns the upcoming days, up to a year ahead, that match the schedule but are excluded by its exceptions.
-// Days that only the "every" setting excludes are not listed, because that setting excludes most days.
-func (s *Summarizer) daysOff(schedule *saltpeter.Schedule) (days []api.DayOff) {
+// upcomingExcludedDays returns the days in the next year that the schedule's exceptions exclude. It omits days that are
+// excluded only by the schedule's "every" interval, because that would be most days.
+func (s *Summarizer) upcomingExcludedDays(schedule *saltpeter.Schedule) (days []api.DayOff) {
 	if schedule.Except == "" {
 		return nil
 	}
@@ -201,9 +202,9 @@ func (s *Summarizer) daysOff(schedule *saltpeter.Schedule) (days []api.DayOff) {
 	return days
 }
 
-// machinesWithFailure returns the machines on which the job is failing. While the cluster has a node with an older
-// version, it returns the machines that failed in the job's last run instead.
-func (s *Summarizer) machinesWithFailure(j *jobInfo) []string {
+// machinesWhereJobFails returns the machines on which the job is failing. That list is not tracked while the cluster
+// has a node with an older version. The result is then the machines that failed in the job's last run.
+func (s *Summarizer) machinesWhereJobFails(j *jobWithHistory) []string {
 	names := failingMachineNames(&j.JobStatus)
 	if len(names) > 0 {
 		return names
@@ -219,7 +220,7 @@ func (s *Summarizer) machinesWithFailure(j *jobInfo) []string {
 
 // summarizeFailingMachines returns the machines on which j is failing, with the length of each machine's failure
 // streak, longest first.
-func (s *Summarizer) summarizeFailingMachines(j *jobInfo, lastLines *lastLineReader) []api.FailingMachine {
+func (s *Summarizer) summarizeFailingMachines(j *jobWithHistory, lastLines *lastOutputLineReader) []api.FailingMachine {
 	out := []api.FailingMachine{}
 	if !isFailing(&j.JobStatus) {
 		return out
@@ -231,7 +232,7 @@ func (s *Summarizer) summarizeFailingMachines(j *jobInfo, lastLines *lastLineRea
 		}
 		return len(runs) < maxStreakRuns
 	})
-	for _, name := range s.machinesWithFailure(j) {
+	for _, name := range s.machinesWhereJobFails(j) {
 		machine := api.FailingMachine{Machine: name, State: saltpeter.Failed.String(), Of: len(runs)}
 		for _, r := range runs {
 			target, ok := s.View.FindTarget(r.Num, name)

@@ -34,8 +34,8 @@ func (s *machineSet) add(name string) {
 	}
 }
 
-// isUsedByJob reports whether the job runs on a machine in the set. If only Salt can evaluate the job's targets, the
-// answer is based on the machines of the job's last run.
+// isUsedByJob reports whether the job runs on any machine in the set. For target expressions that only Salt can
+// evaluate, it checks the machines of the job's last run instead.
 func (s *machineSet) isUsedByJob(j *saltpeter.JobStatus) (uses bool) {
 	targetType := j.Job.TargetType
 	targets := j.Job.Targets
@@ -73,14 +73,14 @@ func (s *machineSet) isUsedByJob(j *saltpeter.JobStatus) (uses bool) {
 
 // newJobMatcher returns a function that reports whether a job matches every word of query. A word matches if it occurs
 // in the job's searchable text, or names a machine that the job runs on.
-func (s *Summarizer) newJobMatcher(ctx context.Context, query string) func(*jobInfo) bool {
+func (s *Summarizer) newJobMatcher(ctx context.Context, query string) func(*jobWithHistory) bool {
 	words := strings.Fields(strings.ToLower(query))
 	if len(words) == 0 {
-		return func(*jobInfo) bool { return true }
+		return func(*jobWithHistory) bool { return true }
 	}
 	fleet := s.knownMachines(ctx, false)
 	machines := make([]*machineSet, len(words))
-	return func(j *jobInfo) bool {
+	return func(j *jobWithHistory) bool {
 		text := searchableText(j)
 		for i, word := range words {
 			if strings.Contains(text, word) {
@@ -101,8 +101,8 @@ func (s *Summarizer) newJobMatcher(ctx context.Context, query string) func(*jobI
 // such as "net" would find every job.
 const maxSubstringMatches = 5
 
-// machinesMatching returns the machines in fleet that the lowercase word refers to. The word may be a name with or
-// without its domain, a pattern, or a substring that only a few names contain.
+// machinesMatching returns the machines that one lowercase search word selects. The word may be a machine name, with or
+// without its domain, or a wildcard pattern. Failing that, it matches as a substring, but only if few names contain it.
 func (s *Summarizer) machinesMatching(word string, fleet []string) *machineSet {
 	set := s.newMachineSet()
 	isPattern := saltpeter.IsPattern(word)
@@ -126,7 +126,7 @@ func (s *Summarizer) machinesMatching(word string, fleet []string) *machineSet {
 }
 
 // searchableText returns the lowercase text that job searches are matched against.
-func searchableText(j *jobInfo) string {
+func searchableText(j *jobWithHistory) string {
 	parts := slices.Concat([]string{
 		j.Job.Name, j.Job.Group, cronexpr.Of(&j.Job.Schedule).Description(), j.Job.AfterFailure, j.Job.Command,
 	}, j.Job.Predecessors(), j.Job.Targets)

@@ -26,22 +26,22 @@ const (
 	lastLineTimeout = 150 * time.Millisecond
 )
 
-// lastLineReader reads the last lines of outputs for one response. It stops reading at its deadline. The results are
-// cached, so a later request reads the rest.
-type lastLineReader struct {
+// lastOutputLineReader reads the last output line of machines while one API response is built. It stops reading at its
+// deadline. Lines that it has read are cached, so a later request gets further.
+type lastOutputLineReader struct {
 	ctx      context.Context //nolint:containedctx // of the one answer that it is made for
 	service  *Service
 	view     View
 	deadline time.Time
 }
 
-func (s *Summarizer) newLastLineReader(ctx context.Context) *lastLineReader {
-	return &lastLineReader{ctx, s.service, s.View, time.Now().Add(lastLineTimeout)}
+func (s *Summarizer) newLastOutputLineReader(ctx context.Context) *lastOutputLineReader {
+	return &lastOutputLineReader{ctx, s.service, s.View, time.Now().Add(lastLineTimeout)}
 }
 
-// firstFailure describes the first machine on which a run failed. If no machine failed, it describes the run as a
-// whole, using the run's Text. If that is empty too, it returns nil.
-func (l *lastLineReader) firstFailure(r *saltpeter.Run) *api.FirstFailure {
+// firstFailure describes the first machine on which a run failed. If no machine failed, it describes the failure of the
+// whole run, taken from r.Text. It returns nil if r.Text is also empty.
+func (l *lastOutputLineReader) firstFailure(r *saltpeter.Run) *api.FirstFailure {
 	target, ok := l.service.tails.firstFailedTarget(l.view, r)
 	if !ok {
 		if r.Text == "" {
@@ -54,8 +54,9 @@ func (l *lastLineReader) firstFailure(r *saltpeter.Run) *api.FirstFailure {
 	}
 }
 
-// lastLine returns the last line of t's output, or else the reason why t ended.
-func (l *lastLineReader) lastLine(t *saltpeter.Target) string {
+// lastLine returns the last line of a machine's output. It prefers the recorded reason for the machine's result if
+// there is no output, or if the command did not exit normally.
+func (l *lastOutputLineReader) lastLine(t *saltpeter.Target) string {
 	tail, ok := l.outputTailOf(t)
 	preferOutput := t.State == saltpeter.OK || t.State == saltpeter.Failed || !t.State.Final()
 	if ok && tail.lastLine != "" && preferOutput {
@@ -69,7 +70,7 @@ func (l *lastLineReader) lastLine(t *saltpeter.Target) string {
 
 // outputTailOf returns a summary of the end of t's output. It returns false if the output could not be read before the
 // deadline.
-func (l *lastLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bool) {
+func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bool) {
 	if t.Stored == 0 {
 		return outputTail{}, true
 	}
@@ -153,14 +154,15 @@ func lastNonBlankLine(text string) string {
 // sanitizeLine converts text to a single printable line of at most maxLineBytes.
 func sanitizeLine(text string) string { return plain.SingleLine(text, maxLineBytes) }
 
-// outputTailCache caches the ends of outputs, and the position of the first failed machine in each run.
+// outputTailCache caches the last lines of each machine's output. It also caches which machine failed first in each
+// run.
 type outputTailCache struct {
 	mu            sync.Mutex // guards the fields below
 	tails         map[outputTailKey]outputTail
-	firstFailures map[firstFailureKey]uint32
+	firstFailures map[firstFailedTargetCacheKey]uint32
 }
 
-type firstFailureKey struct {
+type firstFailedTargetCacheKey struct {
 	run    uint64
 	counts saltpeter.Counts
 }
@@ -183,7 +185,7 @@ func (c *outputTailCache) put(key outputTailKey, tail outputTail) {
 
 // firstFailedTarget returns the first target on which r failed.
 func (c *outputTailCache) firstFailedTarget(v View, r *saltpeter.Run) (found saltpeter.Target, ok bool) {
-	key := firstFailureKey{r.Num, r.Counts}
+	key := firstFailedTargetCacheKey{r.Num, r.Counts}
 	c.mu.Lock()
 	from := c.firstFailures[key]
 	c.mu.Unlock()
@@ -200,7 +202,7 @@ func (c *outputTailCache) firstFailedTarget(v View, r *saltpeter.Run) (found sal
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.firstFailures == nil || len(c.firstFailures) >= maxCacheEntries {
-		c.firstFailures = map[firstFailureKey]uint32{}
+		c.firstFailures = map[firstFailedTargetCacheKey]uint32{}
 	}
 	c.firstFailures[key] = found.Ref.Target
 	return found, true

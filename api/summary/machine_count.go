@@ -6,22 +6,22 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// maxFullRunLookback limits how many runs lastFullRun checks.
+// maxFullRunLookback limits how many runs lastRunOnAllMachines checks.
 const maxFullRunLookback = 200
 
-// isPartialRun reports whether r was limited to some of its job's machines.
-func isPartialRun(r *saltpeter.Run) bool {
+// isRunOnMachineSubset reports whether r was limited to some of its job's machines.
+func isRunOnMachineSubset(r *saltpeter.Run) bool {
 	return len(r.Machines) > 0 || r.Cause == saltpeter.CauseRetry
 }
 
-// lastFullRun returns the job's newest finished run that was not limited to some machines, or nil.
-func (s *Summarizer) lastFullRun(j *saltpeter.JobStatus) (full *saltpeter.Run) {
-	if j.LastEnd == nil || !isPartialRun(j.LastEnd) {
+// lastRunOnAllMachines returns the job's newest finished run that was not limited to some machines, or nil.
+func (s *Summarizer) lastRunOnAllMachines(j *saltpeter.JobStatus) (full *saltpeter.Run) {
+	if j.LastEnd == nil || !isRunOnMachineSubset(j.LastEnd) {
 		return j.LastEnd
 	}
 	seen := 0
 	s.View.RunsOfJob(j.Job.Name, 0, func(r *saltpeter.Run) bool {
-		if r.State.Final() && !isPartialRun(r) {
+		if r.State.Final() && !isRunOnMachineSubset(r) {
 			full = r
 		}
 		seen++
@@ -30,10 +30,10 @@ func (s *Summarizer) lastFullRun(j *saltpeter.JobStatus) (full *saltpeter.Run) {
 	return full
 }
 
-// lastMachineCount returns the number of machines in the job's last finished run that was not limited to some machines.
-// It returns 0 if there is no such run.
-func (s *Summarizer) lastMachineCount(j *saltpeter.JobStatus) int {
-	if r := s.lastFullRun(j); r != nil {
+// machineCountOfLastFullRun returns the number of machines in the job's last finished run, or 0 if there is none. It
+// ignores runs that were limited to a subset of the job's machines.
+func (s *Summarizer) machineCountOfLastFullRun(j *saltpeter.JobStatus) int {
+	if r := s.lastRunOnAllMachines(j); r != nil {
 		return r.Counts.Total()
 	}
 	return 0
@@ -46,7 +46,7 @@ func (s *Summarizer) ExpectedMachines(job string) int {
 	if !ok {
 		return 0
 	}
-	r := s.lastFullRun(&j)
+	r := s.lastRunOnAllMachines(&j)
 	if r == nil {
 		return 0
 	}

@@ -35,28 +35,28 @@ const (
 	week              = 7 * 24 * time.Hour
 )
 
-// weeklyRanking holds each machine's failures in the last week.
-type weeklyRanking struct {
+// weeklyMachineFailureRanking holds each machine's failures in the last week.
+type weeklyMachineFailureRanking struct {
 	byMachine map[string]*api.RankedMachine
 	group     string // the group whose jobs were counted, or empty for all jobs
 	cutAt     api.Time
 }
 
-// weeklyRankingFor ranks the machines by their failures in the last week, counting only the jobs of the given group.
-// The result is computed once per group and shared between callers.
-func (s *Summarizer) weeklyRankingFor(group string) *weeklyRanking {
+// rankMachinesByWeeklyFailures ranks the machines by their failures in the last week, counting only the jobs of the
+// given group. The result is computed once per group and shared between callers.
+func (s *Summarizer) rankMachinesByWeeklyFailures(group string) *weeklyMachineFailureRanking {
 	s.rankingsMu.Lock()
 	defer s.rankingsMu.Unlock()
 	if r := s.rankings[group]; r != nil {
 		return r
 	}
 	ranked := RankMachines(s.View, RunQuery{SinceMillis: s.Now.Add(-week).UnixMilli(), Group: group}, math.MaxInt)
-	r := &weeklyRanking{byMachine: make(map[string]*api.RankedMachine, ranked.Total), group: group, cutAt: ranked.CutAt}
+	r := &weeklyMachineFailureRanking{byMachine: make(map[string]*api.RankedMachine, ranked.Total), group: group, cutAt: ranked.CutAt}
 	for i := range ranked.Machines {
 		r.byMachine[ranked.Machines[i].Machine] = &ranked.Machines[i]
 	}
 	if s.rankings == nil {
-		s.rankings = map[string]*weeklyRanking{}
+		s.rankings = map[string]*weeklyMachineFailureRanking{}
 	}
 	s.rankings[group] = r
 	return r
@@ -65,7 +65,7 @@ func (s *Summarizer) weeklyRankingFor(group string) *weeklyRanking {
 // Machines lists the machines whose names contain query. If state is not empty, it lists only machines in that state.
 // If group is not empty, it counts only the failures of that group's jobs.
 func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (api.MachineList, error) {
-	ranking := s.weeklyRankingFor(group)
+	ranking := s.rankMachinesByWeeklyFailures(group)
 	out := api.MachineList{
 		Counts:  map[string]int{},
 		Notable: []api.MachineSummary{},
@@ -117,8 +117,8 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 	return out, err
 }
 
-// machineSortKey orders machines for the list. Machines that fail while the others succeed come first, followed by
-// those that don't respond.
+// machineSortKey returns a machine's sort key in the machine list. First come machines that failed in runs where the
+// other machines succeeded, and then machines that don't respond.
 func machineSortKey(m *api.MachineSummary) int {
 	switch {
 	case m.Failures != nil && m.Failures.Alone > 0:
@@ -130,7 +130,7 @@ func machineSortKey(m *api.MachineSummary) int {
 	}
 }
 
-func (s *Summarizer) summarizeMachine(m *index.Machine, nodeVersion string, ranking *weeklyRanking) api.MachineSummary {
+func (s *Summarizer) summarizeMachine(m *index.Machine, nodeVersion string, ranking *weeklyMachineFailureRanking) api.MachineSummary {
 	out := api.MachineSummary{
 		Name:    m.Name,
 		State:   machineResponding,
@@ -181,7 +181,7 @@ func recentResults(m *index.Machine) []api.Start {
 // Machine returns the details of the named machine. If group is not empty, it counts only the failures of that group's
 // jobs.
 func (s *Summarizer) Machine(ctx context.Context, name, group string) (api.MachineSummary, error) {
-	ranking := s.weeklyRankingFor(group)
+	ranking := s.rankMachinesByWeeklyFailures(group)
 	var out api.MachineSummary
 	var results []index.Result
 	err := s.service.index.Machine(ctx, name, s.View.Index(), func(m *index.Machine) {
@@ -196,7 +196,7 @@ func (s *Summarizer) Machine(ctx context.Context, name, group string) (api.Machi
 	if err != nil {
 		return out, err
 	}
-	lastLines := s.newLastLineReader(ctx)
+	lastLines := s.newLastOutputLineReader(ctx)
 	for i, result := range slices.Backward(results) {
 		run, ok := s.View.Run(result.Run)
 		if !ok {

@@ -41,7 +41,7 @@ func (s *Summarizer) newMaintenanceCoverage(
 	case saltpeter.ScopeAll:
 		return cov, []string{}
 	case saltpeter.ScopeMachine:
-		return cov, cov.matchWindowNames(s.knownMachines(ctx, true), "known machine", cov.machines.add)
+		return cov, cov.forEachCoveredName(s.knownMachines(ctx, true), "known machine", cov.machines.add)
 	default:
 		names := map[string]bool{}
 		s.View.Jobs("", func(j saltpeter.JobStatus) bool {
@@ -52,7 +52,7 @@ func (s *Summarizer) newMaintenanceCoverage(
 			}
 			return true
 		})
-		return cov, cov.matchWindowNames(slices.Sorted(maps.Keys(names)), scope.String(), func(string) {})
+		return cov, cov.forEachCoveredName(slices.Sorted(maps.Keys(names)), scope.String(), func(string) {})
 	}
 }
 
@@ -74,15 +74,15 @@ func (s *Summarizer) Covers(ctx context.Context, windows []saltpeter.Window) (ap
 			out.RunIDs = append(out.RunIDs, r.ID)
 		}
 	}
-	out.Next = cov.firstCoveredStarts(func(*cronexpr.Schedule) {})
+	out.Next = cov.firstAffectedStartPerJob(func(*cronexpr.Schedule) {})
 	out.Jobs = len(out.Next)
 	out.Next = out.Next[:min(len(out.Next), maxCoveredListed)]
 	return out, warnings
 }
 
-// firstCoveredStarts returns each covered job's first start during the maintenance windows, earliest first. It calls
-// visit with the schedule of every job in the result.
-func (c *maintenanceCoverage) firstCoveredStarts(visit func(*cronexpr.Schedule)) []api.Next {
+// firstAffectedStartPerJob returns the first scheduled start of each job that the maintenance windows would block,
+// earliest first. It also passes each of these jobs' schedules to the visit callback.
+func (c *maintenanceCoverage) firstAffectedStartPerJob(visit func(*cronexpr.Schedule)) []api.Next {
 	starts := []api.Next{}
 	from := c.summarizer.Now
 	until := time.UnixMilli(c.windows[0].UntilMillis)
@@ -125,10 +125,11 @@ func (s *Summarizer) knownMachines(ctx context.Context, queryLauncher bool) []st
 	return slices.Sorted(maps.Keys(known))
 }
 
-// matchWindowNames calls onMatch for each name in sortedNames that a maintenance window covers. It returns a warning
-// for each window that covers no name, unless sortedNames is empty. The warnings use noun, such as "job", to say what
-// was not found.
-func (c *maintenanceCoverage) matchWindowNames(sortedNames []string, noun string, onMatch func(string)) []string {
+// forEachCoveredName calls onMatch for each of sortedNames that a maintenance window covers.
+//
+// It returns a warning, such as "no job is named x", for each window that covers none of them. The noun argument
+// supplies the word "job". An empty list of names produces no warnings.
+func (c *maintenanceCoverage) forEachCoveredName(sortedNames []string, noun string, onMatch func(string)) []string {
 	warnings := []string{}
 	for _, w := range c.windows {
 		_, found := slices.BinarySearch(sortedNames, w.Name)
@@ -167,14 +168,14 @@ func (c *maintenanceCoverage) coversRun(r *saltpeter.Run) bool {
 	return false
 }
 
-// preventsRunStart reports whether the maintenance windows will keep a covered run from starting, because the run is
-// still waiting for its turn.
+// preventsRunStart reports whether r is still queued, so that the maintenance windows will keep it from starting. The
+// windows must cover r.
 func (c *maintenanceCoverage) preventsRunStart(r *saltpeter.Run) bool {
 	return c.windows[0].Scope != saltpeter.ScopeMachine && r.StartedMillis == 0 &&
 		c.summarizer.View.WaitsFor(r.Num) != ""
 }
 
-// coversJob reports whether the windows affect a job's starts.
+// coversJob reports whether the maintenance windows apply to the job, or to a machine that it runs on.
 func (c *maintenanceCoverage) coversJob(j *saltpeter.JobStatus) bool {
 	if c.windows[0].Scope == saltpeter.ScopeMachine {
 		return c.machines.isUsedByJob(j)

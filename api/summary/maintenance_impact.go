@@ -32,9 +32,9 @@ func (s *Summarizer) Impact(ctx context.Context, windows []saltpeter.Window) api
 		Warnings: warnings, MachineCount: len(machines), Machines: machines[:min(len(machines), maxImpactNames)],
 	}
 	counts := map[*cronexpr.Schedule]int{}
-	next := cov.firstCoveredStarts(func(schedule *cronexpr.Schedule) {
+	next := cov.firstAffectedStartPerJob(func(schedule *cronexpr.Schedule) {
 		if _, cached := counts[schedule]; !cached {
-			counts[schedule] = countTicks(schedule, s.Now.Unix(), end.Unix())
+			counts[schedule] = countScheduledTimes(schedule, s.Now.Unix(), end.Unix())
 		}
 		out.Starts += counts[schedule]
 	})
@@ -50,9 +50,9 @@ func (s *Summarizer) Impact(ctx context.Context, windows []saltpeter.Window) api
 	return out
 }
 
-// countTicks counts the scheduled times strictly between fromUnix and untilUnix, which are in seconds. After
-// maxCountedTicks, it stops counting and extrapolates.
-func countTicks(schedule *cronexpr.Schedule, fromUnix, untilUnix int64) (n int) {
+// countScheduledTimes counts how often a schedule is due strictly between two Unix times, in seconds. Above
+// maxCountedTicks, the result is an extrapolation.
+func countScheduledTimes(schedule *cronexpr.Schedule, fromUnix, untilUnix int64) (n int) {
 	for at, due := schedule.NextUnix(fromUnix); due && at < untilUnix; at, due = schedule.NextUnix(at) {
 		n++
 		if n == maxCountedTicks {
@@ -73,7 +73,7 @@ func (s *Summarizer) Maintenance(ctx context.Context) []api.WindowDetail {
 	for _, w := range windows[:min(len(windows), maxWindowDetails)] {
 		out = append(out, api.WindowDetail{Window: WindowOf(&w, s.Now)})
 	}
-	coverages := s.coveragePerWindow(ctx, windows[:len(out)])
+	coverages := s.coveragePerMaintenanceWindow(ctx, windows[:len(out)])
 	for i := range out {
 		out[i].Machines = len(coverages[i].machines.names)
 	}
@@ -94,8 +94,8 @@ func (s *Summarizer) Maintenance(ctx context.Context) []api.WindowDetail {
 			if !due || !w.ActiveAt(next*1000) {
 				continue
 			}
-			if out[i].NextSkipped == 0 || tickToAPITime(next) < out[i].NextSkipped {
-				out[i].NextSkipped = tickToAPITime(next)
+			if out[i].NextSkipped == 0 || unixSecondsToAPITime(next) < out[i].NextSkipped {
+				out[i].NextSkipped = unixSecondsToAPITime(next)
 			}
 		}
 		return true
@@ -108,9 +108,9 @@ func (s *Summarizer) Maintenance(ctx context.Context) []api.WindowDetail {
 	return out
 }
 
-// coveragePerWindow determines separately what each maintenance window covers. It considers only machines that took
-// part in runs, because it is called too often to query Salt.
-func (s *Summarizer) coveragePerWindow(ctx context.Context, windows []saltpeter.Window) []*maintenanceCoverage {
+// coveragePerMaintenanceWindow returns, for each maintenance window, the jobs and machines that it covers. It takes
+// machine names from the run history only, because asking Salt on every call would be too expensive.
+func (s *Summarizer) coveragePerMaintenanceWindow(ctx context.Context, windows []saltpeter.Window) []*maintenanceCoverage {
 	out := make([]*maintenanceCoverage, len(windows))
 	var fleet []string
 	for i := range windows {
@@ -122,7 +122,7 @@ func (s *Summarizer) coveragePerWindow(ctx context.Context, windows []saltpeter.
 			fleet = s.knownMachines(ctx, false)
 		}
 		if windows[i].Pattern {
-			out[i].matchWindowNames(fleet, "", out[i].machines.add)
+			out[i].forEachCoveredName(fleet, "", out[i].machines.add)
 		} else {
 			out[i].machines.add(windows[i].Name)
 		}
@@ -142,7 +142,7 @@ func addSkipsCausedByWindow(detail *api.WindowDetail, w *saltpeter.Window, skips
 			return
 		}
 		if skip.Reason == reason && w.ActiveAt(skip.Last*1000) {
-			_, n := seriesSkipsSince(&skip, w.FromMillis/1000)
+			_, n := countSkippedStartsSince(&skip, w.FromMillis/1000)
 			detail.Skipped += int(n)
 		}
 	}

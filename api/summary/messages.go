@@ -23,12 +23,14 @@ const (
 	maxChartSteps  = 64
 )
 
-// Messages groups the output lines that match a search by message. A search without text groups the last output line of
-// each selected machine instead. search.Outcome selects those machines, and defaults to the failed ones. Callers should
-// set search.Budget.
+// Messages searches the output of runs, and groups the matching lines that are similar. Callers should set
+// search.Budget.
+//
+// If the search has no text, it groups the last output line of each machine that search.Outcome selects. By default
+// these are the failed machines.
 func (s *Summarizer) Messages(ctx context.Context, search Search) (api.Messages, error) {
 	// This value is replaced once the oldest run is known.
-	groups := newMessageGroups(&search, nil, s.Now.UnixMilli())
+	groups := newOutputLineGrouper(&search, nil, s.Now.UnixMilli())
 	var pattern *grep.Pattern
 	if search.Text != "" {
 		var err error
@@ -36,10 +38,10 @@ func (s *Summarizer) Messages(ctx context.Context, search Search) (api.Messages,
 			return groups.toAPI(search.Limit), err
 		}
 	}
-	end, err := s.runSearch(ctx, &search, func(scope searchScope) (api.SearchEnd, error) {
-		groups = newMessageGroups(&search, scope.oldest, s.Now.UnixMilli())
+	end, err := s.runSearchWhenAdmitted(ctx, &search, func(scope searchRunRange) (api.SearchEnd, error) {
+		groups = newOutputLineGrouper(&search, scope.oldest, s.Now.UnixMilli())
 		if pattern == nil {
-			return s.groupLastLines(ctx, &search, scope, groups)
+			return s.groupLastOutputLines(ctx, &search, scope, groups)
 		}
 		return s.groupMatchingLines(ctx, &search, scope, pattern, groups)
 	})
@@ -49,42 +51,42 @@ func (s *Summarizer) Messages(ctx context.Context, search Search) (api.Messages,
 
 // groupMatchingLines adds the output lines that match the pattern to the message groups.
 func (s *Summarizer) groupMatchingLines(
-	ctx context.Context, search *Search, scope searchScope, pattern *grep.Pattern, groups *messageGroups,
+	ctx context.Context, search *Search, scope searchRunRange, pattern *grep.Pattern, groups *outputLineGrouper,
 ) (api.SearchEnd, error) {
-	scanner := runScanner[runMessages]{
-		onLine: func(m *runMessages, r *saltpeter.Run, t *saltpeter.Target, line *grep.Line) bool {
+	scanner := runOutputScanner[runLineGroups]{
+		onLine: func(m *runLineGroups, r *saltpeter.Run, t *saltpeter.Target, line *grep.Line) bool {
 			return groups.addLine(m, newMatchingLine(r, t, line, pattern))
 		},
-		onRun:     func(r *saltpeter.Run, m *runMessages) bool { groups.addRun(r, m); return true },
+		onRun:     func(r *saltpeter.Run, m *runLineGroups) bool { groups.addRun(r, m); return true },
 		keepAlive: func(uint64) bool { return true },
 	}
 	return scanner.scan(ctx, s, search, scope, pattern)
 }
 
-// groupLastLines adds the last output line of each selected machine to the message groups. By default it selects the
-// failed machines.
-func (s *Summarizer) groupLastLines(
-	ctx context.Context, search *Search, scope searchScope, groups *messageGroups,
+// groupLastOutputLines groups the last output line of each machine that the search selects. By default, a search
+// selects the failed machines.
+func (s *Summarizer) groupLastOutputLines(
+	ctx context.Context, search *Search, scope searchRunRange, groups *outputLineGrouper,
 ) (api.SearchEnd, error) {
 	deadline := cmp.Or(scope.deadline, time.Now().Add(time.Hour))
 	if search.Outcome == nil {
 		search.Outcome = index.IsFailure
 	}
-	lastLines := &lastLineReader{ctx, s.service, s.View, deadline.Add(maxSearchOvertime)}
+	lastLines := &lastOutputLineReader{ctx, s.service, s.View, deadline.Add(maxSearchOvertime)}
 	for before, isFirstRun := search.Before, true; ; {
 		var err error
-		before = search.walkOneStep(s.View, before, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		before = search.walkOneBatch(s.View, before, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 			if !isFirstRun && time.Now().After(deadline) {
 				return false
 			}
 			isFirstRun = false
-			s.service.searchLimiter.releaseWorkerDuring(func() {})
+			s.service.searchLimiter.yieldWorkerSlotWhile(func() {})
 			err = cmp.Or(ctx.Err(), groups.addLastLines(lastLines, &search.RunQuery, r))
 			return err == nil
 		})
-		s.service.searchLimiter.releaseWorkerDuring(func() {})
+		s.service.searchLimiter.yieldWorkerSlotWhile(func() {})
 		if err = cmp.Or(ctx.Err(), err); err != nil || before == 0 || time.Now().After(deadline) {
-			end := newSearchEnd(s.View, before, scope.oldest)
+			end := newSearchProgress(s.View, before, scope.oldest)
 			end.Missing = groups.missing
 			return end, err
 		}
@@ -92,8 +94,8 @@ func (s *Summarizer) groupLastLines(
 }
 
 // addLastLines adds the last output line of each machine in r that matches q.
-func (g *messageGroups) addLastLines(lastLines *lastLineReader, q *RunQuery, r *saltpeter.Run) (err error) {
-	var messages runMessages
+func (g *outputLineGrouper) addLastLines(lastLines *lastOutputLineReader, q *RunQuery, r *saltpeter.Run) (err error) {
+	var messages runLineGroups
 	anyMissing := false
 	lastLines.view.Outcomes(r.Num, func(position uint32, machine string, state saltpeter.TargetState) bool {
 		if !q.PassesTarget(machine, state) {
@@ -117,44 +119,44 @@ func (g *messageGroups) addLastLines(lastLines *lastLineReader, q *RunQuery, r *
 		return err == nil
 	})
 	if anyMissing && r.OutputDropped {
-		addMissingRun(&g.missing, r)
+		countRunWithMissingOutput(&g.missing, r)
 	}
 	g.addRun(r, &messages)
 	return err
 }
 
-// runMessages holds the messages of one run.
-type runMessages struct {
-	byKey     map[string]*runMessage
+// runLineGroups holds the output lines of one run, with similar lines grouped together.
+type runLineGroups struct {
+	byKey     map[string]*runLineGroup
 	ungrouped int
 }
 
-type runMessage struct {
+type runLineGroup struct {
 	lastLine  api.FoundLine
 	firstTime api.Time
 	lines     int
 	machines  bitSet
 }
 
-// messageGroups merges the messages of many runs. Runs must be added newest first.
-type messageGroups struct {
+// outputLineGrouper groups similar output lines across many runs. Runs must be added newest first.
+type outputLineGrouper struct {
 	out            api.Messages
-	byKey          map[string]*messageGroup
-	machines, jobs nameIDs
+	byKey          map[string]*outputLineGroup
+	machines, jobs nameInterner
 	allMachines    bitSet
 	missing        api.MissingOutput // runs whose last lines are no longer stored
 	keyBuf         []byte            // reused to avoid allocations
 }
 
-type messageGroup struct {
+type outputLineGroup struct {
 	api.Message
 	machines, jobs bitSet
 }
 
-// nameIDs assigns small consecutive integers to names, so that they can be stored in a bitSet.
-type nameIDs map[string]int
+// nameInterner assigns small consecutive integers to names, so that they can be stored in a bitSet.
+type nameInterner map[string]int
 
-func (n nameIDs) idFor(name string) int {
+func (n nameInterner) idFor(name string) int {
 	id, known := n[name]
 	if !known {
 		id = len(n)
@@ -163,9 +165,9 @@ func (n nameIDs) idFor(name string) int {
 	return id
 }
 
-// newMessageGroups returns an empty collection whose chart spans the period of the search. If the search has no period,
-// the chart spans the time from oldestRun to the present.
-func newMessageGroups(search *Search, oldestRun *saltpeter.Run, nowMillis int64) *messageGroups {
+// newOutputLineGrouper returns an empty grouper. Its histogram over time covers the search's period, which defaults to
+// the time from oldestRun until now.
+func newOutputLineGrouper(search *Search, oldestRun *saltpeter.Run, nowMillis int64) *outputLineGrouper {
 	from := search.SinceMillis
 	to := min(cmp.Or(search.UntilMillis, nowMillis+1)-1, nowMillis)
 	if from == 0 && oldestRun != nil {
@@ -180,18 +182,19 @@ func newMessageGroups(search *Search, oldestRun *saltpeter.Run, nowMillis int64)
 			factors = factors[1:]
 		}
 	}
-	return &messageGroups{
-		byKey:    map[string]*messageGroup{},
-		machines: nameIDs{},
-		jobs:     nameIDs{},
+	return &outputLineGrouper{
+		byKey:    map[string]*outputLineGroup{},
+		machines: nameInterner{},
+		jobs:     nameInterner{},
 		out: api.Messages{
 			ChartFrom: api.Time(from / step * step), ChartStepMillis: step, Chart: make([]int, to/step-from/step+1),
 		},
 	}
 }
 
-// addLine adds line to the messages of its run. It reports whether the line started a new message in that run.
-func (g *messageGroups) addLine(messages *runMessages, line api.FoundLine) bool {
+// addLine adds an output line to the group of similar lines in its run. It reports whether it had to create a new
+// group.
+func (g *outputLineGrouper) addLine(messages *runLineGroups, line api.FoundLine) bool {
 	g.keyBuf = grep.AppendNormalized(g.keyBuf[:0], line.Line, line.Machine)
 	if len(g.keyBuf) == 0 {
 		// Machines that printed nothing are grouped by their state and exit code.
@@ -203,9 +206,9 @@ func (g *messageGroups) addLine(messages *runMessages, line api.FoundLine) bool 
 			messages.ungrouped++
 			return false
 		}
-		msg = &runMessage{lastLine: line, firstTime: line.Time}
+		msg = &runLineGroup{lastLine: line, firstTime: line.Time}
 		if messages.byKey == nil {
-			messages.byKey = map[string]*runMessage{}
+			messages.byKey = map[string]*runLineGroup{}
 		}
 		messages.byKey[string(g.keyBuf)] = msg
 	}
@@ -219,7 +222,7 @@ func (g *messageGroups) addLine(messages *runMessages, line api.FoundLine) bool 
 }
 
 // addRun merges the messages of the run r into the totals.
-func (g *messageGroups) addRun(r *saltpeter.Run, messages *runMessages) {
+func (g *outputLineGrouper) addRun(r *saltpeter.Run, messages *runLineGroups) {
 	g.out.Ungrouped += messages.ungrouped
 	if len(messages.byKey) == 0 {
 		return
@@ -237,7 +240,7 @@ func (g *messageGroups) addRun(r *saltpeter.Run, messages *runMessages) {
 		}
 		if group == nil {
 			pattern := string(grep.AppendNormalized(nil, msg.lastLine.Line, msg.lastLine.Machine))
-			group = &messageGroup{
+			group = &outputLineGroup{
 				Message: api.Message{Pattern: pattern, First: msg.firstTime, Chart: make([]int, len(g.out.Chart))},
 			}
 			g.byKey[key] = group
@@ -258,8 +261,9 @@ func (g *messageGroups) addRun(r *saltpeter.Run, messages *runMessages) {
 	}
 }
 
-// toAPI returns up to limit messages, with the message that occurs in the most runs first. A limit of 0 means all.
-func (g *messageGroups) toAPI(limit int) api.Messages {
+// toAPI returns up to limit groups of similar lines, sorted by the number of runs that printed them, highest first. A
+// limit of 0 means no limit.
+func (g *outputLineGrouper) toAPI(limit int) api.Messages {
 	out := g.out
 	out.Messages = len(g.byKey)
 	out.Machines = g.allMachines.size()

@@ -13,12 +13,12 @@ import (
 const minutesAhead = 60
 
 // countStartsPerMinute counts the past and upcoming starts of jobs in each minute around the current time.
-func (s *Summarizer) countStartsPerMinute(ctx context.Context, jobs []*jobInfo, group string) (api.Minutes, error) {
+func (s *Summarizer) countStartsPerMinute(ctx context.Context, jobs []*jobWithHistory, group string) (api.Minutes, error) {
 	now := s.Now.Unix()
 	size := index.MinutesBack + 1 + minutesAhead
 	firstMinute := now/60 - index.MinutesBack
 	out := api.Minutes{
-		From:    tickToAPITime(firstMinute * 60),
+		From:    unixSecondsToAPITime(firstMinute * 60),
 		OK:      make([]int, size),
 		Failed:  make([]int, size),
 		Skipped: make([]int, size),
@@ -35,9 +35,9 @@ func (s *Summarizer) countStartsPerMinute(ctx context.Context, jobs []*jobInfo, 
 	}
 	for _, j := range jobs {
 		if j.Skipped > 0 {
-			for _, skip := range s.lastSkips(j.Job.Name, firstMinute*60, 0) {
+			for _, skip := range s.recentSkippedStarts(j.Job.Name, firstMinute*60, 0) {
 				for i := skip.Count; i > 0; i-- {
-					minute := estimateSkipTick(&skip, i-1)/60 - firstMinute
+					minute := estimateSkippedStartTime(&skip, i-1)/60 - firstMinute
 					if minute < 0 {
 						break
 					}
@@ -54,7 +54,7 @@ func (s *Summarizer) countStartsPerMinute(ctx context.Context, jobs []*jobInfo, 
 
 // addUpcomingStarts adds the job's upcoming starts to a list of counts per minute. The list begins with the current
 // minute.
-func (s *Summarizer) addUpcomingStarts(j *jobInfo, perMinute []int) {
+func (s *Summarizer) addUpcomingStarts(j *jobWithHistory, perMinute []int) {
 	if j.nextStart == 0 {
 		return
 	}
@@ -68,32 +68,34 @@ func (s *Summarizer) addUpcomingStarts(j *jobInfo, perMinute []int) {
 		perMinute[i] += int(ticks[i])
 	}
 	if from == 0 { // part of the current minute has already passed
-		perMinute[0] -= int(ticks[0]) - countTicks(cronexpr.Of(&j.Job.Schedule), now, (now/60+1)*60)
+		perMinute[0] -= int(ticks[0]) - countScheduledTimes(cronexpr.Of(&j.Job.Schedule), now, (now/60+1)*60)
 	}
 }
 
-// ticksPerMinute holds the number of a schedule's ticks in the current minute and in each of the following ones.
-type ticksPerMinute [minutesAhead + 1]uint8
+// scheduledStartsPerMinute counts how often a schedule is due in each minute, starting with the current one.
+type scheduledStartsPerMinute [minutesAhead + 1]uint8
 
-// tickCountCache caches the ticksPerMinute of each schedule. It is reset when the minute changes.
-type tickCountCache struct {
+// scheduledStartCountCache caches how often each schedule is due in each upcoming minute. It is reset when the minute
+// changes.
+type scheduledStartCountCache struct {
 	mu         sync.Mutex // guards the fields below
 	minute     int64
-	bySchedule map[*cronexpr.Schedule]*ticksPerMinute
+	bySchedule map[*cronexpr.Schedule]*scheduledStartsPerMinute
 }
 
-// get returns the schedule's tick counts, starting at the given minute since the Unix epoch.
-func (c *tickCountCache) get(minute int64, schedule *cronexpr.Schedule) *ticksPerMinute {
+// get returns how often the schedule is due in each minute, starting with the given one. Minutes are numbered from the
+// Unix epoch.
+func (c *scheduledStartCountCache) get(minute int64, schedule *cronexpr.Schedule) *scheduledStartsPerMinute {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.minute != minute || c.bySchedule == nil {
 		c.minute = minute
-		c.bySchedule = map[*cronexpr.Schedule]*ticksPerMinute{}
+		c.bySchedule = map[*cronexpr.Schedule]*scheduledStartsPerMinute{}
 	}
 	if cached := c.bySchedule[schedule]; cached != nil {
 		return cached
 	}
-	out := &ticksPerMinute{}
+	out := &scheduledStartsPerMinute{}
 	at, due := schedule.NextUnix(minute*60 - 1)
 	for due && at/60-minute <= minutesAhead {
 		out[at/60-minute]++

@@ -34,16 +34,16 @@ func (words SearchTerms) Match(text string) bool {
 	return !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(text, word) })
 }
 
-// bestMatches holds up to maxNameMatches names, best match first. A lower rank is better, and a shorter name breaks a
-// tie.
-type bestMatches []rankedName
+// bestNameMatches holds up to maxNameMatches names, best match first. A lower rank is better, and a shorter name breaks
+// a tie.
+type bestNameMatches []rankedName
 
 type rankedName struct {
 	rank int
 	name string
 }
 
-func (b *bestMatches) add(rank int, name string) {
+func (b *bestNameMatches) add(rank int, name string) {
 	pos, _ := slices.BinarySearchFunc(*b, rankedName{rank, name}, func(x, y rankedName) int {
 		return cmp.Or(cmp.Compare(x.rank, y.rank), cmp.Compare(len(x.name), len(y.name)), cmp.Compare(x.name, y.name))
 	})
@@ -76,7 +76,7 @@ func (s *Summarizer) Names(ctx context.Context, text string) (api.Names, error) 
 	if len(words) == 0 {
 		return out, nil
 	}
-	var jobs, machines bestMatches
+	var jobs, machines bestNameMatches
 	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
 		if words.Match(j.Job.Name) {
 			jobs.add(words.rank(j.Job.Name), j.Job.Name)

@@ -34,7 +34,7 @@ func (s *Summarizer) NewLines(ctx context.Context, run, machine string) (api.New
 	if err != nil || r.OutputDropped || r.Cause == saltpeter.CauseExec { // every exec run has a different command
 		return out, err
 	}
-	successRun, successTarget := s.findLastSuccess(r, machine)
+	successRun, successTarget := s.findEarlierSuccessfulRun(r, machine)
 	if successRun == nil {
 		return out, nil
 	}
@@ -65,8 +65,8 @@ func (s *Summarizer) NewLines(ctx context.Context, run, machine string) (api.New
 	return out, nil
 }
 
-// normalizedLines iterates over the complete lines at the end of a target's output. It yields each line together with
-// its normalized form. For a progress bar, it yields only the final state.
+// normalizedLines yields each complete line in the tail of a machine's output, along with a normalized copy for
+// comparisons. A line that was redrawn, such as a progress bar, is reduced to its final text.
 func normalizedLines(tail []byte, t *saltpeter.Target) iter.Seq2[string, string] {
 	text := string(tail)
 	if _, rest, found := strings.Cut(text, "\n"); found && t.Stored > uint64(len(tail)) {
@@ -84,10 +84,10 @@ func normalizedLines(tail []byte, t *saltpeter.Target) iter.Seq2[string, string]
 	}
 }
 
-// findLastSuccess finds an earlier success to compare r with: the job's newest run before r that succeeded on the given
-// machine and still has its output. It returns that run and the successful target. It falls back to a success on any
-// other machine, and returns nil if there is none.
-func (s *Summarizer) findLastSuccess(
+// findEarlierSuccessfulRun returns the job's newest run before r that succeeded on the given machine and still has its
+// output. It also returns that machine's result. If there is no such run, it falls back to a success on another
+// machine, and then to nil.
+func (s *Summarizer) findEarlierSuccessfulRun(
 	r *saltpeter.Run, machine string,
 ) (found *saltpeter.Run, successTarget saltpeter.Target) {
 	var fallback *saltpeter.Run
@@ -106,7 +106,7 @@ func (s *Summarizer) findLastSuccess(
 	if found != nil {
 		return found, successTarget
 	}
-	last := newestRunBelow(s.View, saltpeter.RunFilter{Job: r.Job, State: isRunOK}, r.Num)
+	last := newestRunBeforeNumber(s.View, saltpeter.RunFilter{Job: r.Job, State: isRunOK}, r.Num)
 	if last != nil && !last.OutputDropped {
 		if t, ok := s.View.FindTarget(last.Num, machine); ok && t.State == saltpeter.OK {
 			return last, t

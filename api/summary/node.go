@@ -95,7 +95,7 @@ type Contact struct {
 	Working      bool          // true if the node is a working cluster member; see NodeStatus.Forming
 }
 
-// Feed is one node's copy of the change feed.
+// Feed is one node's copy of the change feed, the cluster's ordered stream of events.
 type Feed interface {
 	// Events calls yield for each event in order, starting at number firstSeq, until yield returns false. It covers the
 	// events that exist at the time of the call. If the first event is no longer stored, it starts at the oldest stored

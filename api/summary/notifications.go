@@ -20,7 +20,7 @@ func (s *Summarizer) Notifications() api.Notifications {
 		Recent:     []api.Notification{},
 		Heartbeats: failingHeartbeats(v),
 	}
-	processed := newChannelDoneCheck(v)
+	processed := newNotificationDonePredicate(v)
 	for i := range v.Settings().Channels {
 		out.Channels = append(out.Channels, channelStatus(v, &v.Settings().Channels[i], processed))
 	}
@@ -67,9 +67,9 @@ func (s *Summarizer) Notifications() api.Notifications {
 	return out
 }
 
-// newChannelDoneCheck returns a function that reports whether a notification channel is done with an event: the
-// notification was either delivered or abandoned.
-func newChannelDoneCheck(v View) func(channel string, e *saltpeter.Event) bool {
+// newNotificationDonePredicate returns a function that reports whether a channel has finished with an event's
+// notification, by either delivering it or giving up.
+func newNotificationDonePredicate(v View) func(channel string, e *saltpeter.Event) bool {
 	next := map[string]uint64{}
 	for _, r := range v.Readers() {
 		next[r.Name] = r.Next
@@ -104,7 +104,7 @@ func failingChannels(v View) (failing []api.Channel) {
 			return saltpeter.ReaderOfChannel(c.Name) == r.Name
 		})
 		if i >= 0 && r.Problem != "" {
-			failing = append(failing, channelStatus(v, &channels[i], newChannelDoneCheck(v)))
+			failing = append(failing, channelStatus(v, &channels[i], newNotificationDonePredicate(v)))
 		}
 	}
 	return failing
@@ -113,7 +113,7 @@ func failingChannels(v View) (failing []api.Channel) {
 // channelsWithLostNotifications returns the channels that abandoned a notification within the last day.
 func channelsWithLostNotifications(v View, now time.Time) (channels []api.Channel) {
 	for i := range v.Settings().Channels {
-		c := channelStatus(v, &v.Settings().Channels[i], newChannelDoneCheck(v))
+		c := channelStatus(v, &v.Settings().Channels[i], newNotificationDonePredicate(v))
 		if c.Refused > 0 && now.Sub(time.UnixMilli(int64(c.RefusedAt))) < 24*time.Hour {
 			channels = append(channels, c)
 		}

@@ -39,7 +39,7 @@ func (s *Summarizer) Overview(ctx context.Context, group string, newFailureCutof
 		return out, err
 	}
 	out.Jobs = len(jobs)
-	var failed, recovered []*jobInfo
+	var failed, recovered []*jobWithHistory
 	for _, j := range jobs {
 		switch {
 		case isFailing(&j.JobStatus):
@@ -48,12 +48,12 @@ func (s *Summarizer) Overview(ctx context.Context, group string, newFailureCutof
 			recovered = append(recovered, j)
 		}
 	}
-	byEnd := func(a, b *jobInfo) int { return cmp.Compare(b.LastEnd.EndedMillis, a.LastEnd.EndedMillis) }
+	byEnd := func(a, b *jobWithHistory) int { return cmp.Compare(b.LastEnd.EndedMillis, a.LastEnd.EndedMillis) }
 	slices.SortStableFunc(failed, byEnd)
 	slices.SortStableFunc(recovered, byEnd)
 	out.Failures = len(failed)
-	lastLines := s.newLastLineReader(ctx)
-	out.Triage = s.triage(failed, newFailureCutoff, lastLines)
+	lastLines := s.newLastOutputLineReader(ctx)
+	out.Triage = s.triageFailingJobs(failed, newFailureCutoff, lastLines)
 	for _, j := range failed[:min(len(failed), maxFailing)] {
 		out.Failing = append(out.Failing, s.summarizeJob(j, lastLines))
 	}
@@ -61,7 +61,7 @@ func (s *Summarizer) Overview(ctx context.Context, group string, newFailureCutof
 		out.Recovered = append(out.Recovered, s.summarizeJob(j, nil))
 	}
 	out.Next, out.FrequentLeftOut = s.nextStarts(jobs)
-	out.Skipped = s.summarizeSkips(jobs, s.Now.Add(-recentPeriod), farFuture)
+	out.Skipped = s.summarizeSkippedStarts(jobs, s.Now.Add(-recentPeriod), farFuture)
 	out.Running, out.RunningCount = s.unfinishedRuns(jobs, group)
 	for _, w := range s.View.Windows() {
 		if window := WindowOf(&w, s.Now); window.Active && !window.Pause {
@@ -72,8 +72,8 @@ func (s *Summarizer) Overview(ctx context.Context, group string, newFailureCutof
 	return out, err
 }
 
-// jobInfo is a job's status together with data derived from its history.
-type jobInfo struct {
+// jobWithHistory is a job's status together with data derived from its history.
+type jobWithHistory struct {
 	saltpeter.JobStatus
 	history      *index.Job
 	nextStart    api.Time
@@ -82,32 +82,32 @@ type jobInfo struct {
 	sortKey string
 }
 
-// jobLists holds all jobs in two sort orders.
-type jobLists struct{ byName, byGroup []*jobInfo }
+// sortedJobLists holds all jobs in two sort orders.
+type sortedJobLists struct{ byName, byGroup []*jobWithHistory }
 
 // jobsInGroup returns the jobs of group, or all jobs if group is empty, sorted by name. The caller may modify the
 // slice.
-func (s *Summarizer) jobsInGroup(ctx context.Context, group string) ([]*jobInfo, error) {
+func (s *Summarizer) jobsInGroup(ctx context.Context, group string) ([]*jobWithHistory, error) {
 	all, err := s.allJobs(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(slices.Clone(all.byName), func(j *jobInfo) bool {
+	return slices.DeleteFunc(slices.Clone(all.byName), func(j *jobWithHistory) bool {
 		return group != "" && j.Job.Group != group
 	}), nil
 }
 
 // allJobs returns all jobs. The lists are built on first use and shared between callers.
-func (s *Summarizer) allJobs(ctx context.Context) (*jobLists, error) {
+func (s *Summarizer) allJobs(ctx context.Context) (*sortedJobLists, error) {
 	s.jobListsMu.Lock()
 	defer s.jobListsMu.Unlock()
 	if s.jobLists != nil {
 		return s.jobLists, nil
 	}
-	jobs := []*jobInfo{}
+	jobs := []*jobWithHistory{}
 	names := []string{}
 	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
-		info := &jobInfo{JobStatus: j, machineCount: s.lastMachineCount(&j), sortKey: j.Job.Group + "\n" + j.Job.Name}
+		info := &jobWithHistory{JobStatus: j, machineCount: s.machineCountOfLastFullRun(&j), sortKey: j.Job.Group + "\n" + j.Job.Name}
 		jobs = append(jobs, info)
 		names = append(names, j.Job.Name)
 		return true
@@ -120,15 +120,15 @@ func (s *Summarizer) allJobs(ctx context.Context) (*jobLists, error) {
 		j.history = histories[i]
 		j.nextStart = s.nextStartOf(&j.JobStatus, j.history.Usual)
 	}
-	sorted := slices.SortedFunc(slices.Values(jobs), func(a, b *jobInfo) int {
+	sorted := slices.SortedFunc(slices.Values(jobs), func(a, b *jobWithHistory) int {
 		return strings.Compare(a.sortKey, b.sortKey)
 	})
-	s.jobLists = &jobLists{jobs, sorted}
+	s.jobLists = &sortedJobLists{jobs, sorted}
 	return s.jobLists, nil
 }
 
 // recentlyRecovered reports whether the job's last run succeeded, but the job failed in the last 24 hours.
-func (s *Summarizer) recentlyRecovered(j *jobInfo) bool {
+func (s *Summarizer) recentlyRecovered(j *jobWithHistory) bool {
 	if j.LastEnd == nil || j.LastEnd.State != saltpeter.RunOK || j.LastFail == 0 {
 		return false
 	}
@@ -138,7 +138,7 @@ func (s *Summarizer) recentlyRecovered(j *jobInfo) bool {
 
 // nextStarts returns the earliest upcoming starts of the given jobs. Jobs that are due every few minutes are omitted,
 // and counted in frequentCount.
-func (s *Summarizer) nextStarts(jobs []*jobInfo) (next []api.Planned, frequentCount int) {
+func (s *Summarizer) nextStarts(jobs []*jobWithHistory) (next []api.Planned, frequentCount int) {
 	next = []api.Planned{}
 	for _, j := range jobs {
 		if j.nextStart == 0 {
@@ -155,9 +155,9 @@ func (s *Summarizer) nextStarts(jobs []*jobInfo) (next []api.Planned, frequentCo
 	return next[:min(len(next), maxNextListed)], frequentCount
 }
 
-// unfinishedRuns returns the first maxRunning unfinished runs of group, and their total number. An empty group means
-// all jobs.
-func (s *Summarizer) unfinishedRuns(jobs []*jobInfo, group string) (runs []api.RunSummary, count int) {
+// unfinishedRuns returns up to maxRunning unfinished runs of a job group, and the total number of such runs. An empty
+// group name means all jobs.
+func (s *Summarizer) unfinishedRuns(jobs []*jobWithHistory, group string) (runs []api.RunSummary, count int) {
 	usual := make(map[string]time.Duration, len(jobs))
 	for _, j := range jobs {
 		usual[j.Job.Name] = j.history.Usual

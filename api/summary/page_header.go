@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// Frame returns the status that is shown around every web page. The job counts are for group, or for all jobs if group
-// is empty. Frame works without a leader.
+// Frame returns the cluster status for the header of every web page. Its job counts cover the named job group, or all
+// jobs if the name is empty. It works without a leader.
 func (s *Summarizer) Frame(ctx context.Context, group string) api.Frame {
 	contact := s.service.Node.Contact()
 	status := s.service.Node.Status(ctx)
@@ -20,7 +20,7 @@ func (s *Summarizer) Frame(ctx context.Context, group string) api.Frame {
 		Version: status.Version,
 		Now:     api.TimeOf(s.Now),
 		Index:   s.View.Index(),
-		Shadow:  shadowStatus(s.View.Settings()),
+		Shadow:  shadowModeStatus(s.View.Settings()),
 		Members: status.Members,
 	}
 	if s.View.Settings().Auth == "none" {
@@ -55,11 +55,12 @@ func (s *Summarizer) Frame(ctx context.Context, group string) api.Frame {
 	return frame
 }
 
-// failingCounts counts the failing jobs of a group. A job whose failure is marked as known counts only in known.
-type failingCounts struct{ known, failing int }
+// failingJobCounts counts the failing jobs of a job group. Failures that a user acknowledged as known are counted
+// separately from the rest.
+type failingJobCounts struct{ known, failing int }
 
-func (s *Summarizer) countFailingJobs() map[string]failingCounts {
-	groups := map[string]failingCounts{}
+func (s *Summarizer) countFailingJobs() map[string]failingJobCounts {
+	groups := map[string]failingJobCounts{}
 	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
 		counts := groups[j.Job.Group]
 		if isFailing(&j) {
@@ -83,8 +84,8 @@ func clusterName(v View) string {
 	return v.ClusterID()[:min(8, len(v.ClusterID()))]
 }
 
-// faultTolerance returns the number of voters, and how many more of them may fail without stopping jobs from starting.
-// It relies on gossip to know which voters are alive.
+// faultTolerance returns the number of Raft voters, and how many more of them can fail before quorum is lost and jobs
+// stop starting. It relies on gossip to know which voters are alive.
 func faultTolerance(members []api.Member) (voters, canLose int) {
 	alive := 0
 	for _, m := range members {

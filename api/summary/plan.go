@@ -26,9 +26,9 @@ const (
 	hourMillis      = int64(time.Hour / time.Millisecond)
 )
 
-// plannedJob is a job together with its predicted starts in a plan.
-type plannedJob struct {
-	*jobInfo
+// jobForecast is a job together with its predicted starts in a plan.
+type jobForecast struct {
+	*jobWithHistory
 	nameOrder int  // position among all jobs when sorted by name
 	selected  bool // true if the job matches the filter
 	visited   bool
@@ -41,28 +41,28 @@ type plannedJob struct {
 	// firstOverrun is the first time at which the job is due while it is still running, in Unix milliseconds, or 0 if
 	// that never happens.
 	firstOverrun int64
-	starts       []plannedStart
+	starts       []predictedRun
 }
 
-// plannedStart is a predicted run or skipped start. Its times are in Unix milliseconds. If the job's duration is
-// unknown, end equals at.
-type plannedStart struct {
-	job         *plannedJob
+// predictedRun is a run, or a skipped start, in a forecast. Its times are in Unix milliseconds. If the job's duration
+// is unknown, its end equals its start.
+type predictedRun struct {
+	job         *jobForecast
 	at, end     int64
-	triggeredBy *plannedJob
+	triggeredBy *jobForecast
 	skipReason  saltpeter.SkipReason
 	running     bool // true if the run has already started
 	collides    bool
 }
 
-// forecast holds the state for computing a plan. It includes the jobs that don't match the filter, because those can
-// trigger or collide with the selected jobs.
-type forecast struct {
+// runForecaster predicts the runs in a period, to build an [api.Plan]. It also predicts jobs that the plan's filter
+// excludes, because they can trigger or conflict with the selected jobs.
+type runForecaster struct {
 	summarizer     *Summarizer
 	begin          int64 // starts after this time are planned, in Unix milliseconds
 	from, to       int64 // the period, in Unix milliseconds
 	maxListedTicks int   // a job with more ticks than this is frequent
-	jobs           map[string]*plannedJob
+	jobs           map[string]*jobForecast
 	ticks          map[*cronexpr.Schedule][]int64
 	startCount     int
 	comparisons    int // work done so far in the search for machine conflicts
@@ -86,20 +86,20 @@ func (s *Summarizer) Plan(ctx context.Context, from, to time.Time, filter JobFil
 	if err != nil {
 		return out, err
 	}
-	f := &forecast{
+	f := &runForecaster{
 		summarizer: s,
 		begin:      max(s.Now.UnixMilli(), from.Add(-planLookback).UnixMilli()),
 		from:       max(s.Now.UnixMilli(), from.UnixMilli()),
 		to:         to.UnixMilli(),
-		jobs:       make(map[string]*plannedJob, len(infos)),
+		jobs:       make(map[string]*jobForecast, len(infos)),
 		ticks:      map[*cronexpr.Schedule][]int64{},
 	}
 	f.maxListedTicks = 4 + int((f.to-f.begin)/hourMillis/2) // about one start every other hour
-	jobs := make([]plannedJob, len(infos))
+	jobs := make([]jobForecast, len(infos))
 	matchesQuery := s.newJobMatcher(ctx, filter.Query)
 	for i, j := range infos {
-		jobs[i] = plannedJob{
-			jobInfo: j, nameOrder: i, selected: (filter.Group == "" || j.Job.Group == filter.Group) && matchesQuery(j),
+		jobs[i] = jobForecast{
+			jobWithHistory: j, nameOrder: i, selected: (filter.Group == "" || j.Job.Group == filter.Group) && matchesQuery(j),
 		}
 		f.jobs[j.Job.Name] = &jobs[i]
 	}
@@ -107,23 +107,23 @@ func (s *Summarizer) Plan(ctx context.Context, from, to time.Time, filter JobFil
 	for _, selected := range []bool{true, false} {
 		for i := range jobs {
 			if jobs[i].selected == selected {
-				f.planJob(&jobs[i])
+				f.predictJobStarts(&jobs[i])
 			}
 		}
 	}
-	starts := make([]*plannedStart, 0, f.startCount)
+	starts := make([]*predictedRun, 0, f.startCount)
 	for i := range jobs {
-		jobs[i].addToTotals(&out)
+		jobs[i].addToPlanTotals(&out)
 		for n := range jobs[i].starts {
 			if start := &jobs[i].starts[n]; start.at >= f.from || start.end > f.from {
 				starts = append(starts, start)
 			}
 		}
 	}
-	slices.SortFunc(starts, func(a, b *plannedStart) int {
+	slices.SortFunc(starts, func(a, b *predictedRun) int {
 		return cmp.Or(cmp.Compare(a.at, b.at), a.job.nameOrder-b.job.nameOrder)
 	})
-	f.addCollisions(&out, jobs, starts)
+	f.addRunConflictsToPlan(&out, jobs, starts)
 	out.Hours = f.groupByHour(from.UnixMilli(), starts)
 	out.Incomplete = f.truncated
 	for _, w := range s.View.Windows() {
@@ -149,9 +149,9 @@ func checkPeriodLength(from, to time.Time, maxLength time.Duration, maxLengthTex
 		WithHint("from must be before to, by at most %s", maxLengthText)
 }
 
-// ticksOf returns the schedule's ticks during the forecast, in Unix milliseconds. For a frequent schedule, it returns
-// only the first ones. The result is shared between all jobs with that schedule.
-func (f *forecast) ticksOf(schedule *cronexpr.Schedule) []int64 {
+// scheduledTimesOf returns the times at which a schedule is due during the forecast, in Unix milliseconds. The list is
+// cut short if the schedule is due very often. It is cached and shared by all jobs with that schedule.
+func (f *runForecaster) scheduledTimesOf(schedule *cronexpr.Schedule) []int64 {
 	ticks, cached := f.ticks[schedule]
 	if !cached {
 		at, due := schedule.NextUnix(f.begin / 1000)
@@ -164,8 +164,8 @@ func (f *forecast) ticksOf(schedule *cronexpr.Schedule) []int64 {
 	return ticks
 }
 
-// planJob predicts a job's starts. The jobs that trigger this one are planned first.
-func (f *forecast) planJob(job *plannedJob) {
+// predictJobStarts predicts a job's starts. The jobs that trigger this one are planned first.
+func (f *runForecaster) predictJobStarts(job *jobForecast) {
 	if job.visited {
 		return
 	}
@@ -176,25 +176,25 @@ func (f *forecast) planJob(job *plannedJob) {
 	}
 	schedule := cronexpr.Of(&job.Job.Schedule)
 	windows := f.summarizer.windows.forJob(job.Job.Name, job.Job.Group)
-	ticks := f.ticksOf(schedule)
+	ticks := f.scheduledTimesOf(schedule)
 	if len(ticks) > f.maxListedTicks {
-		f.planFrequentJob(job, schedule, ticks, windows)
+		f.predictFrequentJobStart(job, schedule, ticks, windows)
 		return
 	}
-	starts := f.triggeredStarts(job, windows)
+	starts := f.predictDependentJobStarts(job, windows)
 	if job.frequent {
 		return
 	}
 	starts = slices.Grow(starts, len(ticks))
 	if r := job.LastRun; r != nil && !r.State.Final() && len(r.Machines) == 0 {
-		starts = append(starts, plannedStart{
+		starts = append(starts, predictedRun{
 			at: min(index.RunStartMillis(r), f.summarizer.Now.UnixMilli()-1), running: true,
 		})
 	}
 	for _, at := range ticks {
-		starts = append(starts, plannedStart{at: at})
+		starts = append(starts, predictedRun{at: at})
 	}
-	slices.SortFunc(starts, func(a, b plannedStart) int { return cmp.Compare(a.at, b.at) })
+	slices.SortFunc(starts, func(a, b predictedRun) int { return cmp.Compare(a.at, b.at) })
 	busyUntil := int64(0)
 	usual := job.history.Usual.Milliseconds()
 	for i := range starts {
@@ -235,10 +235,10 @@ func (f *forecast) planJob(job *plannedJob) {
 	f.startCount += len(starts)
 }
 
-// planFrequentJob finds the first start of a job that starts too often to be listed, and checks whether each run ends
-// before the next is due.
-func (f *forecast) planFrequentJob(
-	j *plannedJob, schedule *cronexpr.Schedule, ticks []int64, windows []*saltpeter.Window,
+// predictFrequentJobStart predicts only the first start of a job that starts too often to be listed. It also checks
+// whether a run would still be going when the next is due.
+func (f *runForecaster) predictFrequentJobStart(
+	j *jobForecast, schedule *cronexpr.Schedule, ticks []int64, windows []*saltpeter.Window,
 ) {
 	j.frequent = true
 	at, due := schedule.NextUnix(max(f.from-1, f.begin) / 1000)
@@ -246,7 +246,7 @@ func (f *forecast) planFrequentJob(
 	if !j.isDue {
 		return
 	}
-	at, due = nextUnblockedTick(schedule, windows, at-1)
+	at, due = nextStartOutsideMaintenance(schedule, windows, at-1)
 	if !due || at*1000 >= f.to {
 		return
 	}
@@ -259,18 +259,19 @@ func (f *forecast) planFrequentJob(
 	}
 }
 
-// triggeredStarts predicts the starts of a job that runs after other jobs, its predecessors. The job starts whenever
-// all predecessors have finished since its own previous start. If every predecessor starts too often to be listed, the
-// job is marked as frequent too, and the result is nil.
-func (f *forecast) triggeredStarts(j *plannedJob, windows []*saltpeter.Window) (starts []plannedStart) {
-	var predecessors []*plannedJob
+// predictDependentJobStarts predicts the starts of a job that is triggered by other jobs. Such a job starts once all of
+// its predecessors have finished since its last start.
+//
+// If all predecessors start too often to be listed, it marks this job as frequent too and returns nil.
+func (f *runForecaster) predictDependentJobStarts(j *jobForecast, windows []*saltpeter.Window) (starts []predictedRun) {
+	var predecessors []*jobForecast
 	readyAt := int64(0) // when all frequent predecessors have run once
 	for _, name := range j.Job.Predecessors() {
 		predecessor := f.jobs[name]
 		if predecessor == nil {
 			return nil
 		}
-		f.planJob(predecessor)
+		f.predictJobStarts(predecessor)
 		switch {
 		case !predecessor.frequent:
 			predecessors = append(predecessors, predecessor)
@@ -284,21 +285,21 @@ func (f *forecast) triggeredStarts(j *plannedJob, windows []*saltpeter.Window) (
 		if readyAt != 0 && readyAt < f.to {
 			j.frequent = true
 			j.isDue = true
-			j.firstStart = firstUnblockedTime(windows, readyAt, f.to)
+			j.firstStart = firstTimeOutsideMaintenance(windows, readyAt, f.to)
 		}
 		return nil
 	}
 	for last := f.summarizer.Now.UnixMilli(); len(starts) <= f.maxListedTicks; {
-		var next plannedStart
+		var next predictedRun
 		for _, predecessor := range predecessors {
-			i := slices.IndexFunc(predecessor.starts, func(s plannedStart) bool {
+			i := slices.IndexFunc(predecessor.starts, func(s predictedRun) bool {
 				return s.skipReason == 0 && s.end > last
 			})
 			if i < 0 || predecessor.starts[i].end >= f.to {
 				return starts
 			}
 			if end := predecessor.starts[i].end; end > next.at {
-				next = plannedStart{at: end, triggeredBy: predecessor}
+				next = predictedRun{at: end, triggeredBy: predecessor}
 			}
 		}
 		starts = append(starts, next)
@@ -307,9 +308,9 @@ func (f *forecast) triggeredStarts(j *plannedJob, windows []*saltpeter.Window) (
 	return starts
 }
 
-// firstUnblockedTime returns the first time in [startMillis, endMillis) that no maintenance window or pause covers, or
-// 0 if there is none.
-func firstUnblockedTime(windows []*saltpeter.Window, startMillis, endMillis int64) int64 {
+// firstTimeOutsideMaintenance returns the first time in [startMillis, endMillis) that no maintenance window or pause
+// covers, or 0 if there is none.
+func firstTimeOutsideMaintenance(windows []*saltpeter.Window, startMillis, endMillis int64) int64 {
 	for startMillis != 0 && startMillis < endMillis {
 		i := slices.IndexFunc(windows, func(w *saltpeter.Window) bool { return w.ActiveAt(startMillis) })
 		if i < 0 {
@@ -342,9 +343,9 @@ func overlapPolicy(j *saltpeter.Job) string {
 	return cmp.Or(j.Overlap, j.Queue, "skip")
 }
 
-// addToTotals counts the job in the plan's totals. A job that starts too often to be listed by hour is also added to
-// the plan's list of frequent jobs.
-func (j *plannedJob) addToTotals(out *api.Plan) {
+// addToPlanTotals counts the job in the plan's totals. A job that starts too often to be listed by hour is also added
+// to the plan's list of frequent jobs.
+func (j *jobForecast) addToPlanTotals(out *api.Plan) {
 	if !j.selected || !j.isDue {
 		return
 	}
@@ -361,20 +362,20 @@ func (j *plannedJob) addToTotals(out *api.Plan) {
 		schedule := cronexpr.Of(&j.Job.Schedule)
 		_, scheduled := schedule.NextUnix(j.firstStart/1000 - 1)
 		out.Frequent = append(out.Frequent, api.FrequentJob{
-			Planned:     j.toAPIPlanned(j.firstStart),
+			Planned:     j.toAPIUpcomingStart(j.firstStart),
 			Words:       describeTriggers(j.Job, schedule.Description(), scheduled),
 			UsualMillis: j.history.Usual.Milliseconds(),
 		})
 	}
 }
 
-func (j *plannedJob) toAPIPlanned(at int64) api.Planned {
+func (j *jobForecast) toAPIUpcomingStart(at int64) api.Planned {
 	return api.Planned{Job: j.Job.Name, Group: j.Job.Group, At: api.Time(at), Machines: j.machineCount}
 }
 
-func (s *plannedStart) toAPI() api.PlannedStart {
+func (s *predictedRun) toAPI() api.PlannedStart {
 	out := api.PlannedStart{
-		Planned: s.job.toAPIPlanned(s.at), UsualMillis: s.job.history.Usual.Milliseconds(), Collides: s.collides,
+		Planned: s.job.toAPIUpcomingStart(s.at), UsualMillis: s.job.history.Usual.Milliseconds(), Collides: s.collides,
 	}
 	if s.triggeredBy != nil {
 		out.After = s.triggeredBy.Job.Name
@@ -385,8 +386,9 @@ func (s *plannedStart) toAPI() api.PlannedStart {
 	return out
 }
 
-// groupByHour divides the starts of the selected jobs into hours. The hours are counted from originMillis, a Unix time.
-func (f *forecast) groupByHour(originMillis int64, starts []*plannedStart) []api.PlanHour {
+// groupByHour sorts the predicted starts of the selected jobs into one-hour buckets. The buckets are aligned to
+// originMillis, a Unix time.
+func (f *runForecaster) groupByHour(originMillis int64, starts []*predictedRun) []api.PlanHour {
 	originMillis += (f.from - originMillis) / hourMillis * hourMillis
 	hours := make([]api.PlanHour, (f.to-originMillis+hourMillis-1)/hourMillis)
 	for i := range hours {
@@ -396,7 +398,7 @@ func (f *forecast) groupByHour(originMillis int64, starts []*plannedStart) []api
 			Listed:  []api.PlannedStart{},
 		}
 	}
-	startsByHour := make([][]*plannedStart, len(hours))
+	startsByHour := make([][]*predictedRun, len(hours))
 	for _, start := range starts {
 		if !start.job.selected {
 			continue

@@ -44,15 +44,15 @@ func SplitNames(text string) (names []string) {
 // runReadCost is the cost of reading one run, relative to reading the result of one machine.
 const runReadCost = 64
 
-// Walk calls yield for each matching run whose number is below beforeNum, newest first. If beforeNum is 0, it starts at
-// the newest run. If the query names exactly one machine, yield also gets that machine's target. Otherwise the target
-// is nil.
+// Walk calls yield for each matching run with a number below beforeNum, newest first. A beforeNum of 0 starts at the
+// newest run. The second argument of yield is nil, unless the query names exactly one machine: then it is that
+// machine's state in the run.
 //
-// Walk stops when yield returns false, or when the budget is used up. The budget is measured in runs read, and 0 means
-// no limit.
+// The walk stops when yield returns false, or after reading as many runs as the budget allows. A budget of 0 means no
+// limit.
 //
-// The result is the beforeNum that continues the walk, or 0 at the end of the history. If yield returned false for a
-// run, continuing visits that run again.
+// To continue, pass the result as beforeNum. The result is 0 at the end of the history. A run for which yield returned
+// false is visited again.
 func (q *RunQuery) Walk(
 	v View, beforeNum uint64, budget int, yield func(*saltpeter.Run, *saltpeter.Target) bool,
 ) (next uint64) {
@@ -74,14 +74,14 @@ func (q *RunQuery) Passes(v View, r *saltpeter.Run) bool {
 	return m.filter.Passes(r) && m.matchesMachines(r, nil)
 }
 
-// PassesTarget reports whether a machine in the given state matches the query's Machines and Outcome.
+// PassesTarget reports whether a machine's name matches q.Machines and its state matches q.Outcome.
 func (q *RunQuery) PassesTarget(machine string, state saltpeter.TargetState) bool {
 	return (q.Outcome == nil || q.Outcome(state)) && matchesAnyPattern(q.Machines, machine)
 }
 
-// newestRunBelow returns the newest run that matches f and whose number is below beforeNum, or nil if there is none. If
-// beforeNum is 0, any number qualifies. f.Before is ignored.
-func newestRunBelow(v View, f saltpeter.RunFilter, beforeNum uint64) (found *saltpeter.Run) {
+// newestRunBeforeNumber returns the newest run that matches the filter and has a number below beforeNum, or nil. A
+// beforeNum of 0 means no upper bound. The filter's own Before field is ignored.
+func newestRunBeforeNumber(v View, f saltpeter.RunFilter, beforeNum uint64) (found *saltpeter.Run) {
 	f.Before = beforeNum
 	v.FindRuns(f, func(r *saltpeter.Run, _ *saltpeter.Target) bool { found = r; return false })
 	return found
@@ -97,7 +97,7 @@ func matchesAnyPattern(patterns []string, name string) bool {
 	return len(patterns) == 0
 }
 
-// runMatcher is a [RunQuery] that is prepared for one view.
+// runMatcher tests runs against a [RunQuery] in one snapshot of the replicated state.
 type runMatcher struct {
 	*RunQuery
 	view   View
@@ -105,9 +105,9 @@ type runMatcher struct {
 	work   int                 // cost so far, in machine results read
 }
 
-// selectsOnlyUnsuccessful reports whether q.Outcome accepts only results that count as not OK. The view can then skip
-// the runs that succeeded on all machines.
-func (q *RunQuery) selectsOnlyUnsuccessful() bool {
+// matchesOnlyUnsuccessfulResults reports whether the query's Outcome filter accepts only unsuccessful results. Such a
+// query can skip the runs that succeeded on all machines.
+func (q *RunQuery) matchesOnlyUnsuccessfulResults() bool {
 	if q.Outcome == nil {
 		return false
 	}
@@ -126,7 +126,7 @@ func (q *RunQuery) newMatcher(v View) *runMatcher {
 	m.filter.Causes = q.Causes
 	m.filter.Person = q.Person
 	m.filter.Machine = q.singleMachine()
-	m.filter.NotAllOK = q.selectsOnlyUnsuccessful()
+	m.filter.NotAllOK = q.matchesOnlyUnsuccessfulResults()
 	if (!saltpeter.IsPattern(q.Job) && !strings.Contains(q.Job, ",")) || hasOrHadJob(v, q.Job) {
 		m.filter.Job = q.Job
 		return m
@@ -145,7 +145,7 @@ func (q *RunQuery) newMatcher(v View) *runMatcher {
 	return m
 }
 
-// indexedFilter returns the part of the query that a view can evaluate without reading the runs that don't match.
+// indexedFilter returns the query's cheap conditions: those that a View can check without reading non-matching runs.
 func (q *RunQuery) indexedFilter(v View) saltpeter.RunFilter {
 	return saltpeter.RunFilter{
 		Job: q.newMatcher(v).filter.Job, SinceMillis: q.SinceMillis, UntilMillis: q.UntilMillis,
@@ -168,7 +168,7 @@ func hasOrHadJob(v View, name string) bool {
 }
 
 // matchesMachines reports whether a run satisfies the query's Machines and Outcome conditions, which m.filter does not
-// cover. If the query names a single machine, the caller may pass that machine's target as t. Otherwise t is nil.
+// check. The argument t is normally nil. If the query names a single machine, t may be that machine's state in the run.
 func (m *runMatcher) matchesMachines(r *saltpeter.Run, t *saltpeter.Target) bool {
 	// If t is set, the view had to read the run's other machines to find it.
 	m.work += runReadCost + boolToInt(t != nil)*r.Counts.Total()/8

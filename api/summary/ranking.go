@@ -18,12 +18,12 @@ const (
 	maxRankedJobs  = 10
 )
 
-// RankMachines counts each machine's failures in the runs that match q, and returns up to limit machines, worst first.
-// It reads only runs with failures, and only their failed machines.
+// RankMachines returns up to limit machines with failures in the runs that match q, worst first. It reads only the
+// failed machines of those runs.
 //
-// Machines are ranked by their isolated failures. A failure is isolated if nearly all other machines of the run
-// succeeded. Each job adds the square root of its number of isolated failures to the machine's score, so that several
-// failing jobs count for more than one job that runs often.
+// The ranking counts isolated failures: runs that failed on a machine but succeeded on nearly all others. A machine's
+// score is the sum, over all jobs, of the square root of that count. Several failing jobs thus outweigh one job that
+// runs often.
 func RankMachines(v View, q RunQuery, limit int) api.MachineRanking {
 	return rankMachinesWithBudget(v, q, limit, maxRankingWork)
 }
@@ -36,7 +36,7 @@ func rankMachinesWithBudget(v View, q RunQuery, limit, budget int) api.MachineRa
 	if q.singleMachine() == "" {
 		q.Machines = nil // the patterns are matched below, against the failed machines only
 	}
-	counter := failureCounter{byMachine: map[string]*machineFailures{}, jobIDs: map[string]int32{}}
+	counter := failureCounter{byMachine: map[string]*machineFailureCounts{}, jobIDs: map[string]int32{}}
 	next := q.Walk(v, 0, budget/workPerRun, func(r *saltpeter.Run, t *saltpeter.Target) bool {
 		if budget <= 0 {
 			return false
@@ -67,27 +67,27 @@ func rankMachinesWithBudget(v View, q RunQuery, limit, budget int) api.MachineRa
 
 // failureCounter counts failures by machine and job. Runs must be added newest first.
 type failureCounter struct {
-	byMachine       map[string]*machineFailures
+	byMachine       map[string]*machineFailureCounts
 	jobIDs          map[string]int32 // assigns a number to each job name
-	runs            []failedRun
+	runs            []failedRunRef
 	currentJob      int32 // number of the current run's job
 	currentIsolated int32 // 1 if failures in the current run are isolated, otherwise 0
 }
 
-type failedRun struct {
+type failedRunRef struct {
 	id, job string
 	claimed api.Time
 }
 
-type machineFailures struct {
+type machineFailureCounts struct {
 	name             string
-	jobs             []jobFailures // sorted by job number
+	jobs             []jobFailureCounts // sorted by job number
 	failed, isolated int
 	newestRun        int32 // index into failureCounter.runs
 	score            float64
 }
 
-type jobFailures struct{ job, failed, isolated, newestRun int32 }
+type jobFailureCounts struct{ job, failed, isolated, newestRun int32 }
 
 // beginRun makes r the current run. The following calls to addFailure belong to it.
 func (c *failureCounter) beginRun(r *saltpeter.Run) {
@@ -99,20 +99,20 @@ func (c *failureCounter) beginRun(r *saltpeter.Run) {
 	others := r.Counts.Total() - r.Counts.Skipped() - 1
 	c.currentJob = job
 	c.currentIsolated = int32(boolToInt(others > 0 && 10*int(r.Counts[saltpeter.OK]) >= 9*others))
-	c.runs = append(c.runs, failedRun{r.ID, r.Job, api.Time(r.ClaimedMillis)})
+	c.runs = append(c.runs, failedRunRef{r.ID, r.Job, api.Time(r.ClaimedMillis)})
 }
 
 func (c *failureCounter) addFailure(machine string) {
 	run := int32(len(c.runs) - 1)
 	m := c.byMachine[machine]
 	if m == nil {
-		m = &machineFailures{name: machine, newestRun: run}
+		m = &machineFailureCounts{name: machine, newestRun: run}
 		c.byMachine[machine] = m
 	}
 	i, found := slices.BinarySearchFunc(m.jobs, c.currentJob,
-		func(j jobFailures, job int32) int { return int(j.job - job) })
+		func(j jobFailureCounts, job int32) int { return int(j.job - job) })
 	if !found {
-		m.jobs = slices.Insert(m.jobs, i, jobFailures{job: c.currentJob, newestRun: run})
+		m.jobs = slices.Insert(m.jobs, i, jobFailureCounts{job: c.currentJob, newestRun: run})
 	}
 	m.jobs[i].failed++
 	m.jobs[i].isolated += c.currentIsolated
@@ -120,7 +120,7 @@ func (c *failureCounter) addFailure(machine string) {
 
 // worstMachines returns up to limit machines, worst first.
 func (c *failureCounter) worstMachines(limit int) []api.RankedMachine {
-	all := make([]*machineFailures, 0, len(c.byMachine))
+	all := make([]*machineFailureCounts, 0, len(c.byMachine))
 	for _, m := range c.byMachine {
 		for _, j := range m.jobs {
 			m.failed += int(j.failed)
@@ -129,7 +129,7 @@ func (c *failureCounter) worstMachines(limit int) []api.RankedMachine {
 		}
 		all = append(all, m)
 	}
-	slices.SortFunc(all, func(a, b *machineFailures) int {
+	slices.SortFunc(all, func(a, b *machineFailureCounts) int {
 		if order := cmp.Or(cmp.Compare(b.score, a.score), cmp.Compare(b.failed, a.failed)); order != 0 {
 			return order
 		}
@@ -145,7 +145,7 @@ func (c *failureCounter) worstMachines(limit int) []api.RankedMachine {
 			FailureCount: c.newFailureCount(m.failed, m.isolated, m.newestRun),
 			JobCount:     len(m.jobs),
 		}
-		slices.SortFunc(m.jobs, func(a, b jobFailures) int {
+		slices.SortFunc(m.jobs, func(a, b jobFailureCounts) int {
 			return int(cmp.Or(b.isolated-a.isolated, b.failed-a.failed, a.newestRun-b.newestRun))
 		})
 		for _, j := range m.jobs {

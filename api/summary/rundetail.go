@@ -62,7 +62,7 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 	}
 	addRetryChain(&out, s.retryChainOf(r), history.Usual)
 	grouper := machineGrouper{
-		lastLines:      s.newLastLineReader(ctx),
+		lastLines:      s.newLastOutputLineReader(ctx),
 		nowMillis:      s.Now.UnixMilli(),
 		compareRunning: r.Counts[saltpeter.Started] <= maxRunningToCompare,
 		outputDropped:  r.OutputDropped,
@@ -74,9 +74,8 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 	return out, nil
 }
 
-// MachinesInSameGroup returns the names of all machines that [Summarizer.Run] groups with the given machine, because
-// they have the same result and output. The given machine must have failed or been killed. query has the same meaning
-// as in [Summarizer.Run].
+// MachinesInSameGroup returns the machines of a run that have the same result and output as the given machine, which
+// must have failed or been killed. The grouping and the query filter are those of [Summarizer.Run].
 func (s *Summarizer) MachinesInSameGroup(ctx context.Context, id, machine, query string) ([]string, error) {
 	r, err := FindRun(s.View, id)
 	if err != nil {
@@ -90,7 +89,7 @@ func (s *Summarizer) MachinesInSameGroup(ctx context.Context, id, machine, query
 		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "run %s did not fail on %s", r.ID, machine)
 	}
 	grouper := machineGrouper{
-		lastLines:     &lastLineReader{ctx, s.service, s.View, time.Now().Add(sameGroupTimeout)},
+		lastLines:     &lastOutputLineReader{ctx, s.service, s.View, time.Now().Add(sameGroupTimeout)},
 		outputDropped: r.OutputDropped,
 	}
 	key := grouper.keyOf(&reference)
@@ -122,7 +121,7 @@ func boolToInt(b bool) int {
 
 // machineGrouper groups the machines of a run by result and output.
 type machineGrouper struct {
-	lastLines      *lastLineReader
+	lastLines      *lastOutputLineReader
 	nowMillis      int64
 	compareRunning bool // true if few enough machines are running to group them by output
 	outputDropped  bool
@@ -131,7 +130,7 @@ type machineGrouper struct {
 	unread         int
 }
 
-// machineGroupKey holds everything that the machines of one group have in common.
+// machineGroupKey is the result and output by which the machines of a run are grouped.
 type machineGroupKey struct {
 	state                         saltpeter.TargetState
 	code, signal                  int
@@ -140,7 +139,7 @@ type machineGroupKey struct {
 	outputRead                    bool
 }
 
-// addRun sorts a run's machines into groups. It includes only machines whose name or output contains the query.
+// addRun assigns each machine of a run to a group. It skips a machine unless its name or output contains the query.
 func (g *machineGrouper) addRun(v View, r *saltpeter.Run, query string) {
 	deadline := time.Now().Add(runSearchTimeout)
 	v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
@@ -156,7 +155,8 @@ func (g *machineGrouper) addRun(v View, r *saltpeter.Run, query string) {
 	})
 }
 
-// isOutputMissing reports whether the run's output was dropped, and the machine has sent no output since.
+// isOutputMissing reports whether the machine has no stored output because the run's output was deleted. Output that
+// arrived after the deletion is not missing.
 func (g *machineGrouper) isOutputMissing(t *saltpeter.Target) bool {
 	return g.outputDropped && t.Stored == 0
 }
@@ -228,9 +228,10 @@ func addMachineToGroup(group *api.MachineGroup, t *saltpeter.Target) {
 	}
 }
 
-// mergeNumericVariants merges groups whose output differs only in numbers, if there are more than maxNumericVariants
-// such groups. Numbers that vary so much are probably counters or times rather than results.
-func (g *machineGrouper) mergeNumericVariants() {
+// mergeGroupsDifferingInNumbers merges machine groups whose output is equal except for numbers. It does so only if
+// there are more than maxNumericVariants of them, because such numbers are then probably counters or times, not
+// results.
+func (g *machineGrouper) mergeGroupsDifferingInNumbers() {
 	variants := map[machineGroupKey]int{}
 	first := map[machineGroupKey]*api.MachineGroup{}
 	for _, key := range g.order {
@@ -255,9 +256,9 @@ func (g *machineGrouper) mergeNumericVariants() {
 // sortedGroups returns the groups in the order failed, running, waiting and successful. Within each of these, the
 // largest group comes first.
 func (g *machineGrouper) sortedGroups() []api.MachineGroup {
-	g.mergeNumericVariants()
+	g.mergeGroupsDifferingInNumbers()
 	slices.SortStableFunc(g.order, func(a, b machineGroupKey) int {
-		return cmp.Or(cmp.Compare(stateSortKey(a.state), stateSortKey(b.state)),
+		return cmp.Or(cmp.Compare(targetStateSortKey(a.state), targetStateSortKey(b.state)),
 			cmp.Compare(g.groups[b].Count, g.groups[a].Count),
 			cmp.Compare(a.state, b.state), cmp.Compare(a.code, b.code))
 	})
@@ -280,7 +281,7 @@ func (g *machineGrouper) sortedGroups() []api.MachineGroup {
 	return out
 }
 
-// mergeMachineGroups adds the machines of src to dst. The two groups have different output.
+// mergeMachineGroups adds the machines of src to dst, and marks dst as having output that differs between machines.
 func mergeMachineGroups(dst, src *api.MachineGroup) {
 	dst.Same = false
 	dst.Count += src.Count
@@ -292,7 +293,7 @@ func mergeMachineGroups(dst, src *api.MachineGroup) {
 
 func targetFailed(t *saltpeter.Target) bool { return index.IsFailure(t.State) }
 
-func stateSortKey(s saltpeter.TargetState) int {
+func targetStateSortKey(s saltpeter.TargetState) int {
 	switch {
 	case index.IsFailure(s):
 		return 0
@@ -309,8 +310,9 @@ func stateSortKey(s saltpeter.TargetState) int {
 	}
 }
 
-// outputContains reports whether t's output contains text. ok is false if the output could not be read before deadline.
-func (l *lastLineReader) outputContains(t *saltpeter.Target, text string, deadline time.Time) (found, ok bool) {
+// outputContains searches one machine's output for the given text. The second result is false if the output could not
+// be read before the deadline.
+func (l *lastOutputLineReader) outputContains(t *saltpeter.Target, text string, deadline time.Time) (found, ok bool) {
 	if t.Stored == 0 {
 		return false, true
 	}
@@ -343,7 +345,7 @@ func (l *lastLineReader) outputContains(t *saltpeter.Target, text string, deadli
 	}
 }
 
-// Target returns the target for machine in the run with the given ID.
+// Target returns the state of one machine in the run with the given ID.
 func (s *Summarizer) Target(run, machine string) (saltpeter.Target, error) {
 	r, err := FindRun(s.View, run)
 	if err != nil {

@@ -10,14 +10,14 @@ import (
 // runsPerWalkStep is the number of runs that are filtered between two checks of the deadline.
 const runsPerWalkStep = 20_000
 
-// walkWithDeadline is like [RunQuery.Walk], but stops at the deadline. It always takes at least one step of up to
+// walkWithDeadline is like [RunQuery.Walk], but stops at the deadline. It always reads at least one batch of up to
 // runsPerWalkStep runs, even if the deadline has passed.
 func (q RunQuery) walkWithDeadline(
 	v View, before uint64, deadline time.Time, yield func(*saltpeter.Run, *saltpeter.Target) bool,
 ) (next uint64) {
 	filter := q.indexedFilter(v)
 	for first := true; ; first = false {
-		r := newestRunBelow(v, filter, before)
+		r := newestRunBeforeNumber(v, filter, before)
 		if r == nil {
 			return 0
 		}
@@ -37,9 +37,9 @@ func (q RunQuery) walkWithDeadline(
 	}
 }
 
-// walkOneStep is like [RunQuery.Walk], but covers only about runsPerWalkStep runs. Its work is bounded, however few
+// walkOneBatch is like [RunQuery.Walk], but covers only about runsPerWalkStep runs. Its work is bounded, however few
 // runs match.
-func (q RunQuery) walkOneStep(v View, before uint64, yield func(*saltpeter.Run, *saltpeter.Target) bool) (next uint64) {
+func (q RunQuery) walkOneBatch(v View, before uint64, yield func(*saltpeter.Run, *saltpeter.Target) bool) (next uint64) {
 	return q.walkWithDeadline(v, before, time.Time{}, yield)
 }
 
@@ -51,7 +51,8 @@ type runPage struct {
 
 func newRunPage(limit int) *runPage { return &runPage{runs: []api.Run{}, limit: limit} }
 
-// add appends r to the page, together with its target t unless that is nil. It returns false if the page was full.
+// add appends a run to the page, or returns false if the page is full. If t is not nil, the entry includes that
+// machine's result.
 func (p *runPage) add(r *saltpeter.Run, t *saltpeter.Target) bool {
 	if len(p.runs) == p.limit {
 		return false
@@ -64,8 +65,8 @@ func (p *runPage) add(r *saltpeter.Run, t *saltpeter.Target) bool {
 	return true
 }
 
-// ListRuns returns up to limit runs that q selects, newest first. It is like [Summarizer.Runs], but bounded by work
-// instead of time. See [RunQuery.Walk] for the parameters beforeNum and budget, and the result next.
+// ListRuns returns up to limit runs that match q, newest first. Unlike [Summarizer.Runs], it limits the number of runs
+// read, not the time spent. beforeNum, budget and the second result work as in [RunQuery.Walk].
 func ListRuns(v View, q *RunQuery, beforeNum uint64, limit, budget int) (runs []api.Run, next uint64) {
 	page := newRunPage(limit)
 	next = q.Walk(v, beforeNum, budget, page.add)
@@ -79,7 +80,7 @@ func (s *Summarizer) Runs(search Search) (runs []api.Run, end api.SearchEnd) {
 	end.Before = search.walkWithDeadline(s.View, search.Before, time.Now().Add(search.Budget), page.add)
 	end.Complete = end.Before == 0
 	if !end.Complete {
-		end.Reached = api.Time(newestRunBelow(s.View, saltpeter.RunFilter{}, end.Before).ClaimedMillis)
+		end.Reached = api.Time(newestRunBeforeNumber(s.View, saltpeter.RunFilter{}, end.Before).ClaimedMillis)
 	}
 	return page.runs, end
 }

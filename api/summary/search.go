@@ -56,9 +56,11 @@ func (s *Summarizer) Search(ctx context.Context, search Search) (api.Found, erro
 	return out, err
 }
 
-// StreamSearch is like [Summarizer.Search], but passes each matching run to yield as soon as it is found, newest first,
-// until yield returns false. yield also gets the [Search.Before] value that resumes the search after that run. While
-// the search is working, yield is also called frequently with a nil run.
+// StreamSearch is like [Summarizer.Search], but passes each matching run to yield as soon as it is found, newest first.
+// It stops when yield returns false.
+//
+// The second argument of yield is the [Search.Before] value that resumes the search after that run. As a keep-alive,
+// yield is also called frequently with a nil run.
 func (s *Summarizer) StreamSearch(
 	ctx context.Context, search Search, yield func(r *api.FoundRun, before uint64) bool,
 ) (api.SearchEnd, error) {
@@ -66,17 +68,17 @@ func (s *Summarizer) StreamSearch(
 	if err != nil {
 		return api.SearchEnd{}, err
 	}
-	scanner := runScanner[runMatches]{
+	scanner := runOutputScanner[runSearchMatches]{
 		limit: search.Limit,
-		onLine: func(m *runMatches, r *saltpeter.Run, t *saltpeter.Target, line *grep.Line) bool {
+		onLine: func(m *runSearchMatches, r *saltpeter.Run, t *saltpeter.Target, line *grep.Line) bool {
 			return m.add(line, min(search.Lines, MaxFoundLines), func() api.FoundLine {
 				return newMatchingLine(r, t, line, pattern)
 			})
 		},
-		onRun:     func(r *saltpeter.Run, m *runMatches) bool { return yield(m.toAPI(r), r.Num) },
+		onRun:     func(r *saltpeter.Run, m *runSearchMatches) bool { return yield(m.toAPI(r), r.Num) },
 		keepAlive: func(before uint64) bool { return yield(nil, before) },
 	}
-	return s.runSearch(ctx, &search, func(scope searchScope) (api.SearchEnd, error) {
+	return s.runSearchWhenAdmitted(ctx, &search, func(scope searchRunRange) (api.SearchEnd, error) {
 		return scanner.scan(ctx, s, &search, scope, pattern)
 	})
 }
@@ -98,36 +100,36 @@ func newFoundLine(r *saltpeter.Run, t *saltpeter.Target, millis int64, text stri
 	}
 }
 
-// runMatches collects the matching lines of one run.
-type runMatches struct {
+// runSearchMatches collects the matching lines of one run.
+type runSearchMatches struct {
 	count      int
 	machines   bitSet
-	firstLines []orderedLine // sorted by order
+	firstLines []matchedLineWithSortKey // sorted by order
 }
 
-type orderedLine struct {
+type matchedLineWithSortKey struct {
 	order [3]uint64
 	*api.FoundLine
 }
 
-// add counts a matching line, and stores it if it is among the first maxLines. It reports whether the number of stored
-// lines grew.
-func (m *runMatches) add(line *grep.Line, maxLines int, format func() api.FoundLine) bool {
+// add counts a matching line, and keeps it if it sorts among the run's first maxLines matches. It reports whether more
+// lines are kept than before.
+func (m *runSearchMatches) add(line *grep.Line, maxLines int, format func() api.FoundLine) bool {
 	m.count++
 	m.machines.add(int(line.Ref.Target))
 	order := [3]uint64{uint64(line.Ref.Target), line.Order[0], line.Order[1]}
-	pos, _ := slices.BinarySearchFunc(m.firstLines, order, func(k orderedLine, order [3]uint64) int {
+	pos, _ := slices.BinarySearchFunc(m.firstLines, order, func(k matchedLineWithSortKey, order [3]uint64) int {
 		return cmp.Or(slices.Compare(k.order[:], order[:]), -1)
 	})
 	if pos >= maxLines {
 		return false
 	}
 	previousLen := len(m.firstLines)
-	m.firstLines = slices.Insert(m.firstLines[:min(previousLen, maxLines-1)], pos, orderedLine{order, new(format())})
+	m.firstLines = slices.Insert(m.firstLines[:min(previousLen, maxLines-1)], pos, matchedLineWithSortKey{order, new(format())})
 	return previousLen < maxLines
 }
 
-func (m *runMatches) toAPI(r *saltpeter.Run) *api.FoundRun {
+func (m *runSearchMatches) toAPI(r *saltpeter.Run) *api.FoundRun {
 	out := &api.FoundRun{
 		Run: RunOf(r), Matches: m.count, Machines: m.machines.size(), Lines: make([]api.FoundLine, len(m.firstLines)),
 	}

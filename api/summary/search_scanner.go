@@ -30,9 +30,8 @@ const (
 	maxExtraPendingRuns = 256
 )
 
-// searchLimiter prevents searches from slowing down the node. It admits only maxConcurrentSearches at a time. An
-// admitted search also needs a worker slot to do any work. There is one slot for every two CPU cores, and the searches
-// take turns.
+// searchLimiter keeps output searches from slowing down the node. It admits at most maxConcurrentSearches at a time.
+// The admitted searches take turns on the worker slots, of which there is one per two CPU cores.
 type searchLimiter struct{ admitted, workers chan struct{} }
 
 func newSearchLimiter() searchLimiter {
@@ -58,28 +57,27 @@ func (l searchLimiter) acquire(ctx context.Context) error {
 
 func (l searchLimiter) release() { <-l.workers; <-l.admitted }
 
-// releaseWorkerDuring gives up the caller's worker slot while f runs, so that other searches can work.
-func (l searchLimiter) releaseWorkerDuring(f func()) {
+// yieldWorkerSlotWhile gives up the caller's worker slot while f runs, so that other searches can work.
+func (l searchLimiter) yieldWorkerSlotWhile(f func()) {
 	<-l.workers
 	defer func() { l.workers <- struct{}{} }()
 	f()
 }
 
-// newSearchEnd describes how far a search got. Runs with numbers below beforeNum have not been read yet. The search is
-// complete once it has read oldestInScope.
-func newSearchEnd(v View, beforeNum uint64, oldestInScope *saltpeter.Run) api.SearchEnd {
+// newSearchProgress describes how far back a search has read. beforeNum is the boundary: runs with lower numbers are
+// unread. The search is complete once it has read the run oldestInScope.
+func newSearchProgress(v View, beforeNum uint64, oldestInScope *saltpeter.Run) api.SearchEnd {
 	if beforeNum <= oldestInScope.Num {
 		return api.SearchEnd{Complete: true}
 	}
 	return api.SearchEnd{
-		Before: beforeNum, Reached: api.Time(newestRunBelow(v, saltpeter.RunFilter{}, beforeNum).ClaimedMillis),
+		Before: beforeNum, Reached: api.Time(newestRunBeforeNumber(v, saltpeter.RunFilter{}, beforeNum).ClaimedMillis),
 	}
 }
 
-// runScanner collects the matching lines of an output scan, which arrive in any order, and emits them run by run,
-// newest run first. A value of type T accumulates the lines of one run. If too much is buffered, the oldest runs are
-// deferred to a later scan.
-type runScanner[T any] struct {
+// runOutputScanner turns the unordered matching lines of an output search into one result per run, emitted newest run
+// first. T is the type of that result. If too many lines are buffered, the oldest runs are left for a later scan.
+type runOutputScanner[T any] struct {
 	// limit is the maximum number of runs to emit, or 0 for no limit.
 	limit int
 	// onLine adds a matching line to a run's result, and reports whether the result grew.
@@ -99,19 +97,19 @@ type runScanner[T any] struct {
 	// began.
 	initialCompletedFrom, completedFrom uint64
 	floor                               uint64 // runs with lower numbers are deferred to the next scan
-	pending                             btree.Map[uint64, *pendingRun[T]]
+	pending                             btree.Map[uint64, *partiallyScannedRun[T]]
 	rejected                            map[uint64]bool  // runs that don't match the query
 	target                              saltpeter.Target // the target of the previous line
 	targetMatches                       bool
 	buffered                            int // pending runs plus the lines or messages stored for them
-	deferrals                           int // calls to deferOldestRun in the current scan
+	deferrals                           int // calls to deferOldestRunToNextScan in the current scan
 	emittedRuns                         int
 	turnBytes                           int // bytes read since the worker slot was last yielded
 	stopped                             bool
 }
 
-// pendingRun is a run for which the scan may still find more lines.
-type pendingRun[T any] struct {
+// partiallyScannedRun is a run for which the scan may still find more lines.
+type partiallyScannedRun[T any] struct {
 	run      *saltpeter.Run
 	result   T
 	buffered int
@@ -121,9 +119,9 @@ type pendingRun[T any] struct {
 // errSearchStopped cancels a scan when the search has enough results or has run out of time.
 var errSearchStopped = errors.New("the search was stopped")
 
-// scan searches the output of the runs in scope. The caller must hold a worker slot of the searchLimiter.
-func (s *runScanner[T]) scan(
-	ctx context.Context, summarizer *Summarizer, search *Search, scope searchScope, lines grep.LineMatcher,
+// scan searches the output of the runs in the given range. The caller must have acquired the searchLimiter.
+func (s *runOutputScanner[T]) scan(
+	ctx context.Context, summarizer *Summarizer, search *Search, scope searchRunRange, lines grep.LineMatcher,
 ) (api.SearchEnd, error) {
 	oldest, newest := scope.oldest, scope.newest
 	scanCtx, cancel := context.WithCancelCause(ctx)
@@ -153,19 +151,20 @@ func (s *runScanner[T]) scan(
 		}
 		unreadable = max(unreadable, damaged)
 	}
-	end := newSearchEnd(summarizer.View, s.completedFrom, oldest)
+	end := newSearchProgress(summarizer.View, s.completedFrom, oldest)
 	end.Unreadable = unreadable
 	end.Complete = end.Complete && unreadable == 0
 	end.Missing = summarizer.countMissingOutput(ctx, search, end.Before, func() { s.keepAlive(s.completedFrom) })
 	return end, nil
 }
 
-// May implements [grep.LineMatcher]. It also yields the worker slot after every bytesPerTurn bytes.
-func (s *runScanner[T]) May(lines []byte) bool {
+// May implements [grep.LineMatcher] by reporting whether the lines may contain a match. After every bytesPerTurn bytes,
+// it also lets other searches take a turn.
+func (s *runOutputScanner[T]) May(lines []byte) bool {
 	s.turnBytes += len(lines)
 	if s.turnBytes >= bytesPerTurn {
 		s.turnBytes = 0
-		s.limiter.releaseWorkerDuring(s.checkShouldStop)
+		s.limiter.yieldWorkerSlotWhile(s.updateStoppedFlag)
 		if s.stopped {
 			s.cancel(errSearchStopped)
 		}
@@ -173,14 +172,14 @@ func (s *runScanner[T]) May(lines []byte) bool {
 	return !s.stopped && s.LineMatcher.May(lines)
 }
 
-// checkShouldStop sets s.stopped if the search is out of time or keepAlive returns false.
-func (s *runScanner[T]) checkShouldStop() {
+// updateStoppedFlag sets s.stopped if the search is out of time or keepAlive returns false.
+func (s *runOutputScanner[T]) updateStoppedFlag() {
 	s.stopped = s.stopped || s.isOutOfTime() || !s.keepAlive(s.completedFrom)
 }
 
-// isOutOfTime reports whether the search has passed its deadline. A search that has not completed any run may exceed
-// the deadline by maxSearchOvertime.
-func (s *runScanner[T]) isOutOfTime() bool {
+// isOutOfTime reports whether the search has passed its deadline. Until the search has finished its first run, the
+// deadline is extended by maxSearchOvertime.
+func (s *runOutputScanner[T]) isOutOfTime() bool {
 	if s.deadline.IsZero() {
 		return false
 	}
@@ -191,10 +190,10 @@ func (s *runScanner[T]) isOutOfTime() bool {
 	return overtime > maxSearchOvertime
 }
 
-func (s *runScanner[T]) wantsRun(run uint64) bool { return run >= s.floor && !s.rejected[run] }
+func (s *runOutputScanner[T]) wantsRun(run uint64) bool { return run >= s.floor && !s.rejected[run] }
 
-func (s *runScanner[T]) handleLine(line grep.Line) {
-	entry := s.pendingRunFor(line.Ref.Run)
+func (s *runOutputScanner[T]) handleLine(line grep.Line) {
+	entry := s.getOrAddPendingRun(line.Ref.Run)
 	if entry == nil {
 		return
 	}
@@ -214,21 +213,22 @@ func (s *runScanner[T]) handleLine(line grep.Line) {
 		s.buffered += grew
 	}
 	for s.pending.Len() > 1 && s.isOverBufferLimit() {
-		s.deferOldestRun()
+		s.deferOldestRunToNextScan()
 	}
 }
 
-// isOverBufferLimit reports whether the scanner buffers too many items, or far more runs than it may still emit.
-func (s *runScanner[T]) isOverBufferLimit() bool {
+// isOverBufferLimit reports whether the scanner holds too much in memory: either too many lines and runs in total, or
+// far more runs than its result limit can use.
+func (s *runOutputScanner[T]) isOverBufferLimit() bool {
 	if s.buffered > maxBufferedItems {
 		return true
 	}
 	return s.limit > 0 && s.pending.Len() > s.limit-s.emittedRuns+maxExtraPendingRuns
 }
 
-// pendingRunFor returns the pending entry for run number num, and creates it if needed. It returns nil if the run is
-// deferred or does not match the query.
-func (s *runScanner[T]) pendingRunFor(num uint64) *pendingRun[T] {
+// getOrAddPendingRun returns the buffer for a run's matching lines, and creates it if needed. It returns nil if the run
+// does not match the query, or is left for a later scan.
+func (s *runOutputScanner[T]) getOrAddPendingRun(num uint64) *partiallyScannedRun[T] {
 	if entry, ok := s.pending.Get(num); ok || !s.wantsRun(num) {
 		return entry
 	}
@@ -237,17 +237,17 @@ func (s *runScanner[T]) pendingRunFor(num uint64) *pendingRun[T] {
 		s.rejected[num] = true
 		return nil
 	}
-	entry := &pendingRun[T]{run: run, buffered: 1}
+	entry := &partiallyScannedRun[T]{run: run, buffered: 1}
 	s.pending.Set(num, entry)
 	s.buffered++
 	return entry
 }
 
-// deferOldestRun frees buffer space by deferring the oldest pending run to the next scan.
+// deferOldestRunToNextScan frees memory by dropping the oldest buffered run. The next scan reads that run again.
 //
-// It also periodically defers the older half of all remaining runs at once. An output file may hold 100,000 small runs
-// and delivers them oldest first, so each run would otherwise just displace the previous one.
-func (s *runScanner[T]) deferOldestRun() {
+// Periodically it also defers the older half of the runs that are left to scan. Without this, an output file with
+// 100,000 small runs, stored oldest first, would cause one eviction per run.
+func (s *runOutputScanner[T]) deferOldestRunToNextScan() {
 	oldest, _, _ := s.pending.Min()
 	s.floor = oldest + 1
 	s.deferrals++
@@ -260,11 +260,11 @@ func (s *runScanner[T]) deferOldestRun() {
 	}
 }
 
-// emitCompletedRuns emits the pending runs whose numbers are greater than completedAbove. The scan has found all their
-// lines. It reports whether the scan should continue.
-func (s *runScanner[T]) emitCompletedRuns(completedAbove uint64) bool {
+// emitCompletedRuns passes the fully scanned runs to the onRun callback, and reports whether the scan should continue.
+// A run is fully scanned if its number is greater than completedAbove.
+func (s *runOutputScanner[T]) emitCompletedRuns(completedAbove uint64) bool {
 	clear(s.rejected)
-	s.limiter.releaseWorkerDuring(func() {
+	s.limiter.yieldWorkerSlotWhile(func() {
 		for !s.stopped {
 			num, entry, ok := s.pending.Max()
 			if !ok || num <= completedAbove {
@@ -280,7 +280,7 @@ func (s *runScanner[T]) emitCompletedRuns(completedAbove uint64) bool {
 		}
 		if !s.stopped {
 			s.completedFrom = min(s.completedFrom, max(completedAbove+1, s.floor))
-			s.checkShouldStop()
+			s.updateStoppedFlag()
 		}
 	})
 	return !s.stopped && s.completedFrom > s.floor

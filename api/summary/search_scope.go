@@ -13,18 +13,19 @@ import (
 // missingCountTimeout limits how long a search counts the runs whose output is no longer stored.
 const missingCountTimeout = 3 * time.Second
 
-// searchScope holds the range of runs that a search covers, and its deadline.
-type searchScope struct {
+// searchRunRange holds the range of runs that a search covers, and its deadline.
+type searchRunRange struct {
 	oldest, newest *saltpeter.Run
 	deadline       time.Time // zero if there is no time limit
 }
 
-// runSearch waits until the node admits another search, and then calls searchRuns to do the work. The call is skipped
-// if the search covers no runs. On the last page, the result also says when the history begins.
-func (s *Summarizer) runSearch(
-	ctx context.Context, search *Search, searchRuns func(searchScope) (api.SearchEnd, error),
+// runSearchWhenAdmitted waits for the node's searchLimiter, and then calls searchRuns with the range of runs to search.
+// It skips the call if that range is empty. If the search reaches its last page, the result also says when the stored
+// history begins.
+func (s *Summarizer) runSearchWhenAdmitted(
+	ctx context.Context, search *Search, searchRuns func(searchRunRange) (api.SearchEnd, error),
 ) (api.SearchEnd, error) {
-	var scope searchScope
+	var scope searchRunRange
 	if search.Budget > 0 {
 		scope.deadline = time.Now().Add(search.Budget)
 	}
@@ -33,7 +34,7 @@ func (s *Summarizer) runSearch(
 	}
 	defer s.service.searchLimiter.release()
 	end := api.SearchEnd{Complete: true}
-	scope.oldest, scope.newest = search.runRange(s.View)
+	scope.oldest, scope.newest = search.oldestAndNewestRun(s.View)
 	if scope.newest != nil {
 		var err error
 		if end, err = searchRuns(scope); err != nil {
@@ -41,25 +42,26 @@ func (s *Summarizer) runSearch(
 		}
 	}
 	if end.Before == 0 {
-		search.addHistoryStart(s.View, &end)
+		search.reportHistoryStart(s.View, &end)
 	}
 	return end, nil
 }
 
-// runRange returns the oldest and the newest run for the search's job and period, or nil if there is none. It ignores
-// the other filters, because each step of the binary search would have to read the whole history to apply them.
-func (s *Search) runRange(v View) (oldest, newest *saltpeter.Run) {
+// oldestAndNewestRun returns the first and last run of the search's job and period, or nil if there is none. It ignores
+// the search's other filters, because they would make each step of its binary search read the whole history.
+func (s *Search) oldestAndNewestRun(v View) (oldest, newest *saltpeter.Run) {
 	filter := s.indexedFilter(v)
-	newest = newestRunBelow(v, filter, s.Before)
+	newest = newestRunBeforeNumber(v, filter, s.Before)
 	if newest == nil {
 		return nil, nil
 	}
-	lowest := sort.Search(int(newest.Num), func(n int) bool { return newestRunBelow(v, filter, uint64(n)+1) != nil })
-	return newestRunBelow(v, filter, uint64(lowest)+1), newest
+	lowest := sort.Search(int(newest.Num), func(n int) bool { return newestRunBeforeNumber(v, filter, uint64(n)+1) != nil })
+	return newestRunBeforeNumber(v, filter, uint64(lowest)+1), newest
 }
 
-// addHistoryStart sets end.HistoryFrom and end.ShorterJobs if the search's period begins before the history does.
-func (s *Search) addHistoryStart(v View, end *api.SearchEnd) {
+// reportHistoryStart notes in the search result that the stored history is shorter than the searched period, if it is.
+// It sets the fields HistoryFrom and ShorterJobs.
+func (s *Search) reportHistoryStart(v View, end *api.SearchEnd) {
 	from, shorter := historyStart(v, &s.RunQuery)
 	if int64(from) > s.SinceMillis {
 		end.HistoryFrom = from
@@ -69,9 +71,9 @@ func (s *Search) addHistoryStart(v View, end *api.SearchEnd) {
 	}
 }
 
-// countMissingOutput counts the selected runs whose output is no longer stored, down to run number lowestNum. The
-// caller must hold a worker slot of the searchLimiter. After each step through the history, the slot is released
-// briefly and keepAlive is called.
+// countMissingOutput counts the runs in a search whose output is no longer stored, back to run number lowestNum. The
+// caller must have acquired the searchLimiter. Between batches of runs, it lets other searches take a turn and calls
+// keepAlive.
 func (s *Summarizer) countMissingOutput(
 	ctx context.Context, search *Search, lowestNum uint64, keepAlive func(),
 ) api.MissingOutput {
@@ -80,17 +82,17 @@ func (s *Summarizer) countMissingOutput(
 	q := search.RunQuery
 	q.base.OutputDropped = true
 	for before := search.Before; ; {
-		before = q.walkOneStep(s.View, before, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		before = q.walkOneBatch(s.View, before, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 			if r.Num < lowestNum {
 				return false
 			}
-			addMissingRun(&missing, r)
+			countRunWithMissingOutput(&missing, r)
 			return true
 		})
 		if before <= lowestNum {
 			return missing
 		}
-		s.service.searchLimiter.releaseWorkerDuring(keepAlive)
+		s.service.searchLimiter.yieldWorkerSlotWhile(keepAlive)
 		if ctx.Err() != nil || time.Now().After(deadline) {
 			missing.AtLeast = true
 			return missing
@@ -98,9 +100,9 @@ func (s *Summarizer) countMissingOutput(
 	}
 }
 
-// addMissingRun counts a run whose output is no longer stored, either as deleted or as not restored. r.OutputDropped
-// must be true.
-func addMissingRun(missing *api.MissingOutput, r *saltpeter.Run) {
+// countRunWithMissingOutput increments the counter for the reason why a run's output is gone: deleted, or not restored
+// from a backup. r.OutputDropped must be true.
+func countRunWithMissingOutput(missing *api.MissingOutput, r *saltpeter.Run) {
 	if r.OutputNotRestored {
 		missing.NotRestored++
 	} else {

@@ -17,34 +17,34 @@ const (
 	maxSkipSummaries = 100
 )
 
-// skipCauseKey identifies a common cause of skipped starts, such as one maintenance window, or one minute in which
-// several jobs missed a start.
-type skipCauseKey struct {
+// skippedStartCauseKey identifies a common cause of skipped starts, such as one maintenance window, or one minute in
+// which several jobs missed a start.
+type skippedStartCauseKey struct {
 	reason saltpeter.SkipReason
 	detail string
 	job    string
 	minute int64
 }
 
-// lastSkips is like [View.LastSkips], but omits the skips recorded in shadow mode, where another scheduler started the
-// job.
-func (s *Summarizer) lastSkips(job string, since int64, minCount int) []saltpeter.Skip {
+// recentSkippedStarts returns the result of [View.LastSkips] without the skips from shadow mode. In that mode another
+// scheduler starts the jobs, so those starts were not really missed.
+func (s *Summarizer) recentSkippedStarts(job string, since int64, minCount int) []saltpeter.Skip {
 	all := s.View.LastSkips(job, since, minCount)
-	if !slices.ContainsFunc(all, isShadowSkip) {
+	if !slices.ContainsFunc(all, isShadowModeSkip) {
 		return all
 	}
-	return slices.DeleteFunc(slices.Clone(all), isShadowSkip)
+	return slices.DeleteFunc(slices.Clone(all), isShadowModeSkip)
 }
 
-// skipsBetween returns the job's skipped starts between fromUnix and toUnix, which are in seconds. Each element is a
-// series of consecutive skipped starts. A series that continues beyond toUnix is cut off there.
-func (s *Summarizer) skipsBetween(job string, fromUnix, toUnix int64) (skips []saltpeter.Skip) {
-	for _, skip := range s.lastSkips(job, fromUnix, 0) {
+// skippedStartsBetween returns the job's skipped starts between two Unix times, in seconds. Each element covers one or
+// more consecutive skipped starts, and is truncated at toUnix.
+func (s *Summarizer) skippedStartsBetween(job string, fromUnix, toUnix int64) (skips []saltpeter.Skip) {
+	for _, skip := range s.recentSkippedStarts(job, fromUnix, 0) {
 		if skip.Last < fromUnix || skip.First > toUnix {
 			continue
 		}
-		if _, laterCount := seriesSkipsSince(&skip, toUnix+1); skip.Last > toUnix && laterCount < skip.Count {
-			skip.Last = estimateSkipTick(&skip, skip.Count-laterCount-1)
+		if _, laterCount := countSkippedStartsSince(&skip, toUnix+1); skip.Last > toUnix && laterCount < skip.Count {
+			skip.Last = estimateSkippedStartTime(&skip, skip.Count-laterCount-1)
 			skip.Count -= laterCount
 		}
 		if skip.Last >= fromUnix {
@@ -54,19 +54,19 @@ func (s *Summarizer) skipsBetween(job string, fromUnix, toUnix int64) (skips []s
 	return skips
 }
 
-func isShadowSkip(s saltpeter.Skip) bool { return s.Reason == saltpeter.SkipShadow }
+func isShadowModeSkip(s saltpeter.Skip) bool { return s.Reason == saltpeter.SkipShadow }
 
-// summarizeSkips summarizes the skipped starts of the given jobs in a period, newest first. periodEndUnix is in
+// summarizeSkippedStarts summarizes the skipped starts of the given jobs in a period, newest first. periodEndUnix is in
 // seconds.
-func (s *Summarizer) summarizeSkips(jobs []*jobInfo, periodStart time.Time, periodEndUnix int64) []api.SkipSummary {
-	groupByKey := map[skipCauseKey]*skipGroup{}
-	var groups []*skipGroup
+func (s *Summarizer) summarizeSkippedStarts(jobs []*jobWithHistory, periodStart time.Time, periodEndUnix int64) []api.SkipSummary {
+	groupByKey := map[skippedStartCauseKey]*skippedStartGroup{}
+	var groups []*skippedStartGroup
 	for _, j := range jobs {
 		if j.Skipped == 0 {
 			continue
 		}
-		for _, skip := range s.skipsBetween(j.Job.Name, periodStart.Unix(), periodEndUnix) {
-			key := skipCauseKey{reason: skip.Reason, detail: skip.Detail}
+		for _, skip := range s.skippedStartsBetween(j.Job.Name, periodStart.Unix(), periodEndUnix) {
+			key := skippedStartCauseKey{reason: skip.Reason, detail: skip.Detail}
 			switch skip.Reason {
 			case saltpeter.SkipMissed:
 				key.minute = skip.First / 60
@@ -76,7 +76,7 @@ func (s *Summarizer) summarizeSkips(jobs []*jobInfo, periodStart time.Time, peri
 			}
 			group := groupByKey[key]
 			if group == nil {
-				group = &skipGroup{
+				group = &skippedStartGroup{
 					SkipSummary: api.SkipSummary{
 						Reason: skip.Reason.String(),
 						Group:  j.Job.Group,
@@ -91,8 +91,8 @@ func (s *Summarizer) summarizeSkips(jobs []*jobInfo, periodStart time.Time, peri
 			group.add(j, &skip, periodStart.Unix())
 		}
 	}
-	slices.SortStableFunc(groups, func(a, b *skipGroup) int { return cmp.Compare(b.Last, a.Last) })
-	groups = mergeRepeatedSkips(groups)
+	slices.SortStableFunc(groups, func(a, b *skippedStartGroup) int { return cmp.Compare(b.Last, a.Last) })
+	groups = mergeRepeatedSkipGroups(groups)
 	groups = groups[:min(len(groups), maxSkipSummaries)]
 	out := make([]api.SkipSummary, len(groups))
 	for i, group := range groups {
@@ -102,11 +102,11 @@ func (s *Summarizer) summarizeSkips(jobs []*jobInfo, periodStart time.Time, peri
 	return out
 }
 
-// mergeRepeatedSkips merges groups with the same jobs and reason into the newest of them. Skips for maintenance windows
-// and pauses are not merged, because each window has its own author.
-func mergeRepeatedSkips(newestFirst []*skipGroup) []*skipGroup {
-	newestByKey := map[string]*skipGroup{}
-	return slices.DeleteFunc(newestFirst, func(group *skipGroup) bool {
+// mergeRepeatedSkipGroups combines groups of skipped starts that have the same jobs and reason, keeping the newest
+// group. It leaves groups caused by maintenance or pauses separate, because each window has its own author.
+func mergeRepeatedSkipGroups(newestFirst []*skippedStartGroup) []*skippedStartGroup {
+	newestByKey := map[string]*skippedStartGroup{}
+	return slices.DeleteFunc(newestFirst, func(group *skippedStartGroup) bool {
 		if group.Reason == saltpeter.SkipMaintenance.String() || group.Reason == saltpeter.SkipPaused.String() {
 			return false
 		}
@@ -122,19 +122,19 @@ func mergeRepeatedSkips(newestFirst []*skipGroup) []*skipGroup {
 	})
 }
 
-// skipGroup accumulates an [api.SkipSummary].
-type skipGroup struct {
+// skippedStartGroup collects skipped starts with a common cause into an [api.SkipSummary].
+type skippedStartGroup struct {
 	api.SkipSummary
 	lastJob *saltpeter.Job // the job that was added last
 }
 
-func (g *skipGroup) add(j *jobInfo, skip *saltpeter.Skip, since int64) {
-	first, count := seriesSkipsSince(skip, since)
-	if tickToAPITime(skip.Last) > g.Last {
+func (g *skippedStartGroup) add(j *jobWithHistory, skip *saltpeter.Skip, since int64) {
+	first, count := countSkippedStartsSince(skip, since)
+	if unixSecondsToAPITime(skip.Last) > g.Last {
 		g.Detail = skip.Detail
 	}
-	g.First = min(g.First, tickToAPITime(first))
-	g.Last = max(g.Last, tickToAPITime(skip.Last))
+	g.First = min(g.First, unixSecondsToAPITime(first))
+	g.Last = max(g.Last, unixSecondsToAPITime(skip.Last))
 	g.Starts += int(count)
 	if g.lastJob != j.Job {
 		g.lastJob = j.Job
@@ -148,20 +148,20 @@ func (g *skipGroup) add(j *jobInfo, skip *saltpeter.Skip, since int64) {
 	}
 }
 
-// seriesSkipsSince takes a series of consecutive skipped starts and describes the part at or after sinceUnix. It
-// returns the first scheduled time in that part, and the number of starts. Times are in Unix seconds.
-func seriesSkipsSince(skip *saltpeter.Skip, sinceUnix int64) (first int64, count uint64) {
+// countSkippedStartsSince counts the skipped starts in one skip record that were due at or after sinceUnix. It also
+// returns when the first of them was due. Times are in Unix seconds.
+func countSkippedStartsSince(skip *saltpeter.Skip, sinceUnix int64) (first int64, count uint64) {
 	if skip.First >= sinceUnix || skip.Count < 2 || skip.Last <= skip.First {
 		return skip.First, skip.Count
 	}
 	before := uint64(math.Ceil(float64(sinceUnix-skip.First) * float64(skip.Count-1) / float64(skip.Last-skip.First)))
 	before = min(before, skip.Count-1)
-	return estimateSkipTick(skip, before), skip.Count - before
+	return estimateSkippedStartTime(skip, before), skip.Count - before
 }
 
-// addSkipCause records in the group which run, maintenance window or pause caused the skips, if that cause is still
-// stored.
-func (s *Summarizer) addSkipCause(group *skipGroup) {
+// addSkipCause looks up the run, maintenance window or pause that caused a group of skipped starts, and attaches it to
+// the group. It does nothing if the cause is no longer stored.
+func (s *Summarizer) addSkipCause(group *skippedStartGroup) {
 	switch group.Reason {
 	case saltpeter.SkipOverlap.String():
 		if r, ok := s.View.RunByID(group.Detail); ok {
@@ -183,8 +183,8 @@ func (s *Summarizer) addSkipCause(group *skipGroup) {
 func SkipOf(s *saltpeter.Skip) api.Skip {
 	return api.Skip{
 		Reason: s.Reason.String(),
-		First:  tickToAPITime(s.First),
-		Last:   tickToAPITime(s.Last),
+		First:  unixSecondsToAPITime(s.First),
+		Last:   unixSecondsToAPITime(s.Last),
 		Count:  s.Count,
 		Detail: s.Detail,
 	}

@@ -57,13 +57,13 @@ func (s *Summarizer) feedReaderStatuses() []api.Reader {
 		}
 		out = append(out, reader)
 	}
-	return append(out, readersAwaitingUpgrade(s.View)...)
+	return append(out, sinksAwaitingClusterUpgrade(s.View)...)
 }
 
-// readersAwaitingUpgrade returns a status entry for each configured search server that receives no events yet. Delivery
-// waits until all nodes are upgraded, because a node of the first release can't tell which events other nodes have
-// already delivered.
-func readersAwaitingUpgrade(v View) (out []api.Reader) {
+// sinksAwaitingClusterUpgrade returns a status entry for each Elasticsearch or OpenSearch server that is configured but
+// receives no events yet. Delivery begins once all nodes are upgraded, because nodes of the first release can't tell
+// which events were already delivered.
+func sinksAwaitingClusterUpgrade(v View) (out []api.Reader) {
 	settings := v.Settings()
 	for _, server := range [...]struct{ name, address string }{
 		{saltpeter.ReaderElasticsearch, settings.Elasticsearch}, {saltpeter.ReaderOpensearch, settings.Opensearch},
@@ -76,7 +76,7 @@ func readersAwaitingUpgrade(v View) (out []api.Reader) {
 	return out
 }
 
-func shadowStatus(settings *saltpeter.Settings) *api.Shadow {
+func shadowModeStatus(settings *saltpeter.Settings) *api.Shadow {
 	if !settings.Shadow {
 		return nil
 	}
@@ -118,7 +118,7 @@ func (s *Summarizer) Status(ctx context.Context) api.Status {
 		Heartbeats:  failingHeartbeats(v),
 		Maintenance: []api.Window{},
 		Faults:      append(append([]string{}, node.Faults...), node.ClusterFaults...),
-		Shadow:      shadowStatus(settings),
+		Shadow:      shadowModeStatus(settings),
 	}
 	if node.Forming == "" {
 		status.Launcher = api.Launcher{Kind: settings.Launcher, Problem: node.Launcher}

@@ -25,15 +25,16 @@ type Config struct {
 	Log  *slog.Logger
 }
 
-// Service creates the [Summarizer] values of one node, and holds the caches that they share.
+// Service holds the caches that one node uses to build API summaries. It creates a [Summarizer] for each view of the
+// replicated state.
 type Service struct {
 	Config
 	index      *index.Index
-	tickCounts tickCountCache
+	tickCounts scheduledStartCountCache
 	tails      outputTailCache
 
 	searchLimiter searchLimiter
-	actionEvents  actionEventCache
+	actionEvents  userActionEventCache
 }
 
 // New returns a Service for cfg. It starts no goroutines.
@@ -50,10 +51,11 @@ func New(cfg Config) *Service {
 	}
 }
 
-// RefreshIndex updates the index that summaries are built from, until ctx is done. It requires [Config.Touched].
+// RefreshIndex keeps the cached job and machine summaries up to date until ctx is done. It requires the change tracker
+// in [Config.Touched].
 func (s *Service) RefreshIndex(ctx context.Context) error { return s.index.RefreshLoop(ctx) }
 
-// Matcher queries the launcher for the machines that match a target expression.
+// Matcher resolves a target expression to machines, by asking the launcher (such as Salt).
 type Matcher interface {
 	Match(ctx context.Context, kind string, targets []string, ping bool) (api.Matched, error)
 }
@@ -64,25 +66,26 @@ type Summarizer struct {
 	View           View
 	Now            time.Time
 	Stale          bool // true if no leader has confirmed that the view is current
-	windows        *windowIndex
-	failingByGroup func() map[string]failingCounts // computed on first use
+	windows        *maintenanceWindowIndex
+	failingByGroup func() map[string]failingJobCounts // computed on first use
 
-	jobListsMu sync.Mutex // guards jobLists
-	jobLists   *jobLists  // built on first use
+	jobListsMu sync.Mutex      // guards jobLists
+	jobLists   *sortedJobLists // built on first use
 
-	rankingsMu sync.Mutex                // guards rankings
-	rankings   map[string]*weeklyRanking // keyed by group; each is built on first use
+	rankingsMu sync.Mutex                              // guards rankings
+	rankings   map[string]*weeklyMachineFailureRanking // keyed by group; each is built on first use
 }
 
 // At returns a Summarizer for the view v at the current time.
 func (s *Service) At(v View) *Summarizer {
 	now := s.Now()
-	summarizer := &Summarizer{service: s, View: v, Now: now, windows: newWindowIndex(v, now)}
+	summarizer := &Summarizer{service: s, View: v, Now: now, windows: newMaintenanceWindowIndex(v, now)}
 	summarizer.failingByGroup = sync.OnceValue(summarizer.countFailingJobs)
 	return summarizer
 }
 
-// isFailing reports whether a job has failed on some machine, or as a whole, and has not succeeded there since.
+// isFailing reports whether a job has a failure that no later success has cleared. The failure may be on one machine,
+// or of the job as a whole.
 func isFailing(j *saltpeter.JobStatus) bool {
 	return j.LastEnd != nil && (index.IsRunFailure(j.LastEnd.State) || len(failingMachineNames(j)) > 0)
 }
@@ -114,9 +117,9 @@ func (s *Summarizer) nextStartOf(j *saltpeter.JobStatus, usual time.Duration) ap
 	if hasUnfinishedFullRun && j.Active > 0 && !j.Job.MayOverlap() && usual > 0 {
 		after = max(after, (index.RunStartMillis(r)+usual.Milliseconds())/1000)
 	}
-	next, due := nextUnblockedTick(cronexpr.Of(&j.Job.Schedule), s.windows.forJob(j.Job.Name, j.Job.Group), after)
+	next, due := nextStartOutsideMaintenance(cronexpr.Of(&j.Job.Schedule), s.windows.forJob(j.Job.Name, j.Job.Group), after)
 	if !due {
 		return 0
 	}
-	return tickToAPITime(next)
+	return unixSecondsToAPITime(next)
 }

@@ -27,9 +27,9 @@ const (
 	maxTimelineRange   = 36 * 24 * time.Hour
 )
 
-// laneData accumulates one job's runs and skips for a timeline.
-type laneData struct {
-	*jobInfo
+// timelineJobHistory accumulates one job's runs and skips for a timeline.
+type timelineJobHistory struct {
+	*jobWithHistory
 	runCount   int
 	failedRuns []uint64                                 // run numbers
 	spans      struct{ ok, failed, running []api.Span } // newest first
@@ -49,21 +49,21 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 		return out, err
 	}
 	matchesQuery := s.newJobMatcher(ctx, filter.Query)
-	if j := s.execPseudoJob(); j != nil && (filter.Group == "" || filter.Group == j.Job.Group) {
+	if j := s.pseudoJobForAdHocCommands(); j != nil && (filter.Group == "" || filter.Group == j.Job.Group) {
 		jobs = append(jobs, j)
 	}
-	jobs = slices.DeleteFunc(jobs, func(j *jobInfo) bool { return !matchesQuery(j) })
-	lanes, cutAt := s.collectLanes(ctx, jobs, from, to)
+	jobs = slices.DeleteFunc(jobs, func(j *jobWithHistory) bool { return !matchesQuery(j) })
+	lanes, cutAt := s.collectTimelineHistories(ctx, jobs, from, to)
 	out.CutAt = cutAt
 	if ctx.Err() != nil {
 		return out, ctx.Err()
 	}
-	var withProblems []*laneData
+	var withProblems []*timelineJobHistory
 	for _, lane := range lanes {
 		out.Failed += len(lane.failedRuns)
 		out.OK += lane.runCount - len(lane.failedRuns)
 		for _, skip := range lane.skips {
-			_, n := seriesSkipsSince(&skip, from.Unix())
+			_, n := countSkippedStartsSince(&skip, from.Unix())
 			out.Skipped += int(n)
 		}
 		switch {
@@ -73,10 +73,10 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 			out.Calm = append(out.Calm, lane.Job.Name)
 		case !lane.Job.OneOff: // the spctl exec pseudo-job has no schedule, so it is never quiet
 			out.Quiet++
-			out.Later += boolToInt(s.firstStartBetween(lane.jobInfo, from, to) != 0)
+			out.Later += boolToInt(s.firstStartBetween(lane.jobWithHistory, from, to) != 0)
 		}
 	}
-	slices.SortStableFunc(withProblems, func(a, b *laneData) int { return cmp.Compare(b.lastProblem, a.lastProblem) })
+	slices.SortStableFunc(withProblems, func(a, b *timelineJobHistory) int { return cmp.Compare(b.lastProblem, a.lastProblem) })
 	out.Troubled = len(withProblems)
 	shown := withProblems[:min(len(withProblems), maxLanes)]
 	if strings.TrimSpace(filter.Query) != "" { // a search also shows the jobs without problems
@@ -87,7 +87,7 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 		}
 	}
 	for _, lane := range shown {
-		out.Lanes = append(out.Lanes, s.buildLane(lane, from, to))
+		out.Lanes = append(out.Lanes, s.buildJobTimeline(lane, from, to))
 	}
 	out.Events = s.timelineEvents(ctx, jobs, withProblems, from, to)
 	out.Unlisted = out.Failed + out.Skipped
@@ -97,19 +97,20 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 	return out, nil
 }
 
-// collectLanes collects each job's runs and skipped starts in a period, for the job's row (lane) in a timeline. It
-// makes one pass over the runs and keeps none in memory, because a month can have millions. If there are too many runs,
-// successful ones are omitted before the returned time cutAt.
-func (s *Summarizer) collectLanes(
-	ctx context.Context, jobs []*jobInfo, from, to time.Time,
-) (lanes []*laneData, cutAt api.Time) {
-	lanes = make([]*laneData, len(jobs))
-	byName := make(map[string]*laneData, len(jobs))
+// collectTimelineHistories gathers each job's runs and skipped starts in a period, for a timeline. It reads the runs in
+// one pass without keeping them in memory, because a month can have millions.
+//
+// If there are too many runs, it omits the older successful ones, and returns the cutoff time as cutAt.
+func (s *Summarizer) collectTimelineHistories(
+	ctx context.Context, jobs []*jobWithHistory, from, to time.Time,
+) (lanes []*timelineJobHistory, cutAt api.Time) {
+	lanes = make([]*timelineJobHistory, len(jobs))
+	byName := make(map[string]*timelineJobHistory, len(jobs))
 	for i, j := range jobs {
-		lanes[i] = &laneData{jobInfo: j}
+		lanes[i] = &timelineJobHistory{jobWithHistory: j}
 		byName[j.Job.Name] = lanes[i]
 	}
-	mergeDistance := mergeDistanceFor(from, to)
+	mergeDistance := timelineSpanMergeThreshold(from, to)
 	addRun := func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 		lane := byName[r.Job]
 		if lane == nil {
@@ -130,7 +131,7 @@ func (s *Summarizer) collectLanes(
 			To:   cmp.Or(api.Time(r.EndedMillis), api.TimeOf(s.Now)),
 			N:    1,
 		}
-		*spans = addOlderSpan(*spans, span, mergeDistance)
+		*spans = appendOrMergeOlderSpan(*spans, span, mergeDistance)
 		return ctx.Err() == nil
 	}
 	filter := saltpeter.RunFilter{
@@ -159,7 +160,7 @@ func (s *Summarizer) collectLanes(
 	}
 	for _, lane := range lanes {
 		if lane.Skipped > 0 {
-			lane.skips = s.skipsBetween(lane.Job.Name, from.Unix(), to.Unix())
+			lane.skips = s.skippedStartsBetween(lane.Job.Name, from.Unix(), to.Unix())
 		}
 		for _, skip := range lane.skips {
 			lane.lastProblem = max(lane.lastProblem, skip.Last*1000)
@@ -168,13 +169,15 @@ func (s *Summarizer) collectLanes(
 	return lanes, cutAt
 }
 
-// mergeDistanceFor returns the distance below which two spans in the period are drawn as one.
-func mergeDistanceFor(from, to time.Time) api.Time {
+// timelineSpanMergeThreshold returns the smallest gap that a timeline of the given period can show. Spans that are
+// closer together are drawn as one.
+func timelineSpanMergeThreshold(from, to time.Time) api.Time {
 	return api.Time(to.Sub(from).Milliseconds() / timelineResolution)
 }
 
-// addOlderSpan is like addSpan, but for a list that is sorted newest first. A long span may absorb several later ones.
-func addOlderSpan(spans []api.Span, s api.Span, mergeDistance api.Time) []api.Span {
+// appendOrMergeOlderSpan adds a time span to a list that is sorted newest first. It merges the new span with all spans
+// that it overlaps or that are closer than mergeDistance.
+func appendOrMergeOlderSpan(spans []api.Span, s api.Span, mergeDistance api.Time) []api.Span {
 	for n := len(spans); n > 0 && spans[n-1].From-s.To < mergeDistance; n-- {
 		s = api.Span{From: min(s.From, spans[n-1].From), To: max(s.To, spans[n-1].To), N: s.N + spans[n-1].N}
 		spans = spans[:n-1]
@@ -182,9 +185,9 @@ func addOlderSpan(spans []api.Span, s api.Span, mergeDistance api.Time) []api.Sp
 	return append(spans, s)
 }
 
-// buildLane converts a job's collected runs and skips to its row (lane) in a timeline, and adds the job's planned
-// starts, maintenance windows and pauses.
-func (s *Summarizer) buildLane(data *laneData, from, to time.Time) api.Lane {
+// buildJobTimeline returns one job's row in a timeline. The row shows the job's runs, skipped starts, upcoming starts,
+// maintenance windows and pauses.
+func (s *Summarizer) buildJobTimeline(data *timelineJobHistory, from, to time.Time) api.Lane {
 	out := api.Lane{
 		Job:     data.Job.Name,
 		Group:   data.Job.Group,
@@ -192,26 +195,26 @@ func (s *Summarizer) buildLane(data *laneData, from, to time.Time) api.Lane {
 		Failed:  data.spans.failed,
 		Running: data.spans.running,
 	}
-	mergeDistance := mergeDistanceFor(from, to)
+	mergeDistance := timelineSpanMergeThreshold(from, to)
 	for _, spans := range [][]api.Span{out.OK, out.Failed, out.Running} {
 		slices.Reverse(spans)
 	}
 	for _, skip := range data.skips {
-		first, n := seriesSkipsSince(&skip, from.Unix())
+		first, n := countSkippedStartsSince(&skip, from.Unix())
 		// The skips are far enough apart to be drawn separately.
-		if gap := tickToAPITime(skip.Last-first) / api.Time(max(n, 2)-1); n > 1 && gap > mergeDistance {
+		if gap := unixSecondsToAPITime(skip.Last-first) / api.Time(max(n, 2)-1); n > 1 && gap > mergeDistance {
 			for i := skip.Count - n; i < skip.Count; i++ {
-				at := tickToAPITime(estimateSkipTick(&skip, i))
-				out.Skipped = addSpan(out.Skipped, api.Span{From: at, To: at, N: 1}, mergeDistance)
+				at := unixSecondsToAPITime(estimateSkippedStartTime(&skip, i))
+				out.Skipped = appendOrMergeSpan(out.Skipped, api.Span{From: at, To: at, N: 1}, mergeDistance)
 			}
 			continue
 		}
-		out.Skipped = addSpan(out.Skipped, api.Span{
-			From: tickToAPITime(first), To: tickToAPITime(skip.Last), N: int(n),
+		out.Skipped = appendOrMergeSpan(out.Skipped, api.Span{
+			From: unixSecondsToAPITime(first), To: unixSecondsToAPITime(skip.Last), N: int(n),
 		},
 			mergeDistance)
 	}
-	out.Planned = s.plannedSpans(data.jobInfo, from, to)
+	out.Planned = s.upcomingTimelineSpans(data.jobWithHistory, from, to)
 	for _, w := range s.View.Windows() {
 		begin := api.Time(w.FromMillis)
 		end := cmp.Or(api.Time(w.End()), api.TimeOf(to))
@@ -229,11 +232,11 @@ func (s *Summarizer) buildLane(data *laneData, from, to time.Time) api.Lane {
 
 // firstStartBetween returns the job's first upcoming start in the period that won't be skipped, in Unix seconds, or 0
 // if there is none.
-func (s *Summarizer) firstStartBetween(j *jobInfo, from, to time.Time) int64 {
+func (s *Summarizer) firstStartBetween(j *jobWithHistory, from, to time.Time) int64 {
 	if j.nextStart == 0 || j.nextStart > api.TimeOf(to) {
 		return 0
 	}
-	at, due := nextUnblockedTick(cronexpr.Of(&j.Job.Schedule), s.windows.forJob(j.Job.Name, j.Job.Group),
+	at, due := nextStartOutsideMaintenance(cronexpr.Of(&j.Job.Schedule), s.windows.forJob(j.Job.Name, j.Job.Group),
 		max(int64(j.nextStart)/1000, from.Unix())-1)
 	if !due || at > to.Unix() {
 		return 0
@@ -241,21 +244,21 @@ func (s *Summarizer) firstStartBetween(j *jobInfo, from, to time.Time) int64 {
 	return at
 }
 
-// plannedSpans returns the spans of the job's upcoming starts in the period.
-func (s *Summarizer) plannedSpans(j *jobInfo, from, to time.Time) (spans []api.Span) {
+// upcomingTimelineSpans returns the spans of the job's upcoming starts in the period.
+func (s *Summarizer) upcomingTimelineSpans(j *jobWithHistory, from, to time.Time) (spans []api.Span) {
 	schedule := cronexpr.Of(&j.Job.Schedule)
 	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
 	first := s.firstStartBetween(j, from, to)
-	for at, due := first, first != 0; due && at <= to.Unix(); at, due = nextUnblockedTick(schedule, windows, at) {
-		spans = addSpan(spans, api.Span{From: tickToAPITime(at), To: tickToAPITime(at), N: 1},
-			mergeDistanceFor(from, to))
+	for at, due := first, first != 0; due && at <= to.Unix(); at, due = nextStartOutsideMaintenance(schedule, windows, at) {
+		spans = appendOrMergeSpan(spans, api.Span{From: unixSecondsToAPITime(at), To: unixSecondsToAPITime(at), N: 1},
+			timelineSpanMergeThreshold(from, to))
 	}
 	return spans
 }
 
-// addSpan appends s to spans, which are sorted oldest first. It merges s into the last span if they are less than
-// mergeDistance apart.
-func addSpan(spans []api.Span, s api.Span, mergeDistance api.Time) []api.Span {
+// appendOrMergeSpan adds a time span to a list that is sorted oldest first. If the gap after the last span is smaller
+// than mergeDistance, it extends the last span instead of appending.
+func appendOrMergeSpan(spans []api.Span, s api.Span, mergeDistance api.Time) []api.Span {
 	if n := len(spans); n > 0 && s.From-spans[n-1].To < mergeDistance {
 		spans[n-1].To = max(spans[n-1].To, s.To)
 		spans[n-1].N += s.N
@@ -266,10 +269,10 @@ func addSpan(spans []api.Span, s api.Span, mergeDistance api.Time) []api.Span {
 
 // timelineEvents returns the failed runs and skipped starts in the period as events, newest first.
 func (s *Summarizer) timelineEvents(
-	ctx context.Context, jobs []*jobInfo, lanes []*laneData, from, to time.Time,
+	ctx context.Context, jobs []*jobWithHistory, lanes []*timelineJobHistory, from, to time.Time,
 ) []api.TimelineEvent {
 	var events []api.TimelineEvent
-	for _, skip := range s.summarizeSkips(jobs, from, to.Unix()) {
+	for _, skip := range s.summarizeSkippedStarts(jobs, from, to.Unix()) {
 		e := api.TimelineEvent{
 			State:    skip.Reason,
 			First:    skip.First,
@@ -284,25 +287,25 @@ func (s *Summarizer) timelineEvents(
 		}
 		events = append(events, e)
 	}
-	failures := s.failureEvents(ctx, lanes)
+	failures := s.timelineFailureEvents(ctx, lanes)
 	events = append(events[:min(len(events), max(maxTimelineEvents-len(failures), maxTimelineEvents/4))], failures...)
 	events = events[:min(len(events), maxTimelineEvents)]
 	slices.SortStableFunc(events, func(a, b api.TimelineEvent) int { return cmp.Compare(b.Last, a.Last) })
 	return append([]api.TimelineEvent{}, events...)
 }
 
-// failureEvents groups each job's failed runs by message. It reads the newest failed run of every job, then the second
-// newest, and so on, so that a job that fails constantly can't hide the others.
-func (s *Summarizer) failureEvents(ctx context.Context, lanes []*laneData) (events []api.TimelineEvent) {
-	lastLines := s.newLastLineReader(ctx)
+// timelineFailureEvents returns one timeline event for each job and distinct failure message. It reads the jobs' failed
+// runs round-robin, newest first, so that a constantly failing job can't hide the others.
+func (s *Summarizer) timelineFailureEvents(ctx context.Context, lanes []*timelineJobHistory) (events []api.TimelineEvent) {
+	lastLines := s.newLastOutputLineReader(ctx)
 	eventIndexes := map[[3]string]int{}
 	lanes = slices.Clone(lanes)
 	for round, runsRead := 0, 0; len(lanes) > 0 && runsRead < maxFailureReads; round++ {
-		lanes = slices.DeleteFunc(lanes, func(lane *laneData) bool { return len(lane.failedRuns) <= round })
+		lanes = slices.DeleteFunc(lanes, func(lane *timelineJobHistory) bool { return len(lane.failedRuns) <= round })
 		for _, lane := range lanes[:min(len(lanes), maxFailureReads-runsRead)] {
 			runsRead++
 			r, _ := s.View.Run(lane.failedRuns[round])
-			e, message := newFailureEvent(r, lastLines)
+			e, message := newTimelineFailureEvent(r, lastLines)
 			key := [3]string{r.Job, e.State, message}
 			if i, ok := eventIndexes[key]; ok {
 				events[i].First = e.First
@@ -316,10 +319,10 @@ func (s *Summarizer) failureEvents(ctx context.Context, lanes []*laneData) (even
 	return events
 }
 
-// newFailureEvent returns the event for the failed run r. It also returns the run's normalized message, which is equal
-// for runs that failed in the same way.
-func newFailureEvent(r *saltpeter.Run, lastLines *lastLineReader) (e api.TimelineEvent, message string) {
-	at := cmp.Or(tickToAPITime(r.Tick), api.Time(r.ClaimedMillis))
+// newTimelineFailureEvent returns the event for the failed run r. It also returns the run's normalized message, which
+// is equal for runs that failed in the same way.
+func newTimelineFailureEvent(r *saltpeter.Run, lastLines *lastOutputLineReader) (e api.TimelineEvent, message string) {
+	at := cmp.Or(unixSecondsToAPITime(r.Tick), api.Time(r.ClaimedMillis))
 	e = api.TimelineEvent{
 		State: r.State.String(), First: at, Last: at, N: 1, Jobs: []string{r.Job}, JobCount: 1, Run: r.ID, Failed: true,
 	}
@@ -332,16 +335,16 @@ func newFailureEvent(r *saltpeter.Run, lastLines *lastLineReader) (e api.Timelin
 	if first.Machine != "" {
 		e.Line = first.Machine + ": " + first.Line
 	}
-	return e, failureMessage(first)
+	return e, normalizedFailureMessage(first)
 }
 
-// failureMessage returns a failure's message in normalized form, without numbers and the machine name, so that similar
-// failures compare equal.
-func failureMessage(f *api.FirstFailure) string {
+// normalizedFailureMessage returns a failure's message in normalized form, without numbers and the machine name, so
+// that similar failures compare equal.
+func normalizedFailureMessage(f *api.FirstFailure) string {
 	return string(grep.AppendNormalized(nil, f.Line, f.Machine))
 }
 
 // SameFailure reports whether two runs failed in the same way.
 func SameFailure(a, b *api.FirstFailure) bool {
-	return a != nil && b != nil && a.State == b.State && failureMessage(a) == failureMessage(b)
+	return a != nil && b != nil && a.State == b.State && normalizedFailureMessage(a) == normalizedFailureMessage(b)
 }

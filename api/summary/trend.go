@@ -24,11 +24,11 @@ const (
 // minSlowdown is the smallest increase in duration that counts as slower. The job must also take at least 50% longer.
 const minSlowdown = 5 * time.Second
 
-// trendOf reports when a job last succeeded, and whether it has become slower.
-func (s *Summarizer) trendOf(job string) *api.Trend {
+// jobDurationTrend reports when a job last succeeded, and whether it has become slower.
+func (s *Summarizer) jobDurationTrend(job string) *api.Trend {
 	out := &api.Trend{}
 	filter := saltpeter.RunFilter{Job: job, State: isRunOK}
-	last := newestRunBelow(s.View, filter, 0)
+	last := newestRunBeforeNumber(s.View, filter, 0)
 	if last == nil {
 		return out
 	}
@@ -41,7 +41,7 @@ func (s *Summarizer) trendOf(job string) *api.Trend {
 		medianMillis *int64
 	}{{"week", week, &out.WeekAgoMillis}, {"month", 4 * week, &out.MonthAgoMillis}} {
 		filter.UntilMillis = s.Now.Add(-past.ago).UnixMilli()
-		last = newestRunBelow(s.View, filter, last.Num+1)
+		last = newestRunBeforeNumber(s.View, filter, last.Num+1)
 		if last == nil {
 			break
 		}
@@ -61,8 +61,8 @@ func (s *Summarizer) trendOf(job string) *api.Trend {
 
 func isRunOK(state saltpeter.RunState) bool { return state == saltpeter.RunOK }
 
-// sampleDurations samples the durations of the runs that match f, in milliseconds. It starts at r and moves back in
-// time.
+// sampleDurations returns a sample of run durations, in milliseconds. It takes them from the given run and from earlier
+// runs that match the filter.
 func (s *Summarizer) sampleDurations(f saltpeter.RunFilter, r *saltpeter.Run) (samples []int64) {
 	newest := r.ClaimedMillis
 	for reads := 0; r != nil && reads < maxSampleReads; reads++ {
@@ -78,7 +78,7 @@ func (s *Summarizer) sampleDurations(f saltpeter.RunFilter, r *saltpeter.Run) (s
 		if len(samples) >= consecutiveSamples {
 			f.UntilMillis = r.ClaimedMillis - time.Hour.Milliseconds()
 		}
-		r = newestRunBelow(s.View, f, r.Num)
+		r = newestRunBeforeNumber(s.View, f, r.Num)
 	}
 	return samples
 }

@@ -21,33 +21,34 @@ const (
 	maxFailsOnLen        = 200 // JobStatus.FailsOn is truncated to this length
 )
 
-// triagedJob is a failing job together with the details that triage has collected about a new failure.
-type triagedJob struct {
-	*jobInfo
+// failingJobAnalysis is a failing job, together with when its failure began, and on which machines and with which
+// messages it fails.
+type failingJobAnalysis struct {
+	*jobWithHistory
 	sinceMillis int64           // when the failure began
 	newMachines map[string]bool // newly failing machines; set only if the job already failed on others
 	failures    []machineFailure
-	messages    []*countedMessage // most frequent first
-	grouped     bool              // true once the job is assigned to a problem
+	messages    []*failureMessageCount // most frequent first
+	grouped     bool                   // true once the job is assigned to a problem
 }
 
 // machineFailure is a job's failure on one machine. Its message is nil if the output could not be read in time.
 type machineFailure struct {
 	machine string
-	message *countedMessage
+	message *failureMessageCount
 }
 
-type countedMessage struct {
+type failureMessageCount struct {
 	api.MachineLine
 	key string // the normalized line, or empty if there was no message
 }
 
-// triage divides the failing jobs into new and old failures, and groups the new ones by common cause. failingJobs must
-// be sorted with the newest failure first.
-func (s *Summarizer) triage(failingJobs []*jobInfo, since time.Time, lastLines *lastLineReader) api.Triage {
+// triageFailingJobs divides the failing jobs into new and old failures, and groups the new ones by common cause.
+// failingJobs must be sorted with the newest failure first.
+func (s *Summarizer) triageFailingJobs(failingJobs []*jobWithHistory, since time.Time, lastLines *lastOutputLineReader) api.Triage {
 	out := api.Triage{Since: api.TimeOf(since), Old: []api.FailingJob{}}
-	var newFailures []*triagedJob
-	var old, known []*jobInfo
+	var newFailures []*failingJobAnalysis
+	var old, known []*jobWithHistory
 	for _, j := range failingJobs {
 		if j.JobStatus.Known != nil {
 			known = append(known, j)
@@ -62,17 +63,17 @@ func (s *Summarizer) triage(failingJobs []*jobInfo, since time.Time, lastLines *
 	out.OldJobs = len(old)
 	out.Known = len(known)
 	for _, j := range old[:min(len(old), maxFailing)] {
-		out.Old = append(out.Old, s.summarizeFailingJob(&triagedJob{jobInfo: j}))
+		out.Old = append(out.Old, s.summarizeFailingJob(&failingJobAnalysis{jobWithHistory: j}))
 	}
 	newFailures = newFailures[:min(len(newFailures), maxNewJobs)]
 	// Read small runs first, so that one run on thousands of machines can't use up all the time.
-	slices.SortStableFunc(newFailures, func(a, b *triagedJob) int {
+	slices.SortStableFunc(newFailures, func(a, b *failingJobAnalysis) int {
 		return cmp.Compare(failedMachineCount(a.LastEnd), failedMachineCount(b.LastEnd))
 	})
 	for _, job := range newFailures {
 		job.readFailureMessages(lastLines, min(maxTriageReadsPerJob, maxTriageReads/len(newFailures)))
 	}
-	slices.SortFunc(newFailures, func(a, b *triagedJob) int {
+	slices.SortFunc(newFailures, func(a, b *failingJobAnalysis) int {
 		return cmp.Or(cmp.Compare(b.sinceMillis, a.sinceMillis), cmp.Compare(a.Job.Name, b.Job.Name))
 	})
 	out.Problems = s.groupByCause(newFailures)
@@ -81,14 +82,14 @@ func (s *Summarizer) triage(failingJobs []*jobInfo, since time.Time, lastLines *
 
 func failedMachineCount(r *saltpeter.Run) int { return basicRunSummary(r, 0).Failed }
 
-// detectNewFailure returns the job as a triagedJob if its failure is new. It returns nil if the job was already failing
-// in much the same way before cutoffMillis, a Unix time.
-func (s *Summarizer) detectNewFailure(j *jobInfo, cutoffMillis int64) *triagedJob {
+// detectNewFailure returns an analysis of the job's failure if the failure is new. It returns nil if the job was
+// already failing in a similar way before cutoffMillis, a Unix time.
+func (s *Summarizer) detectNewFailure(j *jobWithHistory, cutoffMillis int64) *failingJobAnalysis {
 	streakStart := s.failureStreakStart(j, cutoffMillis)
 	if streakStart >= cutoffMillis {
-		return &triagedJob{jobInfo: j, sinceMillis: streakStart}
+		return &failingJobAnalysis{jobWithHistory: j, sinceMillis: streakStart}
 	}
-	earlier := newestRunBelow(s.View, saltpeter.RunFilter{
+	earlier := newestRunBeforeNumber(s.View, saltpeter.RunFilter{
 		Job: j.Job.Name, UntilMillis: cutoffMillis, State: index.IsRunFailure,
 	}, 0)
 	if earlier == nil || earlier.Num >= j.LastEnd.Num || failedMachineCount(j.LastEnd) < 2*failedMachineCount(earlier) {
@@ -108,13 +109,14 @@ func (s *Summarizer) detectNewFailure(j *jobInfo, cutoffMillis int64) *triagedJo
 	if len(newMachines) == 0 {
 		return nil
 	}
-	return &triagedJob{jobInfo: j, sinceMillis: j.LastEnd.EndedMillis, newMachines: newMachines}
+	return &failingJobAnalysis{jobWithHistory: j, sinceMillis: j.LastEnd.EndedMillis, newMachines: newMachines}
 }
 
-// failureStreakStart returns when the job began to fail: the end of the first run in its current failure streak, in
-// Unix milliseconds. For a streak that began before cutoffMillis, the result is only guaranteed to be earlier than the
-// cutoff. It reads the runs instead of using JobStatus.Failures, because that count restarts after a restore.
-func (s *Summarizer) failureStreakStart(j *jobInfo, cutoffMillis int64) int64 {
+// failureStreakStart returns when the job began to fail: the end time of the first of its consecutive failed runs, in
+// Unix milliseconds. If that was before cutoffMillis, it may return any time before the cutoff.
+//
+// It reads the run history because the JobStatus.Failures counter restarts after a restore.
+func (s *Summarizer) failureStreakStart(j *jobWithHistory, cutoffMillis int64) int64 {
 	streakStart := j.LastEnd.EndedMillis
 	fixedMachines := 0
 	walked := 0
@@ -141,21 +143,22 @@ func (s *Summarizer) failureStreakStart(j *jobInfo, cutoffMillis int64) int64 {
 	}
 	// The job runs often, so its last success is close to its first failure.
 	filter := saltpeter.RunFilter{Job: j.Job.Name, SinceMillis: cutoffMillis, UntilMillis: streakStart, State: isRunOK}
-	if lastOK := newestRunBelow(s.View, filter, 0); lastOK != nil {
+	if lastOK := newestRunBeforeNumber(s.View, filter, 0); lastOK != nil {
 		return lastOK.EndedMillis
 	}
 	return s.View.HistoryFrom(j.Job.Name)
 }
 
-// listsAllFailingMachines reports whether j.FailsOn lists exactly the machines on which the job is failing.
-func listsAllFailingMachines(j *saltpeter.JobStatus) bool {
+// hasCompleteFailingMachineList reports whether j.FailsOn names every machine on which the job is failing. The result
+// is false if the list is empty or truncated, or if the job failed as a whole.
+func hasCompleteFailingMachineList(j *saltpeter.JobStatus) bool {
 	return len(j.FailsOn) > 0 && len(j.FailsOn) < maxFailsOnLen && !slices.Contains(j.FailsOn, "")
 }
 
-// stillFailsOn reports whether the job is still failing on a machine. The machine must be one that failed in the job's
-// last failed run.
-func (j *jobInfo) stillFailsOn(machine string) bool {
-	return !listsAllFailingMachines(&j.JobStatus) || slices.Contains(j.FailsOn, machine)
+// stillFailsOn reports whether the job has not yet recovered on a machine. It must be called only for machines on which
+// the job's last failed run failed.
+func (j *jobWithHistory) stillFailsOn(machine string) bool {
+	return !hasCompleteFailingMachineList(&j.JobStatus) || slices.Contains(j.FailsOn, machine)
 }
 
 // WhereFailing returns the ID of a job's last failed run, and the machines on which the job is still failing. An empty
@@ -167,7 +170,7 @@ func WhereFailing(v View, job string) (run string, machines []string, err error)
 		return "", nil, err
 	case !isFailing(&j):
 		return "", nil, saltpeter.Errorf(saltpeter.CodeConflict, "job %q is not failing", job)
-	case listsAllFailingMachines(&j):
+	case hasCompleteFailingMachineList(&j):
 		return j.LastEnd.ID, j.FailsOn, nil
 	case slices.Contains(j.FailsOn, ""):
 		return j.LastEnd.ID, nil, nil
@@ -178,13 +181,13 @@ func WhereFailing(v View, job string) (run string, machines []string, err error)
 }
 
 // readFailureMessages reads the messages of the machines on which the job failed, up to maxMachines of them.
-func (job *triagedJob) readFailureMessages(lastLines *lastLineReader, maxMachines int) {
-	byKey := map[string]*countedMessage{}
-	add := func(machine, state, line string) *countedMessage {
+func (job *failingJobAnalysis) readFailureMessages(lastLines *lastOutputLineReader, maxMachines int) {
+	byKey := map[string]*failureMessageCount{}
+	add := func(machine, state, line string) *failureMessageCount {
 		key := string(grep.AppendNormalized(nil, line, machine))
 		m := byKey[state+"\n"+key]
 		if m == nil {
-			m = &countedMessage{api.MachineLine{Line: line, State: state, Machine: machine}, key}
+			m = &failureMessageCount{api.MachineLine{Line: line, State: state, Machine: machine}, key}
 			byKey[state+"\n"+key] = m
 			job.messages = append(job.messages, m)
 		}
@@ -206,12 +209,12 @@ func (job *triagedJob) readFailureMessages(lastLines *lastLineReader, maxMachine
 	if len(job.failures) == 0 && job.LastEnd.Text != "" { // the run reached no machine
 		add("", job.LastEnd.State.String(), sanitizeLine(job.LastEnd.Text))
 	}
-	slices.SortStableFunc(job.messages, func(a, b *countedMessage) int { return cmp.Compare(b.Count, a.Count) })
+	slices.SortStableFunc(job.messages, func(a, b *failureMessageCount) int { return cmp.Compare(b.Count, a.Count) })
 }
 
-// messageOn returns the job's failure message on machine, or its most frequent message if machine is empty. It returns
-// nil if there is no message.
-func (job *triagedJob) messageOn(machine string) (m *countedMessage) {
+// failureMessageOnMachine returns the message with which the job failed on the named machine, or nil if there is none.
+// For an empty name, it returns the job's most frequent message.
+func (job *failingJobAnalysis) failureMessageOnMachine(machine string) (m *failureMessageCount) {
 	if i := slices.IndexFunc(job.failures, func(f machineFailure) bool { return f.machine == machine }); i >= 0 {
 		m = job.failures[i].message
 	} else if machine == "" && len(job.messages) > 0 {
@@ -225,19 +228,19 @@ func (job *triagedJob) messageOn(machine string) (m *countedMessage) {
 
 // groupByCause groups failing jobs by their probable cause. It first groups jobs that fail on the same machine, and
 // then jobs that fail with the same message. Each remaining job forms a group of its own.
-func (s *Summarizer) groupByCause(candidates []*triagedJob) []api.Trouble {
+func (s *Summarizer) groupByCause(candidates []*failingJobAnalysis) []api.Trouble {
 	out := []api.Trouble{}
-	for _, jobs := range groupBySharedKey(candidates, func(job *triagedJob) string {
+	for _, jobs := range groupBySharedKey(candidates, func(job *failingJobAnalysis) string {
 		if len(job.failures) != 1 {
 			return ""
 		}
 		return job.failures[0].machine
 	}) {
 		machine := jobs[0].failures[0].machine
-		common, _ := mostCommonMessage(jobs, machine)
+		common, _ := mostCommonFailureMessage(jobs, machine)
 		// A job that also fails on a few other machines joins the group if it has the same message on this machine.
 		for _, job := range candidates {
-			m := job.messageOn(machine)
+			m := job.failureMessageOnMachine(machine)
 			sameMessage := m != nil && common != nil && m.key == common.key
 			if sameMessage && !job.grouped && len(job.failures) <= maxMachinesToBlame {
 				job.grouped = true
@@ -246,8 +249,8 @@ func (s *Summarizer) groupByCause(candidates []*triagedJob) []api.Trouble {
 		}
 		out = append(out, s.summarizeFailureGroup("machine", machine, jobs))
 	}
-	for _, jobs := range groupBySharedKey(candidates, func(job *triagedJob) string {
-		if m := job.messageOn(""); m != nil {
+	for _, jobs := range groupBySharedKey(candidates, func(job *failingJobAnalysis) string {
+		if m := job.failureMessageOnMachine(""); m != nil {
 			return m.key
 		}
 		return ""
@@ -256,7 +259,7 @@ func (s *Summarizer) groupByCause(candidates []*triagedJob) []api.Trouble {
 	}
 	for _, job := range candidates {
 		if !job.grouped {
-			out = append(out, s.summarizeFailureGroup("job", "", []*triagedJob{job}))
+			out = append(out, s.summarizeFailureGroup("job", "", []*failingJobAnalysis{job}))
 		}
 	}
 	slices.SortStableFunc(out, func(a, b api.Trouble) int {
@@ -267,7 +270,7 @@ func (s *Summarizer) groupByCause(candidates []*triagedJob) []api.Trouble {
 
 // groupBySharedKey returns the groups of two or more jobs that have the same key, and marks those jobs as grouped. It
 // ignores empty keys and jobs that are already grouped.
-func groupBySharedKey(candidates []*triagedJob, keyOf func(*triagedJob) string) (groups [][]*triagedJob) {
+func groupBySharedKey(candidates []*failingJobAnalysis, keyOf func(*failingJobAnalysis) string) (groups [][]*failingJobAnalysis) {
 	indexByKey := map[string]int{}
 	for _, job := range candidates {
 		key := keyOf(job)
@@ -280,19 +283,19 @@ func groupBySharedKey(candidates []*triagedJob, keyOf func(*triagedJob) string) 
 		}
 		groups[indexByKey[key]] = append(groups[indexByKey[key]], job)
 	}
-	groups = slices.DeleteFunc(groups, func(jobs []*triagedJob) bool { return len(jobs) < 2 })
+	groups = slices.DeleteFunc(groups, func(jobs []*failingJobAnalysis) bool { return len(jobs) < 2 })
 	for _, job := range slices.Concat(groups...) {
 		job.grouped = true
 	}
 	return groups
 }
 
-// mostCommonMessage returns the failure message that the most jobs have on the given machine, and the number of those
-// jobs. If the machine name is empty, each job contributes its most frequent message instead.
-func mostCommonMessage(jobs []*triagedJob, machine string) (common *countedMessage, maxCount int) {
+// mostCommonFailureMessage returns the failure message that is shared by the most jobs on one machine, and the number
+// of those jobs. If the machine name is empty, it compares each job's most frequent message instead.
+func mostCommonFailureMessage(jobs []*failingJobAnalysis, machine string) (common *failureMessageCount, maxCount int) {
 	counts := map[string]int{}
 	for _, job := range jobs {
-		if m := job.messageOn(machine); m != nil {
+		if m := job.failureMessageOnMachine(machine); m != nil {
 			counts[m.key]++
 			if counts[m.key] > maxCount {
 				common = m
@@ -303,9 +306,9 @@ func mostCommonMessage(jobs []*triagedJob, machine string) (common *countedMessa
 	return common, maxCount
 }
 
-func (s *Summarizer) summarizeFailureGroup(kind, machine string, jobs []*triagedJob) api.Trouble {
+func (s *Summarizer) summarizeFailureGroup(kind, machine string, jobs []*failingJobAnalysis) api.Trouble {
 	problem := api.Trouble{Kind: kind, Machine: machine, Only: machine != "", Since: api.Time(jobs[0].sinceMillis)}
-	if m, n := mostCommonMessage(jobs, machine); m != nil {
+	if m, n := mostCommonFailureMessage(jobs, machine); m != nil {
 		problem.Line = m.Line
 		problem.Saying = n
 	}
@@ -318,8 +321,8 @@ func (s *Summarizer) summarizeFailureGroup(kind, machine string, jobs []*triaged
 	return problem
 }
 
-func (s *Summarizer) summarizeFailingJob(job *triagedJob) api.FailingJob {
-	jobSummary := s.summarizeJob(job.jobInfo, nil)
+func (s *Summarizer) summarizeFailingJob(job *failingJobAnalysis) api.FailingJob {
+	jobSummary := s.summarizeJob(job.jobWithHistory, nil)
 	out := api.FailingJob{
 		Name:     jobSummary.Name,
 		Group:    jobSummary.Group,
@@ -331,7 +334,7 @@ func (s *Summarizer) summarizeFailingJob(job *triagedJob) api.FailingJob {
 		Known:    jobSummary.Known,
 		Messages: []api.MachineLine{},
 	}
-	if listsAllFailingMachines(&job.JobStatus) {
+	if hasCompleteFailingMachineList(&job.JobStatus) {
 		out.Machines = len(job.FailsOn)
 	}
 	for _, m := range job.messages {

@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// windowIndex indexes the active and planned maintenance windows and pauses by scope and name.
-type windowIndex struct {
+// maintenanceWindowIndex indexes the active and planned maintenance windows and pauses by scope and name.
+type maintenanceWindowIndex struct {
 	nowMillis int64
 	exact     map[windowKey][]*saltpeter.Window
 	patterns  []*saltpeter.Window // windows whose names contain wildcards
@@ -20,8 +20,8 @@ type windowKey struct {
 	name  string
 }
 
-func newWindowIndex(v View, now time.Time) *windowIndex {
-	x := &windowIndex{nowMillis: now.UnixMilli(), exact: map[windowKey][]*saltpeter.Window{}}
+func newMaintenanceWindowIndex(v View, now time.Time) *maintenanceWindowIndex {
+	x := &maintenanceWindowIndex{nowMillis: now.UnixMilli(), exact: map[windowKey][]*saltpeter.Window{}}
 	for _, w := range v.Windows() {
 		if w.End() != 0 && w.End() <= x.nowMillis {
 			continue
@@ -37,7 +37,7 @@ func newWindowIndex(v View, now time.Time) *windowIndex {
 }
 
 // forJob returns the active and planned windows that cover a job, in no particular order.
-func (x *windowIndex) forJob(job, group string) (found []*saltpeter.Window) {
+func (x *maintenanceWindowIndex) forJob(job, group string) (found []*saltpeter.Window) {
 	if len(x.exact) == 0 && len(x.patterns) == 0 {
 		return nil
 	}
@@ -56,7 +56,7 @@ func (x *windowIndex) forJob(job, group string) (found []*saltpeter.Window) {
 
 // activeForJob returns the maintenance window and the pause that block a job now. Each is nil if there is none. If
 // several apply, it returns the one that ends last.
-func (x *windowIndex) activeForJob(job, group string) (maintenance, pause *saltpeter.Window) {
+func (x *maintenanceWindowIndex) activeForJob(job, group string) (maintenance, pause *saltpeter.Window) {
 	for _, w := range x.forJob(job, group) {
 		current := &maintenance
 		if w.Pause {
@@ -70,7 +70,7 @@ func (x *windowIndex) activeForJob(job, group string) (maintenance, pause *saltp
 }
 
 // activeForMachine returns an active maintenance window that covers machine, or nil if there is none.
-func (x *windowIndex) activeForMachine(machine string) *saltpeter.Window {
+func (x *maintenanceWindowIndex) activeForMachine(machine string) *saltpeter.Window {
 	for _, w := range slices.Concat(x.exact[windowKey{saltpeter.ScopeMachine, machine}], x.patterns) {
 		if w.CoversMachine(machine) && w.ActiveAt(x.nowMillis) {
 			return w
@@ -87,9 +87,9 @@ func endsLater(a, b *saltpeter.Window) bool {
 	return b.End() != 0 && (a.End() == 0 || a.End() > b.End())
 }
 
-// nextUnblockedTick returns the first scheduled time after afterUnix that no maintenance window or pause covers. Times
-// are in Unix seconds. It returns false if there is none.
-func nextUnblockedTick(schedule *cronexpr.Schedule, windows []*saltpeter.Window, afterUnix int64) (int64, bool) {
+// nextStartOutsideMaintenance returns the first scheduled time after afterUnix that no maintenance window or pause
+// covers. Times are in Unix seconds. It returns false if there is none.
+func nextStartOutsideMaintenance(schedule *cronexpr.Schedule, windows []*saltpeter.Window, afterUnix int64) (int64, bool) {
 	at, due := schedule.NextUnix(afterUnix)
 	for i := 0; due && i < len(windows); i++ {
 		w := windows[i]
