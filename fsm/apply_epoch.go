@@ -221,7 +221,7 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 			key, hasOutput = current.OutputKey, true
 			// The output store has this output in its current form, packed or not.
 			if current.PackedBytes != r.PackedBytes {
-				restored.setCompactedOutputSize(restored.mutableRun(r.Num), current.PackedBytes, current.OutputOverhead)
+				restored.setPackedOutputSize(restored.mutableRun(r.Num), current.PackedBytes, current.OutputOverhead)
 			}
 		}
 		if key != r.OutputKey {

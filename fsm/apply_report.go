@@ -224,6 +224,6 @@ func (a *applier) recordConfirmedResult(r *run, i uint32, result targetResult) {
 	case !t.State.Final():
 		a.endTarget(r, i, result)
 	case t.hasFlag(flagAssumed):
-		a.replaceUnconfirmedResult(r, i, result)
+		a.replaceAssumedResult(r, i, result)
 	}
 }

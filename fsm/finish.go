@@ -57,7 +57,7 @@ func (a *applier) setExitCodeAndResultFlags(r *run, t *target, result targetResu
 	if result.assumed {
 		t.Flags |= flagAssumed
 		r.assumedCount++
-		a.s.trackUnconfirmedResults(r)
+		a.s.trackAssumedResults(r)
 	} else {
 		t.Flags &^= flagKilling
 	}
@@ -67,13 +67,13 @@ func (a *applier) setExitCodeAndResultFlags(r *run, t *target, result targetResu
 	}
 }
 
-// replaceUnconfirmedResult replaces the result that the leader assumed for target i with the actual result, which
+// replaceAssumedResult replaces the result that the leader assumed for target i with the actual result, which
 // arrived late. It emits a second result event and recomputes the run's outcome. The end time does not change.
-func (a *applier) replaceUnconfirmedResult(r *run, i uint32, result targetResult) {
+func (a *applier) replaceAssumedResult(r *run, i uint32, result targetResult) {
 	from := r.targetAt(i).State
 	t := a.setTargetState(r, i, result.state)
 	r.assumedCount--
-	a.s.trackUnconfirmedResults(r)
+	a.s.trackAssumedResults(r)
 	t.Text = result.text
 	a.setExitCodeAndResultFlags(r, t, result)
 	t.Flags |= flagReplaced
@@ -160,7 +160,7 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 	s.unfinished.Delete(r.Num)
 	s.trackActiveRun(r)
 	s.runs.indexFinishedRun(r)
-	s.trackUnconfirmedResults(r)
+	s.trackAssumedResults(r)
 	s.updateFleetResourceQueues(r)
 	if r.numTargets() > 0 {
 		a.wakePerMachineResourceQueues(r, "")

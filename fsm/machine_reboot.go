@@ -22,9 +22,9 @@ func (v *View) Doubtful(after int64, yield func(*saltpeter.Run) bool) {
 	})
 }
 
-// trackUnconfirmedResults updates r's entry in the assumedRuns index. A run belongs there if it is finished, but one of
+// trackAssumedResults updates r's entry in the assumedRuns index. A run belongs there if it is finished, but one of
 // its results is only assumed because the machine never reported it.
-func (s *state) trackUnconfirmedResults(r *run) {
+func (s *state) trackAssumedResults(r *run) {
 	if r.State.Final() && r.assumedCount > 0 {
 		s.assumedRuns.Set(r.endTimeKey())
 	} else {
@@ -62,7 +62,7 @@ func (a *applier) endRebootedTarget(r *run, i uint32, text string) {
 		a.endTarget(r, i, result)
 		return
 	}
-	a.replaceUnconfirmedResult(r, i, result)
+	a.replaceAssumedResult(r, i, result)
 	if r.State == saltpeter.RunFailed && !r.TriedAgain() {
 		if r.Attempt != nil {
 			attempt := *r.Attempt

@@ -52,7 +52,7 @@ func (c *PackOutput) apply(a *applier) any {
 func (a *applier) applyPackPart(part *PackPart) {
 	s, draft := a.s, &a.s.PackDraft
 	r, ok := s.runs.Get(part.Run)
-	if !ok || !r.isFullyFinished() || !r.hasOutputToCompact() {
+	if !ok || !r.isFullyFinished() || !r.hasOutputToPack() {
 		return
 	}
 	if r.OutputKey != part.Key || r.outputSize() != part.Takes {
@@ -77,7 +77,7 @@ func (a *applier) applyPackPart(part *PackPart) {
 	draft.NextPart++
 	draft.Bytes += uint64(outlog.Overhead(key, &frame) + len(frame.Data))
 	if part.Last {
-		s.setCompactedOutputSize(s.mutableRun(part.Run), r.storedBytes, draft.Bytes)
+		s.setPackedOutputSize(s.mutableRun(part.Run), r.storedBytes, draft.Bytes)
 		*draft = partialOutputPack{}
 	}
 }
@@ -90,18 +90,18 @@ func (a *applier) discardPartialOutputPack() {
 	a.s.PackDraft = partialOutputPack{}
 }
 
-// setCompactedOutputSize records the sizes of r's output after it was compacted into a pack, and updates the output
+// setPackedOutputSize records the sizes of r's output after it was compacted into a pack, and updates the output
 // totals.
-func (s *state) setCompactedOutputSize(r *run, packedBytes, overhead uint64) {
+func (s *state) setPackedOutputSize(r *run, packedBytes, overhead uint64) {
 	oldSize := r.outputSize()
 	r.PackedBytes = packedBytes
 	r.OutputOverhead = overhead
 	s.updateOutputTotals(r, oldSize)
 }
 
-// hasOutputToCompact reports whether r has per-machine output that can be merged into one pack after the run has fully
+// hasOutputToPack reports whether r has per-machine output that can be merged into one pack after the run has fully
 // finished.
-func (r *run) hasOutputToCompact() bool {
+func (r *run) hasOutputToPack() bool {
 	return r.numTargets() > 1 && r.storedBytes > 0 && r.PackedBytes == 0 && !r.OutputDropped
 }
 
@@ -115,7 +115,7 @@ func (v *View) RunsToPack(minNum, beforeNum uint64, limit int) (nums []uint64, n
 			if r.Num < minNum {
 				return false
 			}
-			if r.hasOutputToCompact() || !r.isFullyFinished() {
+			if r.hasOutputToPack() || !r.isFullyFinished() {
 				nums = append(nums, r.Num)
 			}
 			limit--
@@ -139,7 +139,7 @@ func (v *View) NextRun() uint64 { return v.s.LastRun + 1 }
 func (st *Store) PackParts(num uint64) (parts []PackPart, wait bool, err error) {
 	// Read the run before its output, so that any output that arrives in between invalidates the parts.
 	r, ok := st.View().s.runs.Get(num)
-	if !ok || !r.isFullyFinished() || !r.hasOutputToCompact() {
+	if !ok || !r.isFullyFinished() || !r.hasOutputToPack() {
 		return nil, ok && !r.isFullyFinished(), nil
 	}
 	pack, err := st.Output().Pack(r.outputStoreKey())

@@ -308,7 +308,7 @@ func (l *snapshotLoader) indexRun(r *run) (*job, error) {
 		s.trackActiveRun(r)
 	}
 	if r.assumedCount > 0 {
-		s.trackUnconfirmedResults(r)
+		s.trackAssumedResults(r)
 	}
 	if r.awaitsRetry() {
 		s.trackRetry(r)

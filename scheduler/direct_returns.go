@@ -134,7 +134,7 @@ func (w *wrapperlessLaunch) endOverdueTargets(ctx context.Context, unfinished []
 				hard = append(hard, target.Machine)
 			}
 		}
-		if end := w.fallbackOutcomeIfOverdue(target, now); end != nil && now >= w.nextForceAt[target.Machine] {
+		if end := w.assumedResultIfOverdue(target, now); end != nil && now >= w.nextForceAt[target.Machine] {
 			w.nextForceAt[target.Machine] = now + outcomeRetryDelay
 			ends = append(ends, *end)
 		}
@@ -152,9 +152,9 @@ func (w *wrapperlessLaunch) endOverdueTargets(ctx context.Context, unfinished []
 	w.proposeEnds(ends)
 }
 
-// fallbackOutcomeIfOverdue returns the outcome to record for a target whose result is still missing assumeResultDelay
+// assumedResultIfOverdue returns the outcome to record for a target whose result is still missing assumeResultDelay
 // after a kill or timeout. It returns nil for any other target.
-func (w *wrapperlessLaunch) fallbackOutcomeIfOverdue(t *saltpeter.Target, now time.Duration) *saltpeter.TargetEnd {
+func (w *wrapperlessLaunch) assumedResultIfOverdue(t *saltpeter.Target, now time.Duration) *saltpeter.TargetEnd {
 	end := &saltpeter.TargetEnd{Target: t.Ref.Target, From: t.State}
 	kill := w.kills[t.Machine]
 	switch {

@@ -57,7 +57,7 @@ func (r *runController) advanceUntilDone(ctx context.Context) {
 			case <-ctx.Done():
 			case <-r.ends.wake:
 			case <-r.timerForStartDeadline():
-			case <-r.nextStaggeredStartTimer():
+			case <-r.nextSplayDelayTimer():
 			}
 		}
 	}
@@ -118,7 +118,7 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 	if !r.watchingInherited {
 		r.watchInheritedTargets(view)
 		for _, batch := range r.batches {
-			r.recordStaggeredStartTimes(batch, job)
+			r.recordSplayDeadlines(batch, job)
 		}
 	}
 	if ends := r.ends.drain(); len(ends) > 0 {
@@ -171,10 +171,10 @@ func (r *runController) timerForStartDeadline() <-chan time.Time {
 	return time.After(max(time.UnixMilli(deadline).Sub(r.leader.options.Wall()), silenceSweepInterval))
 }
 
-// nextStaggeredStartTimer returns a channel that fires when the run's next machine is due, for a job that staggers its
+// nextSplayDelayTimer returns a channel that fires when the run's next machine is due, for a job that staggers its
 // starts (splay). It returns nil if no machine is left, or while a launched machine is still waiting for permission to
 // start.
-func (r *runController) nextStaggeredStartTimer() <-chan time.Time {
+func (r *runController) nextSplayDelayTimer() <-chan time.Time {
 	run, ok := r.leader.state.View().Run(r.num)
 	if !ok || run.Splay == nil || run.Splay.NextMillis == 0 || run.Counts[saltpeter.Launched] > 0 {
 		return nil

@@ -32,12 +32,12 @@ func (r *runController) watchInheritedTargets(view View) {
 	}
 }
 
-// recordStaggeredStartTimes tells the silence tracker when each machine's start delay ends. The delays come from the
+// recordSplayDeadlines tells the silence tracker when each machine's start delay ends. The delays come from the
 // job's splay setting, which staggers starts.
 //
 // It does nothing if the job has no splay, or if the leader waits out each delay itself before launching on the
 // machine.
-func (r *runController) recordStaggeredStartTimes(batch *watchedBatch, job *saltpeter.Job) {
+func (r *runController) recordSplayDeadlines(batch *watchedBatch, job *saltpeter.Job) {
 	run, ok := r.leader.state.View().Run(r.num)
 	if job.Splay == 0 || !ok || run.Splay != nil {
 		return
@@ -46,7 +46,7 @@ func (r *runController) recordStaggeredStartTimes(batch *watchedBatch, job *salt
 		if launched.Launch == batch.launch {
 			elapsed := r.leader.options.Wall().Sub(time.UnixMilli(launched.Millis))
 			remainingDelay := func(machine string) time.Duration { return job.SplayDelay(machine) - elapsed }
-			r.leader.silence.setStaggeredStartDelays(batch, r.leader.clock.now(), remainingDelay)
+			r.leader.silence.setSplayDelays(batch, r.leader.clock.now(), remainingDelay)
 		}
 	}
 }
@@ -97,7 +97,7 @@ func (r *runController) ensureNewestBatchPublished(ctx context.Context, run *sal
 func (r *runController) startPublishing(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) {
 	batch := r.getOrAddWatchedBatch(launch.ID)
 	r.leader.silence.watchTargets(batch, r.num, launch.Targets, launch.Machines, batch.startedAt)
-	r.recordStaggeredStartTimes(batch, job)
+	r.recordSplayDeadlines(batch, job)
 	r.publisher.stop()
 	r.publisher = &launchPublisher{controller: r, launch: launch, job: job, batch: batch}
 	r.leader.silence.setPublisher(batch, r.publisher)

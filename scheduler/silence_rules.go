@@ -26,7 +26,7 @@ func decideSilentTargetAction(
 	target *watchedTarget, state saltpeter.TargetState, settings *saltpeter.Settings, lostAfter, now time.Duration,
 ) silentTargetAction {
 	if state == saltpeter.Launched {
-		return decideActionBeforeStart(target, settings, lostAfter, now)
+		return decideActionBeforeGrant(target, settings, lostAfter, now)
 	}
 	if deadline := target.lastContact + lostAfter; now < deadline {
 		return silentTargetAction{nextCheck: deadline}
@@ -47,9 +47,9 @@ func decideSilentTargetAction(
 	return newEndTargetAction(target, state, saltpeter.Lost, now, text)
 }
 
-// decideActionBeforeStart decides whether to end, ping or recheck a silent target that was launched but does not have
+// decideActionBeforeGrant decides whether to end, ping or recheck a silent target that was launched but does not have
 // permission to start yet.
-func decideActionBeforeStart(
+func decideActionBeforeGrant(
 	target *watchedTarget, settings *saltpeter.Settings, lostAfter, now time.Duration,
 ) silentTargetAction {
 	if target.failReason != "" && !target.reported {

@@ -212,9 +212,9 @@ func (t *silenceTracker) watchTargets(
 	}
 }
 
-// setStaggeredStartDelays postpones silence detection for each target until its staggered start delay (splay) has
+// setSplayDelays postpones silence detection for each target until its staggered start delay (splay) has
 // passed. The remainingDelay callback returns how much of a machine's delay is left.
-func (t *silenceTracker) setStaggeredStartDelays(
+func (t *silenceTracker) setSplayDelays(
 	batch *watchedBatch, now time.Duration, remainingDelay func(machine string) time.Duration,
 ) {
 	t.mu.Lock()

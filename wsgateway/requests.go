@@ -290,13 +290,13 @@ func (s *session) handleStartRequest(ctx context.Context, msg *wire.Message) err
 	// Attach before calling the leader, so that a kill that arrives in the meantime finds the target.
 	s.gateway.registerTarget(target)
 	return s.standby.runRequestAsync(ctx, func(ctx context.Context) error {
-		return s.requestStartPermission(ctx, target, wrapper, msg)
+		return s.requestStartGrant(ctx, target, wrapper, msg)
 	})
 }
 
-// requestStartPermission asks the leader for permission to start a command, and sends the outcome to the wrapper as a
+// requestStartGrant asks the leader for permission to start a command, and sends the outcome to the wrapper as a
 // "grant", "refused" or "retry" message.
-func (s *session) requestStartPermission(
+func (s *session) requestStartGrant(
 	ctx context.Context, target *sessionTargetState, wrapper *wrapperIdentity, msg *wire.Message,
 ) error {
 	allowed, err := s.standby.isKeyStillAccepted(ctx)
@@ -338,7 +338,7 @@ func (s *session) requestStartPermission(
 		return s.sendFinalRunRejection(target, resp.Refusal)
 	}
 	s.gateway.metrics.requests.WithLabelValues("granted").Inc()
-	return s.confirmStartPermission(target, wrapper.nonce, msg.Ask, &saltpeter.ResumeResponse{
+	return s.acceptGrantHolder(target, wrapper.nonce, msg.Ask, &saltpeter.ResumeResponse{
 		State: saltpeter.Granted, Spec: resp.Spec, Kill: resp.Kill,
 	})
 }
@@ -388,7 +388,7 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 		if info := parseWrapperInfo(msg); info != nil {
 			target.requester = &wrapperIdentity{info: *info, nonce: nonce}
 		}
-		return s.confirmStartPermission(target, nonce, msg.Ask, &resp)
+		return s.acceptGrantHolder(target, nonce, msg.Ask, &resp)
 	}
 	s.failedResumes++
 	if s.failedResumes > s.gateway.limits.Runs {
@@ -407,11 +407,11 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 	return s.sendFinalRunRejection(target, "another wrapper holds this target, or it can no longer start: "+resp.State.String())
 }
 
-// confirmStartPermission records that this session's wrapper may run the target, and tells the wrapper so. If the
+// acceptGrantHolder records that this session's wrapper may run the target, and tells the wrapper so. If the
 // command has not started, the wrapper gets a "grant" message. Otherwise it gets the sequence number to continue from.
 //
 // Both steps happen under one lock, so that a kill message can't reach the wrapper first.
-func (s *session) confirmStartPermission(
+func (s *session) acceptGrantHolder(
 	target *sessionTargetState, nonce saltpeter.Nonce, requestNum uint32, resp *saltpeter.ResumeResponse,
 ) error {
 	for _, other := range s.gateway.registerTarget(target) {
@@ -421,7 +421,7 @@ func (s *session) confirmStartPermission(
 	defer s.mu.Unlock()
 	wasReady := target.queued && target.inFlight == nil
 	size := target.pendingBytes
-	dropped := target.setPermittedWrapper(nonce, resp.Next)
+	dropped := target.setGrantHolder(nonce, resp.Next)
 	if wasReady && len(dropped) > 0 {
 		s.gateway.batcher.adjustPendingBatchSize(-len(dropped), -size)
 	}

@@ -112,10 +112,10 @@ func (t *sessionTargetState) acceptUpdateIfInSequence(update *saltpeter.Update) 
 	return false
 }
 
-// setPermittedWrapper records that the wrapper with the given nonce has permission to run the target. It drops and
+// setGrantHolder records that the wrapper with the given nonce has permission to run the target. It drops and
 // returns the pending updates, because the wrapper will resend everything from expectedSeq, the next sequence number
 // that the replicated state expects.
-func (t *sessionTargetState) setPermittedWrapper(nonce saltpeter.Nonce, expectedSeq uint64) (dropped []saltpeter.Update) {
+func (t *sessionTargetState) setGrantHolder(nonce saltpeter.Nonce, expectedSeq uint64) (dropped []saltpeter.Update) {
 	if t.holdsGrant && t.nonce == nonce && expectedSeq == 0 {
 		return nil // a repeated grant on the session that already holds it
 	}

@@ -116,11 +116,11 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 		if target.State == saltpeter.Launched || target.Nonce == req.Nonce {
 			l.options.Scheduler.Contact(req.Ref)
 		}
-		if delay := l.remainingStartDelay(&target); delay > 0 {
+		if delay := l.remainingSplayDelay(&target); delay > 0 {
 			return saltpeter.GrantResponse{After: delay}, nil
 		}
 	}
-	outcome, decided, err := l.lookupStartPermission(ctx, req.Ref, &req.Sight, req.Nonce)
+	outcome, decided, err := l.lookupGrantDecision(ctx, req.Ref, &req.Sight, req.Nonce)
 	if err != nil {
 		return saltpeter.GrantResponse{}, err
 	}
@@ -142,12 +142,12 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 	return resp, nil
 }
 
-// lookupStartPermission returns the answer to a wrapper's request to start its command, if the answer is already
+// lookupGrantDecision returns the answer to a wrapper's request to start its command, if the answer is already
 // decided and needs no commit. It waits for a Raft barrier before it trusts the replicated state.
 //
 // It refuses at once if another wrapper got the permission and then went silent. The machine may have rebooted, and a
 // commit would wrongly record it as a second host with the same name.
-func (l *Leader) lookupStartPermission(
+func (l *Leader) lookupGrantDecision(
 	ctx context.Context, ref saltpeter.TargetRef, info *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
 ) (outcome fsm.GrantResult, decided bool, err error) {
 	target, _ := l.options.State.View().Target(ref)
@@ -175,11 +175,11 @@ func (l *Leader) remainingDelaySinceLaunch(target *saltpeter.Target, delay time.
 // support splay, the per-machine start delay.
 const maxOldWrapperDelay = 14 * time.Minute
 
-// remainingStartDelay returns how much is left of the target's splay, a per-machine delay before the command starts.
+// remainingSplayDelay returns how much is left of the target's splay, a per-machine delay before the command starts.
 //
 // It matters only for old wrappers, which don't wait by themselves and are told to retry. They give up after
 // maxOldWrapperDelay, so a longer splay is scaled down to fit.
-func (l *Leader) remainingStartDelay(target *saltpeter.Target) time.Duration {
+func (l *Leader) remainingSplayDelay(target *saltpeter.Target) time.Duration {
 	run, job, ok := lookupRunAndJob(l.options.State.View(), target.Ref)
 	if !ok || target.State != saltpeter.Launched || job.Splay == 0 || run.Splay != nil {
 		return 0
@@ -280,7 +280,7 @@ func (l *Leader) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltp
 // machine.
 func (l *Leader) RefuseLock(ctx context.Context, refusal saltpeter.LockRefusal) (struct{}, error) {
 	l.options.Launched(refusal.Sight)
-	_, decided, err := l.lookupStartPermission(ctx, refusal.Ref, &refusal.Sight, saltpeter.Nonce{})
+	_, decided, err := l.lookupGrantDecision(ctx, refusal.Ref, &refusal.Sight, saltpeter.Nonce{})
 	if err == nil && !decided {
 		_, err = l.options.Committer.Propose(ctx, cluster.Normal, l.options.Committer.WrapperEnv(),
 			&fsm.RefuseLock{Refusal: refusal})

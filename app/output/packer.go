@@ -71,10 +71,10 @@ func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 		p.oldQueue, p.oldRunsBelow = view.RunsToPack(0, p.oldRunsBelow, maxOldRunsPerScan)
 	}
 	var retry []uint64
-	err := p.deduplicateQueuedOutput(ctx, leader, &p.oldQueue, &retry, oldRunsPackTimeLimit)
+	err := p.packQueuedRunOutput(ctx, leader, &p.oldQueue, &retry, oldRunsPackTimeLimit)
 	// Pack new runs last, so that few runs end between packing and retention.
 	if err == nil {
-		err = p.deduplicateQueuedOutput(ctx, leader, &p.newQueue, &retry, newRunsPackTimeLimit)
+		err = p.packQueuedRunOutput(ctx, leader, &p.newQueue, &retry, newRunsPackTimeLimit)
 	}
 	p.newQueue = append(p.newQueue, retry...)
 	if errors.Is(err, commit.ErrTooOld) {
@@ -83,10 +83,10 @@ func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 	return err
 }
 
-// deduplicateQueuedOutput packs (merges and deduplicates) the output of each queued run, until the queue is empty or
+// packQueuedRunOutput packs (merges and deduplicates) the output of each queued run, until the queue is empty or
 // the time limit has passed. Runs that need another look in the next call of [Packer.Pack] are appended to
 // *recheckLater.
-func (p *Packer) deduplicateQueuedOutput(
+func (p *Packer) packQueuedRunOutput(
 	ctx context.Context, leader Leadership, queue, recheckLater *[]uint64, timeLimit time.Duration,
 ) error {
 	deadline := time.Now().Add(timeLimit)
