@@ -150,10 +150,10 @@ type Unreached = UnreachedError
 // Deprecated: Use [UnstartedError].
 type Unstarted = UnstartedError
 
-// Returned is the former name of [DirectResult].
+// Returned is the former name of [WrapperlessResult].
 //
-// Deprecated: Use [DirectResult].
-type Returned = DirectResult
+// Deprecated: Use [WrapperlessResult].
+type Returned = WrapperlessResult
 
 // Resolved is the former name of [ResolvedMachine].
 //
@@ -238,9 +238,9 @@ func (s TargetState) Nexts() []TargetState {
 	return s.Successors()
 }
 
-// OfExecution is the former name of [Nonce.IsExecutionNonce].
+// OfExecution is the former name of [Nonce.IsWrapperless].
 //
-// Deprecated: Use [Nonce.IsExecutionNonce].
+// Deprecated: Use [Nonce.IsWrapperless].
 func (n Nonce) OfExecution() bool {
-	return n.IsExecutionNonce()
+	return n.IsWrapperless()
 }

@@ -77,8 +77,8 @@ func (u *UnstartedError) Error() string {
 	return fmt.Sprintf("%d machines can't start a wrapper", len(u.Why))
 }
 
-// DirectResult is a machine's result for a command that ran without the wrapper.
-type DirectResult struct {
+// WrapperlessResult is a machine's result for a command that ran without the wrapper.
+type WrapperlessResult struct {
 	Machine string
 	Output  []byte
 	// LeftOut is the number of bytes that were cut from the end of the output because of the job's output limit.

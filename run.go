@@ -168,9 +168,9 @@ type Run struct {
 	Backs int `cbor:"23,keyasint,omitempty"`
 }
 
-// StartedAfter returns the ID of the run whose outcome triggered this run. That run belongs to another job. A retry or
+// TriggeringRunID returns the ID of the run whose outcome triggered this run. That run belongs to another job. A retry or
 // rerun has the same trigger as its original run.
-func (r *Run) StartedAfter() string {
+func (r *Run) TriggeringRunID() string {
 	if r.Cause == CauseAfter {
 		return r.Parent
 	}
@@ -179,7 +179,7 @@ func (r *Run) StartedAfter() string {
 
 // Variables returns the environment variables that a run adds to those of its job: its parameters and SP_AFTER.
 func (r *Run) Variables() map[string]string {
-	after := r.StartedAfter()
+	after := r.TriggeringRunID()
 	if after == "" && r.Cause != CauseAfter {
 		return r.Parameters
 	}

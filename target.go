@@ -146,22 +146,22 @@ func (s TargetState) Successors() []TargetState {
 // the wrapper generates for its request. The wrapper later proves its identity by presenting the secret.
 type Nonce [32]byte
 
-// executionNoncePrefix is the start of every nonce returned by [ExecutionNonce]. It is infeasible to find a secret
+// executionNoncePrefix is the start of every nonce returned by [WrapperlessNonce]. It is infeasible to find a secret
 // whose hash has this prefix.
 const executionNoncePrefix = "granted by its launch "
 
-// ExecutionNonce returns the placeholder nonce for a launch that runs the command without a wrapper. Such a launch
+// WrapperlessNonce returns the placeholder nonce for a launch that runs the command without a wrapper. Such a launch
 // needs no separate permission to start. No known secret hashes to this nonce, so no wrapper can report for the
 // launch's targets.
-func ExecutionNonce(launch LaunchID) Nonce {
+func WrapperlessNonce(launch LaunchID) Nonce {
 	var n Nonce
 	copy(n[:], executionNoncePrefix)
 	binary.BigEndian.PutUint64(n[len(n)-8:], uint64(launch)) //nolint:gosec // only the bits matter, not the sign
 	return n
 }
 
-// IsExecutionNonce reports whether n was returned by [ExecutionNonce].
-func (n Nonce) IsExecutionNonce() bool {
+// IsWrapperless reports whether n was returned by [WrapperlessNonce].
+func (n Nonce) IsWrapperless() bool {
 	return string(n[:len(executionNoncePrefix)]) == executionNoncePrefix
 }
 

@@ -92,7 +92,7 @@ type CommandSpec struct {
 	LogLevel        string        `cbor:"15,keyasint,omitempty" json:"log_level,omitempty"`
 	Heartbeat       time.Duration `cbor:"16,keyasint" json:"heartbeat"`
 	// ExecWithin is the [GrantTTL] for the cluster's lost_after setting, with 0 meaning 20 seconds. Use
-	// [CommandSpec.ExecLimit] to read it.
+	// [CommandSpec.StartTimeout] to read it.
 	ExecWithin time.Duration `cbor:"17,keyasint,omitempty" json:"exec_within,omitempty"`
 	// Script holds the command if the job needs features that old wrappers lack, such as secrets or limits. The Command
 	// field then holds [TooOldCommand], so that an old wrapper fails instead of ignoring those features.
@@ -133,8 +133,8 @@ const MaxExecWithin = 20 * time.Second
 // as lost.
 func GrantTTL(lostAfter time.Duration) time.Duration { return min(MaxExecWithin, lostAfter/3) }
 
-// ExecLimit returns how long the wrapper has to start the command, measured from its request for permission.
-func (s *CommandSpec) ExecLimit() time.Duration {
+// StartTimeout returns how long the wrapper has to start the command, measured from its request for permission.
+func (s *CommandSpec) StartTimeout() time.Duration {
 	if s.ExecWithin > 0 {
 		return min(s.ExecWithin, MaxExecWithin)
 	}

@@ -16,7 +16,7 @@ type Deletion struct {
 func (d Deletion) String() string {
 	var parts []string
 	if d.Runs > 0 {
-		parts = append(parts, units.Count(d.Runs, "run"))
+		parts = append(parts, units.FormatCount(d.Runs, "run"))
 	}
 	if d.Output > 0 {
 		parts = append(parts, units.FormatRoundedSize(d.Output)+" of output")

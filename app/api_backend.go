@@ -217,7 +217,7 @@ func (b apiBackend) Output(ctx context.Context, ref saltpeter.TargetRef) (summar
 	return r, nil
 }
 
-func (b apiBackend) Scan(ctx context.Context, s *grep.Scan) (int, error) {
+func (b apiBackend) Scan(ctx context.Context, s *grep.ScanRequest) (int, error) {
 	return b.scanner.Scan(ctx, s)
 }
 

@@ -72,18 +72,18 @@ type App struct {
 	listeners listeners
 
 	// Components that run on every node.
-	membership    *member.Membership   // this node's membership state
-	roster        commit.Roster        // the name, version and capabilities of each node
-	announcer     *member.Announcer    // publishes this node's entry in the roster
-	peers         *peer.Client         // sends requests to the leader and other nodes
-	handlers      peer.Handlers        // serves requests from other nodes
-	healthReports health.Reports       // collects health reports from the nodes
-	voters        health.Voters        // the other nodes that can become leader
-	files         *files.Files         // this node's configuration files
-	diskGuard     *health.DiskGuard    // keeps the data directory's disk from filling up
-	changes       *commit.Changes      // notifies components when the replicated state changes
-	changedRuns   *index.ChangeTracker // tracks changed runs for the API's summaries
-	segments      output.Segments
+	membership    *member.Membership        // this node's membership state
+	roster        commit.Roster             // the name, version and capabilities of each node
+	announcer     *member.Announcer         // publishes this node's entry in the roster
+	peers         *peer.Client              // sends requests to the leader and other nodes
+	handlers      peer.Handlers             // serves requests from other nodes
+	healthReports health.NodeReportExchange // collects health reports from the nodes
+	voters        health.Voters             // the other nodes that can become leader
+	files         *files.Files              // this node's configuration files
+	diskGuard     *health.DiskGuard         // keeps the data directory's disk from filling up
+	changes       *commit.Changes           // notifies components when the replicated state changes
+	changedRuns   *index.ChangeTracker      // tracks changed runs for the API's summaries
+	segments      output.SegmentReplicator
 	outputs       output.Store
 	scanner       *output.Scanner
 	compactor     output.Compactor
@@ -95,23 +95,23 @@ type App struct {
 	caughtUp atomic.Bool
 
 	// Components that are active only while this node is the leader.
-	leaderTerm      atomic.Uint64           // the term in which this node leads, or 0
-	committer       *commit.Committer       // commits commands to the replicated state
-	ingest          *ingest.Leader          // handles wrapper requests that gateways forward
-	clusterStandbys *waiting.LeaderRegistry // tracks which node each standby wrapper is connected to
-	admitter        *member.Admitter        // admits and removes members
-	clocks          *health.Clocks          // compares the nodes' clocks
-	claimStats      health.ClaimStats       // measures the delay from tick to claim
+	leaderTerm      atomic.Uint64            // the term in which this node leads, or 0
+	committer       *commit.Committer        // commits commands to the replicated state
+	ingest          *ingest.Leader           // handles wrapper requests that gateways forward
+	clusterStandbys *waiting.LeaderRegistry  // tracks which node each standby wrapper is connected to
+	admitter        *member.Admitter         // admits and removes members
+	clocks          *health.ClockSkewMonitor // compares the nodes' clocks
+	claimStats      health.ClaimStats        // measures the delay from tick to claim
 
 	// Components that serve API requests. Requests about machines go to salt and doctor, through machineAPIBackend.
 	apiBackend apiBackend
-	members    *member.Overview
+	members    *member.ClusterAdmin
 	backups    *backup.Backups
 
 	salt   *salt.Connections // this node's connections to machines
 	doctor *doctor.Doctor
 
-	deletionAnnouncer retention.Announcer
+	deletionAnnouncer retention.DeletionWarner
 }
 
 // listeners holds the listeners of the API and the gateway. A nil listener is not served.
@@ -349,7 +349,7 @@ func (a *App) open() error {
 		Roster: a.roster, Members: a.node, Proposer: proposer, Wall: a.wallClock, Claimed: a.claimStats.Record,
 	}
 	a.voters = health.Voters{Reports: a.healthReports, Roster: a.roster}
-	a.clocks = &health.Clocks{Voters: a.voters, Log: a.log}
+	a.clocks = &health.ClockSkewMonitor{Voters: a.voters, Log: a.log}
 	a.registry.MustRegister(health.Metrics{Disk: a.diskGuard, Clocks: a.clocks})
 	a.clusterStandbys = &waiting.LeaderRegistry{Ask: a.fetchStandbyWrappers, Log: a.log.With("component", "waiting"),
 		HandAt: func(ctx context.Context, node string, dispatch waiting.Dispatch) ([]uint32, error) {
@@ -378,7 +378,7 @@ func (a *App) open() error {
 
 	// Create the components that serve user requests.
 	a.apiBackend = apiBackend{a}
-	a.members = &member.Overview{
+	a.members = &member.ClusterAdmin{
 		Membership: a.membership,
 		Roster:     a.roster,
 		Peers:      a.peers,
@@ -413,7 +413,7 @@ func (a *App) open() error {
 		Roster:  a.roster,
 		Peers:   a.peers,
 		Node:    a.node,
-		Applied: a.healthReports.Applied,
+		Applied: a.healthReports.QueryAppliedIndexes,
 		Room:    a.healthReports.AvailableSpace,
 		OwnRoom: a.diskGuard.Available,
 		Wall:    a.wallClock,
@@ -494,7 +494,7 @@ func (a *App) Run(ctx context.Context) error {
 	if a.listeners.wrapper != nil {
 		g.Go(func() error { return a.gateway.Serve(ctx, a.listeners.wrapper) })
 	}
-	g.Go(func() error { return a.api.KeepSummaries(ctx) })
+	g.Go(func() error { return a.api.RefreshSummariesLoop(ctx) })
 	if a.listeners.socket != nil {
 		g.Go(func() error { return a.api.Serve(ctx, a.listeners.socket, server.OriginSocket) })
 	}
@@ -566,8 +566,8 @@ func (a *App) Close() error {
 
 // newDocumentWriters returns the writers that deliver events to the configured search servers and notification
 // channels.
-func (a *App) newDocumentWriters() *documents.Writers {
-	return &documents.Writers{
+func (a *App) newDocumentWriters() *documents.EventForwarder {
+	return &documents.EventForwarder{
 		Cluster: a.membership.ClusterID,
 		Node:    a.opts.Node.Name,
 		State:   a.state,

@@ -26,7 +26,7 @@ type testCluster struct {
 	net          *vnet.Network
 	nodes        map[string]*App
 	disks        map[string]*outlog.CrashFS
-	logs         map[string]*cluster.Memory
+	logs         map[string]*cluster.MemoryStorage
 	stopFuncs    map[string]func()
 	clockOffsets map[string]*atomic.Int64 // offset of each node's wall clock, in nanoseconds
 	killed       map[string]bool          // nodes being killed, whose exit errors are ignored
@@ -59,14 +59,14 @@ func withCustomCluster(t *testing.T, prepare, test func(tc *testCluster)) {
 			net:          vnet.New(1),
 			nodes:        map[string]*App{},
 			disks:        map[string]*outlog.CrashFS{},
-			logs:         map[string]*cluster.Memory{},
+			logs:         map[string]*cluster.MemoryStorage{},
 			stopFuncs:    map[string]func(){},
 			clockOffsets: map[string]*atomic.Int64{},
 			killed:       map[string]bool{},
 		}
 		prepare(tc)
 		for i, name := range nodeNames {
-			tc.disks[name], tc.logs[name] = outlog.NewCrashFS(uint64(i)), cluster.NewMemory()
+			tc.disks[name], tc.logs[name] = outlog.NewCrashFS(uint64(i)), cluster.NewMemoryStorage()
 			tc.clockOffsets[name] = new(atomic.Int64)
 			for _, d := range []string{tc.configDir(name), tc.dataDir(name)} {
 				if err := os.MkdirAll(d, 0o700); err != nil {

@@ -15,7 +15,7 @@ func (allGoneGossip) Peers() []gossip.Peer {
 	var out []gossip.Peer
 	for _, name := range nodeNames {
 		out = append(out, gossip.Peer{
-			ID: name, State: gossip.Gone, About: gossip.About{Name: "liar", Node: "x:1", Version: "9"},
+			ID: name, State: gossip.Gone, About: gossip.NodeMetadata{Name: "liar", Node: "x:1", Version: "9"},
 		})
 	}
 	return out

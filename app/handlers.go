@@ -27,7 +27,7 @@ func (a *App) newPeerHandlers() peer.Handlers {
 			Files: a.files, Peers: a.peers, State: a.state,
 		}.Reload),
 		peer.UpdateStandbys: peer.NewLeaderHandler(a.clusterStandbys.HandleUpdate),
-		peer.FinishPush:     peer.NewLeaderHandler(commit.FinishPush(a.scheduler)),
+		peer.FinishPush:     peer.NewLeaderHandler(commit.NewFinishPushHandler(a.scheduler)),
 	}, map[peer.Kind]peer.Handler{
 		peer.Segment:         a.segments.HandleSegment,
 		peer.Output:          a.outputs.HandleOutput,

@@ -64,7 +64,7 @@ func (a *App) finishRecovery(ctx context.Context, leadership *commit.Leadership)
 			return err
 		}
 		// Give up the lost segments before any new output is written after them.
-		if err := a.segments.Losses().AbandonLost(ctx, leadership); err != nil {
+		if err := a.segments.NewLossTracker().AbandonLost(ctx, leadership); err != nil {
 			return err
 		}
 		a.log.Warn("recovered: this node is the only member, maintenance is on", "index", a.state.AppliedIndex())
@@ -82,10 +82,10 @@ var errNewEpoch = errors.New("a new epoch began")
 // Set wasRestored after such a replacement, so that the configuration files override the restored configuration.
 func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leadership, wasRestored bool) error {
 	newEpoch := a.changes.NextEpoch()
-	if err := errors.Join(leadership.BeginNewestRules(ctx), a.launchKeys.RecordNewestKey(ctx, leadership)); err != nil {
+	if err := errors.Join(leadership.UpgradeToNewestRules(ctx), a.launchKeys.RecordNewestKey(ctx, leadership)); err != nil {
 		return ignoreLeadershipLoss(ctx, err)
 	}
-	filesCluster := files.Cluster{
+	filesCluster := files.ClusterLeadership{
 		Leadership: leadership,
 		Members:    a.node.Members,
 		Roster:     a.roster,
@@ -93,7 +93,7 @@ func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leader
 		Scheduler:  a.scheduler,
 	}
 	// Older versions don't know the reason that would be recorded for the skipped ticks.
-	if a.state.View().Follows(fsm.CodeRules3) {
+	if a.state.View().RulesActive(fsm.CodeRules3) {
 		filesCluster.Begins = true
 		a.files.ActivateAtStartup(ctx, filesCluster)
 		filesCluster.Begins = false
@@ -132,7 +132,7 @@ func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leader
 func (a *App) runHousekeeping(ctx context.Context, leadership *commit.Leadership) error {
 	ticker := time.NewTicker(housekeepingInterval)
 	defer ticker.Stop()
-	losses := a.segments.Losses()
+	losses := a.segments.NewLossTracker()
 	packer := output.NewPacker(a.state, a.log)
 	retainer := retentionProposer{app: a, leadership: leadership, diskLimit: a.state.View().DiskLimit()}
 	for {
@@ -142,7 +142,7 @@ func (a *App) runHousekeeping(ctx context.Context, leadership *commit.Leadership
 		case <-ticker.C:
 		}
 		a.healthReports.QueryAll(ctx, a.node.Members())
-		err := leadership.BeginNewestRules(ctx)
+		err := leadership.UpgradeToNewestRules(ctx)
 		// Pack first, so that retention does not measure a run that is about to shrink.
 		if err == nil && !a.diskGuard.NearlyFull() {
 			err = packer.Pack(ctx, leadership)

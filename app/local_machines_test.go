@@ -65,7 +65,7 @@ func TestLocalLauncherReportsMissingWrapper(t *testing.T) {
 func TestSimulatedMachineIsVerifiedOnEveryNode(t *testing.T) {
 	withCluster(t, nil, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
-		if !tc.leader().state.View().Follows(fsm.CodeRules2) {
+		if !tc.leader().state.View().RulesActive(fsm.CodeRules2) {
 			t.Fatal("the newest rules are not active")
 		}
 		transcript := []byte("transcript")

@@ -53,7 +53,7 @@ type Hooks struct {
 	// FS replaces the file system that stores the segments.
 	FS outlog.FS
 	// Memory stores the Raft log in memory instead of on disk.
-	Memory *cluster.Memory
+	Memory *cluster.MemoryStorage
 	// Room returns the free and total bytes of the data directory's disk.
 	Room func() (free, total uint64)
 	// Listen opens a port of the given kind, which is "node", "api" or "wrapper". If it returns a nil listener, that

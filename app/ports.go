@@ -56,7 +56,7 @@ func (a *App) openNodePort(cfg *cluster.Config) error {
 	case member.Removed:
 		cfg.Dial = func(context.Context, string) (net.Conn, error) { return nil, member.ErrRemoved }
 	case member.Waiting, member.Clustered:
-		advertise, err := a.membership.Advertise()
+		advertise, err := a.membership.AdvertiseAddr()
 		if err != nil {
 			return err
 		}
@@ -201,7 +201,7 @@ func (a *App) newIdentityVerifier() wsgateway.IdentityVerifier {
 }
 
 func (a *App) openGateway() error {
-	tls, err := a.keyring.WrapperTLS()
+	tls, err := a.keyring.GatewayServerTLS()
 	if err != nil {
 		return fmt.Errorf("make wrapper certificates: %w", err)
 	}
@@ -231,7 +231,7 @@ func (a *App) checkPeerPortAvailable() error {
 	if err := a.listenAddrs.Check(false); err != nil {
 		return err
 	}
-	if _, err := a.membership.Advertise(); err != nil || a.nodePortOpen {
+	if _, err := a.membership.AdvertiseAddr(); err != nil || a.nodePortOpen {
 		return err
 	}
 	ln, err := a.listenTCP("node", a.listenAddrs.Node)

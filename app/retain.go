@@ -26,9 +26,9 @@ func (r *retentionProposer) deleteExpiredHistory(ctx context.Context) error {
 	defer r.logNewWarnings()
 	for {
 		view := a.state.View()
-		next.Round = view.NextRetain()
+		next.Round = view.NextRetentionNumber()
 		isFeedTooLarge := next.Feed != 0 && a.state.Feed().Usage().Total > next.Feed
-		if !view.RetainDue(a.wallClock().UnixMilli(), &next) && !isFeedTooLarge {
+		if !view.RetentionDue(a.wallClock().UnixMilli(), &next) && !isFeedTooLarge {
 			return nil
 		}
 		result, err := r.leadership.Propose(ctx, cluster.Low, &next)
@@ -43,23 +43,23 @@ func (r *retentionProposer) deleteExpiredHistory(ctx context.Context) error {
 func (r *retentionProposer) planRetentionCommand(ctx context.Context) fsm.Retain {
 	a := r.app
 	next := fsm.Retain{Doubt: len(a.clockFaults()) > 0}
-	if !a.state.View().Follows(fsm.CodeRules3) {
+	if !a.state.View().RulesActive(fsm.CodeRules3) {
 		return next
 	}
 	hosts := make(map[string]health.HostReport)
-	for id, host := range a.healthReports.Hosts(ctx, a.node.Members()) {
+	for id, host := range a.healthReports.QueryHostReports(ctx, a.node.Members()) {
 		hosts[a.roster.NameOf(id)] = host
 	}
 	view := a.state.View()
-	disks := retention.Disks{
-		Hosts: hosts, Settings: *view.Settings(), CanRaiseTotal: view.OutputByDisk(), StoredBytes: view.OutputBytes(),
+	disks := retention.OutputLimitInputs{
+		Hosts: hosts, Settings: *view.Settings(), CanRaiseTotal: view.OutputLimitFollowsDiskSize(), StoredBytes: view.OutputBytes(),
 		Now: a.wallClock(), ClockSuspect: next.Doubt,
 	}
-	disks.Settings.OutputTotal, disks.Settings.FeedTotal = view.ActiveTotals()
-	r.diskLimit = disks.Limit(r.diskLimit)
+	disks.Settings.OutputTotal, disks.Settings.FeedTotal = view.OutputAndFeedLimits()
+	r.diskLimit = disks.NextOutputLimit(r.diskLimit)
 	next.Output = r.diskLimit.Bytes
 	_, next.Feed, _ = health.StorageLimits(hosts, &disks.Settings, false)
-	if view.Follows(fsm.CodeRules5) {
+	if view.RulesActive(fsm.CodeRules5) {
 		next.Disk = r.diskLimit
 	}
 	return next

@@ -11,7 +11,7 @@ import (
 func TestNewestRulesActivateAutomatically(t *testing.T) {
 	withCluster(t, nil, func(tc *testCluster) {
 		for _, name := range nodeNames {
-			for i := 0; !tc.nodes[name].state.View().Follows(fsm.NewestRules().Code()); i++ {
+			for i := 0; !tc.nodes[name].state.View().RulesActive(fsm.NewestRules().Code()); i++ {
 				if i > 100 {
 					t.Fatalf("%s: not in force", name)
 				}

@@ -98,7 +98,7 @@ func withCustomLateNode(t *testing.T, adjust func(*Options), test func(f *lateNo
 		f.activeRun, f.nextSeq = f.startRun("grows"), 1
 		f.writeOutput(f.activeRun, 1000)
 		time.Sleep(10 * time.Second) // wait until a snapshot is taken and the log is truncated
-		tc.disks[f.lateNode], tc.logs[f.lateNode] = outlog.NewCrashFS(9), cluster.NewMemory()
+		tc.disks[f.lateNode], tc.logs[f.lateNode] = outlog.NewCrashFS(9), cluster.NewMemoryStorage()
 		for _, name := range nodeNames {
 			if name != f.lateNode {
 				tc.net.SetDelay(name, f.lateNode, fixtureLatency)
@@ -392,7 +392,7 @@ func TestLateNodeFetchesCompactedSegment(t *testing.T) {
 					func(s outlog.SegmentInfo) bool { return s.No == compacted && s.Unknown })
 			case req.offset > 0 && compacted == 0:
 				compacted = req.segment
-				_, err := leader.committer.Propose(f.t.Context(), cluster.Low, leader.committer.WrapperEnv(),
+				_, err := leader.committer.Propose(f.t.Context(), cluster.Low, leader.committer.WrapperEnvelope(),
 					&fsm.CompactOutput{From: compacted, To: compacted + 1})
 				return err
 			}

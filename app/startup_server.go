@@ -56,7 +56,7 @@ func (s *startupServer) start(listen config.Listen, settings *saltpeter.Settings
 	if s.ports == nil {
 		return
 	}
-	srv := server.Starting(s.nodeStartingError, server.Config{
+	srv := server.NewStartupPlaceholder(s.nodeStartingError, server.Config{
 		Log: s.log, TLS: apiTLSFiles(settings), ProblemPage: ui.ProblemPage(s.log),
 	})
 	serve := func(addr string, origin server.Origin, open func() (net.Listener, error)) {

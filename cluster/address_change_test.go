@@ -14,9 +14,9 @@ import (
 var raceDetector bool
 
 // cloneMemory returns a copy of the log and stable store in src, like a copied data directory.
-func cloneMemory(t *testing.T, src *Memory) *Memory {
+func cloneMemory(t *testing.T, src *MemoryStorage) *MemoryStorage {
 	t.Helper()
-	out := NewMemory()
+	out := NewMemoryStorage()
 	first, _ := src.store.FirstIndex()
 	last, _ := src.store.LastIndex()
 	for i := first; i <= last && i > 0; i++ {

@@ -37,28 +37,28 @@ type JoinRequest struct {
 	Insist bool `json:",omitempty"`
 }
 
-// Outcome is the result of a JoinRequest.
-type Outcome string
+// JoinOutcome is the result of a JoinRequest.
+type JoinOutcome string
 
 // The outcomes of a JoinRequest.
 const (
 	// Admitted means that the node is now a member, or already was one.
-	Admitted Outcome = "admitted"
+	Admitted JoinOutcome = "admitted"
 	// Refused means that the node was rejected for a reason that retrying will not fix.
-	Refused Outcome = "refused"
+	Refused JoinOutcome = "refused"
 	// Removed means that the node has a log of this cluster but is no longer a member.
-	Removed Outcome = "removed"
+	Removed JoinOutcome = "removed"
 	// RetryLater means that no leader could decide, so the node should retry.
-	RetryLater Outcome = "later"
+	RetryLater JoinOutcome = "later"
 	// Outdated means that the node's log has lost entries that it once had. See [Node.Outdated].
-	Outdated Outcome = "outdated"
+	Outdated JoinOutcome = "outdated"
 	// Copied means that another process with the same ID responds at the member's address.
-	Copied Outcome = "copied"
+	Copied JoinOutcome = "copied"
 )
 
 // JoinResponse is the response to a JoinRequest.
 type JoinResponse struct {
-	Outcome   Outcome
+	Outcome   JoinOutcome
 	ClusterID string // the responder's cluster; empty if it has none
 	Reason    string // human-readable explanation; empty if admitted
 	NewID     bool   `json:",omitempty"` // the rejected node may retry with a new ID

@@ -191,7 +191,7 @@ func TestAdmitRejectsWithReason(t *testing.T) {
 		}
 		tests := map[string]struct {
 			req     JoinRequest
-			outcome Outcome
+			outcome JoinOutcome
 			reason  string
 		}{
 			"another cluster": {JoinRequest{ID: "d", Addr: "d:8890", ClusterID: "other"}, Refused,

@@ -19,7 +19,7 @@ import (
 type noopFSM struct{ testFSM }
 
 func (*noopFSM) Apply(log *raft.Log) any {
-	cmds, err := entry.Split(log.Data)
+	cmds, err := entry.SplitCommands(log.Data)
 	if err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func BenchmarkPropose(b *testing.B) {
 			return err
 		}},
 		{"bare", func(n *Node, cmd []byte) error {
-			return n.raft.Apply(entry.Append(nil, cmd), 0).Error()
+			return n.raft.Apply(entry.AppendCommand(nil, cmd), 0).Error()
 		}},
 	}
 	for _, callers := range []int{1, 16, 256} {

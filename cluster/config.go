@@ -43,12 +43,12 @@ const (
 // from this node, req is the value that was passed to Call.
 type Handler func(ctx context.Context, kind byte, req any) (any, error)
 
-// Lead is the function that runs while this node is the leader. It starts once the node has committed and applied a
+// LeaderFunc is the function that runs while this node is the leader. It starts once the node has committed and applied a
 // barrier in the new term. It must return when ctx ends, which happens when leadership is lost or uncertain.
 //
 // If Lead returns before ctx ends, with or without an error, the node transfers leadership. If no other node can take
 // over, the node fails.
-type Lead func(ctx context.Context, term uint64) error
+type LeaderFunc func(ctx context.Context, term uint64) error
 
 // Config configures a Node. ID, FSM, Listener, Dial and Advertise are required, as is either Dir or Memory.
 type Config struct {
@@ -56,7 +56,7 @@ type Config struct {
 	Name      string // human-readable name; defaults to ID
 	ClusterID string // must match on both sides of a connection between nodes
 	Dir       string // data directory for the log, the vote and snapshots
-	Memory    *Memory
+	Memory    *MemoryStorage
 	FSM       raft.FSM
 
 	Listener  net.Listener // the node port; closed by Node.Close
@@ -71,8 +71,8 @@ type Config struct {
 	TLS *keys.NodeTLS
 
 	Timings Timings
-	Lead    Lead    // may be nil
-	Handler Handler // may be nil, in which case every Call fails
+	Lead    LeaderFunc // may be nil
+	Handler Handler    // may be nil, in which case every Call fails
 	// PeerHandler handles the requests sent to this node with Ask, whether or not it is the leader. ctx is canceled
 	// when the sender stops waiting. It may be nil.
 	PeerHandler func(ctx context.Context, kind byte, payload []byte) ([]byte, error)

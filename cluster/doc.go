@@ -6,7 +6,7 @@
 //   - [Node.Propose] commits a command. Commands are batched into log entries by priority.
 //   - [Node.Barrier] makes a following read linearizable, on any node.
 //   - [Node.Call] sends a request to the leader's [Handler], over at most one hop.
-//   - [Lead] is a callback that runs while this node is the leader.
+//   - [LeaderFunc] is a callback that runs while this node is the leader.
 //   - [Node.Status] returns information for status pages.
 //
 // Nodes communicate through one TCP port, the node port. It carries Raft's traffic, join requests, and links. A link is

@@ -111,7 +111,7 @@ func (a *fsmAdapter) applyAndCheckResultCount(log *raft.Log) ([]any, error) {
 	case error:
 		return nil, results
 	case []any:
-		cmds, err := entry.Split(log.Data)
+		cmds, err := entry.SplitCommands(log.Data)
 		if err == nil && len(cmds) != len(results) {
 			err = fmt.Errorf("%d results for %d commands", len(results), len(cmds))
 		}

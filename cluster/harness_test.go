@@ -43,7 +43,7 @@ func (f *testFSM) Apply(log *raft.Log) any {
 	if block != nil {
 		<-block
 	}
-	cmds, err := entry.Split(log.Data)
+	cmds, err := entry.SplitCommands(log.Data)
 	if err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ type testCluster struct {
 type testNode struct {
 	*Node
 	fsm    *testFSM
-	memory *Memory
+	memory *MemoryStorage
 	done   chan struct{} // closed when Run has returned and err is set
 	err    error
 	cancel context.CancelFunc
@@ -157,7 +157,7 @@ func newTestCluster(t *testing.T, ids ...string) *testCluster {
 	t.Helper()
 	tc := &testCluster{t: t, net: vnet.New(1), ids: ids, nodes: map[string]*testNode{}}
 	for _, id := range ids {
-		tc.nodes[id] = &testNode{memory: NewMemory()}
+		tc.nodes[id] = &testNode{memory: NewMemoryStorage()}
 	}
 	return tc
 }
@@ -365,7 +365,7 @@ func (tc *testCluster) waitForConvergence() []string {
 }
 
 // hasSnapshot reports whether the node has taken or received a snapshot.
-func (m *Memory) hasSnapshot() bool {
+func (m *MemoryStorage) hasSnapshot() bool {
 	list, err := m.snapshots.List()
 	return err == nil && len(list) > 0
 }

@@ -9,15 +9,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Memory is in-memory storage that replaces a node's data directory in tests that use testing/synctest. Its contents
+// MemoryStorage is in-memory storage that replaces a node's data directory in tests that use testing/synctest. Its contents
 // survive Close and are available to the next Open.
-type Memory struct {
+type MemoryStorage struct {
 	store     *raft.InmemStore
 	snapshots memorySnapshotStore
 }
 
-// NewMemory returns an empty Memory.
-func NewMemory() *Memory { return &Memory{store: raft.NewInmemStore()} }
+// NewMemoryStorage returns an empty MemoryStorage.
+func NewMemoryStorage() *MemoryStorage { return &MemoryStorage{store: raft.NewInmemStore()} }
 
 // memorySnapshotStore keeps the newest completed snapshot. Unlike raft.InmemSnapshotStore, it never lists a snapshot
 // that is still being written.

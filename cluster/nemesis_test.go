@@ -36,7 +36,7 @@ func (h *history) record(list *[]string, cmd string) {
 }
 
 // leadFunc returns a Lead function for node id. It records the leader of each term, and a violation if a term has two.
-func (h *history) leadFunc(id string) Lead {
+func (h *history) leadFunc(id string) LeaderFunc {
 	return func(ctx context.Context, term uint64) error {
 		h.mu.Lock()
 		if other, ok := h.leaders[term]; ok && other != id {

@@ -32,7 +32,7 @@ type Result struct {
 // same priority are appended in call order. See the package comment for the meaning of errors.
 func (n *Node) Propose(ctx context.Context, prio Priority, cmd []byte) (Result, error) {
 	result, err := n.submitProposal(ctx, &proposal{
-		prio: prio, cmds: [][]byte{cmd}, size: len(cmd) + entry.Overhead(len(cmd)),
+		prio: prio, cmds: [][]byte{cmd}, size: len(cmd) + entry.LengthPrefixSize(len(cmd)),
 	})
 	if err != nil {
 		return Result{}, err

@@ -175,10 +175,10 @@ func (p *proposer) submitBatchToRaft() {
 	if len(items) == 0 {
 		return
 	}
-	data := entry.Append(make([]byte, 0, size), nil)
+	data := entry.AppendCommand(make([]byte, 0, size), nil)
 	for _, item := range items {
 		for _, cmd := range item.cmds {
-			data = entry.Append(data, cmd)
+			data = entry.AppendCommand(data, cmd)
 		}
 	}
 	pending := &pendingEntry{items: items, proposedAt: time.Now(), size: len(data)}

@@ -28,9 +28,9 @@ type Lost struct {
 	Alone     bool // whether this node is already the only member
 }
 
-// Inspect reads the data directory of a stopped node. The error wraps ErrStore if a node is running on the directory,
+// InspectDataDir reads the data directory of a stopped node. The error wraps ErrStore if a node is running on the directory,
 // and ErrNothingToRecover if the directory has no Raft state.
-func Inspect(dir, id string) (Lost, error) {
+func InspectDataDir(dir, id string) (Lost, error) {
 	r, err := openStoppedNodeStores(dir)
 	if err != nil {
 		return Lost{}, err
@@ -56,7 +56,7 @@ func Recover(dir, id string) (Lost, error) {
 	return info, errors.Join(err, r.disk.Close())
 }
 
-// stoppedNodeStores holds the log and snapshots of a stopped node, opened by Inspect or Recover.
+// stoppedNodeStores holds the log and snapshots of a stopped node, opened by InspectDataDir or Recover.
 type stoppedNodeStores struct {
 	disk      io.Closer
 	store     *checksumStore

@@ -110,7 +110,7 @@ func (r *mapReader) readDateItem(item yamlField, text string, hintSuffix func() 
 		r.reportError(item, cronexpr.DateHint+hintSuffix(), "%v", err)
 		return "", false
 	}
-	if warning := cronexpr.DateWarning(text, time.Now().UTC().Year()); warning != "" {
+	if warning := cronexpr.DateRangeWarning(text, time.Now().UTC().Year()); warning != "" {
 		r.warn(item, "correct the span, or list its days separately", "%s", warning)
 	}
 	return day, true

@@ -39,7 +39,7 @@ func TestCalendarExcludesDaysFromSchedule(t *testing.T) {
 	if !r.OK() || len(r.Problems) > 0 {
 		t.Fatal(r)
 	}
-	s := cronexpr.Of(&mustFindJob(t, r, "j").Schedule)
+	s := cronexpr.CompileCached(&mustFindJob(t, r, "j").Schedule)
 	next, _ := s.Next(time.Date(2026, 12, 23, 12, 0, 0, 0, time.UTC))
 	if got := next.Format(time.DateOnly); got != "2026-12-25" {
 		t.Errorf("due on %s", got)
@@ -108,7 +108,7 @@ func TestLongCalendarIsPacked(t *testing.T) {
 		if schedule.PackedDays != packed || len(schedule.Except) > 2000 {
 			t.Errorf("%s: packed %v, %d bytes", rule, schedule.PackedDays, len(schedule.Except))
 		}
-		next, _ := cronexpr.Of(schedule).Next(time.Date(2026, 1, 22, 12, 0, 0, 0, time.UTC))
+		next, _ := cronexpr.CompileCached(schedule).Next(time.Date(2026, 1, 22, 12, 0, 0, 0, time.UTC))
 		if got := next.Format(time.DateOnly); got != "2026-01-24" {
 			t.Errorf("%s: due on %s", rule, got)
 		}

@@ -73,14 +73,14 @@ func (r *Result) Summary() string {
 		noun string
 	}{{c.Errors, "error"}, {c.Warnings, "warning"}, {c.Notes, "note"}} {
 		if part.n > 0 {
-			parts = append(parts, units.Count(part.n, part.noun))
+			parts = append(parts, units.FormatCount(part.n, part.noun))
 		}
 	}
 	if len(parts) == 0 {
 		parts = []string{"no problems"}
 	}
 	return fmt.Sprintf("%s in %s: %s",
-		units.Count(c.Jobs, "job"), units.Count(c.Files, "file"), strings.Join(parts, ", "))
+		units.FormatCount(c.Jobs, "job"), units.FormatCount(c.Files, "file"), strings.Join(parts, ", "))
 }
 
 // String returns all problems followed by the summary, as `spctl config check` prints them.

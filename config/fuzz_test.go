@@ -46,7 +46,7 @@ func FuzzLoad(f *testing.F) {
 // assertValidJob checks that an accepted job meets the assumptions of the other packages.
 func assertValidJob(t *testing.T, j *saltpeter.Job) {
 	t.Helper()
-	if err := cronexpr.Of(&j.Schedule).Err(); err != nil {
+	if err := cronexpr.CompileCached(&j.Schedule).Err(); err != nil {
 		t.Errorf("%s: %v", j.Name, err)
 	}
 	if err := saltpeter.CheckJobName(j.Name); err != nil {

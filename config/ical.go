@@ -19,7 +19,7 @@ type iCalFile struct {
 	data      []byte
 	used      bool
 	hasErrors bool
-	days      string // formatted by cronexpr.FormatSpans
+	days      string // formatted by cronexpr.FormatDateSpans
 	lastDay   string // a date such as 2026-12-24
 }
 
@@ -47,7 +47,7 @@ func (l *loader) readICal(name string, file *iCalFile) {
 	for _, warning := range cal.Warnings {
 		l.warnf(sourcePosition{src: src, line: warning.Line, col: 1}, "", warning.Hint, "%s", warning.Message)
 	}
-	file.days = cronexpr.FormatSpans(cal.Spans)
+	file.days = cronexpr.FormatDateSpans(cal.Spans)
 	if n := len(cal.Spans); n > 0 {
 		file.lastDay = time.Unix(0, 0).UTC().AddDate(0, 0, int(cal.Spans[n-1][1])).Format(time.DateOnly)
 	}

@@ -23,7 +23,7 @@ func (r jobReader) readEnv() {
 	}
 	for _, entry := range f.val.fields {
 		isDefined := func(name string) bool { _, ok := r.job.Env[name]; return ok }
-		found, fix := script.FindUnexpanded(entry.key.text, entry.val.text, isDefined)
+		found, fix := script.FindUnexpandedShellSyntax(entry.key.text, entry.val.text, isDefined)
 		if found != "" && entry.val.kind == kindString {
 			r.warnNonRegressionf(entry.pos().redacted(), r.keyPath("env."+entry.key.text),
 				"set it in the command: "+fix,

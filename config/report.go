@@ -172,7 +172,7 @@ func CondenseProblems(problems []saltpeter.Problem) []saltpeter.Problem {
 		condensed = append(condensed, p)
 	}
 	for index, n := range duplicates {
-		condensed[index].Message += "; the same in " + units.Count(n, "more place")
+		condensed[index].Message += "; the same in " + units.FormatCount(n, "more place")
 	}
 	return condensed
 }

@@ -58,7 +58,7 @@ func alwaysRecursWithin(s *saltpeter.Schedule, d time.Duration) bool {
 // longestUpcomingInterval returns the longest gap between a schedule's consecutive run times, among the next 100 gaps.
 // It returns 0 if the schedule ends before that.
 func longestUpcomingInterval(s *saltpeter.Schedule) (longest time.Duration) {
-	compiled := cronexpr.Of(s)
+	compiled := cronexpr.CompileCached(s)
 	last, hasLast := compiled.NextUnix(time.Now().Unix())
 	for range 100 {
 		next, hasNext := compiled.NextUnix(last)

@@ -59,7 +59,7 @@ func (c *scheduleCompiler) compile(key scheduleInput, loc *time.Location) schedu
 	if out.err == nil {
 		out.fields = s.Fields()
 		out.warnings = s.Warnings()
-		out.neverDue = s.Never(time.Unix(-1, 0))
+		out.neverDue = s.IsNeverDueAfter(time.Unix(-1, 0))
 	}
 	c.cache[key] = out
 	return out
@@ -136,7 +136,7 @@ func (s *scheduleReader) toSchedule(key scheduleInput, result scheduleCompileRes
 	f := result.fields
 	return saltpeter.Schedule{Sec: f.Sec, Min: f.Min, Hour: f.Hour, Dom: f.Dom, Mon: f.Mon, Dow: f.Dow, Year: f.Year,
 		Timezone: key.zone, MatchAny: key.matchAny, Written: key.expr, Every: key.every, Except: key.except,
-		LastWorking: strings.Contains(strings.ToUpper(f.Dom), "LW"), PackedDays: cronexpr.HasPackedDays(key.except)}
+		LastWorking: strings.Contains(strings.ToUpper(f.Dom), "LW"), PackedDays: cronexpr.HasCompressedDays(key.except)}
 }
 
 // readDayFilters reads the keys "every" and "except", which restrict the days on which the schedule is due.

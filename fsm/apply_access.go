@@ -197,7 +197,7 @@ func (r *run) mayGetResultFromLostMachine() bool {
 		return false
 	}
 	for i := range r.numTargets() {
-		if t := r.targetAt(i); t.nonce != nil && !t.nonce.IsExecutionNonce() && !t.hasFlag(flagKilling) {
+		if t := r.targetAt(i); t.nonce != nil && !t.nonce.IsWrapperless() && !t.hasFlag(flagKilling) {
 			return true
 		}
 	}

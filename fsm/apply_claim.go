@@ -187,7 +187,7 @@ func (a *applier) claimSkipReason(
 // isInShadowMode reports whether another scheduler still starts the group's jobs. This cluster then creates no runs for
 // them, so nothing overlaps, fails or is logged. It only records skips, which show when the jobs would have run.
 func (s *state) isInShadowMode(group string) bool {
-	return s.rulesActive(CodeRules2) && s.revision.Settings.Shadows(group)
+	return s.rulesActive(CodeRules2) && s.revision.Settings.IsGroupInShadowMode(group)
 }
 
 // overlapCountsAsMissedStart reports whether a delayed start that overlaps an active run should be recorded as missed

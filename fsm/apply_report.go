@@ -177,7 +177,7 @@ func (a *applier) storeOutputFrame(r *run, t *target, i uint32, frame *outlog.Fr
 	t.StoredBytes += uint64(len(frame.Data))
 	r.storedBytes += uint64(len(frame.Data))
 	if a.s.rulesActive(CodeRules2) {
-		r.OutputOverhead += uint64(outlog.Overhead(key, frame))
+		r.OutputOverhead += uint64(outlog.FrameOverhead(key, frame))
 	}
 	a.s.updateOutputTotals(r, oldSize)
 }

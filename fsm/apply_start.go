@@ -50,7 +50,7 @@ func (c *StartTarget) apply(a *applier) any {
 // got permission to start, or that have ended. It changes nothing.
 func (t *target) responseToStartRequest(nonce saltpeter.Nonce) GrantResult {
 	switch {
-	case t.State == saltpeter.Granted && t.nonce != nil && *t.nonce == nonce && !nonce.IsExecutionNonce():
+	case t.State == saltpeter.Granted && t.nonce != nil && *t.nonce == nonce && !nonce.IsWrapperless():
 		return GrantResult{Granted: true, Kill: t.hasFlag(flagKilling)}
 	case t.State == saltpeter.Granted:
 		return GrantResult{Refusal: rejectAlreadyGranted}

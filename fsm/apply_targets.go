@@ -264,7 +264,7 @@ func (a *applier) launchBatch(run uint64, batch int, grantNow bool) any {
 // where nothing would request that permission.
 func (a *applier) grantWithoutWrapper(r *run, i uint32) {
 	t := a.setTargetState(r, i, saltpeter.Granted)
-	nonce := saltpeter.ExecutionNonce(r.Batches[t.Batch].Launch)
+	nonce := saltpeter.WrapperlessNonce(r.Batches[t.Batch].Launch)
 	t.nonce = &nonce
 	t.GrantedMillis = a.env.Millis
 }
@@ -414,7 +414,7 @@ func commandMayHaveRun(lastState saltpeter.TargetState) bool {
 // canInferWrapperlessResult reports whether the leader may assume that t timed out or was killed. This is allowed only
 // for commands that Salt runs without a wrapper, because nothing else would report their result.
 func canInferWrapperlessResult(t *target, to saltpeter.TargetState) bool {
-	if t.nonce == nil || !t.nonce.IsExecutionNonce() {
+	if t.nonce == nil || !t.nonce.IsWrapperless() {
 		return false
 	}
 	switch to {

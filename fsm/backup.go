@@ -69,12 +69,12 @@ func backUpAllOutput(w *backup.Writer, s *state, store *outlog.Store) (err error
 // It then writes any output that arrived after packing.
 func backUpPackedOutput(w *backup.Writer, r *run, store *outlog.Store) error {
 	if err := backUpFrames(w, r, outlog.PackKey(r.outputStoreKey()), outlog.LastPart+1,
-		store.PackedFrames); err != nil {
+		store.RawFramesOfPackedRun); err != nil {
 		return err
 	}
 	unpacked, err := store.UnpackedTargets(r.outputStoreKey())
 	for ; len(unpacked) > 0 && unpacked[0] < r.numTargets() && err == nil; unpacked = unpacked[1:] {
-		err = backUpTargetOutput(w, r, unpacked[0], store.PackedFrames)
+		err = backUpTargetOutput(w, r, unpacked[0], store.RawFramesOfPackedRun)
 	}
 	return err
 }
@@ -128,10 +128,10 @@ func CheckBackup(chunks [][]byte) (used Code, err error) {
 
 // BackupPreview describes what restoring a backup would do.
 type BackupPreview struct {
-	Used    Code     // highest command code that the backup's cluster had applied
-	Pushed  bool     // the backup's configuration was pushed, so it takes precedence over the nodes' files
-	Output  int64    // bytes of output that its runs had stored, whether or not the backup contains them
-	Deletes Deletion // history that the limits would delete after the restore
+	Used    Code             // highest command code that the backup's cluster had applied
+	Pushed  bool             // the backup's configuration was pushed, so it takes precedence over the nodes' files
+	Output  int64            // bytes of output that its runs had stored, whether or not the backup contains them
+	Deletes DeletionEstimate // history that the limits would delete after the restore
 }
 
 // PreviewBackup checks a backup like CheckBackup, and returns what restoring it at nowMillis would do. fileSettings

@@ -56,7 +56,7 @@ func (h *harness) encodeEntry(cmds ...Command) []byte {
 		if err != nil {
 			h.t.Fatal(err)
 		}
-		data = entry.Append(data, b)
+		data = entry.AppendCommand(data, b)
 	}
 	return data
 }

@@ -120,7 +120,7 @@ func (bb *blockBuilder) addEncodedRun(numOffset, flags uint8, targetCount int, l
 	}
 	bb.rows = append(bb.rows, encodedRunRef{
 		endOffset: uint32(len(bb.data)),
-		checksum:  spill.PartChecksum(bb.data[bb.encodedRunOffset(len(bb.rows)):]),
+		checksum:  spill.RangeChecksum(bb.data[bb.encodedRunOffset(len(bb.rows)):]),
 		numOffset: numOffset,
 		flags:     flags,
 	})

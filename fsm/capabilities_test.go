@@ -41,7 +41,7 @@ func TestRestoreHaltsOnBackupFromNewerVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, _ := h.store.Apply(&raft.Log{Index: h.index + 1, Data: entry.Append(nil, b)}).(error)
+	got, _ := h.store.Apply(&raft.Log{Index: h.index + 1, Data: entry.AppendCommand(nil, b)}).(error)
 	if !errors.Is(got, ErrHalted) || !errors.Is(got, ErrNewer) || !errors.Is(h.store.Err(), ErrHalted) {
 		t.Errorf("%v", got)
 	}

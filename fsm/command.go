@@ -252,14 +252,14 @@ type LiftWindow struct {
 // Retain is the command that deletes history beyond the retention limits. Each command deletes a bounded amount, so
 // that it applies quickly.
 //
-// The Round field is a sequence number (see View.NextRetain), so that a repeated command deletes nothing more. If Round
+// The Round field is a sequence number (see View.NextRetentionNumber), so that a repeated command deletes nothing more. If Round
 // is 0, the command is always applied, and measures ages from its own timestamp instead of the retention clock.
 type Retain struct {
 	Round uint64 `cbor:"1,keyasint,omitempty"`
 	Doubt bool   `cbor:"2,keyasint,omitempty"` // the proposer's clock may be wrong, so ages must not advance
 	// Output and Feed are how many bytes of command output and of change feed fit on the smallest disk of any node.
 	// They lower output_total and feed_total; 0 leaves the limit unchanged. Output can also raise output_total if
-	// View.OutputByDisk is true.
+	// View.OutputLimitFollowsDiskSize is true.
 	Output int64 `cbor:"3,keyasint,omitempty" since:"38,output_total by the size of the disk"`
 	Feed   int64 `cbor:"4,keyasint,omitempty" since:"38,feed_total by the size of the disk"`
 	// Disk records how Output was determined, for warnings and for the next leader.
@@ -314,10 +314,10 @@ type SetLaunchKey struct {
 // Uploading part 0 discards any other upload in progress. An unfinished upload is also discarded an hour after its
 // latest part.
 type RestorePart struct {
-	ID   string      `cbor:"1,keyasint"` // identifies the restore
-	Part int         `cbor:"2,keyasint,omitempty"`
-	Kind backup.Kind `cbor:"3,keyasint"`
-	Data []byte      `cbor:"4,keyasint"`
+	ID   string          `cbor:"1,keyasint"` // identifies the restore
+	Part int             `cbor:"2,keyasint,omitempty"`
+	Kind backup.PartKind `cbor:"3,keyasint"`
+	Data []byte          `cbor:"4,keyasint"`
 	// Epoch is the cluster's epoch when this restore was requested, or 0 if unspecified. Every completed restore begins
 	// a new epoch, in which part 0 is rejected. This keeps an abandoned or slow restore from overwriting a newer one.
 	Epoch uint64 `cbor:"5,keyasint,omitempty"`
@@ -345,7 +345,7 @@ type LoseSegments struct {
 }
 
 // ExecuteBatch is like LaunchBatch, but for jobs that Salt runs without a wrapper. The launch itself gives the targets
-// permission to start. Their results arrive in a Report that uses saltpeter.ExecutionNonce.
+// permission to start. Their results arrive in a Report that uses saltpeter.WrapperlessNonce.
 type ExecuteBatch struct {
 	Run   uint64 `cbor:"1,keyasint"`
 	Batch int    `cbor:"2,keyasint,omitempty"` // zero-based

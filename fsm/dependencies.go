@@ -142,7 +142,7 @@ func (a *applier) startDependentJob(j *job, parentID string) {
 // its retry or rerun. It does nothing if original is nil, or until the cluster has upgraded to Rules5.
 func (s *state) inheritTriggeringRun(r, original *run) {
 	if s.rulesActive(CodeRules5) && original != nil && original.Job == r.Job {
-		r.After = original.StartedAfter()
+		r.After = original.TriggeringRunID()
 	}
 }
 

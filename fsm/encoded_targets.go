@@ -122,7 +122,7 @@ func appendRemappedTargets(b, packed []byte, n int, oldSymbols []hashedSymbol, n
 	var buf [16]uint64
 	tail, _ := col.Read(packed, n)
 	hosts := append(buf[:0], make([]uint64, n)...)
-	col.Fill(hosts, 0)
+	col.CopyTo(hosts, 0)
 	newTable.remapSymbolNumbers(hosts, oldSymbols)
 	return append(column.AppendFixedWidth(b, hosts), tail...)
 }
@@ -256,7 +256,7 @@ func (p *encodedTargets) eachColumnChunk(col *column.Column, yield func(first in
 	buf := make([]uint64, min(p.count, pageSize))
 	for first := 0; first < p.count; first += pageSize {
 		values := buf[:min(pageSize, p.count-first)]
-		col.Fill(values, first)
+		col.CopyTo(values, first)
 		if !yield(first, values) {
 			return
 		}

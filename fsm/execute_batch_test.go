@@ -21,7 +21,7 @@ func (h *harness) reportExecution(
 	launch *saltpeter.Launch, i int, updates ...saltpeter.Update,
 ) saltpeter.ReportResponse {
 	h.t.Helper()
-	rep := saltpeter.Report{Ref: targetRef(launch, i), Nonce: saltpeter.ExecutionNonce(launch.ID), Updates: updates}
+	rep := saltpeter.Report{Ref: targetRef(launch, i), Nonce: saltpeter.WrapperlessNonce(launch.ID), Updates: updates}
 	return h.apply(&Report{Reports: []saltpeter.Report{rep}}).(Reported).Answers[0]
 }
 
@@ -35,13 +35,13 @@ func TestExecuteBatchGrantsItsTargets(t *testing.T) {
 	}
 	for i := range 2 {
 		if got := h.target(targetRef(launch, i)); got.State != saltpeter.Granted || got.GrantedMillis == 0 ||
-			got.Nonce != saltpeter.ExecutionNonce(launch.ID) {
+			got.Nonce != saltpeter.WrapperlessNonce(launch.ID) {
 			t.Fatalf("%+v", got)
 		}
 	}
 	// No wrapper gets a grant for such a target, even if it presents the execution's own nonce.
 	forged := newGrantRequest(launch, 0, 1)
-	for _, nonce := range []saltpeter.Nonce{{1}, saltpeter.ExecutionNonce(launch.ID)} {
+	for _, nonce := range []saltpeter.Nonce{{1}, saltpeter.WrapperlessNonce(launch.ID)} {
 		forged.Nonce = nonce
 		if h.apply(&StartTarget{Ask: forged}).(GrantResult).Granted {
 			t.Errorf("%x was granted", nonce)
@@ -89,7 +89,7 @@ func TestEndTargetsAssumesResultsWithoutWrapper(t *testing.T) {
 				h.requestGrant(launch, 0, 1)
 			} else {
 				_, launch = h.executeRun(t0+1, "a")
-				nonce = saltpeter.ExecutionNonce(launch.ID)
+				nonce = saltpeter.WrapperlessNonce(launch.ID)
 			}
 			if c.started {
 				from = saltpeter.Started

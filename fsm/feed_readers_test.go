@@ -49,8 +49,8 @@ func TestSearchServersHaveFeedReaders(t *testing.T) {
 	applySettings("none", `{}`)
 	applySettings("one", `{"elasticsearch":"http://a"}`)
 	firstSeq := h.readerCursor(saltpeter.ReaderElasticsearch)
-	if firstSeq != h.store.View().FeedNext() {
-		t.Errorf("it begins with event %d, not %d", firstSeq, h.store.View().FeedNext())
+	if firstSeq != h.store.View().NextEventSeq() {
+		t.Errorf("it begins with event %d, not %d", firstSeq, h.store.View().NextEventSeq())
 	}
 	parts := h.takeBackup(false)
 	applySettings("another", `{"elasticsearch":"http://b","opensearch":"http://c"}`)

@@ -68,7 +68,7 @@ func (h *harness) applyWith(env Envelope, c Command) any {
 		h.t.Fatalf("encode: %v", err)
 	}
 	h.index++
-	logEntry := raft.Log{Index: h.index, Term: h.term, Type: raft.LogCommand, Data: entry.Append(nil, b)}
+	logEntry := raft.Log{Index: h.index, Term: h.term, Type: raft.LogCommand, Data: entry.AppendCommand(nil, b)}
 	h.log = append(h.log, logEntry)
 	results, ok := h.store.Apply(&logEntry).([]any)
 	if !ok || len(results) != 1 {

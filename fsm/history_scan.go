@@ -259,7 +259,7 @@ func (v *View) FindOutcomes(num uint64, wantsState func(saltpeter.TargetState) b
 	}
 	if r.packed != nil {
 		c := r.packed.columns()
-		c.cols[colState].Find(r.packed.count, stateMask, func(i int) {
+		c.cols[colState].FindValues(r.packed.count, stateMask, func(i int) {
 			yield(r.packed.symbols[c.hosts.At(i)].text.Value())
 		})
 		return
@@ -289,7 +289,7 @@ func (v *View) Outcomes(num uint64, yield func(target uint32, machine string, st
 	c := r.packed.columns()
 	states := make([]uint64, min(r.packed.count, pageSize))
 	r.packed.eachColumnChunk(&c.hosts, func(first int, hosts []uint64) bool {
-		c.cols[colState].Fill(states[:len(hosts)], first)
+		c.cols[colState].CopyTo(states[:len(hosts)], first)
 		for i, host := range hosts {
 			if !yield(uint32(first+i), r.packed.symbols[host].text.Value(), saltpeter.TargetState(states[i])) {
 				return false

@@ -121,10 +121,10 @@ func TestMalformedEntryHaltsStore(t *testing.T) {
 		want error
 	}{
 		"no framing":      {[]byte{99}, entry.ErrMalformed},
-		"unknown command": {entry.Append(nil, []byte{200, 1, 0x80}), ErrUnknownCommand},
-		"unknown version": {entry.Append(nil, append([]byte{1, 9}, good[2:]...)), ErrUnknownCommand},
-		"cut short":       {entry.Append(nil, good[:len(good)-1]), ErrHalted},
-		"good, then bad":  {entry.Append(entry.Append(nil, good), []byte{1}), ErrHalted},
+		"unknown command": {entry.AppendCommand(nil, []byte{200, 1, 0x80}), ErrUnknownCommand},
+		"unknown version": {entry.AppendCommand(nil, append([]byte{1, 9}, good[2:]...)), ErrUnknownCommand},
+		"cut short":       {entry.AppendCommand(nil, good[:len(good)-1]), ErrHalted},
+		"good, then bad":  {entry.AppendCommand(entry.AppendCommand(nil, good), []byte{1}), ErrHalted},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -139,7 +139,7 @@ func TestMalformedEntryHaltsStore(t *testing.T) {
 			default:
 				t.Fatal("Halted is not closed")
 			}
-			next := &raft.Log{Index: 2, Data: entry.Append(nil, good)}
+			next := &raft.Log{Index: 2, Data: entry.AppendCommand(nil, good)}
 			if err, _ := store.Apply(next).(error); !errors.Is(err, ErrHalted) {
 				t.Fatalf("applied after it had halted: %v", err)
 			}
@@ -169,7 +169,7 @@ func FuzzApply(f *testing.F) {
 		h := newHarnessWithActiveRuns(t)
 		for range 2 {
 			h.index++
-			logEntry := &raft.Log{Index: h.index, Term: h.term, Data: entry.Append(nil, b)}
+			logEntry := &raft.Log{Index: h.index, Term: h.term, Data: entry.AppendCommand(nil, b)}
 			if err, failed := h.store.Apply(logEntry).(error); failed {
 				t.Fatalf("%v", err)
 			}

@@ -257,7 +257,7 @@ func checkRun(t testingT, r *run, job *saltpeter.Job) {
 
 // isAssumedTimeoutOrKill reports whether a target without a wrapper is assumed to have timed out or been killed.
 func isAssumedTimeoutOrKill(tgt *target) bool {
-	return tgt.hasFlag(flagAssumed) && tgt.nonce != nil && tgt.nonce.IsExecutionNonce() &&
+	return tgt.hasFlag(flagAssumed) && tgt.nonce != nil && tgt.nonce.IsWrapperless() &&
 		(tgt.State == saltpeter.TimedOut || tgt.State == saltpeter.Killed)
 }
 
@@ -330,7 +330,7 @@ func checkJobs(t testingT, s *state, active map[string]int, runs map[string][]ui
 	}
 }
 
-// checkTicksAhead checks that runOfTick finds each of the job's runs whose tick is above the high-water mark. Otherwise
+// checkTicksAhead checks that runForScheduledTime finds each of the job's runs whose tick is above the high-water mark. Otherwise
 // that tick could get a second run.
 func checkTicksAhead(t testingT, s *state, j *job) {
 	t.Helper()

@@ -42,7 +42,7 @@ func (s *state) canEndTargetAfterReboot(t *target) bool {
 	if !s.rulesActive(CodeRules3) || !mayBeRunning || t.hasFlag(flagReconnected) || t.hasFlag(flagTwoHosts) {
 		return false
 	}
-	return t.nonce != nil && !t.nonce.IsExecutionNonce() && t.host.Value().bootID != ""
+	return t.nonce != nil && !t.nonce.IsWrapperless() && t.host.Value().bootID != ""
 }
 
 // endRebootedTarget ends target i because its machine rebooted. If the leader had already assumed a result for the

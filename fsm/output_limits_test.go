@@ -92,9 +92,9 @@ func TestChunkOverheadCountsTowardOutputTotal(t *testing.T) {
 			h.report(ref, 1, outputUpdate(1, "x"), saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 2, Skipped: 7})
 			r := h.store.state.mutableRun(ref.Run)
 			key := outputKeyOf(ref)
-			want := 1 + uint64(outlog.Overhead(key, &outlog.Frame{Kind: outlog.Data, Seq: 1})+
-				outlog.Overhead(key, &outlog.Frame{Kind: outlog.Skip, Seq: 2, Skipped: 7}))
-			if !h.store.View().Follows(CodeRules2) {
+			want := 1 + uint64(outlog.FrameOverhead(key, &outlog.Frame{Kind: outlog.Data, Seq: 1})+
+				outlog.FrameOverhead(key, &outlog.Frame{Kind: outlog.Skip, Seq: 2, Skipped: 7}))
+			if !h.store.View().RulesActive(CodeRules2) {
 				want = 1
 			}
 			if r.outputSize() != want || h.store.state.outputBytes != want {

@@ -7,7 +7,7 @@ import (
 )
 
 // PackOutput is the command that compacts the output of finished runs. It replaces a run's per-machine output with a
-// single pack (see outlog.Store.Pack).
+// single pack (see outlog.Store.BuildPack).
 //
 // The command carries the pack's bytes, because a node with missing output could not compute them. A run is packed only
 // once; output that a lost machine sends later is stored separately.
@@ -75,7 +75,7 @@ func (a *applier) applyPackPart(part *PackPart) {
 	}
 	a.effects.appendOutput(key, frame)
 	draft.NextPart++
-	draft.Bytes += uint64(outlog.Overhead(key, &frame) + len(frame.Data))
+	draft.Bytes += uint64(outlog.FrameOverhead(key, &frame) + len(frame.Data))
 	if part.Last {
 		s.setPackedOutputSize(s.mutableRun(part.Run), r.storedBytes, draft.Bytes)
 		*draft = partialOutputPack{}
@@ -131,18 +131,18 @@ func (v *View) RunsToPack(minNum, beforeNum uint64, limit int) (nums []uint64, n
 // NextRun returns the lowest number that a future run can get.
 func (v *View) NextRun() uint64 { return v.s.LastRun + 1 }
 
-// PackParts compacts a run's output into a pack, and returns the pack's parts for a PackOutput command. Errors come
+// BuildOutputPackParts compacts a run's output into a pack, and returns the pack's parts for a PackOutput command. Errors come
 // from outlog.Store.Frames.
 //
 // It returns no parts if packing would save nothing. If the run is still active, it returns no parts and sets wait to
 // true.
-func (st *Store) PackParts(num uint64) (parts []PackPart, wait bool, err error) {
+func (st *Store) BuildOutputPackParts(num uint64) (parts []PackPart, wait bool, err error) {
 	// Read the run before its output, so that any output that arrives in between invalidates the parts.
 	r, ok := st.View().s.runs.Get(num)
 	if !ok || !r.isFullyFinished() || !r.hasOutputToPack() {
 		return nil, ok && !r.isFullyFinished(), nil
 	}
-	pack, err := st.Output().Pack(r.outputStoreKey())
+	pack, err := st.Output().BuildPack(r.outputStoreKey())
 	for data := range slices.Chunk(pack, outlog.PartBytes) {
 		parts = append(parts, PackPart{Run: num, Key: r.OutputKey, Takes: r.outputSize(), Part: len(parts), Data: data})
 	}

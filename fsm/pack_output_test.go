@@ -45,7 +45,7 @@ func newPackFixture(t *testing.T, outputTotal int64) packFixture {
 			h.report(targetRef(launch, i), 1, resultUpdate(2, 0))
 		}
 	}
-	if parts, wait, err := h.store.PackParts(r.Num); parts != nil || !wait || err != nil {
+	if parts, wait, err := h.store.BuildOutputPackParts(r.Num); parts != nil || !wait || err != nil {
 		t.Fatalf("a run that goes on: %d parts, wait is %t, %v", len(parts), wait, err)
 	}
 	h.applyAsLeader(&EndTargets{
@@ -55,7 +55,7 @@ func newPackFixture(t *testing.T, outputTotal int64) packFixture {
 }
 
 func (f packFixture) buildParts() []PackPart {
-	whole, _, err := f.store.PackParts(f.first.Run)
+	whole, _, err := f.store.BuildOutputPackParts(f.first.Run)
 	if err != nil || len(whole) != 1 {
 		f.t.Fatalf("%d parts: %v", len(whole), err)
 	}

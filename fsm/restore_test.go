@@ -33,7 +33,7 @@ func backupParts(t testingT, store *Store, withOutput bool) (parts []RestorePart
 	if _, err := store.WriteBackup(&b, backup.Metadata{Output: withOutput}); err != nil {
 		t.Fatalf("save: %v", err)
 	}
-	_, totals, err := backup.Read(&b, func(k backup.Kind, body []byte) error {
+	_, totals, err := backup.Read(&b, func(k backup.PartKind, body []byte) error {
 		parts = append(parts, RestorePart{Part: len(parts), Kind: k, Data: slices.Clone(body)})
 		return nil
 	})
@@ -106,7 +106,7 @@ func TestRestoreBeginsNewEpoch(t *testing.T) {
 	}
 	v := h.store.View()
 	if v.Epoch() != 2 || v.ClusterID() != "cluster-1" || len(v.Nodes()) != 1 || v.Index() != h.index ||
-		v.FeedNext() <= before.FeedNext() {
+		v.NextEventSeq() <= before.NextEventSeq() {
 		t.Errorf("epoch %d, cluster %q, %d nodes, index %d", v.Epoch(), v.ClusterID(), len(v.Nodes()), v.Index())
 	}
 	if _, ok := v.Run(3); ok || v.UnfinishedCount() != 0 {

@@ -14,13 +14,13 @@ import (
 func (h *harness) advanceTime(d time.Duration) {
 	for end := h.now + d.Milliseconds(); h.now < end; {
 		h.now = min(h.now+maxRetentionClockStepMillis, end)
-		h.apply(&Retain{Round: h.store.View().NextRetain()})
+		h.apply(&Retain{Round: h.store.View().NextRetentionNumber()})
 	}
 }
 
 // storedHistory returns the number of runs and the bytes of their output.
-func (h *harness) storedHistory() Deletion {
-	return Deletion{Runs: len(h.keptRuns()), Output: h.store.View().OutputBytes()}
+func (h *harness) storedHistory() DeletionEstimate {
+	return DeletionEstimate{Runs: len(h.keptRuns()), Output: h.store.View().OutputBytes()}
 }
 
 var limitReductions = map[string]func(*saltpeter.Settings){
@@ -88,7 +88,7 @@ func TestLoweredLimitCanBeReverted(t *testing.T) {
 		h.configure(settingsWithLimits(lower), testJob("j"))
 		h.advanceTime(30 * time.Minute)
 		h.configure(settingsWithLimits(func(*saltpeter.Settings) {}), testJob("j"))
-		ends := h.store.View().DelayEnds()
+		ends := h.store.View().DeletionDelayEndMillis()
 		h.advanceTime(2 * time.Hour)
 		if got := h.storedHistory(); got != before || ends != 0 {
 			t.Errorf("%s: %+v is left of %+v, and the delay ends at %d", name, got, before, ends)
@@ -104,12 +104,12 @@ func TestOnlyLoweringRestartsDelay(t *testing.T) {
 		runs     int
 		restarts bool
 	}{{5, true}, {5, false}, {6, false}, {2, true}} {
-		want := h.store.View().DelayEnds()
+		want := h.store.View().DeletionDelayEndMillis()
 		if step.restarts {
 			want = h.now + hourMillis
 		}
 		h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryRuns = step.runs }), testJob("j"))
-		if got := h.store.View().DelayEnds(); got != want {
+		if got := h.store.View().DeletionDelayEndMillis(); got != want {
 			t.Errorf("history_runs: %d: the delay ends at %d, want %d", step.runs, got, want)
 		}
 		h.advanceTime(10 * time.Minute)

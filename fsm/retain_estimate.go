@@ -11,26 +11,26 @@ import (
 // maxSamples is roughly how many runs an estimate samples. In a smaller history, it reads every run.
 const maxSamples = 2000
 
-// Deletion is an estimate of how much history a set of limits would delete.
-type Deletion struct {
+// DeletionEstimate is an estimate of how much history a set of limits would delete.
+type DeletionEstimate struct {
 	Runs   int
 	Output int64 // bytes
 }
 
 // WouldDelete estimates how much additional history would be deleted at nowMillis if newSettings replaced the active
 // limits. It reads a few runs of each job, plus about maxSamples others.
-func (v *View) WouldDelete(newSettings saltpeter.Settings, nowMillis int64) Deletion {
+func (v *View) WouldDelete(newSettings saltpeter.Settings, nowMillis int64) DeletionEstimate {
 	limits := v.s.retentionLimitsOf(newSettings)
 	if !limits.isLowerThan(v.s.activeLimits) {
-		return Deletion{}
+		return DeletionEstimate{}
 	}
 	proposed := v.s.estimateExcessHistory(limits, nowMillis)
 	current := v.s.estimateExcessHistory(v.s.activeLimits, nowMillis)
-	return Deletion{Runs: max(proposed.Runs-current.Runs, 0), Output: max(proposed.Output-current.Output, 0)}
+	return DeletionEstimate{Runs: max(proposed.Runs-current.Runs, 0), Output: max(proposed.Output-current.Output, 0)}
 }
 
 // estimateExcessHistory estimates how much history the given limits would delete at nowMillis.
-func (s *state) estimateExcessHistory(limits retentionLimits, nowMillis int64) (excess Deletion) {
+func (s *state) estimateExcessHistory(limits retentionLimits, nowMillis int64) (excess DeletionEstimate) {
 	results := s.targetCount + s.emptyRuns
 	remove := func(sample runSample) {
 		excess.Runs += sample.count

@@ -293,7 +293,7 @@ func TestRetainAppliesEachRoundOnceInOrder(t *testing.T) {
 		}
 	}
 	h.assertKeptRuns(2, 3, 4)
-	if h.store.View().NextRetain() != 2 {
+	if h.store.View().NextRetentionNumber() != 2 {
 		t.Fatal("the next round is not the second")
 	}
 	h.apply(&Retain{Round: 2})
@@ -390,7 +390,7 @@ func TestViewKeepsDeletedRuns(t *testing.T) {
 // checkRetention applies numbered retention rounds until no work is left, as the leader does every few seconds.
 func (h *harness) checkRetention(clockSuspect bool) {
 	h.t.Helper()
-	for h.apply(&Retain{Round: h.store.View().NextRetain(), Doubt: clockSuspect}).(Retained).More {
+	for h.apply(&Retain{Round: h.store.View().NextRetentionNumber(), Doubt: clockSuspect}).(Retained).More {
 	}
 }
 
@@ -467,12 +467,12 @@ func TestRetainDue(t *testing.T) {
 	settings.HistoryRuns = 2
 	h.configure(settings, testJob("j"))
 	isDue := func(after int64, clockSuspect bool) bool {
-		return h.store.View().RetainDue(h.now+after, &Retain{Doubt: clockSuspect})
+		return h.store.View().RetentionDue(h.now+after, &Retain{Doubt: clockSuspect})
 	}
 	if !isDue(0, false) {
 		t.Error("the first round is not due")
 	}
-	h.apply(&Retain{Round: h.store.View().NextRetain()})
+	h.apply(&Retain{Round: h.store.View().NextRetentionNumber()})
 	if isDue(maxRetentionClockStepMillis-1, false) || !isDue(maxRetentionClockStepMillis, false) ||
 		isDue(maxRetentionClockStepMillis, true) ||
 		!isDue(-1, false) {
@@ -503,8 +503,8 @@ func TestRetainDue(t *testing.T) {
 	}
 	h.configure(settings, testJob("j"))
 	h.apply(&Rules3{})
-	if small := (&Retain{Output: 1000}); !h.store.View().RetainDue(h.now, small) ||
-		h.store.View().RetainDue(h.now, &Retain{Output: 1 << 20}) {
+	if small := (&Retain{Output: 1000}); !h.store.View().RetentionDue(h.now, small) ||
+		h.store.View().RetentionDue(h.now, &Retain{Output: 1 << 20}) {
 		t.Error("beyond what the smallest disk has room for it is not due at once, or always")
 	}
 }

@@ -14,12 +14,12 @@ import (
 
 func TestRulesAreActivatedByTheirCommand(t *testing.T) {
 	h := newHarness(t)
-	if h.store.View().Follows(CodeRules1) {
+	if h.store.View().RulesActive(CodeRules1) {
 		t.Fatal("new rules were in force from the first entry on")
 	}
 	before := h.store.View()
 	mustAccept(t, h.apply(NewestRules()))
-	if !h.store.View().Follows(CodeRules1) || before.Follows(CodeRules1) {
+	if !h.store.View().RulesActive(CodeRules1) || before.RulesActive(CodeRules1) {
 		t.Fatal("the command did not begin them, or did so for what was before")
 	}
 	s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)

@@ -54,7 +54,7 @@ func TestShadowModeSkipsEveryTick(t *testing.T) {
 	}
 	settings.Shadow = false
 	h.configure(settings, takenOver, shadowed)
-	if h.store.View().Settings().Shadows("web") {
+	if h.store.View().Settings().IsGroupInShadowMode("web") {
 		t.Error("it is a shadow after that was taken out")
 	}
 }

@@ -383,7 +383,7 @@ func (sim *simulation) retain() {
 
 func (sim *simulation) retainOnce() {
 	before := sim.primary.store.View()
-	next := before.NextRetain()
+	next := before.NextRetentionNumber()
 	res, _ := sim.apply(&Retain{
 		Round: next + uint64(boolToInt(sim.chance(5, "overtaken"))),
 		Doubt: sim.chance(5, "doubt"),
@@ -484,13 +484,13 @@ func (sim *simulation) applyRareCommand() {
 // them.
 func (sim *simulation) packOutput() {
 	store := sim.primary.store
-	if !store.View().Follows(CodeRules4) {
+	if !store.View().RulesActive(CodeRules4) {
 		return
 	}
 	nums, _ := store.View().RunsToPack(0, 0, math.MaxInt)
 	sim.apply(&PackOutput{})
 	for _, num := range nums {
-		whole, _, err := store.PackParts(num)
+		whole, _, err := store.BuildOutputPackParts(num)
 		if err != nil {
 			sim.t.Fatalf("pack run %d: %v", num, err)
 		}

@@ -143,7 +143,7 @@ func (sim *simulation) apply(c Command) any {
 	}
 	startsBefore, before := sim.countStarts(), sim.primary.store.View()
 	sim.index++
-	once := &raft.Log{Index: sim.index, Term: sim.term, Data: entry.Append(nil, b)}
+	once := &raft.Log{Index: sim.index, Term: sim.term, Data: entry.AppendCommand(nil, b)}
 	res := sim.primary.apply(sim.t, once)[0]
 	sim.compareReplicas(c, once, b, res)
 	s := sim.primary.store.state
@@ -169,7 +169,7 @@ func isIdempotent(c Command) bool {
 // compareReplicas applies the command to the other replicas, and checks that their results and states match the
 // primary's.
 func (sim *simulation) compareReplicas(c Command, once *raft.Log, encoded []byte, want any) {
-	double := &raft.Log{Index: sim.index, Term: sim.term, Data: entry.Append(entry.Append(nil, encoded), encoded)}
+	double := &raft.Log{Index: sim.index, Term: sim.term, Data: entry.AppendCommand(entry.AppendCommand(nil, encoded), encoded)}
 	if !isIdempotent(c) {
 		double = once
 	}
@@ -383,13 +383,13 @@ func (sim *simulation) configure() {
 			j.Unreachable = pick(sim, "unreachable", 0, 3000, saltpeter.FullShare)
 			j.Success = pick(sim, "success", saltpeter.Share(0), 5000)
 		}
-		if name != "b" && sim.primary.store.View().Follows(CodeRules2) {
+		if name != "b" && sim.primary.store.View().RulesActive(CodeRules2) {
 			j.Notify = pick(sim, "notify", nil, []string{"ops"})
 			j.NotifyAfter = sim.intn(3, "after")
 			j.FinishWithin = pick(sim, "within", 0, time.Second)
 			settings.Notify = j.Notify
 		}
-		if sim.primary.store.View().Follows(CodeRules3) && sim.chance(70, "control") {
+		if sim.primary.store.View().RulesActive(CodeRules3) && sim.chance(70, "control") {
 			j.Uses = pick(sim, "uses", nil, []string{"db"}, []string{"db", "heavy"}, []string{"heavy"})
 			j.Queue = pick(sim, "queue", "", saltpeter.QueueWait, saltpeter.QueueReplace)
 			j.Splay = pick(sim, "splay", 0, 0, 2*time.Second)

@@ -87,7 +87,7 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 	}
 	s.size.Store(int64(size))
 	// The snapshot is durable now, so segments that only older snapshots need can be deleted.
-	return errors.Join(s.output.Release(s.outputManifest), s.feed.Release(s.feedManifest))
+	return errors.Join(s.output.DeleteObsoleteSegments(s.outputManifest), s.feed.DeleteObsoleteSegments(s.feedManifest))
 }
 
 // byteCounter is an io.Writer that counts the bytes written to it.

@@ -237,10 +237,10 @@ func checkVersion1Contents(t *testing.T, v *View) {
 	check("history_runs", v.Settings().HistoryRuns, 1000)
 	check("start window", v.Settings().StartWindow, time.Minute)
 	check("jobs", v.JobCount(), 2)
-	check("known files", v.KnowsFiles("f"), true)
+	check("known files", v.HasAppliedConfigDigest("f"), true)
 	check("targets", v.TargetCount(), 7)
-	check("next round of retention", v.NextRetain(), uint64(2))
-	check("next event", v.FeedNext(), uint64(21))
+	check("next round of retention", v.NextRetentionNumber(), uint64(2))
+	check("next event", v.NextEventSeq(), uint64(21))
 
 	a, _ := v.Job("a")
 	check("command", a.Job.Command, "true")
@@ -309,7 +309,7 @@ func TestGrantHolderSurvivesSnapshot(t *testing.T) {
 			t.Fatal("another resumes, or another number is expected")
 		}
 	}
-	if h.store.View().FeedNext() != restarted.store.View().FeedNext() {
+	if h.store.View().NextEventSeq() != restarted.store.View().NextEventSeq() {
 		t.Fatal("the soft timeout was told twice")
 	}
 	if err := restarted.store.Close(); err != nil {

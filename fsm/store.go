@@ -127,7 +127,7 @@ func (st *Store) openSegments(output, feed *outlog.Manifest) error {
 // element per command: a result type from this package, or a *Refusal. If the Store has halted, it applies nothing and
 // returns an error instead.
 func (st *Store) Apply(log *raft.Log) any {
-	cmds, err := entry.Split(log.Data)
+	cmds, err := entry.SplitCommands(log.Data)
 	st.mu.Lock()
 	if err == nil && st.haltErr == nil && st.output == nil {
 		err = st.openSegments(nil, nil)
@@ -247,10 +247,10 @@ func (e *storeEffects) dropKey(k outlog.Key)    { e.haltOnError(e.output.Drop(k)
 func (e *storeEffects) compact(from, to uint64) { e.haltOnError(e.output.Compact(from, to)) }
 func (e *storeEffects) markSegmentsLost(feed bool, lost []outlog.SegmentInfo) {
 	if feed {
-		e.haltOnError(e.feed.DiscardLost(lost))
+		e.haltOnError(e.feed.DiscardLostSegments(lost))
 		return
 	}
-	e.haltOnError(e.output.DiscardLost(lost))
+	e.haltOnError(e.output.DiscardLostSegments(lost))
 }
 func (e *storeEffects) trimFeed(limit int64) { e.haltOnError(e.feed.Trim(limit)) }
 func (e *storeEffects) appendEvent(seq uint64, b []byte, limit int64) {

@@ -29,8 +29,10 @@ func (v *View) Revision() *saltpeter.Revision { return v.s.revision }
 // History returns the most recent configuration revisions, newest last, including the active one.
 func (v *View) History() []saltpeter.PastRevision { return v.s.PastRevisions }
 
-// KnowsFiles reports whether the configuration files with this digest are active now or were active earlier.
-func (v *View) KnowsFiles(digest string) bool { return slices.Contains(v.s.FilesDigests, digest) }
+// HasAppliedConfigDigest reports whether the configuration files with this digest are active now or were active earlier.
+func (v *View) HasAppliedConfigDigest(digest string) bool {
+	return slices.Contains(v.s.FilesDigests, digest)
+}
 
 // JobCount returns the number of active jobs.
 func (v *View) JobCount() int { return len(v.s.revision.Jobs) }
@@ -198,8 +200,8 @@ func (v *View) UnfinishedCount() int { return v.s.unfinished.Len() }
 // TargetCount returns the number of targets in all runs.
 func (v *View) TargetCount() int { return v.s.targetCount }
 
-// NextRetain returns the number to put in the Round field of the next Retain command.
-func (v *View) NextRetain() uint64 { return v.s.LastRetain.Round + 1 }
+// NextRetentionNumber returns the number to put in the Round field of the next Retain command.
+func (v *View) NextRetentionNumber() uint64 { return v.s.LastRetain.Round + 1 }
 
 // NextLossRound returns the number to put in the Round field of the next LoseSegments command.
 func (v *View) NextLossRound() uint64 { return v.s.LastLossRound + 1 }
@@ -343,8 +345,8 @@ func (v *View) KeysInUse(nowMillis int64) map[string][]*saltpeter.Run {
 // NewestLaunchKey returns the ID of the key that new launches use.
 func (v *View) NewestLaunchKey() string { return currentLaunchKey(v.s.LaunchKeys) }
 
-// FeedNext returns the sequence number of the next event. The first event has number 1.
-func (v *View) FeedNext() uint64 { return v.s.FeedNext }
+// NextEventSeq returns the sequence number of the next event. The first event has number 1.
+func (v *View) NextEventSeq() uint64 { return v.s.FeedNext }
 
 // exportTarget returns target i as a saltpeter.Target.
 func (r *run) exportTarget(i uint32) saltpeter.Target {

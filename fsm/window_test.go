@@ -297,10 +297,10 @@ func TestBeginEpoch(t *testing.T) {
 	}
 	h.apply(&LiftWindow{Scope: saltpeter.ScopeAll})
 	h.now += 1000
-	events := h.store.View().FeedNext()
+	events := h.store.View().NextEventSeq()
 	h.apply(&BeginEpoch{Epoch: 2})
 	h.apply(&BeginEpoch{Epoch: 1})
-	if h.store.View().Epoch() != 2 || h.store.View().FeedNext() != events {
+	if h.store.View().Epoch() != 2 || h.store.View().NextEventSeq() != events {
 		t.Fatal("an epoch began again")
 	}
 	// Run numbers jump ahead, because wrappers may still refer to numbers that the lost state had assigned.

@@ -61,7 +61,7 @@ func (s *legacyAPIService) getStatus(r *http.Request, _ *server.PageRequest) (an
 // buildJobState returns the state of a job, without the machines' output.
 func (s *legacyAPIService) buildJobState(view summary.View, j *saltpeter.JobStatus) jobState {
 	out := jobState{Group: j.Job.Group, Targets: []string{}, Results: map[string]machineResult{}}
-	if next, due := cronexpr.Of(&j.Job.Schedule).Next(s.Now()); due && j.Paused == nil {
+	if next, due := cronexpr.CompileCached(&j.Job.Schedule).Next(s.Now()); due && j.Paused == nil {
 		out.Next = formatTime(next.UnixMilli())
 	}
 	r := j.LastRun

@@ -131,9 +131,9 @@ func (m *Masters) Standings(ctx context.Context, machines []string) map[string]m
 	return m.KeyStatuses(ctx, machines)
 }
 
-// Waiting is the former name of [Starter.StandbyPublication].
+// Waiting is the former name of [PublicationBuilder.StandbyPublication].
 //
-// Deprecated: Use [Starter.StandbyPublication].
-func (s *Starter) Waiting(job *saltpeter.Job, spread time.Duration) (*Publication, error) {
+// Deprecated: Use [PublicationBuilder.StandbyPublication].
+func (s *PublicationBuilder) Waiting(job *saltpeter.Job, spread time.Duration) (*Publication, error) {
 	return s.StandbyPublication(job, spread)
 }

@@ -154,7 +154,7 @@ func isDefinitelyNotPublished(err error) bool {
 // briefly for slow masters. If several masters have a result from the same machine, the first response wins.
 func (m *Masters) Returned(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job,
-) ([]saltpeter.DirectResult, error) {
+) ([]saltpeter.WrapperlessResult, error) {
 	conns := m.connectionsHealthyFirst()
 	if len(conns) == 0 {
 		return nil, errNoMaster
@@ -177,7 +177,7 @@ func (m *Masters) Returned(
 	if len(errs) == len(conns) {
 		return nil, errors.Join(errs...)
 	}
-	var out []saltpeter.DirectResult
+	var out []saltpeter.WrapperlessResult
 	for _, machine := range launch.Machines {
 		if r, ok := byMinion[machine]; ok {
 			out = append(out, r.toDirectResult())
@@ -190,13 +190,13 @@ func (m *Masters) Returned(
 // the full text.
 const maxRejectionTextBytes = 200
 
-// toDirectResult converts a minion's result for a command that ran without the wrapper to a saltpeter.DirectResult.
-func (r Return) toDirectResult() saltpeter.DirectResult {
-	out := saltpeter.DirectResult{
+// toDirectResult converts a minion's result for a command that ran without the wrapper to a saltpeter.WrapperlessResult.
+func (r Return) toDirectResult() saltpeter.WrapperlessResult {
+	out := saltpeter.WrapperlessResult{
 		Machine: r.Minion, Code: r.Code, TimedOut: r.TimedOut, Output: []byte(r.Stdout + r.Stderr), LeftOut: r.LeftOut,
 	}
 	if r.isTargetMismatch() {
-		return saltpeter.DirectResult{Machine: r.Minion, Declined: true, Unmatched: true, Text: r.errorText()}
+		return saltpeter.WrapperlessResult{Machine: r.Minion, Declined: true, Unmatched: true, Text: r.errorText()}
 	}
 	if r.Refused != "" {
 		line, _, _ := strings.Cut(r.Refused, "\n")

@@ -184,7 +184,7 @@ func TestReturned(t *testing.T) {
 		if len(unreached) > 0 || err != nil {
 			t.Fatal(unreached, err)
 		}
-		want := []saltpeter.DirectResult{
+		want := []saltpeter.WrapperlessResult{
 			{Machine: "a", Output: []byte("hi\n")},
 			{Machine: "c", Output: []byte("Timed out"), Code: 1, TimedOut: true},
 			{

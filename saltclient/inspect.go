@@ -125,7 +125,7 @@ func (m *Masters) AcceptedKeys(
 // wrapper. It implements scheduler.LaunchErrorSource.
 func (m *Masters) Refused(
 	ctx context.Context, launch saltpeter.LaunchID, machines []string,
-) (failures []saltpeter.DirectResult) {
+) (failures []saltpeter.WrapperlessResult) {
 	reported := make(map[string]bool)
 	addFailure := func(r *Return) {
 		if r == nil || reported[r.Minion] {
@@ -135,7 +135,7 @@ func (m *Masters) Refused(
 			return
 		}
 		reported[r.Minion] = true
-		failures = append(failures, saltpeter.DirectResult{
+		failures = append(failures, saltpeter.WrapperlessResult{
 			Machine:   r.Minion,
 			Declined:  true,
 			Unmatched: r.isTargetMismatch(),

@@ -25,9 +25,9 @@ const (
 // locks. It is meant for hosts with several minions, which would otherwise share the locks in the default directory.
 const StateDirOption = "sp_wrapper_state"
 
-// Starter builds the Salt jobs (publications) that start wrappers on minions. All minions of a launch receive the same
+// PublicationBuilder builds the Salt jobs (publications) that start wrappers on minions. All minions of a launch receive the same
 // job, and each minion fills in its own ID and key directory.
-type Starter struct {
+type PublicationBuilder struct {
 	Cluster  string                        // cluster UUID
 	Identity func() string                 // returns the active wrapper_identity
 	URLs     func(*saltpeter.Job) []string // returns the gateways that the job's wrappers dial
@@ -84,7 +84,7 @@ type launchPayload struct {
 
 // Publication returns the Salt job that starts the wrappers of a launch. The window argument is how long each wrapper
 // has to start the command. The caller must set the Target field of the result.
-func (s *Starter) Publication(
+func (s *PublicationBuilder) Publication(
 	launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
 ) (*Publication, error) {
 	token, pin, err := s.Secrets(launch.ID)

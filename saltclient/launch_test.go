@@ -22,8 +22,8 @@ const (
 	launchPin   = "ab12"
 )
 
-func newTestStarter() *Starter {
-	return &Starter{
+func newTestStarter() *PublicationBuilder {
+	return &PublicationBuilder{
 		Cluster:  "0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11",
 		Identity: func() string { return saltpeter.IdentitySaltKey },
 		URLs:     func(*saltpeter.Job) []string { return []string{"wss://10.0.0.1:8889", "wss://[fe80::1]:8889"} },
@@ -40,7 +40,7 @@ func newTestLaunch(t testing.TB) *saltpeter.Launch {
 	return &saltpeter.Launch{ID: id, Run: 7, RunID: "backup_1795392000", Job: "backup", Machines: []string{"web-1"}}
 }
 
-func mustPublication(t testing.TB, s *Starter, job *saltpeter.Job) *Publication {
+func mustPublication(t testing.TB, s *PublicationBuilder, job *saltpeter.Job) *Publication {
 	t.Helper()
 	p, err := s.Publication(newTestLaunch(t), job, time.Minute)
 	if err != nil {
@@ -246,34 +246,34 @@ func TestStartScriptTriesBothStandardPaths(t *testing.T) {
 
 func TestLaunchRejectsInvalidValues(t *testing.T) {
 	for name, c := range map[string]struct {
-		change func(*Starter, *saltpeter.Job)
+		change func(*PublicationBuilder, *saltpeter.Job)
 		want   string
 	}{
-		"a template in the path": {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "/x/{{ opts }}" },
+		"a template in the path": {func(_ *PublicationBuilder, j *saltpeter.Job) { j.WrapperPath = "/x/{{ opts }}" },
 			"template"},
-		"a block in the path":   {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "/x{%y" }, "template"},
-		"a comment in the path": {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "/x{#y" }, "template"},
-		"a relative path": {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "sp_wrapper" },
+		"a block in the path":   {func(_ *PublicationBuilder, j *saltpeter.Job) { j.WrapperPath = "/x{%y" }, "template"},
+		"a comment in the path": {func(_ *PublicationBuilder, j *saltpeter.Job) { j.WrapperPath = "/x{#y" }, "template"},
+		"a relative path": {func(_ *PublicationBuilder, j *saltpeter.Job) { j.WrapperPath = "sp_wrapper" },
 			"not absolute"},
-		"no path": {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "" }, "not absolute"},
-		"a line in the path": {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "/x\n/y" },
+		"no path": {func(_ *PublicationBuilder, j *saltpeter.Job) { j.WrapperPath = "" }, "not absolute"},
+		"a line in the path": {func(_ *PublicationBuilder, j *saltpeter.Job) { j.WrapperPath = "/x\n/y" },
 			"control character"},
-		"a path that is no text": {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "/x\xff" }, "UTF-8"},
-		"an endless path": {func(_ *Starter, j *saltpeter.Job) {
+		"a path that is no text": {func(_ *PublicationBuilder, j *saltpeter.Job) { j.WrapperPath = "/x\xff" }, "UTF-8"},
+		"an endless path": {func(_ *PublicationBuilder, j *saltpeter.Job) {
 			j.WrapperPath = "/" + strings.Repeat("x", maxWrapperPathBytes)
 		}, "longer"},
-		"a template in a URL": {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "wss://{{x}}:1") }, "{{x}}"},
-		"a template in its path": {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "wss://h:1/{{x}}") },
+		"a template in a URL": {func(s *PublicationBuilder, _ *saltpeter.Job) { setGateways(s, "wss://{{x}}:1") }, "{{x}}"},
+		"a template in its path": {func(s *PublicationBuilder, _ *saltpeter.Job) { setGateways(s, "wss://h:1/{{x}}") },
 			"not allowed"},
-		"a comma in a URL": {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "wss://h:1/a,b") },
+		"a comma in a URL": {func(s *PublicationBuilder, _ *saltpeter.Job) { setGateways(s, "wss://h:1/a,b") },
 			"not allowed"},
-		"a URL without TLS": {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "ws://h:1") }, "wss://"},
-		"a password in a URL": {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "wss://u:p@h:1") },
+		"a URL without TLS": {func(s *PublicationBuilder, _ *saltpeter.Job) { setGateways(s, "ws://h:1") }, "wss://"},
+		"a password in a URL": {func(s *PublicationBuilder, _ *saltpeter.Job) { setGateways(s, "wss://u:p@h:1") },
 			"not allowed"},
-		"no URL":       {func(s *Starter, _ *saltpeter.Job) { setGateways(s) }, "0 gateways"},
-		"an odd token": {func(s *Starter, _ *saltpeter.Job) { setSecrets(s, "a b", launchPin) }, "token"},
-		"no pin":       {func(s *Starter, _ *saltpeter.Job) { setSecrets(s, launchToken, "") }, "pin"},
-		"an unknown kind of proof": {func(s *Starter, _ *saltpeter.Job) {
+		"no URL":       {func(s *PublicationBuilder, _ *saltpeter.Job) { setGateways(s) }, "0 gateways"},
+		"an odd token": {func(s *PublicationBuilder, _ *saltpeter.Job) { setSecrets(s, "a b", launchPin) }, "token"},
+		"no pin":       {func(s *PublicationBuilder, _ *saltpeter.Job) { setSecrets(s, launchToken, "") }, "pin"},
+		"an unknown kind of proof": {func(s *PublicationBuilder, _ *saltpeter.Job) {
 			s.Identity = func() string { return "none" }
 		}, "salt-key, token"},
 	} {
@@ -298,9 +298,11 @@ func TestLaunchRejectsInvalidValues(t *testing.T) {
 	}
 }
 
-func setGateways(s *Starter, urls ...string) { s.URLs = func(*saltpeter.Job) []string { return urls } }
+func setGateways(s *PublicationBuilder, urls ...string) {
+	s.URLs = func(*saltpeter.Job) []string { return urls }
+}
 
-func setSecrets(s *Starter, token, pin string) {
+func setSecrets(s *PublicationBuilder, token, pin string) {
 	s.Secrets = func(saltpeter.LaunchID) (string, string, error) { return token, pin, nil }
 }
 

@@ -13,7 +13,7 @@ import (
 // StandbyPublication returns the Salt job that starts standby wrappers, which connect ahead of time and wait for
 // launches. The caller must set its ID and Target fields. It contains no token, because a standby wrapper authenticates
 // only with the machine's key.
-func (s *Starter) StandbyPublication(job *saltpeter.Job, spread time.Duration) (*Publication, error) {
+func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.Duration) (*Publication, error) {
 	if identity := s.Identity(); identity != saltpeter.IdentitySaltKey {
 		return nil, fmt.Errorf("%w: wrapper_identity %s does not support standby wrappers", errInvalidLaunch, identity)
 	}

@@ -34,7 +34,7 @@ func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 	}
 	fleet.UpdateMinion("web", func(m *salttest.Minion) { m.UncachedOn = []string{"two"} })
 	one, two := fleet.NewMaster("one"), fleet.NewMaster("two")
-	starter := saltclient.Starter{
+	starter := saltclient.PublicationBuilder{
 		Cluster:  "c",
 		Module:   module,
 		Identity: func() string { return saltpeter.IdentityToken },
@@ -97,7 +97,7 @@ func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 	}
 	assertExecutions(launch.ID)
 	returned, err := m.Returned(t.Context(), launch, job)
-	i := slices.IndexFunc(returned, func(r saltpeter.DirectResult) bool { return r.Machine == "web" })
+	i := slices.IndexFunc(returned, func(r saltpeter.WrapperlessResult) bool { return r.Machine == "web" })
 	if err != nil || i < 0 || !returned[i].Declined || !returned[i].Unmatched || returned[i].Text == "" {
 		t.Errorf("what came back of web: %d of %d, %v", i, len(returned), err)
 	}

@@ -154,7 +154,7 @@ func newTrackerWithTargets(n int) (*silenceTracker, []saltpeter.TargetRef) {
 	return tracker, refs
 }
 
-// BenchmarkStep measures the driver step that follows each update in a run with 10,000 machines.
+// BenchmarkStep measures the controller step that follows each update in a run with 10,000 machines.
 func BenchmarkStep(b *testing.B) {
 	r, _ := newGrantedRunDriver(b, 10_000)
 	for b.Loop() {
@@ -164,7 +164,7 @@ func BenchmarkStep(b *testing.B) {
 	}
 }
 
-// newGrantedRunDriver returns the driver of a run with n granted targets, and a counter of its target lookups.
+// newGrantedRunDriver returns the controller of a run with n granted targets, and a counter of its target lookups.
 func newGrantedRunDriver(t testing.TB, n int) (r *runController, lookups *int) {
 	m := newModel(time.Now)
 	m.quiet = true

@@ -31,7 +31,7 @@ const (
 // clockMonitor reads the wall clock and detects jumps. Only schedulingPausedReason is safe for concurrent use.
 type clockMonitor struct {
 	wall        func() time.Time
-	clocks      Clocks
+	clocks      ClockComparer
 	log         *slog.Logger
 	lastTrusted clockReading // most recent reading that was trusted
 	alarm       atomic.Pointer[string]
@@ -144,7 +144,7 @@ func (c *clockMonitor) checkSkew(ctx context.Context, check *clockJumpRecoverySt
 }
 
 // offsetFromMajorityClock returns how far this node's wall clock is ahead of a majority of nodes. It calls
-// [Clocks.Agreed] with a timeout.
+// [ClockComparer.Agreed] with a timeout.
 func (c *clockMonitor) offsetFromMajorityClock(ctx context.Context) (offset time.Duration, alone bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, clockSettleDelay/2)
 	defer cancel()

@@ -9,9 +9,9 @@ import (
 )
 
 func TestModelSatisfiesLeaderContract(t *testing.T) {
-	contract.TestLeader(t, func(t *testing.T, j *saltpeter.Job) (contract.Leader, func() contract.View) {
+	contract.TestLeader(t, func(t *testing.T, j *saltpeter.Job) (contract.Leader, func() contract.StateView) {
 		m := newModel(time.Now)
 		m.putJob(j, time.Now().Unix())
-		return memoryState{m, 0}, func() contract.View { return modelView{m} }
+		return memoryState{m, 0}, func() contract.StateView { return modelView{m} }
 	})
 }

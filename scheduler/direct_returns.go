@@ -56,7 +56,7 @@ func (w *wrapperlessLaunch) fetchAndRecordResults(ctx context.Context, unconfirm
 	if err != nil {
 		return // the next poll tries again
 	}
-	byMachine := make(map[string]*saltpeter.DirectResult, len(returns))
+	byMachine := make(map[string]*saltpeter.WrapperlessResult, len(returns))
 	for i := range returns {
 		byMachine[returns[i].Machine] = &returns[i]
 	}
@@ -72,7 +72,7 @@ func (w *wrapperlessLaunch) fetchAndRecordResults(ctx context.Context, unconfirm
 // reportsFromResult splits a machine's result into reports, omitting the updates that are already in the replicated
 // state. The same result always produces the same sequence numbers, so a new leader can continue where the previous
 // leader stopped.
-func (w *wrapperlessLaunch) reportsFromResult(t *saltpeter.Target, ret *saltpeter.DirectResult) (reports []saltpeter.Report) {
+func (w *wrapperlessLaunch) reportsFromResult(t *saltpeter.Target, ret *saltpeter.WrapperlessResult) (reports []saltpeter.Report) {
 	if ret.Declined {
 		declined := saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: ret.Text}
 		if ret.Unmatched {
@@ -92,7 +92,7 @@ func (w *wrapperlessLaunch) reportsFromResult(t *saltpeter.Target, ret *saltpete
 
 // updatesFromResult converts a machine's result into the updates that a wrapper would have sent. For output beyond
 // outputLimit bytes, only the length is recorded.
-func updatesFromResult(ret *saltpeter.DirectResult, outputLimit int64) (updates []saltpeter.Update) {
+func updatesFromResult(ret *saltpeter.WrapperlessResult, outputLimit int64) (updates []saltpeter.Update) {
 	seq := uint64(1)
 	output := ret.Output[:min(int64(len(ret.Output)), max(outputLimit, 0))]
 	omitted := len(ret.Output) - len(output) + ret.LeftOut

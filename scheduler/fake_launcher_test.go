@@ -26,7 +26,7 @@ type fakeLauncher struct {
 	calls        int  // number of calls so far
 	onPublish    func(*saltpeter.Launch)
 
-	returned map[saltpeter.LaunchID][]saltpeter.DirectResult
+	returned map[saltpeter.LaunchID][]saltpeter.WrapperlessResult
 	running  map[string]bool   // machines that report that the command is running
 	refusals map[string]string // each machine's reason for not starting a wrapper
 }
@@ -34,7 +34,7 @@ type fakeLauncher struct {
 // Refused implements LaunchErrorSource.
 func (f *fakeLauncher) Refused(
 	_ context.Context, id saltpeter.LaunchID, machines []string,
-) (refusals []saltpeter.DirectResult) {
+) (refusals []saltpeter.WrapperlessResult) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.refusals != nil {
@@ -42,7 +42,7 @@ func (f *fakeLauncher) Refused(
 	}
 	for _, name := range machines {
 		if text := f.refusals[name]; text != "" {
-			refusals = append(refusals, saltpeter.DirectResult{
+			refusals = append(refusals, saltpeter.WrapperlessResult{
 				Machine: name, Text: text, Unmatched: strings.HasPrefix(text, "its own data"),
 			})
 		}
@@ -72,7 +72,7 @@ func (f *fakeLauncher) Execute(
 
 func (f *fakeLauncher) Returned(
 	_ context.Context, launch *saltpeter.Launch, _ *saltpeter.Job,
-) ([]saltpeter.DirectResult, error) {
+) ([]saltpeter.WrapperlessResult, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.returned[launch.ID]), nil

@@ -24,7 +24,7 @@ func (b *inbox[T]) add(items []T) {
 	b.mu.Lock()
 	b.items = append(b.items, items...)
 	b.mu.Unlock()
-	sleep.Wake(b.wake)
+	sleep.NotifyNonBlocking(b.wake)
 }
 
 // drain removes and returns all queued items.

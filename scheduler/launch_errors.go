@@ -30,7 +30,7 @@ func (t *silenceTracker) upMachinesWithoutWrapper(
 
 // recordLaunchRefusals records the reasons that machines gave for not starting the wrapper of a launch.
 func (t *silenceTracker) recordLaunchRefusals(
-	launch saltpeter.LaunchID, refusals []saltpeter.DirectResult, now time.Duration,
+	launch saltpeter.LaunchID, refusals []saltpeter.WrapperlessResult, now time.Duration,
 ) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -183,7 +183,7 @@ func TestResolveLimitsLocalConcurrency(t *testing.T) {
 	})
 }
 
-// If a proposal is rejected because a restored backup lacks the run, the driver exits without logging an error.
+// If a proposal is rejected because a restored backup lacks the run, the controller exits without logging an error.
 func TestDriverIgnoresRunRemovedByRestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t)

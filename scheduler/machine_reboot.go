@@ -70,7 +70,7 @@ func (r *rebootDetector) recordBootID(info *saltpeter.WrapperInfo) (isSuspectLau
 		isSuspectLaunch = isSuspectLaunch || suspect.target.Launch == info.Launch
 		if suspect.newBootID != info.BootID {
 			suspect.newBootID = info.BootID
-			sleep.Wake(r.wake)
+			sleep.NotifyNonBlocking(r.wake)
 		}
 	}
 	return isSuspectLaunch

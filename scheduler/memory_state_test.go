@@ -191,7 +191,7 @@ func (s memoryState) launch(num uint64, batch int, granted bool) (launch *saltpe
 			if granted {
 				t.State = saltpeter.Granted
 				t.Won = true
-				t.Nonce = saltpeter.ExecutionNonce(launch.ID)
+				t.Nonce = saltpeter.WrapperlessNonce(launch.ID)
 				t.NextSeq = 1
 			}
 			launch.Machines, launch.Targets = append(launch.Machines, t.Machine), append(launch.Targets, t.Ref.Target)

@@ -112,7 +112,7 @@ func (p *tickPlanner) setJob(status saltpeter.JobStatus, onBadSchedule func(job 
 	}
 	j.generation = p.generation
 	if j.digest != status.Digest || j.schedule == nil {
-		j.schedule = cronexpr.Of(&status.Job.Schedule)
+		j.schedule = cronexpr.CompileCached(&status.Job.Schedule)
 		if err := j.schedule.Err(); err != nil {
 			onBadSchedule(j.name, fmt.Errorf("compile schedule: %w", err))
 		}

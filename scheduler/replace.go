@@ -8,13 +8,13 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// Replace activates a configuration that was changed while the cluster had no leader. It must be called before
+// ApplyConfigBeforeLead activates a configuration that was changed while the cluster had no leader. It must be called before
 // [Scheduler.Lead] in the same term. The newSchedule callback returns a job's schedule in the new configuration, or
 // false if the job was deleted.
 //
 // Overdue scheduled times of deleted or rescheduled jobs are recorded as skipped. Those of all other jobs are left for
 // Lead, which catches up on them with the new definition.
-func (s *Scheduler) Replace(
+func (s *Scheduler) ApplyConfigBeforeLead(
 	ctx context.Context, term uint64, candidate PendingConfig, newSchedule func(job string) (saltpeter.Schedule, bool),
 ) error {
 	state := s.options.State(term)

@@ -28,7 +28,7 @@ func TestReplaceSkipsTicksOfChangedJobs(t *testing.T) {
 			"moved": moved.Schedule, "corrected": corrected.Schedule, "stays": newTestJob("stays").Schedule,
 		}
 		h.model.term = 1
-		err := h.sched.Replace(t.Context(), 1, func() {
+		err := h.sched.ApplyConfigBeforeLead(t.Context(), 1, func() {
 			h.model.putJob(moved, now)
 			h.model.putJob(corrected, now)
 		}, func(job string) (saltpeter.Schedule, bool) { schedule, ok := newSchedules[job]; return schedule, ok })
@@ -94,7 +94,7 @@ func TestReplaceEndsRunsOfDeletedJobs(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		err := h.sched.Replace(t.Context(), 1, nil, func(job string) (saltpeter.Schedule, bool) {
+		err := h.sched.ApplyConfigBeforeLead(t.Context(), 1, nil, func(job string) (saltpeter.Schedule, bool) {
 			return newTestJob("stays").Schedule, job == "stays"
 		})
 		if err != nil {

@@ -56,7 +56,7 @@ func (p *runControllerPool) startOrWakeController(ctx context.Context, wg *sync.
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.controllers[runNum] != nil {
-		sleep.Wake(p.controllers[runNum].ends.wake)
+		sleep.NotifyNonBlocking(p.controllers[runNum].ends.wake)
 		return
 	}
 	controller := newRunController(p.leader, runNum)
@@ -89,7 +89,7 @@ func (p *runControllerPool) notifyRunsChanged(runs []uint64) {
 	defer p.mu.Unlock()
 	for _, num := range runs {
 		if controller := p.controllers[num]; controller != nil {
-			sleep.Wake(controller.ends.wake)
+			sleep.NotifyNonBlocking(controller.ends.wake)
 		} else {
 			p.pending.add([]uint64{num})
 		}

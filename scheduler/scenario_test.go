@@ -246,7 +246,7 @@ func (h *harness) setMachines(command string, list []string) {
 // "declined" and a reason.
 func (h *harness) addReturn(args []string) error {
 	id, err := strconv.Atoi(args[0])
-	ret := saltpeter.DirectResult{Machine: args[1], Declined: args[2] == "declined", Text: strings.Join(args[3:], " ")}
+	ret := saltpeter.WrapperlessResult{Machine: args[1], Declined: args[2] == "declined", Text: strings.Join(args[3:], " ")}
 	if !ret.Declined {
 		var size int
 		var codeErr, sizeErr error
@@ -258,7 +258,7 @@ func (h *harness) addReturn(args []string) error {
 	h.launcher.mu.Lock()
 	defer h.launcher.mu.Unlock()
 	if h.launcher.returned == nil {
-		h.launcher.returned = make(map[saltpeter.LaunchID][]saltpeter.DirectResult)
+		h.launcher.returned = make(map[saltpeter.LaunchID][]saltpeter.WrapperlessResult)
 	}
 	h.launcher.returned[saltpeter.LaunchID(id)] = append(h.launcher.returned[saltpeter.LaunchID(id)], ret)
 	return err

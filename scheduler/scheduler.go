@@ -70,7 +70,7 @@ type ReplicatedState interface {
 	// ExecuteBatch is like LaunchBatch for a job without a wrapper, where the launch counts as the grant. An error with
 	// CodeConflict means that a node in the cluster is too old to support it.
 	ExecuteBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error)
-	// Report records the results of a launch without a wrapper. The reports must use [saltpeter.ExecutionNonce], and
+	// Report records the results of a launch without a wrapper. The reports must use [saltpeter.WrapperlessNonce], and
 	// each target's reports must be in order.
 	Report(ctx context.Context, reports []saltpeter.Report) error
 	EndTargets(ctx context.Context, run uint64, ends []saltpeter.TargetEnd) error
@@ -122,7 +122,7 @@ type StreamingPinger interface {
 type LaunchErrorSource interface {
 	// Refused returns the responses of the machines that did not start a wrapper for launch. The Text field of each
 	// response holds the reason.
-	Refused(ctx context.Context, launch saltpeter.LaunchID, machines []string) []saltpeter.DirectResult
+	Refused(ctx context.Context, launch saltpeter.LaunchID, machines []string) []saltpeter.WrapperlessResult
 }
 
 // BatchLauncher is implemented by launchers that can combine launches that are published at the same time.
@@ -131,8 +131,8 @@ type BatchLauncher interface {
 	Gathers() bool
 }
 
-// Clocks compares this node's wall clock with the clocks of the other nodes.
-type Clocks interface {
+// ClockComparer compares this node's wall clock with the clocks of the other nodes.
+type ClockComparer interface {
 	// Agreed returns how far this node's wall clock is ahead of the median clock of a majority of nodes. The alone
 	// result reports that there are no other nodes. An error means that no majority agrees on the time.
 	Agreed(ctx context.Context) (offset time.Duration, alone bool, err error)
@@ -152,7 +152,7 @@ type Options struct {
 	// Waiters provides the standby wrappers, and may be nil. It is used only if the launcher is a [Prestarter] and the
 	// settings allow standby wrappers.
 	Waiters StandbyWrappers
-	Clocks  Clocks
+	Clocks  ClockComparer
 	// Wall returns the time on this node's wall clock. It defaults to time.Now.
 	Wall   func() time.Time
 	Logger *slog.Logger
@@ -168,7 +168,7 @@ var (
 )
 
 // Scheduler does the leader's work during each term in which this node leads. Its methods are safe for concurrent use
-// and may be called at any time. Only Lead, Apply and Replace wait for the replicated state.
+// and may be called at any time. Only Lead, Apply and ApplyConfigBeforeLead wait for the replicated state.
 type Scheduler struct {
 	options Options
 	current atomic.Pointer[leadership]
@@ -204,7 +204,7 @@ func (s *Scheduler) Changed(runs []uint64, jobsChanged bool) {
 	if l := s.current.Load(); l != nil {
 		l.controllers.notifyRunsChanged(runs)
 		if jobsChanged {
-			sleep.Wake(l.loop.jobsChanged)
+			sleep.NotifyNonBlocking(l.loop.jobsChanged)
 		}
 	}
 }

@@ -145,7 +145,7 @@ func TestAdmitLimitsPendingLaunches(t *testing.T) {
 	tracker.recordWrapperConnected(sent[0].launch, "a", 2*time.Second)
 	// The launch for both machines is still pending too.
 	assertAdmit(queued, 2*time.Second, false)
-	tracker.recordLaunchRefusals(sent[1].launch, []saltpeter.DirectResult{{Machine: "a", Text: "no such file"}},
+	tracker.recordLaunchRefusals(sent[1].launch, []saltpeter.WrapperlessResult{{Machine: "a", Text: "no such file"}},
 		2*time.Second)
 	assertAdmit(queued, 2*time.Second, true)
 	last := launch(53, "a")
@@ -222,11 +222,11 @@ func TestRecordPublishReschedulesCheck(t *testing.T) {
 func TestStartDirectRunChangesBatchUnderLock(t *testing.T) {
 	tracker, b := newTrackerWithBatch("a")
 	leader := &leadership{clock: newActiveTimeClock(), silence: tracker}
-	driver := &runController{leader: leader, num: 1, batches: []*watchedBatch{b}}
+	controller := &runController{leader: leader, num: 1, batches: []*watchedBatch{b}}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // no polling is needed
 	tracker.mu.Lock()
-	leader.wrapperlessLaunches.Go(func() { driver.trackWrapperlessLaunch(ctx, &saltpeter.Launch{ID: b.launch}, nil, time.Time{}) })
+	leader.wrapperlessLaunches.Go(func() { controller.trackWrapperlessLaunch(ctx, &saltpeter.Launch{ID: b.launch}, nil, time.Time{}) })
 	time.Sleep(50 * time.Millisecond) // synctest can't wait for a goroutine that is blocked on a mutex
 	changedEarly := b.wrapperless
 	tracker.mu.Unlock()

@@ -23,7 +23,7 @@ type DirectLauncher interface {
 	) (unreached []string, err error)
 	// Returned returns the results that have arrived from the launch's machines so far. Output beyond the job's limit
 	// may be omitted.
-	Returned(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) ([]saltpeter.DirectResult, error)
+	Returned(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) ([]saltpeter.WrapperlessResult, error)
 	// Running returns the machines that report that they are still running the command. An error means that no machine
 	// could be queried.
 	Running(ctx context.Context, launch *saltpeter.Launch, machines []string) ([]string, error)
@@ -155,7 +155,7 @@ func (r *runController) adoptWrapperlessLaunch(ctx context.Context, run *saltpet
 	view := r.leader.state.View()
 	for _, i := range newest.Targets {
 		t, ok := view.Target(saltpeter.TargetRef{Run: run.Num, Target: i})
-		if ok && t.Won && t.Nonce.IsExecutionNonce() {
+		if ok && t.Won && t.Nonce.IsWrapperless() {
 			launch.Machines = append(launch.Machines, t.Machine)
 			launch.Targets = append(launch.Targets, i)
 		}
@@ -330,7 +330,7 @@ func (w *wrapperlessLaunch) skipTargetsInMaintenance(ctx context.Context) {
 func (w *wrapperlessLaunch) newReport(target uint32, updates ...saltpeter.Update) saltpeter.Report {
 	return saltpeter.Report{
 		Ref:     saltpeter.TargetRef{Run: w.launch.Run, Target: target},
-		Nonce:   saltpeter.ExecutionNonce(w.launch.ID),
+		Nonce:   saltpeter.WrapperlessNonce(w.launch.ID),
 		Updates: updates,
 	}
 }
@@ -350,7 +350,7 @@ func (w *wrapperlessLaunch) proposeReports(ctx context.Context, reports []saltpe
 // returns true.
 func (w *wrapperlessLaunch) targetsAwaitingResult(keep func(*saltpeter.Target) bool) (targets []saltpeter.Target) {
 	view := w.leader.state.View()
-	nonce := saltpeter.ExecutionNonce(w.launch.ID)
+	nonce := saltpeter.WrapperlessNonce(w.launch.ID)
 	for _, i := range w.launch.Targets {
 		t, ok := view.Target(saltpeter.TargetRef{Run: w.launch.Run, Target: i})
 		if ok && t.Won && t.Nonce == nonce && keep(&t) {

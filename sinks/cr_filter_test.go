@@ -21,7 +21,7 @@ func referenceFilter(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-// filterInChunks passes text through a crFilter, in writes of the given sizes followed by the remainder.
+// filterInChunks passes text through a carriageReturnFilter, in writes of the given sizes followed by the remainder.
 func filterInChunks(text string, limit int64, chunkSizes []byte) string {
 	var out bytes.Buffer
 	c := carriageReturnFilter{limit: limit}

@@ -12,7 +12,7 @@ type execRunsData struct{ Starts []*startWithRetries }
 
 func buildExecRunsPage(ctx context.Context, p *page) (string, any, error) {
 	data := &execRunsData{}
-	for _, s := range groupRetries(p.state.Commands(ctx)) {
+	for _, s := range groupRetries(p.state.RecentExecRuns(ctx)) {
 		data.Starts = append(data.Starts, &s)
 	}
 	p.Title = "Single commands"
@@ -20,7 +20,7 @@ func buildExecRunsPage(ctx context.Context, p *page) (string, any, error) {
 }
 
 // HasCommands reports whether the history has any runs of spctl exec.
-func (p *page) HasCommands() bool { return p.state.HasCommands() }
+func (p *page) HasCommands() bool { return p.state.HasExecRuns() }
 
 // isExecPseudoJob reports whether the name is the placeholder under which runs of spctl exec are recorded. It returns
 // false if a real job has that name.

@@ -45,13 +45,13 @@ func buildQuickSearchPage(ctx context.Context, p *page) (string, any, error) {
 	verb, rest, _ := strings.Cut(data.Query, " ")
 	verb = strings.ToLower(verb)
 	if slices.Contains(actionVerbs, verb) {
-		names, err := p.state.Names(ctx, rest)
+		names, err := p.state.SearchNames(ctx, rest)
 		if err != nil {
 			return "", nil, err
 		}
 		data.Hits = p.searchHitsForActions(&names, strings.Replace(verb, "stop", "kill", 1))
 	}
-	names, err := p.state.Names(ctx, data.Query)
+	names, err := p.state.SearchNames(ctx, data.Query)
 	if err != nil {
 		return "", nil, err
 	}

@@ -178,7 +178,7 @@ func (p *page) renderUncached(build pageBuilder) (v *renderedView, err error) {
 // render renders the part of the page that the browser refreshes while it is open: everything from the page header to
 // the end of the content.
 func (p *page) render(ctx context.Context, build pageBuilder) (*renderedView, error) {
-	p.Frame = p.state.Frame(ctx, p.Group)
+	p.Frame = p.state.PageHeaderStatus(ctx, p.Group)
 	p.now = p.Frame.Now.Time().In(p.zone)
 	name, data, err := build(ctx, p)
 	status := http.StatusOK

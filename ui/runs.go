@@ -240,7 +240,7 @@ func (r *runListData) listRuns(p *page, search summary.Search) {
 		return
 	}
 	p.state.View.Unfinished(func(run *saltpeter.Run) bool {
-		if search.Passes(p.state.View, run) {
+		if search.MatchesRun(p.state.View, run) {
 			r.HasMoreRunning = len(r.Running) == maxListedRunning
 			if !r.HasMoreRunning {
 				r.Running = append(r.Running, summary.RunOf(run))

@@ -62,7 +62,7 @@ func buildBulkActionPage(ctx context.Context, p *page) (string, any, error) {
 			data.NotFailing = append(data.NotFailing, name)
 			continue
 		}
-		_, machines, err := summary.WhereFailing(p.state.View, name)
+		_, machines, err := summary.FindFailingMachines(p.state.View, name)
 		if err != nil {
 			return "", nil, err
 		}

@@ -24,7 +24,7 @@ func (p *page) machineChoicesForStart(j *jobData) startMachineChoices {
 		runID = j.FailedRun.ID
 	}
 	if r, ok := p.state.View.RunByID(runID); ok {
-		choices.FailedMachines = summary.FailedOn(p.state.View, r)
+		choices.FailedMachines = summary.FailedMachinesOfRun(p.state.View, r)
 		if len(choices.FailedMachines) > 0 {
 			choices.FailedRun = runID
 		}

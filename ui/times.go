@@ -29,7 +29,7 @@ func parseEndTime(text string, now time.Time, zone *time.Location) (api.Time, er
 	if length, err := units.ParseDuration(text); err == nil {
 		end = now.Add(length)
 	} else if moment, err := units.ParseTimeSpec(text, now, zone); err == nil {
-		end = moment.After(now)
+		end = moment.NextAfter(now)
 	} else {
 		return 0, saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).WithHint(hint)
 	}
@@ -48,7 +48,7 @@ func (p *page) parseFuturePeriod(from, to string) (begin, end time.Time, err err
 		return begin, end, invalidParamError("from", from, "a time such as 02:00 or sat 22:00")
 	}
 	if to == "" {
-		begin = first.After(p.now).In(p.zone)
+		begin = first.NextAfter(p.now).In(p.zone)
 		return begin, begin.Add(time.Hour), nil
 	}
 	last, err := units.ParseTimeSpec(to, p.now, cmp.Or(first.Zone(), p.zone))

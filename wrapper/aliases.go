@@ -21,7 +21,7 @@ var ErrTooLate = spawn.ErrTooLate
 type Journal = runfiles.Journal
 
 // Entry is a [Journal]'s record of one command.
-type Entry = runfiles.Entry
+type Entry = runfiles.JournalEntry
 
 // Locker acquires the locks that keep the runs of a job from overlapping on this machine.
 type Locker = runfiles.Locker
@@ -30,7 +30,7 @@ type Locker = runfiles.Locker
 type LockRequest = runfiles.LockRequest
 
 // HeldError is returned by a [Locker] if another run or process holds the job's lock.
-type HeldError = runfiles.HeldError
+type HeldError = runfiles.LockHeldError
 
 // ErrSameRun is returned by a [Locker] if another wrapper for the same run and machine holds the job's lock.
 var ErrSameRun = runfiles.ErrSameRun

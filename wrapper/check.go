@@ -63,7 +63,7 @@ func runCheckSubcommand(args []string, version string, streams Streams) error {
 		report.State = checkStateDir(f.state)
 	}
 	if dir := os.Getenv(wire.LogDirEnv); dir != "" {
-		report.Logs = &wire.DirCheck{Path: dir}
+		report.Logs = &wire.DirCheckResult{Path: dir}
 		// A real run also creates the directory.
 		if err := errors.Join(os.MkdirAll(dir, 0o755), checkDirWritable(dir)); err != nil {
 			report.Logs.Error = err.Error()
@@ -110,8 +110,8 @@ func printCheckReport(report *wire.CheckReport, asJSON bool, out io.Writer) erro
 
 // checkMinionKey checks that the Salt minion's private key can be read and parsed. The result includes the hash of the
 // public key, for comparison with the key that the Salt master has accepted.
-func checkMinionKey(path string) *wire.KeyCheck {
-	result := &wire.KeyCheck{Path: path}
+func checkMinionKey(path string) *wire.KeyCheckResult {
+	result := &wire.KeyCheckResult{Path: path}
 	block, err := readKeyFile(path)
 	if err != nil {
 		result.Error = err.Error()
@@ -132,8 +132,8 @@ func checkMinionKey(path string) *wire.KeyCheck {
 }
 
 // checkStateDir creates the wrapper's state directory if necessary, and checks that the directory is writable.
-func checkStateDir(dir string) *wire.DirCheck {
-	result := &wire.DirCheck{Path: dir}
+func checkStateDir(dir string) *wire.DirCheckResult {
+	result := &wire.DirCheckResult{Path: dir}
 	if err := fileutil.MakeStateDir(fileutil.WrapperProgram, dir); err != nil {
 		result.Error = err.Error()
 		return result
@@ -155,8 +155,8 @@ func checkDirWritable(dir string) error {
 }
 
 // checkGateways checks all gateways concurrently, and returns the results in the order of urls.
-func checkGateways(ctx context.Context, dialer Dialer, urls []string, cluster string) []wire.DialCheck {
-	results := make([]wire.DialCheck, len(urls))
+func checkGateways(ctx context.Context, dialer Dialer, urls []string, cluster string) []wire.DialCheckResult {
+	results := make([]wire.DialCheckResult, len(urls))
 	var wg sync.WaitGroup
 	for i, gateway := range urls {
 		wg.Go(func() { results[i] = checkGateway(ctx, dialer, gateway, cluster) })
@@ -166,7 +166,7 @@ func checkGateways(ctx context.Context, dialer Dialer, urls []string, cluster st
 }
 
 // checkGateway tests whether one gateway is reachable, by dialing it and waiting for its challenge message.
-func checkGateway(ctx context.Context, dialer Dialer, gateway, cluster string) wire.DialCheck {
+func checkGateway(ctx context.Context, dialer Dialer, gateway, cluster string) wire.DialCheckResult {
 	start := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, checkDialTimeout)
 	defer cancel()
@@ -176,7 +176,7 @@ func checkGateway(ctx context.Context, dialer Dialer, gateway, cluster string) w
 		otherCluster = msg.Cluster != want
 		return validateChallenge(msg, want)
 	})
-	result := wire.DialCheck{URL: gateway, Result: wire.DialOK}
+	result := wire.DialCheckResult{URL: gateway, Result: wire.DialOK}
 	if attempt.err == nil {
 		attempt.link.Close()
 	} else {

@@ -59,7 +59,7 @@ func TestHelp(t *testing.T) {
 
 func TestCheckGateways(t *testing.T) {
 	gateway := newTestGateway(t, newFakeState(defaultSpec()))
-	pin, otherPin := gateway.keyring.Pin().String(), strings.Repeat("ab", 32)
+	pin, otherPin := gateway.keyring.GatewayCAPin().String(), strings.Repeat("ab", 32)
 	closedURL := closedPortURL(t)
 	tests := map[string]struct {
 		urls, pin, cluster string
@@ -116,7 +116,7 @@ func TestCheckUnknownHost(t *testing.T) {
 
 func TestCheckKeyAndStateDir(t *testing.T) {
 	gateway := newTestGateway(t, newFakeState(defaultSpec()))
-	gatewayArgs := []string{"--urls", gateway.url, "--pin", gateway.keyring.Pin().String()}
+	gatewayArgs := []string{"--urls", gateway.url, "--pin", gateway.keyring.GatewayCAPin().String()}
 	der, err := x509.MarshalPKIXPublicKey(&testSaltKey().PublicKey)
 	if err != nil {
 		t.Fatal(err)
@@ -173,8 +173,8 @@ func TestCheckRejectsBadArguments(t *testing.T) {
 func TestPrintCheckupAsText(t *testing.T) {
 	var out bytes.Buffer
 	err := printCheckReport(&wire.CheckReport{
-		Version: "1.2.3", Key: &wire.KeyCheck{Path: "/k"}, State: &wire.DirCheck{Path: "/s", Error: "no space"},
-		Gateways: []wire.DialCheck{
+		Version: "1.2.3", Key: &wire.KeyCheckResult{Path: "/k"}, State: &wire.DirCheckResult{Path: "/s", Error: "no space"},
+		Gateways: []wire.DialCheckResult{
 			{URL: "wss://a", Result: wire.DialOK, Millis: 12},
 			{URL: "wss://b", Result: wire.DialRefused, Detail: "connection refused", Millis: 1},
 		},
@@ -193,7 +193,7 @@ func TestPrintCheckupAsText(t *testing.T) {
 // succeeds, because jobs can run without it.
 func TestCheckLogDir(t *testing.T) {
 	gateway := newTestGateway(t, newFakeState(defaultSpec()))
-	args := []string{"--urls", gateway.url, "--pin", gateway.keyring.Pin().String()}
+	args := []string{"--urls", gateway.url, "--pin", gateway.keyring.GatewayCAPin().String()}
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "file"), nil, 0o600); err != nil {
 		t.Fatal(err)

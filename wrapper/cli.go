@@ -71,7 +71,7 @@ func Main(args []string, version string, streams Streams, wrapDeps func(Dependen
 	case modeWaiting:
 		err = runDetachedWrapper(args[2:], version, parseWaitArgs, wrapDeps)
 	case modeChild:
-		return spawn.RunChild(procfs.BootTime)
+		return spawn.ChildProcessMain(procfs.TimeSinceBoot)
 	case modeCheck:
 		err = runCheckSubcommand(args[2:], version, streams)
 	case modeVersion:
@@ -192,7 +192,7 @@ func runDetachedWrapper(
 		Locker:     runfiles.NewFileLocker(opts.LockDir, opts.LockGuard, journal),
 		Journal:    journal,
 		Executor:   executor,
-		Boot:       procfs.BootTime,
+		Boot:       procfs.TimeSinceBoot,
 		Temp:       func() (*os.File, error) { return createUnlinkedTemp(opts.State) },
 		Stop:       stop,
 		Gateways:   newFileGatewayCache(opts.State),

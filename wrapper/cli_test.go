@@ -87,7 +87,7 @@ func newTestMachine(t testing.TB, tags string, specs ...saltpeter.CommandSpec) *
 	}
 	machine.args = []string{
 		"launch", "--id", "20261123000000000000", "--machine", "m1", "--cluster", testCluster,
-		"--urls", gateway.url, "--token", "token", "--pin", gateway.keyring.Pin().String(),
+		"--urls", gateway.url, "--token", "token", "--pin", gateway.keyring.GatewayCAPin().String(),
 		"--identity", identityFile, "--key", key, "--state", machine.stateDir,
 	}
 	t.Cleanup(func() { machine.killAll() })

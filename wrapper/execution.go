@@ -247,7 +247,7 @@ func (e *commandRunner) awaitExec(ctx context.Context, proc Process, done <-chan
 	var kills chan time.Duration = e.kills
 	var forceKill <-chan time.Time
 	canceled := ctx.Done()
-	grantExpired := time.After(e.spec.ExecLimit())
+	grantExpired := time.After(e.spec.StartTimeout())
 	killed := false
 	for {
 		select {

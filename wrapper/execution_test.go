@@ -67,7 +67,7 @@ func startTestExecution(t *testing.T, spec *saltpeter.CommandSpec, executor Exec
 	h.execution = &commandRunner{
 		localRun: &localRun{},
 		spec:     spec,
-		deadline: procfs.BootTime() + saltpeter.MaxExecWithin,
+		deadline: procfs.TimeSinceBoot() + saltpeter.MaxExecWithin,
 		journal:  runfiles.NewFileJournal(stateDir, procfs.BootID()),
 		executor: executor,
 		events:   events,
@@ -276,7 +276,7 @@ func TestExecutionTimeoutAndKill(t *testing.T) {
 			if result.ended.cause != tt.cause || result.ended.code != tt.code || result.out.String() != tt.out {
 				t.Errorf("cause %s code %d output %q", result.ended.cause, result.ended.code, result.out.String())
 			}
-			if len(procfs.SessionGroups(result.started.pid)) > 0 {
+			if len(procfs.ProcessGroupsInSession(result.started.pid)) > 0 {
 				t.Error("something of it is left")
 			}
 			if d := time.Duration(result.ended.elapsedMS) * time.Millisecond; d > slowHostTimeout {
@@ -296,7 +296,7 @@ func TestKillKeepsGracePeriodOfTimeout(t *testing.T) {
 			}
 			return 137
 		}
-		h := startTestExecution(t, spec, &fakeExecutor{script: ignoreSIGTERM, boot: procfs.BootTime})
+		h := startTestExecution(t, spec, &fakeExecutor{script: ignoreSIGTERM, boot: procfs.TimeSinceBoot})
 		<-h.started
 		time.Sleep(25 * time.Second)
 		h.execution.kill(0)
@@ -366,7 +366,7 @@ func TestExecutionWithoutWaitForChildren(t *testing.T) {
 	if result.totalBytes != 60000 {
 		t.Errorf("%d bytes arrived, want all that lay in the pipe", result.totalBytes)
 	}
-	if len(procfs.SessionGroups(result.started.pid)) == 0 {
+	if len(procfs.ProcessGroupsInSession(result.started.pid)) == 0 {
 		t.Error("the child was ended too")
 	}
 	_ = syscall.Kill(-result.started.pid, syscall.SIGKILL)

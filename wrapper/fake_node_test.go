@@ -28,7 +28,7 @@ type fakeState struct {
 
 // fakeTarget is one target in a fakeState.
 type fakeTarget struct {
-	entry      wire.RunEntry
+	entry      wire.RunAssignment
 	spec       saltpeter.CommandSpec
 	state      saltpeter.TargetState
 	nonce      [32]byte
@@ -53,7 +53,7 @@ func newFakeState(specs ...saltpeter.CommandSpec) *fakeState {
 	state := &fakeState{}
 	for i, spec := range specs {
 		state.targets = append(state.targets, &fakeTarget{
-			entry: wire.RunEntry{
+			entry: wire.RunAssignment{
 				RunNum: uint64(i + 1), Run: spec.Run, Job: spec.Job, AllowOverlap: true, State: "launched",
 				HeartbeatMS: 5000, StartWindowMS: 60000,
 			},

@@ -31,7 +31,7 @@ const maxKeyFileSize = 64 << 10
 
 // identityProver signs a handshake transcript, to prove the machine's identity to a gateway. If it is nil, no proof is
 // sent.
-type identityProver func(transcript []byte) (*wire.Proof, error)
+type identityProver func(transcript []byte) (*wire.IdentityProof, error)
 
 // loadIdentityProver reads the private key at path and returns a function that proves the machine's identity with that
 // key. It returns nil if kind is identityToken.
@@ -133,7 +133,9 @@ func newFileKeyProver(block *pem.Block) (identityProver, error) {
 	if !ok {
 		return nil, fmt.Errorf("holds a %T (allowed: Ed25519)", key)
 	}
-	return func(transcript []byte) (*wire.Proof, error) { return wire.SignWithFileKey(private, transcript), nil }, nil
+	return func(transcript []byte) (*wire.IdentityProof, error) {
+		return wire.SignWithFileKey(private, transcript), nil
+	}, nil
 }
 
 func newSaltKeyProver(block *pem.Block) (identityProver, error) {
@@ -141,7 +143,7 @@ func newSaltKeyProver(block *pem.Block) (identityProver, error) {
 	if err != nil {
 		return nil, err
 	}
-	return func(transcript []byte) (*wire.Proof, error) { return wire.SignWithSaltKey(private, transcript) }, nil
+	return func(transcript []byte) (*wire.IdentityProof, error) { return wire.SignWithSaltKey(private, transcript) }, nil
 }
 
 // parseSaltKey parses a minion's private key. Depending on its version, Salt writes the key as PKCS #1 or PKCS #8.

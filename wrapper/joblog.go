@@ -133,8 +133,8 @@ func (l *jobLog) writeOutputEndMarker() error {
 // moveOutputToJobLog writes the output that no node has acknowledged to the job's log file on this machine. It is used
 // for runs that the cluster does not know.
 func (s *Session) moveOutputToJobLog(run *localRun) {
-	for run.output.AckedSeq() < run.output.NextSeq() {
-		frame, nextSeq, err := run.output.ReadFrame(run.output.AckedSeq())
+	for run.output.FirstUnackedSeq() < run.output.NextSeq() {
+		frame, nextSeq, err := run.output.ReadFrame(run.output.FirstUnackedSeq())
 		if err != nil {
 			s.log.Warn("output is lost", "run", run.entry.Run, "err", err)
 		}

@@ -37,7 +37,7 @@ func newTestGateway(t testing.TB, state *fakeState) *testGateway {
 	if err != nil {
 		t.Fatal(err)
 	}
-	config, err := keyring.WrapperTLS()
+	config, err := keyring.GatewayServerTLS()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,7 +115,7 @@ func (g *testGateway) serve(w http.ResponseWriter, r *http.Request) {
 
 func TestWebSocketLink(t *testing.T) {
 	gateway := newTestGateway(t, newFakeState(defaultSpec()))
-	l, err := newDialer(gateway.keyring.Pin()).Dial(t.Context(), gateway.url+wire.Path)
+	l, err := newDialer(gateway.keyring.GatewayCAPin()).Dial(t.Context(), gateway.url+wire.Path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -147,7 +147,7 @@ func TestDialRejectsWrongPin(t *testing.T) {
 func TestLinkOutlivesDialContext(t *testing.T) {
 	gateway := newTestGateway(t, newFakeState(defaultSpec()))
 	ctx, cancel := context.WithCancel(t.Context())
-	conn, err := dialFirstUsable(ctx, newDialer(gateway.keyring.Pin()), []string{gateway.url + wire.Path},
+	conn, err := dialFirstUsable(ctx, newDialer(gateway.keyring.GatewayCAPin()), []string{gateway.url + wire.Path},
 		func(msg *wire.Message) error { return validateChallenge(msg, testCluster) })
 	if err != nil {
 		t.Fatal(err)

@@ -35,7 +35,7 @@ const (
 // localRun is the state of one run of a job on this machine, which the cluster calls a target. Only the goroutine that
 // runs the session's loop may access it.
 type localRun struct {
-	entry  wire.RunEntry
+	entry  wire.RunAssignment
 	launch string
 	secret [sha256.Size]byte // proves to the cluster that this wrapper may report for the run
 	phase  localRunPhase
@@ -101,7 +101,7 @@ func (r *localRun) elapsedMS(now time.Time) uint64 {
 }
 
 // findOrAddRun returns the local state of a run that a gateway has announced, and creates that state if the run is new.
-func (s *Session) findOrAddRun(entry wire.RunEntry, launch string) *localRun {
+func (s *Session) findOrAddRun(entry wire.RunAssignment, launch string) *localRun {
 	for _, run := range s.runs {
 		if run.entry.RunNum == entry.RunNum && run.entry.Target == entry.Target {
 			return run
@@ -285,9 +285,9 @@ func (s *Session) onStartGranted(run *localRun, msg *wire.Message) {
 	switch {
 	case run.phase == phaseGrantUnknown:
 		s.reportCommandNotStarted(run, ErrTooLate.Error(), codeNotStarted, "")
-	case msg.Spec != nil && knownRequest && s.deps.Boot()-run.requestTimes[requestNum-1] <= msg.Spec.ExecLimit():
+	case msg.Spec != nil && knownRequest && s.deps.Boot()-run.requestTimes[requestNum-1] <= msg.Spec.StartTimeout():
 		run.spec = msg.Spec
-		run.deadline = run.requestTimes[requestNum-1] + msg.Spec.ExecLimit()
+		run.deadline = run.requestTimes[requestNum-1] + msg.Spec.StartTimeout()
 		run.phase = phaseGranted
 		run.requestPending = false
 	case knownRequest && requestNum < len(run.requestTimes) && run.requestPending:

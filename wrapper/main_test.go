@@ -15,7 +15,7 @@ import (
 // as one.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == modeChild {
-		os.Exit(spawn.RunChild(childClock))
+		os.Exit(spawn.ChildProcessMain(childClock))
 	}
 	code := m.Run()
 	removeBuilds()
@@ -25,13 +25,13 @@ func TestMain(m *testing.M) {
 // childClock returns CLOCK_BOOTTIME, plus the milliseconds that a test has passed as the second argument.
 func childClock() time.Duration {
 	if len(os.Args) < 3 {
-		return procfs.BootTime()
+		return procfs.TimeSinceBoot()
 	}
 	ms, err := strconv.Atoi(os.Args[2])
 	if err != nil {
-		return procfs.BootTime()
+		return procfs.TimeSinceBoot()
 	}
-	return procfs.BootTime() + time.Duration(ms)*time.Millisecond
+	return procfs.TimeSinceBoot() + time.Duration(ms)*time.Millisecond
 }
 
 func discardLogger(t testing.TB) *slog.Logger {

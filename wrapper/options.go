@@ -31,10 +31,10 @@ type Options struct {
 	First   []string // the subset of URLs to dial first
 	Token   string
 	Pin     keys.Pin
-	Window  time.Duration                                // how long to keep requesting a start
-	Prove   func(transcript []byte) (*wire.Proof, error) // proves the machine's identity; nil if the token is enough
-	State   string                                       // directory for the journal, spool and wrapper.log
-	SaltKey string                                       // path of the minion's private key, if that is the identity
+	Window  time.Duration                                        // how long to keep requesting a start
+	Prove   func(transcript []byte) (*wire.IdentityProof, error) // proves the machine's identity; nil if the token is enough
+	State   string                                               // directory for the journal, spool and wrapper.log
+	SaltKey string                                               // path of the minion's private key, if that is the identity
 	// LockDir is the directory of the jobs' default lock files. If it is world-writable and the wrapper is root,
 	// LockGuard is a file that only root can open, which serializes the creation of lock files.
 	LockDir, LockGuard string
@@ -120,7 +120,7 @@ func parseWaitArgs(args []string) (*Options, error) {
 		}
 	})
 	// Reload the key for each proof, because it may be replaced while the wrapper is on standby.
-	opts.Prove = func(transcript []byte) (*wire.Proof, error) {
+	opts.Prove = func(transcript []byte) (*wire.IdentityProof, error) {
 		prove, err := loadIdentityProver(f.identity, f.key)
 		if err != nil {
 			return nil, err

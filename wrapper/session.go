@@ -369,7 +369,7 @@ func (s *Session) helloMessage(l *gatewayLink) *wire.Message {
 	msg.Nonce = s.nonce[:]
 	msg.Token = s.opts.Token
 	msg.Text = s.orphanWarning
-	transcript := wire.Transcript(
+	transcript := wire.HandshakeTranscript(
 		s.opts.Cluster, s.opts.Launch, s.opts.Machine, s.nonce[:], l.challenge.Challenge, l.Exporter())
 	s.addIdentityProof(msg, transcript)
 	return msg

@@ -68,7 +68,7 @@ func (f *sessionFixture) sendLaunch(node *fakeNode, num int) {
 	f.state.mu.Unlock()
 	if l != nil {
 		l.sendToWrapper(wire.Message{
-			Type: wire.TypeLaunch, Launch: fmt.Sprintf("%020d", num), Runs: []wire.RunEntry{t.entry},
+			Type: wire.TypeLaunch, Launch: fmt.Sprintf("%020d", num), Runs: []wire.RunAssignment{t.entry},
 		})
 	}
 }

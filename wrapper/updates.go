@@ -70,7 +70,7 @@ func (s *Session) nextStatusUpdate(attached *attachedRun) *outboundMessage {
 func (s *Session) nextOutputFrame(attached *attachedRun) *outboundMessage {
 	out := attached.run.output
 	attached.nextSeq = max(attached.nextSeq, 1)
-	windowFull := attached.nextSeq > out.AckedSeq() && attached.nextSeq-out.AckedSeq() >= maxUnackedFrames
+	windowFull := attached.nextSeq > out.FirstUnackedSeq() && attached.nextSeq-out.FirstUnackedSeq() >= maxUnackedFrames
 	if attached.nextSeq >= out.NextSeq() || windowFull {
 		return nil
 	}

@@ -77,7 +77,7 @@ func (b *updateBatcher) enqueue(target *sessionTargetState) {
 	b.mu.Lock()
 	b.queue.PushBack(target)
 	b.mu.Unlock()
-	sleep.Wake(b.wake)
+	sleep.NotifyNonBlocking(b.wake)
 }
 
 // countQueuedUpdate adds a newly accepted update of the given size to the totals of uncommitted updates.
@@ -100,7 +100,7 @@ func (b *updateBatcher) adjustPendingBatchSize(updates int, size int64) {
 	totalUpdates := b.readyUpdates.Add(int64(updates))
 	totalBytes := b.readyBytes.Add(size)
 	if totalUpdates >= int64(b.limits.BatchUpdates) || totalBytes >= b.limits.BatchBytes {
-		sleep.Wake(b.batchFull)
+		sleep.NotifyNonBlocking(b.batchFull)
 	}
 }
 
@@ -119,7 +119,7 @@ func (b *updateBatcher) requeueFront(target *sessionTargetState) {
 	b.mu.Lock()
 	b.queue.PushFront(target)
 	b.mu.Unlock()
-	sleep.Wake(b.wake)
+	sleep.NotifyNonBlocking(b.wake)
 }
 
 // reportBatch holds the contents of one Report call. reports[i] belongs to targets[i].
@@ -219,7 +219,7 @@ func (b *updateBatcher) fillBatch() *reportBatch {
 		batch.updates += len(report.Updates)
 		batch.bytes += size
 	}
-	sleep.Wake(b.wake) // the queue may hold more targets
+	sleep.NotifyNonBlocking(b.wake) // the queue may hold more targets
 	return batch
 }
 

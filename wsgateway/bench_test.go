@@ -70,9 +70,9 @@ func (l *benchLeader) Report(_ context.Context, reports []saltpeter.Report) ([]s
 	return responses, nil
 }
 
-func (l *benchLeader) Lock(context.Context, saltpeter.LockRefusal) error         { return nil }
-func (l *benchLeader) Heard(context.Context, []saltpeter.TargetRef) error        { return nil }
-func (l *benchLeader) Verify(context.Context, string, *wire.Proof, []byte) error { return nil }
+func (l *benchLeader) Lock(context.Context, saltpeter.LockRefusal) error                 { return nil }
+func (l *benchLeader) Heard(context.Context, []saltpeter.TargetRef) error                { return nil }
+func (l *benchLeader) Verify(context.Context, string, *wire.IdentityProof, []byte) error { return nil }
 
 const benchWindow = 16
 
@@ -104,7 +104,7 @@ func serveTCP(b *testing.B, leader Leader) string {
 		b.Fatal(err)
 	}
 	g := New(Config{
-		Cluster: clusterID, Leader: leader, Tokens: fakeTokens{}, Identity: AnyMachine{}, Contact: noLeaderContact,
+		Cluster: clusterID, Leader: leader, Tokens: fakeTokens{}, Identity: TrustAllVerifier{}, Contact: noLeaderContact,
 		Limits: Limits{PerMachine: 1 << 20, Rate: 1e9, Burst: 1e9},
 	})
 	ctx, cancel := context.WithCancel(context.Background())

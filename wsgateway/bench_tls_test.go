@@ -118,7 +118,7 @@ func serveBareTLS(t testing.TB) (addr string, pin keys.Pin, stop func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	conf, err := ring.WrapperTLS()
+	conf, err := ring.GatewayServerTLS()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -129,16 +129,16 @@ func serveBareTLS(t testing.TB) (addr string, pin keys.Pin, stop func()) {
 	srv := &http.Server{Handler: http.HandlerFunc(handleBareEcho), ReadHeaderTimeout: time.Minute}
 	done := make(chan struct{})
 	go func() { _ = srv.Serve(tls.NewListener(ln, conf)); close(done) }()
-	return ln.Addr().String(), ring.Pin(), func() { _ = srv.Close(); <-done }
+	return ln.Addr().String(), ring.GatewayCAPin(), func() { _ = srv.Close(); <-done }
 }
 
 func serveBenchGatewayTLS(t testing.TB) (addr string, pin keys.Pin) {
 	t.Helper()
 	gw := startTLSGateway(t, newBenchLeader(0), func(c *Config) {
-		c.Tokens, c.Identity = fakeTokens{}, AnyMachine{}
+		c.Tokens, c.Identity = fakeTokens{}, TrustAllVerifier{}
 		c.Limits = Limits{PerMachine: 1 << 20}
 	})
-	return gw.addr, gw.ring.Pin()
+	return gw.addr, gw.ring.GatewayCAPin()
 }
 
 // memoryInUse returns the bytes of heap and stack in use after garbage collection.

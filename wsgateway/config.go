@@ -49,11 +49,11 @@ type TokenVerifier interface {
 // of date.
 var ErrTokenUnchecked = errors.New("start token can't be checked")
 
-// IdentityVerifier checks a machine's proof, which is a signature over a wire.Transcript. Verify returns nil, or an
+// IdentityVerifier checks a machine's proof, which is a signature over a wire.HandshakeTranscript. Verify returns nil, or an
 // error that wraps ErrIdentityRefused or ErrIdentityUnavailable. Any other error is treated like
 // ErrIdentityUnavailable.
 type IdentityVerifier interface {
-	Verify(ctx context.Context, machine string, proof *wire.Proof, transcript []byte) error
+	Verify(ctx context.Context, machine string, proof *wire.IdentityProof, transcript []byte) error
 }
 
 // Errors returned by IdentityVerifier.Verify.

@@ -22,7 +22,7 @@ func NewFileKeys(dir string) FileKeys { return FileKeys{dir: dir} }
 
 // Verify checks the machine's signature. If the key cannot be read, it returns ErrIdentityUnavailable, because another
 // node may have the key.
-func (k FileKeys) Verify(_ context.Context, machine string, proof *wire.Proof, transcript []byte) error {
+func (k FileKeys) Verify(_ context.Context, machine string, proof *wire.IdentityProof, transcript []byte) error {
 	if proof == nil || proof.Kind != wire.ProofFileKey {
 		return fmt.Errorf("verify %q: %w: want a proof of kind %s", machine, ErrIdentityRefused, wire.ProofFileKey)
 	}
@@ -58,12 +58,14 @@ func (k FileKeys) readKey(machine string) (ed25519.PublicKey, error) {
 	return key, nil
 }
 
-// AnyMachine is an IdentityVerifier that trusts every machine's claimed name. It is for clusters with the setting
+// TrustAllVerifier is an IdentityVerifier that trusts every machine's claimed name. It is for clusters with the setting
 // "wrapper_identity: token", where only the start token is checked.
-type AnyMachine struct{}
+type TrustAllVerifier struct{}
 
 // Verify always returns nil.
-func (AnyMachine) Verify(context.Context, string, *wire.Proof, []byte) error { return nil }
+func (TrustAllVerifier) Verify(context.Context, string, *wire.IdentityProof, []byte) error {
+	return nil
+}
 
 // LocalMachineKeys verifies the identity of simulated machines, no matter which node's host runs them. It checks proofs
 // of kind wire.ProofFileKey.
@@ -76,7 +78,7 @@ type LocalMachineKeys struct {
 }
 
 // Verify checks the machine's signature.
-func (k LocalMachineKeys) Verify(ctx context.Context, machine string, proof *wire.Proof, transcript []byte) error {
+func (k LocalMachineKeys) Verify(ctx context.Context, machine string, proof *wire.IdentityProof, transcript []byte) error {
 	if proof != nil && proof.Kind == wire.ProofFileKey {
 		for _, key := range k.Derived(machine) {
 			if ed25519.Verify(key, transcript, proof.Signature) {

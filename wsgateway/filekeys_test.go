@@ -33,17 +33,17 @@ func mustWriteKey(t testing.TB, dir, machine string) ed25519.PrivateKey {
 func TestFileKeys(t *testing.T) {
 	dir := t.TempDir()
 	keys := NewFileKeys(dir)
-	transcript := wire.Transcript(clusterID, testLaunch.String(), "web/1", []byte("nonce"), []byte("challenge"), nil)
+	transcript := wire.HandshakeTranscript(clusterID, testLaunch.String(), "web/1", []byte("nonce"), []byte("challenge"), nil)
 	ownKey, otherKey := mustWriteKey(t, dir, "web/1"), mustWriteKey(t, dir, "..")
 	if err := os.WriteFile(filepath.Join(dir, wire.KeyFileName("broken")), []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	proof := func(k ed25519.PrivateKey, signed []byte) *wire.Proof {
-		return &wire.Proof{Kind: wire.ProofFileKey, Signature: ed25519.Sign(k, signed)}
+	proof := func(k ed25519.PrivateKey, signed []byte) *wire.IdentityProof {
+		return &wire.IdentityProof{Kind: wire.ProofFileKey, Signature: ed25519.Sign(k, signed)}
 	}
 	for name, tc := range map[string]struct {
 		machine string
-		proof   *wire.Proof
+		proof   *wire.IdentityProof
 		want    error
 	}{
 		"right":             {"web/1", proof(ownKey, transcript), nil},
@@ -51,9 +51,9 @@ func TestFileKeys(t *testing.T) {
 		"another machine":   {"..", proof(ownKey, transcript), ErrIdentityRefused},
 		"another challenge": {"web/1", proof(ownKey, append([]byte("x"), transcript...)), ErrIdentityRefused},
 		"no proof":          {"web/1", nil, ErrIdentityRefused},
-		"another kind": {"web/1", &wire.Proof{Kind: "salt-key", Signature: ed25519.Sign(ownKey, transcript)},
+		"another kind": {"web/1", &wire.IdentityProof{Kind: "salt-key", Signature: ed25519.Sign(ownKey, transcript)},
 			ErrIdentityRefused},
-		"empty signature": {"web/1", &wire.Proof{Kind: wire.ProofFileKey}, ErrIdentityRefused},
+		"empty signature": {"web/1", &wire.IdentityProof{Kind: wire.ProofFileKey}, ErrIdentityRefused},
 		"key is not here": {"web-2", proof(ownKey, transcript), ErrIdentityUnavailable},
 		"key file broken": {"broken", proof(ownKey, transcript), ErrIdentityUnavailable},
 	} {
@@ -95,7 +95,7 @@ func TestLocalMachineKeys(t *testing.T) {
 		"a stranger's":       {"m", unknownKey, ErrIdentityRefused},
 		"another machine's":  {"other", derived, ErrIdentityUnavailable},
 	} {
-		proof := &wire.Proof{Kind: wire.ProofFileKey, Signature: ed25519.Sign(tc.key, transcript)}
+		proof := &wire.IdentityProof{Kind: wire.ProofFileKey, Signature: ed25519.Sign(tc.key, transcript)}
 		if err := keys.Verify(t.Context(), tc.machine, proof, transcript); !errors.Is(err, tc.want) {
 			t.Errorf("%s: %v, want %v", name, err, tc.want)
 		}

@@ -82,7 +82,7 @@ func startGateway(t testing.TB, leader Leader, configure func(*Config)) *testGat
 		Node:     "n1",
 		Leader:   &checkingLeader{Leader: leader, t: t, inFlight: map[saltpeter.TargetRef]int{}},
 		Tokens:   fakeTokens{},
-		Identity: AnyMachine{},
+		Identity: TrustAllVerifier{},
 		Contact:  func() (time.Duration, bool) { return 42 * time.Millisecond, true },
 	}
 	if configure != nil {

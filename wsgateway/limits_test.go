@@ -136,7 +136,7 @@ func TestServeRejectsIncompleteConfig(t *testing.T) {
 func TestServeReturnsListenerError(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		g := New(Config{
-			Leader: newFakeLeader(t), Tokens: fakeTokens{}, Identity: AnyMachine{}, Contact: noLeaderContact,
+			Leader: newFakeLeader(t), Tokens: fakeTokens{}, Identity: TrustAllVerifier{}, Contact: noLeaderContact,
 		})
 		ln := newPipeListener()
 		done := make(chan error)

@@ -92,7 +92,7 @@ func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
 		return s.rejectHello("token refused")
 	}
 	transcript := func(exporter []byte) []byte {
-		return wire.Transcript(s.gateway.cfg.Cluster, msg.Launch, msg.Machine, msg.Nonce, s.challenge[:], exporter)
+		return wire.HandshakeTranscript(s.gateway.cfg.Cluster, msg.Launch, msg.Machine, msg.Nonce, s.challenge[:], exporter)
 	}
 	if ok, err := s.verifyIdentity(ctx, msg, transcript); err != nil || !ok {
 		return err
@@ -205,11 +205,11 @@ func (s *session) fetchAndSendLaunchRuns(ctx context.Context) error {
 	return s.send(&wire.Message{Type: wire.TypeRuns, Runs: toRunEntries(runs)})
 }
 
-func toRunEntries(runs []saltpeter.LaunchedRun) []wire.RunEntry {
-	entries := make([]wire.RunEntry, len(runs))
+func toRunEntries(runs []saltpeter.LaunchedRun) []wire.RunAssignment {
+	entries := make([]wire.RunAssignment, len(runs))
 	for i := range runs {
 		r := &runs[i]
-		entries[i] = wire.RunEntry{
+		entries[i] = wire.RunAssignment{
 			RunNum:        r.Ref.Run,
 			Target:        r.Ref.Target,
 			Run:           r.Run,

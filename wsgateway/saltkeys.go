@@ -55,7 +55,7 @@ func NewSaltKeys(read SaltKeySource) *SaltKeys {
 }
 
 // Verify implements IdentityVerifier.
-func (k *SaltKeys) Verify(ctx context.Context, machine string, proof *wire.Proof, transcript []byte) error {
+func (k *SaltKeys) Verify(ctx context.Context, machine string, proof *wire.IdentityProof, transcript []byte) error {
 	if proof == nil || proof.Kind != wire.ProofSaltKey {
 		return fmt.Errorf("verify %q: %w: want a proof of kind %s", machine, ErrIdentityRefused, wire.ProofSaltKey)
 	}

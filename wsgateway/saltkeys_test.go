@@ -88,14 +88,14 @@ func newFakeMaster(t testing.TB) *fakeMaster {
 	}
 }
 
-// transcriptParts holds the arguments of wire.Transcript.
+// transcriptParts holds the arguments of wire.HandshakeTranscript.
 type transcriptParts struct {
 	cluster, launch, machine   string
 	nonce, challenge, exporter []byte
 }
 
 func (p transcriptParts) transcript() []byte {
-	return wire.Transcript(p.cluster, p.launch, p.machine, p.nonce, p.challenge, p.exporter)
+	return wire.HandshakeTranscript(p.cluster, p.launch, p.machine, p.nonce, p.challenge, p.exporter)
 }
 
 func helloParts() transcriptParts {
@@ -104,7 +104,7 @@ func helloParts() transcriptParts {
 	}
 }
 
-func mustSignProof(t testing.TB, key *rsa.PrivateKey, transcript []byte) *wire.Proof {
+func mustSignProof(t testing.TB, key *rsa.PrivateKey, transcript []byte) *wire.IdentityProof {
 	t.Helper()
 	p, err := wire.SignWithSaltKey(key, transcript)
 	if err != nil {
@@ -138,7 +138,7 @@ func TestSaltKeys(t *testing.T) {
 
 	transcript := helloParts().transcript()
 	ownProof := mustSignProof(t, keys[0], transcript)
-	modifiedProof := func(change func(p *wire.Proof)) *wire.Proof {
+	modifiedProof := func(change func(p *wire.IdentityProof)) *wire.IdentityProof {
 		p := *ownProof
 		p.Signature = bytes.Clone(p.Signature)
 		change(&p)
@@ -146,7 +146,7 @@ func TestSaltKeys(t *testing.T) {
 	}
 	type testCase struct {
 		machine string
-		proof   *wire.Proof
+		proof   *wire.IdentityProof
 		want    error
 	}
 	table := map[string]testCase{
@@ -155,17 +155,17 @@ func TestSaltKeys(t *testing.T) {
 		"another's id":  {"web-2", ownProof, ErrIdentityRefused},
 		"another's key": {"web-1", mustSignProof(t, keys[1], transcript), ErrIdentityRefused},
 		"no proof":      {"web-1", nil, ErrIdentityRefused},
-		"no signature": {"web-1", modifiedProof(func(p *wire.Proof) { p.Signature = nil }),
+		"no signature": {"web-1", modifiedProof(func(p *wire.IdentityProof) { p.Signature = nil }),
 			ErrIdentityRefused},
-		"a bit": {"web-1", modifiedProof(func(p *wire.Proof) { p.Signature[7] ^= 1 }),
+		"a bit": {"web-1", modifiedProof(func(p *wire.IdentityProof) { p.Signature[7] ^= 1 }),
 			ErrIdentityRefused},
-		"cut": {"web-1", modifiedProof(func(p *wire.Proof) { p.Signature = p.Signature[:255] }),
+		"cut": {"web-1", modifiedProof(func(p *wire.IdentityProof) { p.Signature = p.Signature[:255] }),
 			ErrIdentityRefused},
-		"longer": {"web-1", modifiedProof(func(p *wire.Proof) { p.Signature = append(p.Signature, 0) }),
+		"longer": {"web-1", modifiedProof(func(p *wire.IdentityProof) { p.Signature = append(p.Signature, 0) }),
 			ErrIdentityRefused},
-		"another kind": {"web-1", modifiedProof(func(p *wire.Proof) { p.Kind = wire.ProofFileKey }),
+		"another kind": {"web-1", modifiedProof(func(p *wire.IdentityProof) { p.Kind = wire.ProofFileKey }),
 			ErrIdentityRefused},
-		"unknown kind":           {"web-1", modifiedProof(func(p *wire.Proof) { p.Kind = "" }), ErrIdentityRefused},
+		"unknown kind":           {"web-1", modifiedProof(func(p *wire.IdentityProof) { p.Kind = "" }), ErrIdentityRefused},
 		"a key of its own":       {"web-1", wire.SignWithFileKey(edPrivate, transcript), ErrIdentityRefused},
 		"small key":              {"small", mustSignProof(t, small, transcript), ErrIdentityRefused},
 		"a curve":                {"curve", ownProof, ErrIdentityRefused},
@@ -254,7 +254,7 @@ func FuzzSaltKeys(f *testing.F) {
 	f.Add([]byte("-----BEGIN PUBLIC KEY-----\n-----END PUBLIC KEY-----\n"), []byte("x"))
 	f.Fuzz(func(t *testing.T, text, signature []byte) {
 		s := NewSaltKeys(keysFromMasters(&fakeMaster{keys: map[string][]byte{"web-1": text}}))
-		err := s.Verify(t.Context(), "web-1", &wire.Proof{Kind: wire.ProofSaltKey, Signature: signature}, transcript)
+		err := s.Verify(t.Context(), "web-1", &wire.IdentityProof{Kind: wire.ProofSaltKey, Signature: signature}, transcript)
 		key, parseErr := parseSaltKey(text)
 		switch {
 		case parseErr == nil && key.N.BitLen() < wire.MinSaltKeyBits:

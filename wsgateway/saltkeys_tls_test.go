@@ -27,7 +27,7 @@ func startSaltKeyGateway(t *testing.T, leader *fakeLeader) (*tlsGateway, *fakeMa
 
 func (gw *tlsGateway) mustDial(t *testing.T) *tlsClient {
 	t.Helper()
-	c, err := dialTLS(t, gw.addr, keys.PinnedClientTLS(gw.ring.Pin()))
+	c, err := dialTLS(t, gw.addr, keys.PinnedClientTLS(gw.ring.GatewayCAPin()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func (gw *tlsGateway) newSaltKeyHello(t *testing.T, c *tlsClient, machine string
 	m := newHello(testLaunch, machine, "a")
 	m.Token = gw.ring.StartToken(1, clusterID, m.Launch)
 	m.Proof = mustSignProof(t, key,
-		wire.Transcript(clusterID, m.Launch, machine, m.Nonce, c.challenge.Challenge, c.exporter))
+		wire.HandshakeTranscript(clusterID, m.Launch, machine, m.Nonce, c.challenge.Challenge, c.exporter))
 	return m
 }
 
@@ -138,7 +138,7 @@ func TestWrapperAuthenticatesWithSaltKey(t *testing.T) {
 		cmd := exec.Command(binary, "launch",
 			"--id", testLaunch.String(), "--machine", "web-1", "--cluster", clusterID,
 			"--urls", "wss://"+gw.addr, "--token", gw.ring.StartToken(1, clusterID, testLaunch.String()),
-			"--pin", gw.ring.Pin().String(),
+			"--pin", gw.ring.GatewayCAPin().String(),
 			"--identity", "salt-key", "--key", path, "--state", filepath.Join(dir, state))
 		cmd.Env = append(os.Environ(), "HOME="+dir, "XDG_STATE_HOME="+dir)
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: user}

@@ -158,7 +158,9 @@ func TestUnverifiedHelloDoesNotReachLeader(t *testing.T) {
 
 type failingIdentity struct{ err error }
 
-func (f failingIdentity) Verify(context.Context, string, *wire.Proof, []byte) error { return f.err }
+func (f failingIdentity) Verify(context.Context, string, *wire.IdentityProof, []byte) error {
+	return f.err
+}
 
 // A peer has 10 s to authenticate, whatever it sends in that time.
 func TestUnauthenticatedPeerTimesOut(t *testing.T) {

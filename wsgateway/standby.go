@@ -52,7 +52,7 @@ const (
 type standbyWrapperSession struct {
 	session    *session
 	info       saltpeter.StandbyInfo
-	proof      *wire.Proof
+	proof      *wire.IdentityProof
 	transcript []byte
 
 	nextOrdinal     int           // all lower ordinals have been used; owned by the reader

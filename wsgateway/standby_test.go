@@ -259,7 +259,7 @@ type fakeIdentity struct {
 	calls int
 }
 
-func (f *fakeIdentity) Verify(context.Context, string, *wire.Proof, []byte) error {
+func (f *fakeIdentity) Verify(context.Context, string, *wire.IdentityProof, []byte) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.calls++

@@ -36,7 +36,7 @@ func startTLSGateway(t testing.TB, leader Leader, configure func(*Config)) *tlsG
 	if err != nil {
 		t.Fatal(err)
 	}
-	conf, err := ring.WrapperTLS()
+	conf, err := ring.GatewayServerTLS()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,8 +106,8 @@ func dialTLS(t testing.TB, addr string, conf *tls.Config) (*tlsClient, error) {
 func (gw *tlsGateway) newFileKeyHello(c *tlsClient, key ed25519.PrivateKey, exporter []byte) *wire.Message {
 	m := newHello(testLaunch, "web-1", "a")
 	m.Token = gw.ring.StartToken(1, clusterID, m.Launch)
-	transcript := wire.Transcript(clusterID, m.Launch, m.Machine, m.Nonce, c.challenge.Challenge, exporter)
-	m.Proof = &wire.Proof{Kind: wire.ProofFileKey, Signature: ed25519.Sign(key, transcript)}
+	transcript := wire.HandshakeTranscript(clusterID, m.Launch, m.Machine, m.Nonce, c.challenge.Challenge, exporter)
+	m.Proof = &wire.IdentityProof{Kind: wire.ProofFileKey, Signature: ed25519.Sign(key, transcript)}
 	return m
 }
 
@@ -116,7 +116,7 @@ func TestTLSAuthentication(t *testing.T) {
 	key := mustWriteKey(t, gw.keysDir, "web-1")
 	dial := func() *tlsClient {
 		t.Helper()
-		c, err := dialTLS(t, gw.addr, keys.PinnedClientTLS(gw.ring.Pin()))
+		c, err := dialTLS(t, gw.addr, keys.PinnedClientTLS(gw.ring.GatewayCAPin()))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -145,7 +145,7 @@ func TestTLSAuthentication(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := dialTLS(t, gw.addr, keys.PinnedClientTLS(otherRing.Pin())); !errors.Is(err, keys.ErrPeer) {
+	if _, err := dialTLS(t, gw.addr, keys.PinnedClientTLS(otherRing.GatewayCAPin())); !errors.Is(err, keys.ErrPeer) {
 		t.Fatalf("another cluster's pin: %v", err)
 	}
 }

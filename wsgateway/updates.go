@@ -242,7 +242,7 @@ func (s *session) releaseUpdateQuota(updates []saltpeter.Update) {
 	s.unackedUpdates -= len(updates)
 	s.unackedBytes -= size
 	s.gateway.batcher.releaseUpdateQuota(len(updates), size)
-	sleep.Wake(s.updatesReleased)
+	sleep.NotifyNonBlocking(s.updatesReleased)
 }
 
 // releaseSupersededTarget detaches a target from this session, because its wrapper has reconnected on a newer session.

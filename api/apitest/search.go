@@ -8,7 +8,7 @@ import (
 )
 
 // Scan implements server.Node. It reports every line as printed two seconds after its command started.
-func (n *Node) Scan(ctx context.Context, s *grep.Scan) (int, error) {
+func (n *Node) Scan(ctx context.Context, s *grep.ScanRequest) (int, error) {
 	for run := s.MaxRun; s.OnProgress(run) && run > 0 && ctx.Err() == nil; run-- {
 		if run < s.MinRun || !s.WantsRun(run) {
 			continue

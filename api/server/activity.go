@@ -43,6 +43,6 @@ func (c *apiCall) buildActivityPage(summarizer *summary.Summarizer, query summar
 func (c *apiCall) getUserActivityLog() error {
 	query := c.parseActivityQuery()
 	return c.respondFromView(func(view summary.View) (any, error) {
-		return c.buildActivityPage(c.srv.summaries.At(view), query)
+		return c.buildActivityPage(c.srv.summaries.SummarizerFor(view), query)
 	})
 }

@@ -30,7 +30,7 @@ func (c *apiCall) listJobs() error {
 			jobs = append(jobs, &job)
 			return true
 		})
-		summarizer := c.srv.summaries.At(view)
+		summarizer := c.srv.summaries.SummarizerFor(view)
 		next, err := summarizer.NextStartTimes(c.r.Context(), jobs)
 		if err != nil {
 			return nil, err
@@ -57,7 +57,7 @@ func (c *apiCall) getJob() error {
 		if err != nil {
 			return nil, err
 		}
-		summarizer := c.srv.summaries.At(view)
+		summarizer := c.srv.summaries.SummarizerFor(view)
 		next, err := summarizer.NextStartTimes(c.r.Context(), []*saltpeter.JobStatus{&job})
 		if err != nil {
 			return nil, err
@@ -103,7 +103,7 @@ func (c *apiCall) listNextScheduledTimes() error {
 		if err != nil {
 			return nil, err
 		}
-		return cronexpr.Of(&job.Job.Schedule).Explain(after, int(count)), nil
+		return cronexpr.CompileCached(&job.Job.Schedule).Explain(after, int(count)), nil
 	})
 }
 
@@ -149,7 +149,7 @@ func (s *Server) encodeJob(job *saltpeter.JobStatus, now time.Time, next api.Tim
 		paused: job.Paused, pauseActive: job.Paused != nil && job.Paused.ActiveAt(now.UnixMilli()), next: next,
 	}
 	return s.jobCache.get(job.Job.Name, key, now.Unix(), func() (any, int64) {
-		until, due := cronexpr.Of(&job.Job.Schedule).NextUnix(now.Unix())
+		until, due := cronexpr.CompileCached(&job.Job.Schedule).NextUnix(now.Unix())
 		if !due {
 			until = math.MaxInt64
 		}

@@ -45,7 +45,7 @@ func TestJobCacheInvalidation(t *testing.T) {
 	} {
 		before := s.jobCache.entries["j"].item
 		step.change()
-		start, _ := cronexpr.Of(&schedule).Next(now)
+		start, _ := cronexpr.CompileCached(&schedule).Next(now)
 		next := api.TimeOf(start)
 		got, err := s.encodeJob(&job, now, next)
 		if err != nil {
@@ -85,7 +85,7 @@ func TestJSONCacheSizeIsBounded(t *testing.T) {
 	}
 }
 
-// An encodedPage must encode to the same bytes as a listPage with the same items.
+// An preencodedListPage must encode to the same bytes as a etagListPage with the same items.
 func TestEncodedPageMatchesListPage(t *testing.T) {
 	var cache jsonCache[uint64, int]
 	page := preencodedListPage{nextCursor: encodeNumericCursor(cursorRuns, 7), index: 12}

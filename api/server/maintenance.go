@@ -97,7 +97,7 @@ func (c *apiCall) putMaintenanceWindow() error {
 		out.Windows = append(out.Windows, summary.WindowOf(&windows[i], c.srv.cfg.Now()))
 	}
 	out.Window = out.Windows[0]
-	out.Covers, out.Warnings = c.srv.summaries.At(view).Covers(c.r.Context(), windows)
+	out.Covers, out.Warnings = c.srv.summaries.SummarizerFor(view).MaintenanceCoverage(c.r.Context(), windows)
 	return c.respond(http.StatusOK, out)
 }
 

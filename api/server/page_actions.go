@@ -41,7 +41,7 @@ func (p *PageRequest) FailedMachines(ctx context.Context, run string) ([]string,
 	if err != nil {
 		return nil, err
 	}
-	return summary.FailedOn(view, r), nil
+	return summary.FailedMachinesOfRun(view, r), nil
 }
 
 // RerunFailed starts a failing job on the machines where it is failing, with the parameters of its last failed run.
@@ -51,7 +51,7 @@ func (p *PageRequest) RerunFailed(ctx context.Context, job, key, note string) (a
 		return api.Run{}, err
 	}
 	req := saltpeter.StartRequest{Job: job, Key: key, Note: note}
-	if req.Parent, req.Machines, err = summary.WhereFailing(view, job); err != nil {
+	if req.Parent, req.Machines, err = summary.FindFailingMachines(view, job); err != nil {
 		return api.Run{}, err
 	}
 	return p.Start(ctx, req)

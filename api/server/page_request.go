@@ -64,7 +64,7 @@ func (p *PageRequest) Summarizer(ctx context.Context) (*summary.Summarizer, erro
 	if err != nil {
 		return nil, err
 	}
-	p.summarizer = p.c.srv.summaries.At(view)
+	p.summarizer = p.c.srv.summaries.SummarizerFor(view)
 	p.summarizer.Stale = stale
 	return p.summarizer, nil
 }

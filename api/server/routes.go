@@ -81,7 +81,7 @@ func (s *Server) routes() map[string]route {
 			withDoc("List user actions, newest first; token actions only if the caller may list tokens",
 				api.Activity{}),
 		"GET summaries/names": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {
-			return sum.Names(c.r.Context(), c.params["q"])
+			return sum.SearchNames(c.r.Context(), c.params["q"])
 		}, "q").withDoc("Find jobs, machines and runs by part of their name", api.Names{}),
 
 		// Summaries, which the web pages also show.

@@ -89,7 +89,7 @@ func (c *apiCall) selectMachinesForRerun(req *saltpeter.StartRequest, runID stri
 		return saltpeter.Errorf(saltpeter.CodeInvalid, "run %s belongs to job %s, not %s", run.ID, run.Job, req.Job)
 	}
 	req.Parent = run.ID
-	req.Machines = summary.FailedOn(view, run)
+	req.Machines = summary.FailedMachinesOfRun(view, run)
 	if len(req.Machines) == 0 {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "run %s did not fail on any machine", run.ID)
 	}

@@ -22,6 +22,6 @@ func (c *apiCall) explainSchedule() error {
 	case body.DayMatch != "" && body.DayMatch != "or" && body.DayMatch != "and":
 		return invalidFieldError("day_match", "is not a valid choice", "and, or")
 	}
-	texts := cronexpr.Definition{Expr: body.Expr, Zone: body.Timezone, Match: body.DayMatch}
+	texts := cronexpr.ScheduleText{Expr: body.Expr, Zone: body.Timezone, Match: body.DayMatch}
 	return c.respond(http.StatusOK, cronexpr.Explain(texts, body.After.Time(), body.N))
 }

@@ -97,7 +97,7 @@ type Server struct {
 
 	certs *certReloader // nil for plain HTTP
 
-	startupErr func() error // set only in the placeholder server that [Starting] returns
+	startupErr func() error // set only in the placeholder server that [NewStartupPlaceholder] returns
 
 	summaries *summary.Service
 	jobCache  jsonCache[string, jobCacheKey]
@@ -148,9 +148,11 @@ func (s *Server) Mount(pattern string, newHandler func(Origin) http.Handler) {
 	s.mounted[pattern] = newHandler
 }
 
-// KeepSummaries updates the cached job and machine summaries periodically, until ctx ends. It requires the change
+// RefreshSummariesLoop updates the cached job and machine summaries periodically, until ctx ends. It requires the change
 // tracker in Config.Touched.
-func (s *Server) KeepSummaries(ctx context.Context) error { return s.summaries.RefreshIndex(ctx) }
+func (s *Server) RefreshSummariesLoop(ctx context.Context) error {
+	return s.summaries.RefreshIndex(ctx)
+}
 
 // Serve serves requests on ln until ctx ends. It then ends streams immediately and allows other requests 5 seconds to
 // finish. It closes ln, and returns nil if it stopped because ctx ended.

@@ -9,9 +9,9 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// Starting returns a placeholder server to use while the node is starting. The server responds to every request with
+// NewStartupPlaceholder returns a placeholder server to use while the node is starting. The server responds to every request with
 // the error from startupErr. Only cfg.Log, cfg.TLS and cfg.ProblemPage are used.
-func Starting(startupErr func() error, cfg Config) *Server {
+func NewStartupPlaceholder(startupErr func() error, cfg Config) *Server {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}

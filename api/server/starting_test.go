@@ -11,7 +11,7 @@ import (
 // While the node is starting, health checks fail, API errors are retryable, and pages reload.
 func TestStartingServerIsUnavailable(t *testing.T) {
 	reason := func() error { return saltpeter.Errorf(saltpeter.CodeUnavailable, "it has read 7%%") }
-	h := server.Starting(reason, server.Config{}).Handler(server.OriginNetwork)
+	h := server.NewStartupPlaceholder(reason, server.Config{}).Handler(server.OriginNetwork)
 	for _, test := range []struct {
 		request, body string
 		status        int

@@ -29,7 +29,7 @@ func (c *apiCall) getStatus() error {
 	if err != nil {
 		return err
 	}
-	status := c.srv.summaries.At(view).Status(c.r.Context())
+	status := c.srv.summaries.SummarizerFor(view).Status(c.r.Context())
 	status.Stale = stale
 	status.Certificate = c.srv.Certificate()
 	if c.srv.cfg.Machines != nil && status.Forming == "" {

@@ -13,7 +13,7 @@ import (
 func (c *apiCall) getJobsOverview() error {
 	since := c.timeParam("new_since", time.Time{})
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
-		return c.srv.summaries.At(view).Overview(c.r.Context(), c.params["group"], since)
+		return c.srv.summaries.SummarizerFor(view).Overview(c.r.Context(), c.params["group"], since)
 	})
 }
 
@@ -24,7 +24,7 @@ func (c *apiCall) getJobSummaries() error {
 	}
 	limit, after := c.parsePagination(cursorJobs)
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
-		list, err := c.srv.summaries.At(view).Jobs(c.r.Context(), filter, after, limit)
+		list, err := c.srv.summaries.SummarizerFor(view).Jobs(c.r.Context(), filter, after, limit)
 		if list.NextCursor != "" {
 			list.NextCursor = encodeCursor(cursorJobs, list.NextCursor)
 		}
@@ -38,14 +38,14 @@ func (c *apiCall) getMachineSummaries() error {
 		return invalidParamError("state", state, "one of "+strings.Join(summary.MachineStates, ", "))
 	}
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
-		return c.srv.summaries.At(view).Machines(c.r.Context(), c.params["q"], state, c.params["group"])
+		return c.srv.summaries.SummarizerFor(view).Machines(c.r.Context(), c.params["q"], state, c.params["group"])
 	})
 }
 
 func (c *apiCall) listMaintenanceDetails() error {
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		return etagListPage[api.WindowDetail]{
-			Items: c.srv.summaries.At(view).Maintenance(c.r.Context()), Index: view.Index(),
+			Items: c.srv.summaries.SummarizerFor(view).Maintenance(c.r.Context()), Index: view.Index(),
 		}, nil
 	})
 }
@@ -61,7 +61,7 @@ func (c *apiCall) getJobTimeline() error {
 	to := c.timeParam("to", c.srv.cfg.Now().Add(defaultTimelineFuture))
 	filter := summary.JobFilter{Query: c.params["q"], Group: c.params["group"]}
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
-		return c.srv.summaries.At(view).Timeline(c.r.Context(), from, to, filter)
+		return c.srv.summaries.SummarizerFor(view).Timeline(c.r.Context(), from, to, filter)
 	})
 }
 
@@ -70,7 +70,7 @@ func (c *apiCall) getRunForecast() error {
 	to := c.timeParam("to", from.Add(24*time.Hour))
 	filter := summary.JobFilter{Query: c.params["q"], Group: c.params["group"]}
 	return c.respondFromView(func(view summary.View) (any, error) {
-		return c.srv.summaries.At(view).Plan(c.r.Context(), from, to, filter)
+		return c.srv.summaries.SummarizerFor(view).Plan(c.r.Context(), from, to, filter)
 	})
 }
 
@@ -90,6 +90,6 @@ func (c *apiCall) previewMaintenanceImpact() error {
 			// No maintenance can have such a name, so report an empty impact with a warning.
 			return api.Impact{Next: []api.Next{}, Warnings: []string{api.NewProblem(err).Detail}}, nil
 		}
-		return c.srv.summaries.At(view).Impact(c.r.Context(), windows), nil
+		return c.srv.summaries.SummarizerFor(view).Impact(c.r.Context(), windows), nil
 	})
 }

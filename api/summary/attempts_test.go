@@ -85,7 +85,7 @@ func TestFailedOnIncludesKilledMachines(t *testing.T) {
 	} {
 		v.targets = append(v.targets, saltpeter.Target{Machine: s.String(), State: s})
 	}
-	if got := FailedOn(v, &saltpeter.Run{}); !slices.Equal(got, []string{"failed", "killed", "lost"}) {
+	if got := FailedMachinesOfRun(v, &saltpeter.Run{}); !slices.Equal(got, []string{"failed", "killed", "lost"}) {
 		t.Errorf("%v", got)
 	}
 }

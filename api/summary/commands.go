@@ -45,11 +45,11 @@ func (s *Summarizer) pseudoJobForAdHocCommands() *jobWithHistory {
 	return found
 }
 
-// HasCommands reports whether the history contains a run of spctl exec.
-func (s *Summarizer) HasCommands() bool { return s.pseudoJobForAdHocCommands() != nil }
+// HasExecRuns reports whether the history contains a run of spctl exec.
+func (s *Summarizer) HasExecRuns() bool { return s.pseudoJobForAdHocCommands() != nil }
 
-// Commands returns the 50 newest runs of ad hoc commands, which users start with "spctl exec".
-func (s *Summarizer) Commands(ctx context.Context) []api.JobStart {
+// RecentExecRuns returns the 50 newest runs of ad hoc commands, which users start with "spctl exec".
+func (s *Summarizer) RecentExecRuns(ctx context.Context) []api.JobStart {
 	j := s.pseudoJobForAdHocCommands()
 	if j == nil {
 		return nil

@@ -129,9 +129,9 @@ func runToAPIOrNil(r *saltpeter.Run) *api.Run {
 	return new(RunOf(r))
 }
 
-// FailedOn returns the machines on which a run failed or was killed. The command "spctl start --failed-of" reruns the
+// FailedMachinesOfRun returns the machines on which a run failed or was killed. The command "spctl start --failed-of" reruns the
 // job on these machines.
-func FailedOn(v View, r *saltpeter.Run) []string {
+func FailedMachinesOfRun(v View, r *saltpeter.Run) []string {
 	names := []string{}
 	v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
 		if index.IsFailure(t.State) || t.State == saltpeter.Killed {

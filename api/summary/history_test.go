@@ -21,7 +21,7 @@ func newSummarizer(t *testing.T, n *apitest.Node) *summary.Summarizer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return summary.New(summary.Config{Node: n, Now: n.Now, Log: slog.New(slog.DiscardHandler)}).At(v)
+	return summary.New(summary.Config{Node: n, Now: n.Now, Log: slog.New(slog.DiscardHandler)}).SummarizerFor(v)
 }
 
 // addFinishedRun adds a finished run of job on machines and returns its number. The run fails on the machines in
@@ -80,7 +80,7 @@ func TestRunQuerySelectsRuns(t *testing.T) {
 			next = tc.q.Walk(v, next, 1, collect)
 		}
 		v.Runs(0, func(r *saltpeter.Run) bool {
-			if tc.q.Passes(v, r) {
+			if tc.q.MatchesRun(v, r) {
 				passed = append(passed, r.Num)
 			}
 			return true

@@ -77,9 +77,9 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.J
 		Paused:          windowToAPIOrNil(status.Paused, now),
 		AfterMissing:    status.AfterMissing,
 	}
-	schedule := cronexpr.Of(&job.Schedule)
+	schedule := cronexpr.CompileCached(&job.Schedule)
 	_, due := schedule.Next(now)
-	out.Schedule.Except = schedule.Except()
+	out.Schedule.Except = schedule.ExcludedDateNames()
 	out.Schedule.Words = describeTriggers(job, schedule.Description(), due)
 	out.Never = !due
 	out.Next = nextStart
@@ -207,7 +207,7 @@ func (s *Summarizer) summarizeJob(j *jobWithHistory, lastLines *lastOutputLineRe
 		InARow:      j.history.InARow,
 		UsualMillis: j.history.Usual.Milliseconds(),
 		Next:        j.nextStart,
-		Words:       describeTriggers(j.Job, cronexpr.Of(&j.Job.Schedule).Description(), isDue),
+		Words:       describeTriggers(j.Job, cronexpr.CompileCached(&j.Job.Schedule).Description(), isDue),
 		Timezone:    cmp.Or(j.Job.Schedule.Timezone, "UTC"),
 		Expr:        formatSchedule(&j.Job.Schedule),
 		Targets:     j.machineCount,

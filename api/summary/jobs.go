@@ -95,7 +95,7 @@ func (s *Summarizer) lastStartWasSkipped(j *jobWithHistory) bool {
 
 // hasNoFutureScheduledTime reports whether the job's schedule will never be due again.
 func (s *Summarizer) hasNoFutureScheduledTime(j *jobWithHistory) bool {
-	_, due := cronexpr.Of(&j.Job.Schedule).NextUnix(s.Now.Unix())
+	_, due := cronexpr.CompileCached(&j.Job.Schedule).NextUnix(s.Now.Unix())
 	return !due
 }
 
@@ -170,7 +170,7 @@ func (s *Summarizer) upcomingStartTimes(j *jobWithHistory) []api.Time {
 	if j.nextStart == 0 {
 		return next
 	}
-	schedule := cronexpr.Of(&j.Job.Schedule)
+	schedule := cronexpr.CompileCached(&j.Job.Schedule)
 	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
 	at, due := int64(j.nextStart)/1000, true
 	for due && len(next) < maxUpcoming {
@@ -190,12 +190,12 @@ func (s *Summarizer) upcomingExcludedDays(schedule *saltpeter.Schedule) (days []
 	if err != nil {
 		return nil
 	}
-	parsed := cronexpr.Of(schedule)
+	parsed := cronexpr.CompileCached(schedule)
 	year, month, today := s.Now.In(zone).Date()
 	for i := 0; i <= 366 && len(days) < maxUpcoming; i++ {
 		day := time.Date(year, month, today+i, 12, 0, 0, 0, zone)
 		off := cronexpr.SkippedDay{Day: day.Format(time.DateOnly), For: parsed.SkipReason(day)}
-		if off.For != "" && !off.SkippedByEvery() {
+		if off.For != "" && !off.SkippedByRecurrence() {
 			days = append(days, api.DayOff(off))
 		}
 	}

@@ -56,9 +56,9 @@ func (s *Summarizer) newMaintenanceCoverage(
 	}
 }
 
-// Covers reports which machines, jobs and runs the given maintenance windows affect. It also returns warnings about
+// MaintenanceCoverage reports which machines, jobs and runs the given maintenance windows affect. It also returns warnings about
 // names that match nothing and are probably typos.
-func (s *Summarizer) Covers(ctx context.Context, windows []saltpeter.Window) (api.Covers, []string) {
+func (s *Summarizer) MaintenanceCoverage(ctx context.Context, windows []saltpeter.Window) (api.Covers, []string) {
 	cov, warnings := s.newMaintenanceCoverage(ctx, windows)
 	out := api.Covers{Machines: len(cov.machines.names), RunIDs: []string{}}
 	for r := range s.View.Unfinished {
@@ -93,7 +93,7 @@ func (c *maintenanceCoverage) firstAffectedStartPerJob(visit func(*cronexpr.Sche
 		if !c.coversJob(&j) || (j.Paused != nil && j.Paused.ActiveAt(from.UnixMilli())) {
 			return true
 		}
-		schedule := cronexpr.Of(&j.Job.Schedule)
+		schedule := cronexpr.CompileCached(&j.Job.Schedule)
 		if next, due := schedule.Next(from); due && (c.windows[0].UntilMillis == 0 || next.Before(until)) {
 			starts = append(starts, api.Next{Job: j.Job.Name, At: api.TimeOf(next)})
 			visit(schedule)

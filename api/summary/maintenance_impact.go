@@ -90,7 +90,7 @@ func (s *Summarizer) Maintenance(ctx context.Context) []api.WindowDetail {
 			if !out[i].Active {
 				continue
 			}
-			next, due := cronexpr.Of(&j.Job.Schedule).NextUnix(s.Now.Unix())
+			next, due := cronexpr.CompileCached(&j.Job.Schedule).NextUnix(s.Now.Unix())
 			if !due || !w.ActiveAt(next*1000) {
 				continue
 			}

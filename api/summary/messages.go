@@ -98,7 +98,7 @@ func (g *outputLineGrouper) addLastLines(lastLines *lastOutputLineReader, q *Run
 	var messages runLineGroups
 	anyMissing := false
 	lastLines.view.Outcomes(r.Num, func(position uint32, machine string, state saltpeter.TargetState) bool {
-		if !q.PassesTarget(machine, state) {
+		if !q.MatchesMachine(machine, state) {
 			return true
 		}
 		lastLines.view.TargetsOf(r.Num, position, func(t saltpeter.Target) bool {

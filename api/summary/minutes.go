@@ -63,12 +63,12 @@ func (s *Summarizer) addUpcomingStarts(j *jobWithHistory, perMinute []int) {
 	if from >= int64(len(perMinute)) {
 		return
 	}
-	ticks := s.service.tickCounts.get(now/60, cronexpr.Of(&j.Job.Schedule))
+	ticks := s.service.tickCounts.get(now/60, cronexpr.CompileCached(&j.Job.Schedule))
 	for i := from; i < int64(len(perMinute)); i++ {
 		perMinute[i] += int(ticks[i])
 	}
 	if from == 0 { // part of the current minute has already passed
-		perMinute[0] -= int(ticks[0]) - countScheduledTimes(cronexpr.Of(&j.Job.Schedule), now, (now/60+1)*60)
+		perMinute[0] -= int(ticks[0]) - countScheduledTimes(cronexpr.CompileCached(&j.Job.Schedule), now, (now/60+1)*60)
 	}
 }
 

@@ -57,9 +57,9 @@ func (words SearchTerms) rank(name string) int {
 	return boolToInt(len(words) > 0 && !strings.HasPrefix(strings.ToLower(name), words[0]))
 }
 
-// Names finds jobs by name or command, machines by name, and runs by ID or job. An empty text finds only unfinished
+// SearchNames finds jobs by name or command, machines by name, and runs by ID or job. An empty text finds only unfinished
 // runs.
-func (s *Summarizer) Names(ctx context.Context, text string) (api.Names, error) {
+func (s *Summarizer) SearchNames(ctx context.Context, text string) (api.Names, error) {
 	out := api.Names{Jobs: []api.NamedJob{}, Machines: []string{}, Runs: []api.RunSummary{}}
 	words := ParseSearchTerms(text)
 	addRun := func(r *saltpeter.Run) bool {

@@ -74,7 +74,7 @@ type Node interface {
 	// Output opens the stored output of a target.
 	Output(ctx context.Context, ref saltpeter.TargetRef) (Output, error)
 	// Scan searches all output that this node stores. It returns the number of damaged output files.
-	Scan(ctx context.Context, s *grep.Scan) (unreadable int, err error)
+	Scan(ctx context.Context, s *grep.ScanRequest) (unreadable int, err error)
 	// Events returns the change feed.
 	Events() Feed
 	// Contact returns this node's name and what it knows about the leader, without blocking. The result is only

@@ -144,7 +144,7 @@ func (s *Summarizer) nextStarts(jobs []*jobWithHistory) (next []api.Planned, fre
 		if j.nextStart == 0 {
 			continue
 		}
-		following, isDueAgain := cronexpr.Of(&j.Job.Schedule).NextUnix(int64(j.nextStart) / 1000)
+		following, isDueAgain := cronexpr.CompileCached(&j.Job.Schedule).NextUnix(int64(j.nextStart) / 1000)
 		if isDueAgain && following-int64(j.nextStart)/1000 < int64(minListedInterval/time.Second) {
 			frequentCount++
 			continue

@@ -8,9 +8,9 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// Frame returns the cluster status for the header of every web page. Its job counts cover the named job group, or all
+// PageHeaderStatus returns the cluster status for the header of every web page. Its job counts cover the named job group, or all
 // jobs if the name is empty. It works without a leader.
-func (s *Summarizer) Frame(ctx context.Context, group string) api.Frame {
+func (s *Summarizer) PageHeaderStatus(ctx context.Context, group string) api.Frame {
 	contact := s.service.Node.Contact()
 	status := s.service.Node.Status(ctx)
 	frame := api.Frame{

@@ -174,7 +174,7 @@ func (f *runForecaster) predictJobStarts(job *jobForecast) {
 		f.truncated = true
 		return
 	}
-	schedule := cronexpr.Of(&job.Job.Schedule)
+	schedule := cronexpr.CompileCached(&job.Job.Schedule)
 	windows := f.summarizer.windows.forJob(job.Job.Name, job.Job.Group)
 	ticks := f.scheduledTimesOf(schedule)
 	if len(ticks) > f.maxListedTicks {
@@ -359,7 +359,7 @@ func (j *jobForecast) addToPlanTotals(out *api.Plan) {
 	}
 	out.FrequentCount++
 	if out.FrequentCount <= maxFrequentJobs {
-		schedule := cronexpr.Of(&j.Job.Schedule)
+		schedule := cronexpr.CompileCached(&j.Job.Schedule)
 		_, scheduled := schedule.NextUnix(j.firstStart/1000 - 1)
 		out.Frequent = append(out.Frequent, api.FrequentJob{
 			Planned:     j.toAPIUpcomingStart(j.firstStart),

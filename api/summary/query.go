@@ -68,14 +68,14 @@ func (q *RunQuery) Walk(
 	return next
 }
 
-// Passes reports whether r matches the query.
-func (q *RunQuery) Passes(v View, r *saltpeter.Run) bool {
+// MatchesRun reports whether r matches the query.
+func (q *RunQuery) MatchesRun(v View, r *saltpeter.Run) bool {
 	m := q.newMatcher(v)
 	return m.filter.Passes(r) && m.matchesMachines(r, nil)
 }
 
-// PassesTarget reports whether a machine's name matches q.Machines and its state matches q.Outcome.
-func (q *RunQuery) PassesTarget(machine string, state saltpeter.TargetState) bool {
+// MatchesMachine reports whether a machine's name matches q.Machines and its state matches q.Outcome.
+func (q *RunQuery) MatchesMachine(machine string, state saltpeter.TargetState) bool {
 	return (q.Outcome == nil || q.Outcome(state)) && matchesAnyPattern(q.Machines, machine)
 }
 
@@ -176,14 +176,14 @@ func (m *runMatcher) matchesMachines(r *saltpeter.Run, t *saltpeter.Target) bool
 	case m.Outcome != nil && !hasMachineInState(r, m.Outcome):
 		return false
 	case t != nil:
-		return m.PassesTarget(t.Machine, t.State)
+		return m.MatchesMachine(t.Machine, t.State)
 	case len(m.Machines) == 0:
 		return true
 	}
 	found := false
 	m.view.Outcomes(r.Num, func(_ uint32, machine string, state saltpeter.TargetState) bool {
 		m.work += len(m.Machines)
-		found = m.PassesTarget(machine, state)
+		found = m.MatchesMachine(machine, state)
 		return !found
 	})
 	return found

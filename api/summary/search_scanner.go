@@ -138,7 +138,7 @@ func (s *runOutputScanner[T]) scan(
 	for s.completedFrom > oldest.Num && !s.stopped {
 		s.floor = oldest.Num
 		s.deferrals = 0
-		damaged, err := summarizer.service.Node.Scan(scanCtx, &grep.Scan{
+		damaged, err := summarizer.service.Node.Scan(scanCtx, &grep.ScanRequest{
 			Matcher:    s,
 			MinRun:     s.floor,
 			MaxRun:     s.completedFrom - 1,
@@ -202,7 +202,7 @@ func (s *runOutputScanner[T]) handleLine(line grep.Line) {
 		s.targetMatches = false
 		s.matcher.view.TargetsOf(line.Ref.Run, line.Ref.Target, func(t saltpeter.Target) bool {
 			s.target = t
-			s.targetMatches = s.matcher.PassesTarget(t.Machine, t.State)
+			s.targetMatches = s.matcher.MatchesMachine(t.Machine, t.State)
 			return false
 		})
 	}

@@ -24,7 +24,7 @@ func newSearchSummarizer(t *testing.T, n summary.Node) *summary.Summarizer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return summary.New(summary.Config{Node: n, Now: apitest.New().Now, Log: slog.New(slog.DiscardHandler)}).At(v)
+	return summary.New(summary.Config{Node: n, Now: apitest.New().Now, Log: slog.New(slog.DiscardHandler)}).SummarizerFor(v)
 }
 
 // newNodeWithFailures returns a node with three runs, an hour apart, and the newest of those runs. In each run, 40
@@ -96,7 +96,7 @@ type singleFileNode struct {
 	lines, scans int
 }
 
-func (n *singleFileNode) Scan(_ context.Context, s *grep.Scan) (int, error) {
+func (n *singleFileNode) Scan(_ context.Context, s *grep.ScanRequest) (int, error) {
 	n.scans++
 	for run := s.MinRun; run <= s.MaxRun; run++ {
 		for i := 0; i < n.lines && s.WantsRun(run); i++ {

@@ -76,8 +76,8 @@ type Summarizer struct {
 	rankings   map[string]*weeklyMachineFailureRanking // keyed by group; each is built on first use
 }
 
-// At returns a Summarizer for the view v at the current time.
-func (s *Service) At(v View) *Summarizer {
+// SummarizerFor returns a Summarizer for the view v at the current time.
+func (s *Service) SummarizerFor(v View) *Summarizer {
 	now := s.Now()
 	summarizer := &Summarizer{service: s, View: v, Now: now, windows: newMaintenanceWindowIndex(v, now)}
 	summarizer.failingByGroup = sync.OnceValue(summarizer.countFailingJobs)
@@ -117,7 +117,7 @@ func (s *Summarizer) nextStartOf(j *saltpeter.JobStatus, usual time.Duration) ap
 	if hasUnfinishedFullRun && j.Active > 0 && !j.Job.MayOverlap() && usual > 0 {
 		after = max(after, (index.RunStartMillis(r)+usual.Milliseconds())/1000)
 	}
-	next, due := nextStartOutsideMaintenance(cronexpr.Of(&j.Job.Schedule), s.windows.forJob(j.Job.Name, j.Job.Group), after)
+	next, due := nextStartOutsideMaintenance(cronexpr.CompileCached(&j.Job.Schedule), s.windows.forJob(j.Job.Name, j.Job.Group), after)
 	if !due {
 		return 0
 	}

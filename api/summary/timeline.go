@@ -236,7 +236,7 @@ func (s *Summarizer) firstStartBetween(j *jobWithHistory, from, to time.Time) in
 	if j.nextStart == 0 || j.nextStart > api.TimeOf(to) {
 		return 0
 	}
-	at, due := nextStartOutsideMaintenance(cronexpr.Of(&j.Job.Schedule), s.windows.forJob(j.Job.Name, j.Job.Group),
+	at, due := nextStartOutsideMaintenance(cronexpr.CompileCached(&j.Job.Schedule), s.windows.forJob(j.Job.Name, j.Job.Group),
 		max(int64(j.nextStart)/1000, from.Unix())-1)
 	if !due || at > to.Unix() {
 		return 0
@@ -246,7 +246,7 @@ func (s *Summarizer) firstStartBetween(j *jobWithHistory, from, to time.Time) in
 
 // upcomingTimelineSpans returns the spans of the job's upcoming starts in the period.
 func (s *Summarizer) upcomingTimelineSpans(j *jobWithHistory, from, to time.Time) (spans []api.Span) {
-	schedule := cronexpr.Of(&j.Job.Schedule)
+	schedule := cronexpr.CompileCached(&j.Job.Schedule)
 	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
 	first := s.firstStartBetween(j, from, to)
 	for at, due := first, first != 0; due && at <= to.Unix(); at, due = nextStartOutsideMaintenance(schedule, windows, at) {

@@ -161,9 +161,9 @@ func (j *jobWithHistory) stillFailsOn(machine string) bool {
 	return !hasCompleteFailingMachineList(&j.JobStatus) || slices.Contains(j.FailsOn, machine)
 }
 
-// WhereFailing returns the ID of a job's last failed run, and the machines on which the job is still failing. An empty
+// FindFailingMachines returns the ID of a job's last failed run, and the machines on which the job is still failing. An empty
 // list means that the job failed as a whole.
-func WhereFailing(v View, job string) (run string, machines []string, err error) {
+func FindFailingMachines(v View, job string) (run string, machines []string, err error) {
 	j, err := FindJob(v, job)
 	switch {
 	case err != nil:
@@ -175,7 +175,7 @@ func WhereFailing(v View, job string) (run string, machines []string, err error)
 	case slices.Contains(j.FailsOn, ""):
 		return j.LastEnd.ID, nil, nil
 	}
-	machines = append(FailedOn(v, j.LastEnd), j.FailsOn...)
+	machines = append(FailedMachinesOfRun(v, j.LastEnd), j.FailsOn...)
 	slices.Sort(machines)
 	return j.LastEnd.ID, slices.Compact(machines), nil
 }

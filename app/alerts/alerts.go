@@ -62,7 +62,7 @@ func (w *Watcher) Lead(ctx context.Context, proposer commit.TermProposer) error 
 	w.pendingSince = map[alertKey]time.Time{}
 	for sleep.For(ctx, checkInterval) {
 		view := w.State.View()
-		if !view.Follows(fsm.CodeRules2) {
+		if !view.RulesActive(fsm.CodeRules2) {
 			continue
 		}
 		if late := view.LateRuns(w.Wall().UnixMilli(), maxLateRuns); len(late) > 0 {
@@ -148,7 +148,7 @@ func (w *Watcher) detectProblems(ctx context.Context) (alerts []saltpeter.Alert)
 			certProblems = append(certProblems, status.Members[i].Name+" ("+problem+")")
 		}
 		if n := hosts[status.Members[i].ID].Errors; n > 0 {
-			configErrors = append(configErrors, fmt.Sprintf("%s (%s)", status.Members[i].Name, units.Count(n, "error")))
+			configErrors = append(configErrors, fmt.Sprintf("%s (%s)", status.Members[i].Name, units.FormatCount(n, "error")))
 		}
 	}
 	if len(configErrors) > 0 {

@@ -60,7 +60,7 @@ func (s *Store) apply(cmd fsm.Command) any {
 		s.t.Fatal(err)
 	}
 	s.index++
-	result, ok := s.Apply(&raft.Log{Index: s.index, Term: 1, Data: entry.Append(nil, b)}).([]any)
+	result, ok := s.Apply(&raft.Log{Index: s.index, Term: 1, Data: entry.AppendCommand(nil, b)}).([]any)
 	if !ok || len(result) != 1 {
 		s.t.Fatalf("%T: %v", cmd, s.Err())
 	}

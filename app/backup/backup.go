@@ -190,7 +190,7 @@ func receiveBackup(
 	r io.Reader, dst io.Writer, checkState func([][]byte) error,
 ) (backupfile.Metadata, backupfile.Totals, error) {
 	var stateParts [][]byte
-	about, totals, err := backupfile.Read(io.TeeReader(r, dst), func(kind backupfile.Kind, body []byte) error {
+	about, totals, err := backupfile.Read(io.TeeReader(r, dst), func(kind backupfile.PartKind, body []byte) error {
 		if kind == backupfile.KindSnapshot {
 			stateParts = append(stateParts, append([]byte(nil), body...))
 		}
@@ -231,7 +231,7 @@ func (b *Backups) commitRestore(
 		return fsm.Restored{}, fmt.Errorf("read the backup again: %w", err)
 	}
 	part := 0
-	_, _, err := backupfile.Read(file, func(kind backupfile.Kind, body []byte) error {
+	_, _, err := backupfile.Read(file, func(kind backupfile.PartKind, body []byte) error {
 		_, err := commit.ProposeViaLeader[fsm.RestorePartResult](ctx, b.Peers, actor, &fsm.RestorePart{
 			ID: restoreCmd.ID, Part: part, Kind: kind, Data: body, Epoch: expectedEpoch,
 		})

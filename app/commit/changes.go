@@ -32,7 +32,7 @@ func (c *Changes) Record(change fsm.Change) {
 	c.pending.Plan = c.pending.Plan || change.Plan
 	c.pending.Epoch = c.pending.Epoch || change.Epoch
 	c.mu.Unlock()
-	sleep.Wake(c.wake)
+	sleep.NotifyNonBlocking(c.wake)
 }
 
 // takePending returns and clears the pending changes, and wakes the goroutines that wait on [Changes.Next]. After a

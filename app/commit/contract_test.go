@@ -9,9 +9,9 @@ import (
 )
 
 func TestContract(t *testing.T) {
-	contract.TestLeader(t, func(t *testing.T, j *saltpeter.Job) (contract.Leader, func() contract.View) {
+	contract.TestLeader(t, func(t *testing.T, j *saltpeter.Job) (contract.Leader, func() contract.StateView) {
 		store := apptest.NewStore(t, nil)
 		store.Activate(j)
-		return newTestCommitter(store, store).Leadership(1), func() contract.View { return store.View() }
+		return newTestCommitter(store, store).Leadership(1), func() contract.StateView { return store.View() }
 	})
 }

@@ -34,7 +34,7 @@ func (c *Committer) Leadership(term uint64) *Leadership { return &Leadership{c, 
 func (l *Leadership) Term() uint64 { return l.term }
 
 // Env returns the envelope (metadata) for the commands of this leader term.
-func (l *Leadership) Env() fsm.Envelope { return l.committer.LeaderEnv(l.term) }
+func (l *Leadership) Env() fsm.Envelope { return l.committer.LeaderEnvelope(l.term) }
 
 // Propose commits cmd, unless a later leader has taken over. It returns scheduler.ErrNotLeading if this node is no
 // longer the leader.
@@ -150,7 +150,7 @@ func (l *Leadership) proposeBatchLaunch(ctx context.Context, cmd fsm.Command) (*
 // which leader commits it.
 func (l *Leadership) Report(ctx context.Context, reports []saltpeter.Report) error {
 	for _, part := range Split(reports, estimateReportSize) {
-		_, err := l.committer.Propose(ctx, cluster.Low, l.committer.WrapperEnv(), &fsm.Report{Reports: part})
+		_, err := l.committer.Propose(ctx, cluster.Low, l.committer.WrapperEnvelope(), &fsm.Report{Reports: part})
 		if err != nil {
 			return err
 		}
@@ -169,7 +169,7 @@ func estimateReportSize(report saltpeter.Report) int {
 // EndTargets commits the final states that the leader has chosen for some targets of a run. It replaces the state
 // Unmatched with NotStarted while any member is too old to support Unmatched.
 func (l *Leadership) EndTargets(ctx context.Context, run uint64, ends []saltpeter.TargetEnd) error {
-	if !l.committer.view().Follows(fsm.CodeRules2) {
+	if !l.committer.view().RulesActive(fsm.CodeRules2) {
 		ends = slices.Clone(ends)
 		for i := range ends {
 			if ends[i].State == saltpeter.Unmatched {

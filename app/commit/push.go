@@ -53,9 +53,9 @@ func Push(ctx context.Context, c *peer.Client, actor saltpeter.Actor, view *fsm.
 	return err
 }
 
-// FinishPush returns the leader's handler for a [FinishPushRequest]. On a node that is not the leader, the handler
+// NewFinishPushHandler returns the leader's handler for a [FinishPushRequest]. On a node that is not the leader, the handler
 // returns cluster.ErrNotLeader, so that the sender retries with the next leader.
-func FinishPush(s *scheduler.Scheduler) func(context.Context, FinishPushRequest) (fsm.Done, error) {
+func NewFinishPushHandler(s *scheduler.Scheduler) func(context.Context, FinishPushRequest) (fsm.Done, error) {
 	return func(ctx context.Context, req FinishPushRequest) (fsm.Done, error) {
 		err := s.Apply(ctx, &req)
 		if err != nil && saltpeter.CodeOf(err) == saltpeter.CodeNoLeader {

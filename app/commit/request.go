@@ -79,7 +79,7 @@ func (c *Committer) HandleRequest(ctx context.Context, req Request) (any, error)
 		return nil, newTooOldError(c.Roster.Name, buildinfo.Version(), CommandName(req.unknownCode))
 	}
 	// requestFSMRulesUpgrade asked for rules that are already active.
-	if code := cmd.Code(); code == fsm.RulesOf(code).Code() && c.view().Follows(code) {
+	if code := cmd.Code(); code == fsm.RulesCommandForFeature(code).Code() && c.view().RulesActive(code) {
 		return fsm.Done{}, nil
 	}
 	return c.Propose(ctx, cluster.High, c.actorEnvelope(req.actor), cmd)

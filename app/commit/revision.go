@@ -44,7 +44,7 @@ func (l *Leadership) applyRevision(ctx context.Context, rev *Revision, now time.
 	if err != nil {
 		return err
 	}
-	parts, err := splitRevision(rev, digests, !l.committer.view().Follows(fsm.CodeRules1))
+	parts, err := splitRevision(rev, digests, !l.committer.view().RulesActive(fsm.CodeRules1))
 	if err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ import (
 // upgradeFSMRulesIfNeeded raises the state machine's rules (its behavior version) far enough to support every field
 // that is set in the given value. If a member is too old for that, the error names the member and the feature.
 func (c *Committer) upgradeFSMRulesIfNeeded(ctx context.Context, env fsm.Envelope, value any) error {
-	newest, feature := since.NewestField(value)
+	newest, feature := since.NewestFieldInUse(value)
 	if fsm.Code(newest) <= c.view().HighestUsedCode() {
 		return nil
 	}
@@ -25,7 +25,7 @@ func (c *Committer) upgradeFSMRulesIfNeeded(ctx context.Context, env fsm.Envelop
 		feature); err != nil {
 		return err
 	}
-	_, err := c.proposeNewCommandType(ctx, cluster.Normal, env, fsm.RulesOf(fsm.Code(newest)))
+	_, err := c.proposeNewCommandType(ctx, cluster.Normal, env, fsm.RulesCommandForFeature(fsm.Code(newest)))
 	return err
 }
 
@@ -37,14 +37,14 @@ func (c *Committer) upgradeFSMRulesIfNeeded(ctx context.Context, env fsm.Envelop
 func requestFSMRulesUpgrade(ctx context.Context, c *peer.Client, actor saltpeter.Actor, values ...any) error {
 	newest, feature := 0, ""
 	for _, v := range values {
-		if code, name := since.NewestField(v); code > newest {
+		if code, name := since.NewestFieldInUse(v); code > newest {
 			newest, feature = code, name
 		}
 	}
 	if newest == 0 {
 		return nil
 	}
-	_, err := ProposeViaLeader[fsm.Done](ctx, c, actor, fsm.RulesOf(fsm.Code(newest)))
+	_, err := ProposeViaLeader[fsm.Done](ctx, c, actor, fsm.RulesCommandForFeature(fsm.Code(newest)))
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok {
 		wrapped := *e
 		wrapped.Message = feature + ": " + e.Message
@@ -53,12 +53,12 @@ func requestFSMRulesUpgrade(ctx context.Context, c *peer.Client, actor saltpeter
 	return err
 }
 
-// BeginNewestRules raises the state machine's rules (its behavior version) to the newest that all members support.
-func (l *Leadership) BeginNewestRules(ctx context.Context) error {
+// UpgradeToNewestRules raises the state machine's rules (its behavior version) to the newest that all members support.
+func (l *Leadership) UpgradeToNewestRules(ctx context.Context) error {
 	view := l.committer.view()
 	members := l.committer.Members.Members()
 	for _, rules := range slices.Backward(fsm.AllRules()) {
-		if view.Follows(rules.Code()) {
+		if view.RulesActive(rules.Code()) {
 			return nil
 		}
 		if !fsm.LocalCapabilities().Supports(rules.Code()) ||
@@ -74,9 +74,9 @@ func (l *Leadership) BeginNewestRules(ctx context.Context) error {
 	return nil
 }
 
-// BeginRulesOf raises the state machine's rules (its behavior version) far enough to support the jobs and settings in
+// UpgradeRulesForConfig raises the state machine's rules (its behavior version) far enough to support the jobs and settings in
 // the given files. If a member is too old for that, the error wraps ErrTooOld.
-func (l *Leadership) BeginRulesOf(ctx context.Context, files *config.Result) error {
+func (l *Leadership) UpgradeRulesForConfig(ctx context.Context, files *config.Result) error {
 	for _, j := range files.Jobs {
 		if err := l.committer.upgradeFSMRulesIfNeeded(ctx, l.Env(), j); err != nil {
 			return fmt.Errorf("job %s: %w", j.Name, err)

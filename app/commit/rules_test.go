@@ -49,16 +49,16 @@ func TestNewFeaturesRequireSupportOnAllMembers(t *testing.T) {
 		},
 	}
 	tryFeatures := func() (filesErr, tokenErr error) {
-		filesErr = leadership.BeginRulesOf(t.Context(), files)
+		filesErr = leadership.UpgradeRulesForConfig(t.Context(), files)
 		_, tokenErr = c.Propose(t.Context(), cluster.High, fsm.Envelope{Millis: time.Now().UnixMilli()}, token)
 		return filesErr, tokenErr
 	}
 	for _, err := range []error{
-		leadership.BeginNewestRules(t.Context()),
-		leadership.BeginRulesOf(t.Context(), &config.Result{Jobs: files.Jobs[:1]}),
+		leadership.UpgradeToNewestRules(t.Context()),
+		leadership.UpgradeRulesForConfig(t.Context(), &config.Result{Jobs: files.Jobs[:1]}),
 	} {
-		if err != nil || store.View().Follows(fsm.CodeRules1) {
-			t.Fatalf("%v, new rules are in force: %t", err, store.View().Follows(fsm.CodeRules1))
+		if err != nil || store.View().RulesActive(fsm.CodeRules1) {
+			t.Fatalf("%v, new rules are in force: %t", err, store.View().RulesActive(fsm.CodeRules1))
 		}
 	}
 	filesErr, tokenErr := tryFeatures()
@@ -73,12 +73,12 @@ func TestNewFeaturesRequireSupportOnAllMembers(t *testing.T) {
 	other.Commands = int(fsm.CodeMarkKnown)
 	store.MustApply(&fsm.SetNode{Node: other})
 	if filesErr, tokenErr := tryFeatures(); filesErr != nil || tokenErr != nil ||
-		!store.View().Follows(fsm.CodeRules1) || store.View().Follows(fsm.CodeRules2) {
+		!store.View().RulesActive(fsm.CodeRules1) || store.View().RulesActive(fsm.CodeRules2) {
 		t.Errorf("after the upgrade to a version that knows the first of the new rules: %v, %v", filesErr, tokenErr)
 	}
 	other.Commands = int(fsm.NewestCode)
 	store.MustApply(&fsm.SetNode{Node: other})
-	if err := leadership.BeginNewestRules(t.Context()); err != nil || !store.View().Follows(fsm.CodeRules2) {
+	if err := leadership.UpgradeToNewestRules(t.Context()); err != nil || !store.View().RulesActive(fsm.CodeRules2) {
 		t.Errorf("after the last upgrade: %v", err)
 	}
 }
@@ -118,7 +118,7 @@ func TestRetryAndNotifyKeysRequireSupportOnAllMembers(t *testing.T) {
 			assertKeyRejected(t, leadership, test.feature, test.section, test.key, test.extraYAML)
 		}
 	}
-	if store.View().Follows(fsm.CodeRules2) {
+	if store.View().RulesActive(fsm.CodeRules2) {
 		t.Error("the new rules are active")
 	}
 }
@@ -138,7 +138,7 @@ func assertKeyRejected(t *testing.T, leadership *Leadership, feature, section, k
 	if !files.OK() {
 		t.Fatalf("%s:\n%s", text, files)
 	}
-	err := leadership.BeginRulesOf(t.Context(), files)
+	err := leadership.UpgradeRulesForConfig(t.Context(), files)
 	want := section + ": node sp-2 (1.0) doesn't know " + feature + " yet: upgrade it first"
 	ok := err == nil
 	if feature != "" {
@@ -183,7 +183,7 @@ func TestRules3KeysRequireSupportOnAllMembers(t *testing.T) {
 	} {
 		assertKeyRejected(t, leadership, test.feature, test.section, test.key, test.extraYAML)
 	}
-	if store.View().Follows(fsm.CodeRules3) {
+	if store.View().RulesActive(fsm.CodeRules3) {
 		t.Error("the new rules are active")
 	}
 }

@@ -266,7 +266,7 @@ func (c *machineChecker) checkWrapperReport() {
 }
 
 // checkIdentityKey checks that the wrapper can read the machine's key, and that it is the key the masters accepted.
-func (c *machineChecker) checkIdentityKey(key *wire.KeyCheck) {
+func (c *machineChecker) checkIdentityKey(key *wire.KeyCheckResult) {
 	if !c.usesKeyAuth || key == nil {
 		return
 	}
@@ -322,7 +322,7 @@ var dialHints = map[string]string{
 
 // checkGateways checks which nodes the machine can reach. One node is enough to start commands, but failover needs all
 // of them.
-func (c *machineChecker) checkGateways(dialed []wire.DialCheck) {
+func (c *machineChecker) checkGateways(dialed []wire.DialCheckResult) {
 	reached := 0
 	for i := range dialed {
 		if dialed[i].Result == wire.DialOK {

@@ -63,9 +63,9 @@ func (w *fakeWrappers) reply(minion string, p *saltclient.Publication) saltclien
 		Version:  buildinfo.Version(),
 		Protocol: wire.Version,
 		Millis:   time.Now().UnixMilli(),
-		Key:      &wire.KeyCheck{Path: "/etc/salt/pki/minion/minion.pem", Public: acceptedDigest(minion)},
-		State:    &wire.DirCheck{Path: "/s"},
-		Gateways: []wire.DialCheck{{URL: "wss://a", Result: wire.DialOK}, {URL: "wss://b", Result: wire.DialOK}},
+		Key:      &wire.KeyCheckResult{Path: "/etc/salt/pki/minion/minion.pem", Public: acceptedDigest(minion)},
+		State:    &wire.DirCheckResult{Path: "/s"},
+		Gateways: []wire.DialCheckResult{{URL: "wss://a", Result: wire.DialOK}, {URL: "wss://b", Result: wire.DialOK}},
 	}
 	if modify := w.modify[minion]; modify != nil {
 		modify(&checkup)
@@ -124,11 +124,11 @@ func TestDiagnoseMachines(t *testing.T) {
 				u.Key.Public, u.Key.Error = nil, "/k can't be read by user salt (uid 7): permission denied"
 			},
 			"otherkey": func(u *wire.CheckReport) { u.Key.Public = make([]byte, 32) },
-			"logs":     func(u *wire.CheckReport) { u.Logs = &wire.DirCheck{Path: "/l", Error: "permission denied"} },
+			"logs":     func(u *wire.CheckReport) { u.Logs = &wire.DirCheckResult{Path: "/l", Error: "permission denied"} },
 			"state":    func(u *wire.CheckReport) { u.State.Error = "read-only file system" },
 			"cutoff": func(u *wire.CheckReport) {
-				u.Gateways[0] = wire.DialCheck{URL: "wss://a", Result: wire.DialTimeout, Millis: 6000}
-				u.Gateways[1] = wire.DialCheck{URL: "wss://b", Result: wire.DialPinMismatch}
+				u.Gateways[0] = wire.DialCheckResult{URL: "wss://a", Result: wire.DialTimeout, Millis: 6000}
+				u.Gateways[1] = wire.DialCheckResult{URL: "wss://b", Result: wire.DialPinMismatch}
 			},
 			"half":  func(u *wire.CheckReport) { u.Gateways[1].Result = wire.DialRefused },
 			"clock": func(u *wire.CheckReport) { u.Millis -= 90_000; u.Version = "0.0.1" },

@@ -53,7 +53,7 @@ func requestTestMessage(ctx context.Context, peers *peer.Client, m cluster.Membe
 }
 
 // HandleChannelTest handles a peer.TestChannel request by sending a test message from this node.
-func (w *Writers) HandleChannelTest(ctx context.Context, payload []byte) ([]byte, error) {
+func (w *EventForwarder) HandleChannelTest(ctx context.Context, payload []byte) ([]byte, error) {
 	var name string
 	if err := cbor.Unmarshal(payload, &name); err != nil {
 		return nil, fmt.Errorf("decode request: %w", err)
@@ -65,7 +65,7 @@ func (w *Writers) HandleChannelTest(ctx context.Context, payload []byte) ([]byte
 	return cbor.Marshal(problem)
 }
 
-func (w *Writers) sendTestMessage(ctx context.Context, name string) error {
+func (w *EventForwarder) sendTestMessage(ctx context.Context, name string) error {
 	settings := w.State.View().Settings()
 	for i := range settings.Channels {
 		if settings.Channels[i].Name != name {

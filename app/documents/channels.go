@@ -33,7 +33,7 @@ func channelConfigForFeedReader(settings *saltpeter.Settings, readerName string)
 
 func (channelConfig) minInterval() time.Duration { return notify.MinInterval }
 
-func (c channelConfig) open(w *Writers) (sinks.Destination, error) {
+func (c channelConfig) open(w *EventForwarder) (sinks.Destination, error) {
 	var channel saltpeter.Channel
 	if err := json.Unmarshal([]byte(c), &channel); err != nil {
 		return nil, err
@@ -51,7 +51,7 @@ func (c channelConfig) open(w *Writers) (sinks.Destination, error) {
 }
 
 // newSender returns the sender that delivers messages to a channel.
-func (w *Writers) newSender(c *saltpeter.Channel) (notify.Sender, error) {
+func (w *EventForwarder) newSender(c *saltpeter.Channel) (notify.Sender, error) {
 	client, err := newHTTPClient(&c.Access)
 	if err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func (w *Writers) newSender(c *saltpeter.Channel) (notify.Sender, error) {
 
 // activeAlertEvents returns an "alert raised" event for each active alert that was sent to the notification channel. It
 // skips jobs whose failure a user has acknowledged as known.
-func (w *Writers) activeAlertEvents(channel string) (records []sinks.Record) {
+func (w *EventForwarder) activeAlertEvents(channel string) (records []sinks.Record) {
 	view := w.State.View()
 	view.Alerts(func(alert saltpeter.JobAlert) bool {
 		if status, _ := view.Job(alert.Job); status.Known != nil || !slices.Contains(alert.Channels, channel) {
@@ -122,7 +122,7 @@ func (w *Writers) activeAlertEvents(channel string) (records []sinks.Record) {
 }
 
 // endedAlertEvents returns the recent "alert ended" events that were sent to the notification channel.
-func (w *Writers) endedAlertEvents(channel string) (records []sinks.Record) {
+func (w *EventForwarder) endedAlertEvents(channel string) (records []sinks.Record) {
 	for _, e := range w.State.View().Told() {
 		if e.Type == saltpeter.EventAlertEnded && slices.Contains(e.Channels, channel) {
 			records = append(records, sinks.Record{Event: e})
@@ -160,7 +160,7 @@ type heartbeatURLDestination struct{}
 
 func (heartbeatURLDestination) minInterval() time.Duration { return time.Second }
 
-func (heartbeatURLDestination) open(w *Writers) (sinks.Destination, error) {
+func (heartbeatURLDestination) open(w *EventForwarder) (sinks.Destination, error) {
 	client, err := newHTTPClient(&saltpeter.SearchAccess{})
 	return &notify.Heartbeats{
 		Client:  client,
@@ -181,12 +181,12 @@ func (heartbeatURLDestination) open(w *Writers) (sinks.Destination, error) {
 				return false
 			}
 			// Since fsm.CodeRules3, Followed is set even if no other job depends on this one.
-			return r.Followed || (r.State == saltpeter.RunOK && !v.Follows(fsm.CodeRules3))
+			return r.Followed || (r.State == saltpeter.RunOK && !v.RulesActive(fsm.CodeRules3))
 		},
 	}, err
 }
 
-func (w *Writers) newMessageComposer() *notify.Composer {
+func (w *EventForwarder) newMessageComposer() *notify.Composer {
 	return &notify.Composer{
 		Cluster: w.Cluster,
 		Name:    func() string { return w.State.View().Settings().ClusterName },

@@ -16,9 +16,9 @@ func TestEverywhere(
 	return TestChannelOnAllNodes(ctx, peers, nameOf, channel)
 }
 
-// AnswerTest is the former name of [Writers.HandleChannelTest].
+// AnswerTest is the former name of [EventForwarder.HandleChannelTest].
 //
-// Deprecated: Use [Writers.HandleChannelTest].
-func (w *Writers) AnswerTest(ctx context.Context, payload []byte) ([]byte, error) {
+// Deprecated: Use [EventForwarder.HandleChannelTest].
+func (w *EventForwarder) AnswerTest(ctx context.Context, payload []byte) ([]byte, error) {
 	return w.HandleChannelTest(ctx, payload)
 }

@@ -13,7 +13,7 @@ import (
 // destinationConfig is the configuration of one destination for events, such as a search server or a notification
 // channel. Implementations must be comparable with ==, which is how a change of the settings is detected.
 type destinationConfig interface {
-	open(w *Writers) (sinks.Destination, error)
+	open(w *EventForwarder) (sinks.Destination, error)
 	// minInterval returns the minimum time between two deliveries.
 	minInterval() time.Duration
 }
@@ -33,7 +33,7 @@ var builtinDestinations = map[string]func(s *saltpeter.Settings) destinationConf
 
 // destinationOfFeedReader returns where the named reader of the event feed is configured to deliver events, or nil if
 // it has no destination.
-func (w *Writers) destinationOfFeedReader(name string) destinationConfig {
+func (w *EventForwarder) destinationOfFeedReader(name string) destinationConfig {
 	settings := w.State.View().Settings()
 	if name == saltpeter.ReaderHeartbeat &&
 		!slices.ContainsFunc(w.State.View().Readers(), func(r saltpeter.FeedReader) bool { return r.Name == name }) {
@@ -47,7 +47,7 @@ func (w *Writers) destinationOfFeedReader(name string) destinationConfig {
 
 // readerNames returns the names of the feed readers: all built-in ones, configured or not, and one for each
 // notification channel.
-func (w *Writers) readerNames() []string {
+func (w *EventForwarder) readerNames() []string {
 	names := slices.Collect(maps.Keys(builtinDestinations))
 	for i := range w.State.View().Settings().Channels {
 		names = append(names, saltpeter.ReaderOfChannel(w.State.View().Settings().Channels[i].Name))
@@ -68,7 +68,7 @@ func newSearchConfig(addresses, index string, access saltpeter.SearchAccess) des
 	return searchConfig{addresses, index, access}
 }
 
-func (c searchConfig) open(w *Writers) (sinks.Destination, error) {
+func (c searchConfig) open(w *EventForwarder) (sinks.Destination, error) {
 	server, err := newSearchServer(c)
 	if err != nil {
 		return nil, err

@@ -1,10 +1,10 @@
 // Package documents delivers run events to the destinations in the settings: search servers, notification channels and
 // heartbeat URLs.
 //
-// While this node is the leader, [Writers] runs one sinks.Reader for each configured destination. It replaces the
+// While this node is the leader, [EventForwarder] runs one sinks.Reader for each configured destination. It replaces the
 // reader when the destination's settings change.
 //
-// [Writers.Lead] owns all goroutines and stops them when its context ends.
+// [EventForwarder.Lead] owns all goroutines and stops them when its context ends.
 package documents
 
 import (
@@ -26,8 +26,8 @@ import (
 // settingsPollInterval is how often the settings are checked for changed destinations.
 const settingsPollInterval = time.Second
 
-// Writers delivers events to the configured destinations. All fields are required.
-type Writers struct {
+// EventForwarder delivers events to the configured destinations. All fields are required.
+type EventForwarder struct {
 	Cluster string // cluster ID
 	Node    string // this node's name
 	State   *fsm.Store
@@ -40,7 +40,7 @@ type Writers struct {
 }
 
 // Lead delivers events to every configured destination until ctx ends.
-func (w *Writers) Lead(ctx context.Context, term commit.TermProposer) error {
+func (w *EventForwarder) Lead(ctx context.Context, term commit.TermProposer) error {
 	g, ctx := errgroup.WithContext(ctx)
 	var running sync.Map // set of the names of the running readers
 	for {
@@ -65,7 +65,7 @@ func (w *Writers) Lead(ctx context.Context, term commit.TermProposer) error {
 }
 
 // deliverEventsToDestination delivers events to one destination until its settings change or ctx ends.
-func (w *Writers) deliverEventsToDestination(ctx context.Context, term commit.TermProposer, name string, dest destinationConfig) {
+func (w *EventForwarder) deliverEventsToDestination(ctx context.Context, term commit.TermProposer, name string, dest destinationConfig) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	sink, err := dest.open(w)
@@ -87,7 +87,7 @@ func (w *Writers) deliverEventsToDestination(ctx context.Context, term commit.Te
 }
 
 // waitForDestinationChange blocks until the settings no longer assign dest to the named feed reader, or until ctx ends.
-func (w *Writers) waitForDestinationChange(ctx context.Context, name string, dest destinationConfig) {
+func (w *EventForwarder) waitForDestinationChange(ctx context.Context, name string, dest destinationConfig) {
 	for w.destinationOfFeedReader(name) == dest &&
 		sleep.For(ctx, settingsPollInterval) { //nolint:revive // the loop only waits
 	}
@@ -109,10 +109,10 @@ func (c feedCursorStore) Mark(name string) saltpeter.FeedReader {
 	return saltpeter.FeedReader{Name: name}
 }
 
-func (c feedCursorStore) Begin() uint64 { return c.state.View().FeedNext() }
+func (c feedCursorStore) Begin() uint64 { return c.state.View().NextEventSeq() }
 
 func (c feedCursorStore) Move(ctx context.Context, r saltpeter.FeedReader) error {
-	if !c.state.View().Follows(fsm.CodeRules3) {
+	if !c.state.View().RulesActive(fsm.CodeRules3) {
 		r.RefusedMillis, r.NotTold = 0, ""
 	}
 	_, err := c.term.Propose(ctx, cluster.Low, &fsm.MoveReader{Reader: r})

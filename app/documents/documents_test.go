@@ -97,7 +97,7 @@ func TestLeadFollowsDestinationChanges(t *testing.T) {
 			&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: key}}).(fsm.RunStarted).RunID
 	}
 	proposed := make(proposalQueue)
-	w := &Writers{
+	w := &EventForwarder{
 		Cluster: "c",
 		State:   store.Store,
 		Feed:    pollingFeed{output.NewFeed(store.Store, commit.NewChanges())},
@@ -189,7 +189,7 @@ func TestLeadNotifiesChannelOnce(t *testing.T) {
 	store.MustApply(&fsm.EndRun{Run: run.Run, State: saltpeter.RunLaunchFailed, Text: "Salt is away"})
 
 	proposed := make(proposalQueue)
-	w := &Writers{
+	w := &EventForwarder{
 		Cluster: "c",
 		Node:    "n",
 		State:   store.Store,

@@ -12,8 +12,8 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// Cluster gives [Files] access to the real cluster during one leader term. It implements [Leadership].
-type Cluster struct {
+// ClusterLeadership gives [Files] access to the real cluster during one leader term. It implements [Leadership].
+type ClusterLeadership struct {
 	*commit.Leadership
 	Members func() []cluster.Member
 	Roster  commit.Roster
@@ -25,18 +25,20 @@ type Cluster struct {
 }
 
 // Active implements [Leadership]. It returns the active revision.
-func (c Cluster) Active() *saltpeter.Revision { return c.Roster.State.View().Revision() }
+func (c ClusterLeadership) Active() *saltpeter.Revision { return c.Roster.State.View().Revision() }
 
 // Known implements [Leadership]. It reports whether files with this digest were ever active.
-func (c Cluster) Known(digest string) bool { return c.Roster.State.View().KnowsFiles(digest) }
+func (c ClusterLeadership) Known(digest string) bool {
+	return c.Roster.State.View().HasAppliedConfigDigest(digest)
+}
 
 // Have reports whether all or most members have configuration files with the given digest. It implements [Leadership].
 //
 // Members announce when their files arrived only from the state machine version fsm.CodeRules2 on. Before that version,
 // the result's Came field is always true.
-func (c Cluster) Have(digest, activeDigest string) Holders {
+func (c ClusterLeadership) Have(digest, activeDigest string) MembersWithSameFiles {
 	members, count := c.Members(), 0
-	out := Holders{Came: !c.Roster.State.View().Follows(fsm.CodeRules2)}
+	out := MembersWithSameFiles{Came: !c.Roster.State.View().RulesActive(fsm.CodeRules2)}
 	for _, m := range members {
 		record := c.Roster.Lookup(m.ID)
 		if m.Self || record.Files == digest {
@@ -50,7 +52,7 @@ func (c Cluster) Have(digest, activeDigest string) Holders {
 }
 
 // Announce implements [Leadership]. It writes this node's record with the given digest.
-func (c Cluster) Announce(ctx context.Context, digest string) error {
+func (c ClusterLeadership) Announce(ctx context.Context, digest string) error {
 	self := c.Self()
 	self.Files = digest
 	_, err := c.Propose(ctx, cluster.Normal, &fsm.SetNode{Node: self})
@@ -61,14 +63,14 @@ func (c Cluster) Announce(ctx context.Context, digest string) error {
 //
 // One changed default can alter thousands of job definitions. Activate therefore commits the definitions before it
 // involves the scheduler, so that jobs keep starting on time.
-func (c Cluster) Activate(ctx context.Context, files *config.Result, baseRevision uint64, userName string) error {
-	if err := c.BeginRulesOf(ctx, files); err != nil {
+func (c ClusterLeadership) Activate(ctx context.Context, files *config.Result, baseRevision uint64, userName string) error {
+	if err := c.UpgradeRulesForConfig(ctx, files); err != nil {
 		return err
 	}
 	if _, err := c.PutDefinitions(ctx, c.Env(), files.Jobs); err != nil {
 		return err
 	}
-	if !c.Roster.State.View().Follows(fsm.CodeRules2) {
+	if !c.Roster.State.View().RulesActive(fsm.CodeRules2) {
 		baseRevision, userName = 0, "" // older members don't support these fields
 	}
 	rev := &commit.Revision{ID: uuid.New(), Files: files, From: baseRevision, By: userName}
@@ -79,7 +81,7 @@ func (c Cluster) Activate(ctx context.Context, files *config.Result, baseRevisio
 	for _, j := range files.Jobs {
 		schedules[j.Name] = j.Schedule
 	}
-	return c.Scheduler.Replace(ctx, c.Term(), rev, func(job string) (saltpeter.Schedule, bool) {
+	return c.Scheduler.ApplyConfigBeforeLead(ctx, c.Term(), rev, func(job string) (saltpeter.Schedule, bool) {
 		schedule, exists := schedules[job]
 		return schedule, exists
 	})

@@ -19,7 +19,7 @@ func TestActivateStoresDefinitionsFirst(t *testing.T) {
 		Roster: commit.Roster{State: store.Store}, Members: store, Proposer: store, Wall: time.Now,
 	}
 	job := apptest.NewJob("j")
-	leader := Cluster{
+	leader := ClusterLeadership{
 		Leadership: committer.Leadership(1),
 		Roster:     commit.Roster{State: store.Store},
 		Scheduler:  scheduler.New(scheduler.Options{}),

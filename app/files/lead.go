@@ -36,7 +36,7 @@ type Leadership interface {
 	Known(digest string) bool
 	// Have reports how many members have announced files with this digest. The activeDigest argument is the digest of
 	// the active files.
-	Have(digest, activeDigest string) Holders
+	Have(digest, activeDigest string) MembersWithSameFiles
 	// Announce records that this node has files with this digest.
 	Announce(ctx context.Context, digest string) error
 	// Activate makes the given files the active configuration. baseRevision is the number of the revision to replace,
@@ -48,8 +48,8 @@ type Leadership interface {
 	Maintain(ctx context.Context, m saltpeter.FileMaintenance, isComplete bool) error
 }
 
-// Holders describes how many members, including the leader, have the same configuration files as the leader.
-type Holders struct {
+// MembersWithSameFiles describes how many members, including the leader, have the same configuration files as the leader.
+type MembersWithSameFiles struct {
 	// All is set if every member has the files, and Most if a majority has them.
 	All, Most bool
 	// Came is set if another member received the files after the active configuration was activated.

@@ -26,7 +26,7 @@ type fakeLeadership struct {
 	history       []string   // digests of all revisions, including the active one
 	active        *saltpeter.Revision
 	announced     string // digest passed to the last Announce call
-	holders       Holders
+	holders       MembersWithSameFiles
 	activateErr   error
 	inMaintenance []string // machine names
 	activatedBy   string   // user passed to the last Activate call
@@ -66,7 +66,7 @@ func (leader *fakeLeadership) Known(digest string) bool {
 	return slices.Contains(leader.history, digest)
 }
 
-func (leader *fakeLeadership) Have(string, string) Holders {
+func (leader *fakeLeadership) Have(string, string) MembersWithSameFiles {
 	leader.mu.Lock()
 	defer leader.mu.Unlock()
 	return leader.holders
@@ -120,7 +120,7 @@ func (leader *fakeLeadership) Activate(_ context.Context, r *config.Result, from
 	return nil
 }
 
-func (leader *fakeLeadership) setResults(holders Holders, activateErr error) {
+func (leader *fakeLeadership) setResults(holders MembersWithSameFiles, activateErr error) {
 	leader.mu.Lock()
 	defer leader.mu.Unlock()
 	leader.holders, leader.activateErr = holders, activateErr
@@ -229,11 +229,11 @@ func TestLeadKeepsActiveConfigOnLeaderChange(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.assertActive(leader, "they could not be read for a while", false)
-		leader.setResults(Holders{All: true, Most: true}, nil)
+		leader.setResults(MembersWithSameFiles{All: true, Most: true}, nil)
 		n.assertActive(leader, "all nodes have them, as the one went that had others", false)
-		leader.setResults(Holders{All: true, Most: true, Came: true}, nil)
+		leader.setResults(MembersWithSameFiles{All: true, Most: true, Came: true}, nil)
 		n.assertActive(leader, "all nodes came to have them", true)
-		leader.setResults(Holders{}, nil)
+		leader.setResults(MembersWithSameFiles{}, nil)
 		n.writeJob("k")
 		n.assertActive(leader, "new ones", true)
 		n.writeJob("j")
@@ -244,7 +244,7 @@ func TestLeadKeepsActiveConfigOnLeaderChange(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		stop = n.startLeading(leader, false)
 		n.assertActive(leader, "changed while another one led", false)
-		leader.setResults(Holders{Most: true}, nil)
+		leader.setResults(MembersWithSameFiles{Most: true}, nil)
 		n.assertActive(leader, "copied to most nodes meanwhile", true)
 		stop()
 
@@ -304,7 +304,7 @@ func TestLeadHoldsFilesThatRevertChanges(t *testing.T) {
 // start. Files that predate a push or another node's change are not.
 func TestLeadActivatesEditAfterRestart(t *testing.T) {
 	runWithNode(t, func(n *testNode) {
-		leader := &fakeLeadership{holders: Holders{All: true, Most: true}}
+		leader := &fakeLeadership{holders: MembersWithSameFiles{All: true, Most: true}}
 		stop := n.startLeading(leader, false)
 		n.assertActive(leader, "at first", true)
 		stop()
@@ -333,7 +333,7 @@ func TestLeadActivatesEditAfterRestart(t *testing.T) {
 // After a push the files are ignored, whether or not they change or have errors, until a user switches back to them.
 func TestLeadIgnoresFilesAfterPush(t *testing.T) {
 	runWithNode(t, func(n *testNode) {
-		leader := &fakeLeadership{holders: Holders{All: true, Most: true, Came: true}}
+		leader := &fakeLeadership{holders: MembersWithSameFiles{All: true, Most: true, Came: true}}
 		stop := n.startLeading(leader, false)
 		n.assertActive(leader, "at first", true)
 		leader.addRevision("pushed", true, "j")
@@ -420,9 +420,9 @@ func TestProblemsReportsActivationFailure(t *testing.T) {
 			p[0].Level != config.LevelError {
 			t.Errorf("problems %+v", p)
 		}
-		leader.setResults(Holders{}, scheduler.ErrNotLeading)
+		leader.setResults(MembersWithSameFiles{}, scheduler.ErrNotLeading)
 		time.Sleep(10 * time.Second)
-		leader.setResults(Holders{}, nil)
+		leader.setResults(MembersWithSameFiles{}, nil)
 		n.assertActive(leader, "after that", true)
 		if p := n.Problems(); len(p) != 0 {
 			t.Errorf("problems %+v", p)
@@ -549,7 +549,7 @@ func TestTruncateChanges(t *testing.T) {
 // only shortly after the node starts.
 func TestStartupActivatesFilesChangedWhileDown(t *testing.T) {
 	runWithNode(t, func(n *testNode) {
-		leader := &fakeLeadership{holders: Holders{All: true, Most: true, Came: true}}
+		leader := &fakeLeadership{holders: MembersWithSameFiles{All: true, Most: true, Came: true}}
 		leader.addRevision("before", false, "deleted", "j")
 		n.ActivateAtStartup(n.t.Context(), leader)
 		if leader.Active().FilesDigest != n.Digest() {
@@ -573,7 +573,7 @@ func TestStartupActivatesFilesChangedWhileDown(t *testing.T) {
 	})
 	runWithNode(t, func(n *testNode) {
 		time.Sleep(2 * startupActivationPeriod)
-		leader := &fakeLeadership{holders: Holders{All: true, Most: true, Came: true}}
+		leader := &fakeLeadership{holders: MembersWithSameFiles{All: true, Most: true, Came: true}}
 		leader.addRevision("before", false, "deleted", "j")
 		n.ActivateAtStartup(n.t.Context(), leader)
 		if leader.Active().FilesDigest != "before" {

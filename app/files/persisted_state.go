@@ -64,7 +64,7 @@ func (f *Files) TrackActive(ctx context.Context, active func() *saltpeter.Revisi
 
 // NotifyApplied notifies [Files.TrackActive] that a configuration has become active.
 func (f *Files) NotifyApplied() {
-	sleep.Wake(f.applied)
+	sleep.NotifyNonBlocking(f.applied)
 }
 
 // compareWithActive compares the latest configuration files with the active configuration, and updates the record of

@@ -252,7 +252,7 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 	}
 	if report.Missing > 0 {
 		f.Add(api.LevelWarn, "segments", node, "it fetches them from the others", "lacks %s of output",
-			units.Count(report.Missing, "segment"))
+			units.FormatCount(report.Missing, "segment"))
 	}
 	if report.Damaged != "" {
 		f.Add(api.LevelWarn, "segments", node, "check the disk and its file system; all other output can be read",
@@ -267,6 +267,6 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 	}
 	if report.Errors > 0 {
 		f.Add(api.LevelWarn, "files", node, "see spctl status on that node",
-			"%s in its configuration files: the last good ones stay active", units.Count(report.Errors, "error"))
+			"%s in its configuration files: the last good ones stay active", units.FormatCount(report.Errors, "error"))
 	}
 }

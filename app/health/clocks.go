@@ -32,9 +32,9 @@ const (
 // errClocksDisagree means that enough voters responded, but no majority of them agrees on the time.
 var errClocksDisagree = errors.New("no majority of the nodes agrees on the time")
 
-// Clocks compares this node's wall clock with those of the other voters. If this node's clock is wrong, Clocks
+// ClockSkewMonitor compares this node's wall clock with those of the other voters. If this node's clock is wrong, it
 // transfers leadership to another node.
-type Clocks struct {
+type ClockSkewMonitor struct {
 	Voters Voters
 	Log    *slog.Logger
 
@@ -43,7 +43,7 @@ type Clocks struct {
 
 // Problem explains why this node could not give up leadership when its clock was found to be wrong. It returns "" if
 // there is no such problem.
-func (c *Clocks) Problem() string {
+func (c *ClockSkewMonitor) Problem() string {
 	if reason := c.problem.Load(); reason != nil {
 		return *reason
 	}
@@ -51,11 +51,11 @@ func (c *Clocks) Problem() string {
 }
 
 // Agreed returns how far this node's clock is ahead of the voters' median, and whether this node is the only voter. It
-// implements scheduler.Clocks.
+// implements scheduler.ClockComparer.
 //
-// It fails if no majority agrees on the time. It also fails while [Clocks.Problem] reports a problem with this node's
+// It fails if no majority agrees on the time. It also fails while [ClockSkewMonitor.Problem] reports a problem with this node's
 // clock.
-func (c *Clocks) Agreed(ctx context.Context) (ahead time.Duration, alone bool, err error) {
+func (c *ClockSkewMonitor) Agreed(ctx context.Context) (ahead time.Duration, alone bool, err error) {
 	others := c.Voters.otherVoters()
 	if len(others) == 0 {
 		return 0, true, nil
@@ -69,8 +69,8 @@ func (c *Clocks) Agreed(ctx context.Context) (ahead time.Duration, alone bool, e
 }
 
 // Offset returns how far this node's clock is ahead of the median of all responding voters, including this node. Unlike
-// [Clocks.Agreed], it works even if no majority agrees on the time. ok is false if no other voter responds.
-func (c *Clocks) Offset(ctx context.Context) (ahead time.Duration, ok bool) {
+// [ClockSkewMonitor.Agreed], it works even if no majority agrees on the time. ok is false if no other voter responds.
+func (c *ClockSkewMonitor) Offset(ctx context.Context) (ahead time.Duration, ok bool) {
 	offsets := c.queryClockOffsets(ctx, c.Voters.otherVoters(), func(map[string]time.Duration) bool { return false })
 	return -medianOf(append(slices.Collect(maps.Values(offsets)), 0)), len(offsets) > 0
 }
@@ -84,7 +84,7 @@ func medianOf(offsets []time.Duration) time.Duration {
 // queryClockOffsets returns how far each other voter's clock is ahead of this node's, by node ID. It returns early once
 // the hasEnough callback returns true. After a majority has responded, it waits at most remainingClocksTimeout for the
 // rest.
-func (c *Clocks) queryClockOffsets(
+func (c *ClockSkewMonitor) queryClockOffsets(
 	ctx context.Context, others []cluster.Member, hasEnough func(map[string]time.Duration) bool,
 ) map[string]time.Duration {
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
@@ -176,7 +176,7 @@ func evaluateClockSkew(others map[string]time.Duration, voters int) skewResult {
 
 // measureClockSkew compares this node's clock with those of the other voters. It returns as soon as a majority agrees
 // with this node's clock, so that a dead node does not delay a new leader.
-func (c *Clocks) measureClockSkew(ctx context.Context) skewResult {
+func (c *ClockSkewMonitor) measureClockSkew(ctx context.Context) skewResult {
 	others := c.Voters.otherVoters()
 	voters := len(others) + 1
 	majorityAgrees := func(offsets map[string]time.Duration) bool {
@@ -199,7 +199,7 @@ func (c *Clocks) measureClockSkew(ctx context.Context) skewResult {
 // must call it before making any decision.
 //
 // If no majority agrees on the time, it gives up after clockAgreementTimeout, so that jobs still start.
-func (c *Clocks) TransferIfSkewed(ctx context.Context) (transferred bool) {
+func (c *ClockSkewMonitor) TransferIfSkewed(ctx context.Context) (transferred bool) {
 	result := c.measureClockSkew(ctx)
 	start := time.Now()
 	for result.inconclusive() && time.Since(start) < clockAgreementTimeout &&
@@ -215,7 +215,7 @@ func (c *Clocks) TransferIfSkewed(ctx context.Context) (transferred bool) {
 // handleClockSkew transfers leadership if the result shows that this node's clock is too far off, and reports whether
 // it did. If no other node can take over, or no majority agrees on the time, this node remains the leader and records a
 // problem. Exiting instead would only cause a restart loop.
-func (c *Clocks) handleClockSkew(ctx context.Context, result skewResult) (transferred bool) {
+func (c *ClockSkewMonitor) handleClockSkew(ctx context.Context, result skewResult) (transferred bool) {
 	if !result.skewed {
 		c.problem.Store(nil)
 		return false
@@ -241,7 +241,7 @@ func (c *Clocks) handleClockSkew(ctx context.Context, result skewResult) (transf
 
 // Watch checks the leader's clock periodically until ctx ends. It transfers leadership after two bad checks in a row,
 // because a single bad check may be due to a slow response.
-func (c *Clocks) Watch(ctx context.Context) error {
+func (c *ClockSkewMonitor) Watch(ctx context.Context) error {
 	defer c.problem.Store(nil)
 	for wasSkewed := false; sleep.For(ctx, clockCheckInterval); {
 		result := c.measureClockSkew(ctx)

@@ -35,10 +35,10 @@ func (c *ClaimStats) Figures() (leaderFor time.Duration, claims int, p99 int64, 
 	return c.Stats()
 }
 
-// HandOnIfOff is the former name of [Clocks.TransferIfSkewed].
+// HandOnIfOff is the former name of [ClockSkewMonitor.TransferIfSkewed].
 //
-// Deprecated: Use [Clocks.TransferIfSkewed].
-func (c *Clocks) HandOnIfOff(ctx context.Context) (transferred bool) {
+// Deprecated: Use [ClockSkewMonitor.TransferIfSkewed].
+func (c *ClockSkewMonitor) HandOnIfOff(ctx context.Context) (transferred bool) {
 	return c.TransferIfSkewed(ctx)
 }
 
@@ -127,30 +127,30 @@ func (f *Findings) Clock(node string, skew time.Duration) {
 	f.CheckClock(node, skew)
 }
 
-// LogEnd is the former name of [Reports.LastApplied].
+// LogEnd is the former name of [NodeReportExchange.LastApplied].
 //
-// Deprecated: Use [Reports.LastApplied].
-func (r Reports) LogEnd(id string) uint64 {
+// Deprecated: Use [NodeReportExchange.LastApplied].
+func (r NodeReportExchange) LogEnd(id string) uint64 {
 	return r.LastApplied(id)
 }
 
-// AskAll is the former name of [Reports.QueryAll].
+// AskAll is the former name of [NodeReportExchange.QueryAll].
 //
-// Deprecated: Use [Reports.QueryAll].
-func (r Reports) AskAll(ctx context.Context, members []cluster.Member) map[string]Report {
+// Deprecated: Use [NodeReportExchange.QueryAll].
+func (r NodeReportExchange) AskAll(ctx context.Context, members []cluster.Member) map[string]Report {
 	return r.QueryAll(ctx, members)
 }
 
-// Ask is the former name of [Reports.Query].
+// Ask is the former name of [NodeReportExchange.Query].
 //
-// Deprecated: Use [Reports.Query].
-func (r Reports) Ask(ctx context.Context, m cluster.Member) (report Report) {
+// Deprecated: Use [NodeReportExchange.Query].
+func (r NodeReportExchange) Ask(ctx context.Context, m cluster.Member) (report Report) {
 	return r.Query(ctx, m)
 }
 
-// Room is the former name of [Reports.AvailableSpace].
+// Room is the former name of [NodeReportExchange.AvailableSpace].
 //
-// Deprecated: Use [Reports.AvailableSpace].
-func (r Reports) Room(ctx context.Context) map[string]uint64 {
+// Deprecated: Use [NodeReportExchange.AvailableSpace].
+func (r NodeReportExchange) Room(ctx context.Context) map[string]uint64 {
 	return r.AvailableSpace(ctx)
 }

@@ -1,5 +1,5 @@
-// Package health monitors the conditions that determine whether a node is fit to be the leader: clock skew ([Clocks]),
-// free disk space ([DiskGuard]) and which members respond ([Reports]). [CheckCluster] turns the members' reports into
+// Package health monitors the conditions that determine whether a node is fit to be the leader: clock skew ([ClockSkewMonitor]),
+// free disk space ([DiskGuard]) and which members respond ([NodeReportExchange]). [CheckCluster] turns the members' reports into
 // checks with suggested fixes.
 //
 // A leader whose clock is off, or whose disk is nearly full, transfers leadership to a healthier node (see [Voters]).

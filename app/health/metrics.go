@@ -19,7 +19,7 @@ var (
 // at most peer.StatusTimeout.
 type Metrics struct {
 	Disk   *DiskGuard
-	Clocks *Clocks
+	Clocks *ClockSkewMonitor
 }
 
 // Describe implements prometheus.Collector.

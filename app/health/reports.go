@@ -19,17 +19,17 @@ type Cluster interface {
 	TransferTo(ctx context.Context, id string) error
 }
 
-// Reports exchanges status and health reports between nodes.
-type Reports struct {
+// NodeReportExchange exchanges status and health reports between nodes.
+type NodeReportExchange struct {
 	peers   *peer.Client
 	node    Cluster
 	wall    func() time.Time
 	applied *appliedIndexCache
 }
 
-// NewReports returns the Reports for a node. The wall function returns the node's wall clock time.
-func NewReports(peers *peer.Client, node Cluster, wall func() time.Time) Reports {
-	return Reports{peers: peers, node: node, wall: wall, applied: &appliedIndexCache{byNodeID: map[string]uint64{}}}
+// NewReports returns the NodeReportExchange for a node. The wall function returns the node's wall clock time.
+func NewReports(peers *peer.Client, node Cluster, wall func() time.Time) NodeReportExchange {
+	return NodeReportExchange{peers: peers, node: node, wall: wall, applied: &appliedIndexCache{byNodeID: map[string]uint64{}}}
 }
 
 // appliedIndexCache remembers the highest applied log index that each node has reported since this node started. A
@@ -40,14 +40,14 @@ type appliedIndexCache struct {
 }
 
 // LastApplied returns the index of the last log entry that a node is known to have, or 0 if none is known.
-func (r Reports) LastApplied(id string) uint64 {
+func (r NodeReportExchange) LastApplied(id string) uint64 {
 	r.applied.mu.Lock()
 	defer r.applied.mu.Unlock()
 	return r.applied.byNodeID[id]
 }
 
 // Status handles a peer.Status request. It returns this node's status.
-func (r Reports) Status(struct{}) (peer.NodeStatus, error) {
+func (r NodeReportExchange) Status(struct{}) (peer.NodeStatus, error) {
 	status := r.node.Status()
 	out := peer.NodeStatus{
 		Version: buildinfo.Version(),
@@ -72,7 +72,7 @@ type Report struct {
 }
 
 // QueryAll requests the status of the members concurrently, and returns the reports by node ID.
-func (r Reports) QueryAll(ctx context.Context, members []cluster.Member) map[string]Report {
+func (r NodeReportExchange) QueryAll(ctx context.Context, members []cluster.Member) map[string]Report {
 	return peer.AskAll(ctx, members, func(ctx context.Context, m cluster.Member) (Report, bool) {
 		return r.Query(ctx, m), true
 	})
@@ -80,7 +80,7 @@ func (r Reports) QueryAll(ctx context.Context, members []cluster.Member) map[str
 
 // Query requests one member's status. It measures the clock offset against the midpoint between request and response.
 // It discards a response that took longer than peer.StatusTimeout, as happens when this process was suspended.
-func (r Reports) Query(ctx context.Context, m cluster.Member) (report Report) {
+func (r NodeReportExchange) Query(ctx context.Context, m cluster.Member) (report Report) {
 	wallStart, start := r.wall(), time.Now()
 	status, err := peer.Ask[peer.NodeStatus](ctx, r.peers, m.ID, peer.Status, nil)
 	elapsed := time.Since(start)
@@ -95,9 +95,9 @@ func (r Reports) Query(ctx context.Context, m cluster.Member) (report Report) {
 	return report
 }
 
-// Hosts requests the members' health reports concurrently, and returns them by node ID. Members that don't respond are
+// QueryHostReports requests the members' health reports concurrently, and returns them by node ID. Members that don't respond are
 // omitted.
-func (r Reports) Hosts(ctx context.Context, members []cluster.Member) map[string]HostReport {
+func (r NodeReportExchange) QueryHostReports(ctx context.Context, members []cluster.Member) map[string]HostReport {
 	return peer.AskAll(ctx, members, func(ctx context.Context, m cluster.Member) (HostReport, bool) {
 		host, err := peer.Ask[HostReport](ctx, r.peers, m.ID, peer.Health, nil)
 		return host, err == nil
@@ -106,9 +106,9 @@ func (r Reports) Hosts(ctx context.Context, members []cluster.Member) map[string
 
 // AvailableSpace returns how many more bytes each member can store before its disk is nearly full, by node ID. Members
 // that don't respond are omitted.
-func (r Reports) AvailableSpace(ctx context.Context) map[string]uint64 {
+func (r NodeReportExchange) AvailableSpace(ctx context.Context) map[string]uint64 {
 	out := map[string]uint64{}
-	for id, host := range r.Hosts(ctx, r.node.Members()) {
+	for id, host := range r.QueryHostReports(ctx, r.node.Members()) {
 		if host.DiskAll > 0 {
 			out[id] = host.DiskFree - min(host.DiskFree, minFreeBytes(host.DiskAll))
 		}
@@ -116,8 +116,8 @@ func (r Reports) AvailableSpace(ctx context.Context) map[string]uint64 {
 	return out
 }
 
-// Applied returns each member's applied log index, by node ID. Members that don't respond are omitted.
-func (r Reports) Applied(ctx context.Context) map[string]uint64 {
+// QueryAppliedIndexes returns each member's applied log index, by node ID. Members that don't respond are omitted.
+func (r NodeReportExchange) QueryAppliedIndexes(ctx context.Context) map[string]uint64 {
 	return peer.AskAll(ctx, r.node.Members(), func(ctx context.Context, m cluster.Member) (uint64, bool) {
 		report := r.Query(ctx, m)
 		return report.Applied, report.OK

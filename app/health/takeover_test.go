@@ -78,7 +78,7 @@ func TestClockCheckAtTakeover(t *testing.T) {
 				fake.newLeader, fake.start = "", time.Now()
 				peers := peer.NewClient(&fake, func() error { return nil })
 				roster := commit.Roster{ID: "a", State: apptest.NewStore(t, nil).Store}
-				clocks := &Clocks{
+				clocks := &ClockSkewMonitor{
 					Voters: Voters{Reports: NewReports(peers, &fake, time.Now), Roster: roster},
 					Log:    slog.New(slog.DiscardHandler),
 				}

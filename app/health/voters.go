@@ -12,7 +12,7 @@ import (
 
 // Voters provides access to the other voting members, to which a leader can transfer leadership.
 type Voters struct {
-	Reports Reports
+	Reports NodeReportExchange
 	Roster  commit.Roster
 }
 
@@ -45,7 +45,7 @@ func (v Voters) pickSuccessorByFreeSpace(ctx context.Context) (id string) {
 		return ""
 	}
 	maxFree := uint64(0)
-	for otherID, host := range v.Reports.Hosts(ctx, others) {
+	for otherID, host := range v.Reports.QueryHostReports(ctx, others) {
 		report := reports[otherID]
 		if report.OK && (report.Ahead+ahead).Abs() <= MaxClockSkew && hasAmpleSpace(host.DiskFree, host.DiskAll) &&
 			host.DiskFree > maxFree {

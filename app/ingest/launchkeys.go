@@ -80,7 +80,7 @@ func (k *LaunchKeys) LocalMachineKey(
 	launch saltpeter.LaunchID, machine string,
 ) (name string, key ed25519.PrivateKey, ok bool) {
 	view := k.State.View()
-	if !view.Follows(fsm.CodeRules2) {
+	if !view.RulesActive(fsm.CodeRules2) {
 		return "", nil, false
 	}
 	name = cmp.Or(view.LaunchKey(launch), k.Keyring.NewestID())

@@ -126,7 +126,7 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 	}
 	if !decided {
 		committer := l.options.Committer
-		result, err := committer.Propose(ctx, cluster.High, committer.WrapperEnv(), &fsm.StartTarget{Ask: req})
+		result, err := committer.Propose(ctx, cluster.High, committer.WrapperEnvelope(), &fsm.StartTarget{Ask: req})
 		if err != nil {
 			return saltpeter.GrantResponse{}, err
 		}
@@ -168,7 +168,7 @@ func (l *Leader) lookupGrantDecision(
 // remainingDelaySinceLaunch returns how much is left of a delay that began when the target was launched. The result
 // never exceeds the full delay, even if the clock was set back.
 func (l *Leader) remainingDelaySinceLaunch(target *saltpeter.Target, delay time.Duration) time.Duration {
-	return delay - time.Duration(max(l.options.Committer.WrapperEnv().Millis-target.LaunchedMillis, 0))*time.Millisecond
+	return delay - time.Duration(max(l.options.Committer.WrapperEnvelope().Millis-target.LaunchedMillis, 0))*time.Millisecond
 }
 
 // maxOldWrapperDelay is how long an old wrapper keeps asking for permission to start. It applies to wrappers that don't
@@ -282,7 +282,7 @@ func (l *Leader) RefuseLock(ctx context.Context, refusal saltpeter.LockRefusal) 
 	l.options.Launched(refusal.Sight)
 	_, decided, err := l.lookupGrantDecision(ctx, refusal.Ref, &refusal.Sight, saltpeter.Nonce{})
 	if err == nil && !decided {
-		_, err = l.options.Committer.Propose(ctx, cluster.Normal, l.options.Committer.WrapperEnv(),
+		_, err = l.options.Committer.Propose(ctx, cluster.Normal, l.options.Committer.WrapperEnvelope(),
 			&fsm.RefuseLock{Refusal: refusal})
 	}
 	return struct{}{}, err
@@ -332,7 +332,7 @@ func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]salt
 		admitted[i].deferred = admitted[i].deferred || deferred
 		reports[i].Updates = admitted[i].updates
 	}
-	result, err := l.options.Committer.Propose(ctx, cluster.Low, l.options.Committer.WrapperEnv(),
+	result, err := l.options.Committer.Propose(ctx, cluster.Low, l.options.Committer.WrapperEnvelope(),
 		&fsm.Report{Reports: reports})
 	if err != nil {
 		return nil, err

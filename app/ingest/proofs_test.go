@@ -13,7 +13,7 @@ import (
 // fakeIdentity is a wsgateway.IdentityVerifier that accepts every proof whose Kind equals its value.
 type fakeIdentity string
 
-func (k fakeIdentity) Verify(_ context.Context, _ string, proof *wire.Proof, _ []byte) error {
+func (k fakeIdentity) Verify(_ context.Context, _ string, proof *wire.IdentityProof, _ []byte) error {
 	if proof == nil || proof.Kind != string(k) {
 		return wsgateway.ErrIdentityRefused
 	}
@@ -35,7 +35,7 @@ func TestProofsRequiresKindFromSettings(t *testing.T) {
 		{"local", "token", ""},
 	} {
 		settings := saltpeter.Settings{Launcher: tc.launcher, WrapperIdentity: tc.identity}
-		for _, offered := range []*wire.Proof{
+		for _, offered := range []*wire.IdentityProof{
 			nil, {Kind: wire.ProofFileKey}, {Kind: wire.ProofSaltKey}, {Kind: "token"},
 		} {
 			err := newTestProofs(&settings, nopBarrier).Verify(t.Context(), "m", offered, nil)
@@ -54,7 +54,7 @@ func TestProofsRequiresKindFromSettings(t *testing.T) {
 // A node must not reject a proof based on settings that may predate the launch.
 func TestProofsRejectsOnlyAfterBarrier(t *testing.T) {
 	settings := saltpeter.Settings{Launcher: "local", WrapperIdentity: "salt-key"}
-	proof := &wire.Proof{Kind: wire.ProofSaltKey}
+	proof := &wire.IdentityProof{Kind: wire.ProofSaltKey}
 	barrierErr := errors.New("cut off")
 	failingBarrier := func(context.Context) error { return barrierErr }
 	err := newTestProofs(&settings, failingBarrier).Verify(t.Context(), "m", proof, nil)
@@ -65,7 +65,7 @@ func TestProofsRejectsOnlyAfterBarrier(t *testing.T) {
 	if err := newTestProofs(&settings, catchUp).Verify(t.Context(), "m", proof, nil); err != nil {
 		t.Errorf("behind: %v", err)
 	}
-	err = newTestProofs(&settings, catchUp).Verify(t.Context(), "m", &wire.Proof{Kind: wire.ProofFileKey}, nil)
+	err = newTestProofs(&settings, catchUp).Verify(t.Context(), "m", &wire.IdentityProof{Kind: wire.ProofFileKey}, nil)
 	if !errors.Is(err, wsgateway.ErrIdentityRefused) {
 		t.Errorf("a kind that is asked for no more: %v", err)
 	}

@@ -10,8 +10,8 @@ import (
 // lookupTimeout limits the wait for a DNS lookup whose result is not cached yet.
 const lookupTimeout = 5 * time.Second
 
-// Advertise returns the address at which other nodes reach this node's cluster port.
-func (m *Membership) Advertise() (string, error) {
+// AdvertiseAddr returns the address at which other nodes reach this node's cluster port.
+func (m *Membership) AdvertiseAddr() (string, error) {
 	return m.opts.Node.AdvertiseNode(func(host string) ([]string, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 		defer cancel()
@@ -52,7 +52,7 @@ func (m *Membership) joinAddresses(ctx context.Context) (out []string) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	self, _ := m.Advertise() // on error, self is empty and matches no address
+	self, _ := m.AdvertiseAddr() // on error, self is empty and matches no address
 	for _, addr := range m.opts.Node.JoinAddresses() {
 		expanded := []string{addr}
 		if host, port, err := net.SplitHostPort(addr); err == nil {

@@ -13,7 +13,7 @@ import (
 )
 
 // Init makes this node the first member of a new cluster.
-func (o *Overview) Init(ctx context.Context, by saltpeter.Actor, force bool) (api.ClusterBegun, error) {
+func (o *ClusterAdmin) Init(ctx context.Context, by saltpeter.Actor, force bool) (api.ClusterBegun, error) {
 	id, err := o.Membership.Init(ctx, force)
 	if err != nil {
 		return api.ClusterBegun{}, err
@@ -28,7 +28,7 @@ func (o *Overview) Init(ctx context.Context, by saltpeter.Actor, force bool) (ap
 
 // Moved makes the cluster accept this node's new address. By calling it, a user confirms that the node has moved, and
 // that no other node runs with a copy of its data directory.
-func (o *Overview) Moved(ctx context.Context, by saltpeter.Actor) (api.Member, error) {
+func (o *ClusterAdmin) Moved(ctx context.Context, by saltpeter.Actor) (api.Member, error) {
 	if o.Membership.Standing != Clustered {
 		return api.Member{}, saltpeter.Errorf(saltpeter.CodeConflict,
 			"this node is not a member of a cluster of several nodes")
@@ -36,15 +36,15 @@ func (o *Overview) Moved(ctx context.Context, by saltpeter.Actor) (api.Member, e
 	if reason := o.Membership.node.Insist(ctx); reason != "" {
 		return api.Member{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s", reason)
 	}
-	addr, err := o.Membership.Advertise()
+	addr, err := o.Membership.AdvertiseAddr()
 	o.Log.Info("the address of this node is confirmed", "addr", addr, "actor", by.Name)
 	return api.Member{Name: o.Roster.Name, ID: o.Roster.ID, Address: addr, Voter: true}, err
 }
 
 // Remove asks the leader to remove a member, specified by name or ID.
-func (o *Overview) Remove(ctx context.Context, by saltpeter.Actor, node string, force bool) (api.Removed, error) {
-	resp, repeated, err := peer.AskLeaderWithRetry[Response](ctx, o.Peers, peer.RemoveMember,
-		Request{By: by, Node: node, Force: force})
+func (o *ClusterAdmin) Remove(ctx context.Context, by saltpeter.Actor, node string, force bool) (api.Removed, error) {
+	resp, repeated, err := peer.AskLeaderWithRetry[AdminResponse](ctx, o.Peers, peer.RemoveMember,
+		AdminRequest{By: by, Node: node, Force: force})
 	if repeated && saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
 		return api.Removed{Name: node}, nil
 	}
@@ -52,7 +52,7 @@ func (o *Overview) Remove(ctx context.Context, by saltpeter.Actor, node string, 
 }
 
 // Leave removes this node from the cluster.
-func (o *Overview) Leave(ctx context.Context, by saltpeter.Actor, force bool) (api.Removed, error) {
+func (o *ClusterAdmin) Leave(ctx context.Context, by saltpeter.Actor, force bool) (api.Removed, error) {
 	if state := o.Membership.Standing; state == Waiting || state == Removed {
 		return api.Removed{}, saltpeter.Errorf(saltpeter.CodeConflict, "this node is not a member of a cluster")
 	}
@@ -60,13 +60,13 @@ func (o *Overview) Leave(ctx context.Context, by saltpeter.Actor, force bool) (a
 }
 
 // Transfer asks the leader to transfer leadership, and waits until the new leader is known.
-func (o *Overview) Transfer(ctx context.Context, by saltpeter.Actor, node string) (api.Transferred, error) {
+func (o *ClusterAdmin) Transfer(ctx context.Context, by saltpeter.Actor, node string) (api.Transferred, error) {
 	start := time.Now()
 	before := o.Membership.node.Status()
 	if before.LeaderID == "" {
 		return api.Transferred{}, peer.NoLeaderError(errors.New("no leader is known"))
 	}
-	resp, err := peer.AskLeader[Response](ctx, o.Peers, peer.TransferLeadership, Request{By: by, Node: node})
+	resp, err := peer.AskLeader[AdminResponse](ctx, o.Peers, peer.TransferLeadership, AdminRequest{By: by, Node: node})
 	if err != nil && !errors.Is(err, cluster.ErrUnknown) {
 		return api.Transferred{}, peer.ToUserError(err, false)
 	}

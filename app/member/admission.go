@@ -99,16 +99,16 @@ func (a *Admitter) ValidateJoin(ctx context.Context, req cluster.JoinRequest) (r
 	return "", err
 }
 
-// Request is a user's request to the leader to remove a member or to transfer leadership.
-type Request struct {
+// AdminRequest is a user's request to the leader to remove a member or to transfer leadership.
+type AdminRequest struct {
 	_     struct{} `cbor:",toarray"`
 	By    saltpeter.Actor
 	Node  string // name or ID; may be empty for a transfer
 	Force bool
 }
 
-// Response is the leader's response to a [Request].
-type Response struct {
+// AdminResponse is the leader's response to a [AdminRequest].
+type AdminResponse struct {
 	_        struct{} `cbor:",toarray"`
 	ID, Name string
 	Left     int // number of voters that remain after a removal
@@ -129,23 +129,23 @@ func (a *Admitter) findMember(nameOrID string) (cluster.Member, error) {
 		WithHint("members: %s", strings.Join(names, ", "))
 }
 
-// Remove handles [Overview.Remove] on the leader.
-func (a *Admitter) Remove(ctx context.Context, req Request) (Response, error) {
+// Remove handles [ClusterAdmin.Remove] on the leader.
+func (a *Admitter) Remove(ctx context.Context, req AdminRequest) (AdminResponse, error) {
 	m, err := a.findMember(req.Node)
 	if err != nil {
-		return Response{}, err
+		return AdminResponse{}, err
 	}
 	name := a.Roster.NameOf(m.ID)
 	if err := a.KeepCopies(ctx, m, req.Force); err != nil {
-		return Response{}, err
+		return AdminResponse{}, err
 	}
 	if err := a.Node.Remove(ctx, m.ID, req.Force); err != nil {
-		return Response{}, toUserError(err)
+		return AdminResponse{}, toUserError(err)
 	}
 	a.Log.Info("member removed", "node", name, "actor", req.By.Name)
-	out := Response{ID: m.ID, Name: name, Term: a.Node.Status().Term}
+	out := AdminResponse{ID: m.ID, Name: name, Term: a.Node.Status().Term}
 	// If this fails, the leader's housekeeping tries again.
-	if err := a.ForgetFormerMembers(ctx, a.Committer.LeaderEnv(out.Term)); err != nil {
+	if err := a.ForgetFormerMembers(ctx, a.Committer.LeaderEnvelope(out.Term)); err != nil {
 		a.Log.Debug("removed node not forgotten yet", "node", name, "err", err)
 	}
 	for _, m := range a.Node.Members() {
@@ -156,19 +156,19 @@ func (a *Admitter) Remove(ctx context.Context, req Request) (Response, error) {
 	return out, nil
 }
 
-// TransferLeadership handles [Overview.Transfer] on the leader.
-func (a *Admitter) TransferLeadership(ctx context.Context, req Request) (Response, error) {
+// TransferLeadership handles [ClusterAdmin.Transfer] on the leader.
+func (a *Admitter) TransferLeadership(ctx context.Context, req AdminRequest) (AdminResponse, error) {
 	var successor cluster.Member
 	if req.Node != "" {
 		var err error
 		if successor, err = a.findMember(req.Node); err != nil {
-			return Response{}, err
+			return AdminResponse{}, err
 		}
 		if successor.Self {
-			return Response{ID: successor.ID, Name: a.Roster.Name, Term: a.Node.Status().Term}, nil
+			return AdminResponse{ID: successor.ID, Name: a.Roster.Name, Term: a.Node.Status().Term}, nil
 		}
 		if !successor.Voter {
-			return Response{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s has no vote yet", req.Node)
+			return AdminResponse{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s has no vote yet", req.Node)
 		}
 	}
 	err := a.Node.TransferTo(ctx, successor.ID)
@@ -177,14 +177,14 @@ func (a *Admitter) TransferLeadership(ctx context.Context, req Request) (Respons
 		if !a.Node.Alive(ctx)[successor.ID] {
 			reason = "does not answer"
 		}
-		return Response{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s %s", a.Roster.NameOf(successor.ID), reason).
+		return AdminResponse{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s %s", a.Roster.NameOf(successor.ID), reason).
 			WithHint("name another node, or name none to let the cluster choose")
 	}
 	if err != nil {
-		return Response{}, toUserError(err)
+		return AdminResponse{}, toUserError(err)
 	}
 	a.Log.Info("leadership transferred on request", "actor", req.By.Name)
-	return Response{}, nil
+	return AdminResponse{}, nil
 }
 
 // toUserError converts a rejection from package cluster into an error for users. It returns other errors unchanged.

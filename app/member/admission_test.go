@@ -90,7 +90,7 @@ func TestAdmitterTransfersLeadership(t *testing.T) {
 		{"", cluster.ErrNoSuccessor, false, "no follower can take over leadership"},
 	} {
 		node.transferErr, node.alive = test.transferErr, map[string]bool{"2": test.alive}
-		_, err := admitter.TransferLeadership(t.Context(), Request{Node: test.to})
+		_, err := admitter.TransferLeadership(t.Context(), AdminRequest{Node: test.to})
 		if got := fmt.Sprint(err); (err == nil && test.want != "") ||
 			(err != nil && (test.want == "" || !strings.Contains(got, test.want))) {
 			t.Errorf("to %q: %s, want %q", test.to, got, test.want)

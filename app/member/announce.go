@@ -46,7 +46,7 @@ func (a *Announcer) Self() fsm.NodeRecord {
 	self.Files = facts.Files
 	self.Salt = facts.Salt
 	// An older leader would drop this field, so the node would keep announcing it.
-	if a.Roster.State.View().Follows(fsm.CodeRules2) {
+	if a.Roster.State.View().RulesActive(fsm.CodeRules2) {
 		self.FilesOver = facts.Over
 	}
 	self.Log = max(a.agedLogIndex.Load(), a.Roster.Lookup(self.ID).Log)

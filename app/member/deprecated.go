@@ -84,10 +84,10 @@ func (m *Membership) Working() error {
 	return m.CheckWorking()
 }
 
-// Look is the former name of [Overview.Inspect].
+// Look is the former name of [ClusterAdmin.Inspect].
 //
-// Deprecated: Use [Overview.Inspect].
-func (o *Overview) Look(ctx context.Context) (api.Cluster, map[string]health.HostReport) {
+// Deprecated: Use [ClusterAdmin.Inspect].
+func (o *ClusterAdmin) Look(ctx context.Context) (api.Cluster, map[string]health.HostReport) {
 	return o.Inspect(ctx)
 }
 
@@ -126,15 +126,15 @@ func (a *Admitter) Vet(ctx context.Context, req cluster.JoinRequest) (reason str
 	return a.ValidateJoin(ctx, req)
 }
 
-// Answer is the former name of [Response].
+// Answer is the former name of [AdminResponse].
 //
-// Deprecated: Use [Response].
-type Answer = Response
+// Deprecated: Use [AdminResponse].
+type Answer = AdminResponse
 
 // HandOver is the former name of [Admitter.TransferLeadership].
 //
 // Deprecated: Use [Admitter.TransferLeadership].
-func (a *Admitter) HandOver(ctx context.Context, req Request) (Response, error) {
+func (a *Admitter) HandOver(ctx context.Context, req AdminRequest) (AdminResponse, error) {
 	return a.TransferLeadership(ctx, req)
 }
 

@@ -36,13 +36,13 @@ func (m *Membership) OpenGossip(keys [][]byte, listen string, filesDigest func()
 	if m.Standing != Clustered {
 		return NoGossip{}
 	}
-	advertise, err := m.Advertise()
+	advertise, err := m.AdvertiseAddr()
 	if err == nil {
 		var g *gossip.Gossip
 		g, err = gossip.Open(gossip.Config{
 			ID: m.NodeID, Cluster: m.ClusterID, Keys: keys, Listen: listen, Advertise: advertise,
-			About: func() gossip.About {
-				return gossip.About{
+			About: func() gossip.NodeMetadata {
+				return gossip.NodeMetadata{
 					Name: m.opts.Node.Name, Node: advertise, Version: buildinfo.Version(), Files: filesDigest(),
 				}
 			},

@@ -24,7 +24,7 @@ const (
 )
 
 // outcomeKeyMismatch is the outcome of a join attempt in which every other node has a different cluster key.
-const outcomeKeyMismatch cluster.Outcome = "other key"
+const outcomeKeyMismatch cluster.JoinOutcome = "other key"
 
 // joinUntilAdmitted sends join requests until a cluster admits this node or ctx ends.
 func (m *Membership) joinUntilAdmitted(ctx context.Context) error {

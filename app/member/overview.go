@@ -19,13 +19,13 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// Overview serves the cluster API on any node: status, health, and operations such as removing a member. All fields
+// ClusterAdmin serves the cluster API on any node: status, health, and operations such as removing a member. All fields
 // except Masters and Retention are required.
-type Overview struct {
+type ClusterAdmin struct {
 	Membership *Membership
 	Roster     commit.Roster
 	Peers      *peer.Client
-	Reports    health.Reports
+	Reports    health.NodeReportExchange
 	Gossip     Gossip
 	// Masters returns the status of the Salt masters. If it is nil, they are not checked.
 	Masters func(context.Context) []api.SaltMaster
@@ -36,7 +36,7 @@ type Overview struct {
 }
 
 // Cluster queries every member and returns the cluster's status, including a summary of the schedules.
-func (o *Overview) Cluster(ctx context.Context) (api.Cluster, error) {
+func (o *ClusterAdmin) Cluster(ctx context.Context) (api.Cluster, error) {
 	status, hosts := o.Inspect(ctx)
 	if len(status.Members) == 0 {
 		return status, nil
@@ -52,7 +52,7 @@ func (o *Overview) Cluster(ctx context.Context) (api.Cluster, error) {
 
 // Inspect queries every member, and returns the cluster's status and the members' health reports. The status lacks the
 // summary of job schedules, which is too costly for a method that the leader calls every few seconds.
-func (o *Overview) Inspect(ctx context.Context) (api.Cluster, map[string]health.HostReport) {
+func (o *ClusterAdmin) Inspect(ctx context.Context) (api.Cluster, map[string]health.HostReport) {
 	out := api.Cluster{ID: o.Membership.ClusterID, Members: []api.ClusterMember{}, Forming: o.Membership.Problem()}
 	if !o.Membership.IsServing() {
 		return out, nil
@@ -69,7 +69,7 @@ func (o *Overview) Inspect(ctx context.Context) (api.Cluster, map[string]health.
 	out.Term = nodeStatus.Term
 	var hosts map[string]health.HostReport
 	var wg sync.WaitGroup
-	wg.Go(func() { hosts = o.Reports.Hosts(ctx, nodeStatus.Members) })
+	wg.Go(func() { hosts = o.Reports.QueryHostReports(ctx, nodeStatus.Members) })
 	reports := o.Reports.QueryAll(ctx, nodeStatus.Members)
 	gossipPeers := GossipPeersByID(o.Gossip)
 	wg.Wait()
@@ -200,7 +200,7 @@ func addHostReport(out *api.ClusterMember, host *health.HostReport) {
 }
 
 // Health checks the cluster and all its members.
-func (o *Overview) Health(ctx context.Context) (api.Health, error) {
+func (o *ClusterAdmin) Health(ctx context.Context) (api.Health, error) {
 	if o.Membership.Standing == Clustered {
 		o.Membership.scanForDuplicateClusters(ctx)
 	}

@@ -23,7 +23,7 @@ func InspectRecovery(n config.Node) (Recovery, error) {
 	if err != nil {
 		return Recovery{}, err
 	}
-	lost, err := cluster.Inspect(raftDir, id.NodeID)
+	lost, err := cluster.InspectDataDir(raftDir, id.NodeID)
 	recovery := Recovery{NodeID: id.NodeID, ClusterID: id.ClusterID, Lost: lost, Pending: id.Recovered}
 	return recovery, explainRecoveryError(n, err)
 }
@@ -36,7 +36,7 @@ func Recover(n config.Node) error {
 	if err != nil {
 		return err
 	}
-	lost, err := cluster.Inspect(raftDir, id.NodeID)
+	lost, err := cluster.InspectDataDir(raftDir, id.NodeID)
 	if err != nil {
 		return explainRecoveryError(n, err)
 	}

@@ -57,7 +57,7 @@ func (c Compactor) Compact(ctx context.Context, leader Leadership) error {
 		}
 		from, to, ok := store.NextCompaction()
 		if !ok {
-			from, to, ok = store.NextDropCleanup()
+			from, to, ok = store.NextDeletionMarkerCleanup()
 			if !ok {
 				return nil
 			}

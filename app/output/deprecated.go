@@ -6,10 +6,10 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 )
 
-// AnswerMissing is the former name of [Segments.HandleMissing].
+// AnswerMissing is the former name of [SegmentReplicator.HandleMissing].
 //
-// Deprecated: Use [Segments.HandleMissing].
-func (s Segments) AnswerMissing(ctx context.Context, payload []byte) ([]byte, error) {
+// Deprecated: Use [SegmentReplicator.HandleMissing].
+func (s SegmentReplicator) AnswerMissing(ctx context.Context, payload []byte) ([]byte, error) {
 	return s.HandleMissing(ctx, payload)
 }
 
@@ -25,10 +25,10 @@ func (l *LossTracker) GiveUp(ctx context.Context, leader Leadership) error {
 	return l.AbandonLost(ctx, leader)
 }
 
-// KeepCopies is the former name of [Segments.CheckRemoval].
+// KeepCopies is the former name of [SegmentReplicator.CheckRemoval].
 //
-// Deprecated: Use [Segments.CheckRemoval].
-func (s Segments) KeepCopies(ctx context.Context, leaving cluster.Member, force bool) error {
+// Deprecated: Use [SegmentReplicator.CheckRemoval].
+func (s SegmentReplicator) KeepCopies(ctx context.Context, leaving cluster.Member, force bool) error {
 	return s.CheckRemoval(ctx, leaving, force)
 }
 
@@ -39,23 +39,23 @@ func (s Store) AnswerOutput(ctx context.Context, payload []byte) ([]byte, error)
 	return s.HandleOutput(ctx, payload)
 }
 
-// WithRoom is the former name of [Segments.WithSpaceLimit].
+// WithRoom is the former name of [SegmentReplicator.WithSpaceLimit].
 //
-// Deprecated: Use [Segments.WithSpaceLimit].
-func (s Segments) WithRoom(available func() uint64) Segments {
+// Deprecated: Use [SegmentReplicator.WithSpaceLimit].
+func (s SegmentReplicator) WithRoom(available func() uint64) SegmentReplicator {
 	return s.WithSpaceLimit(available)
 }
 
-// Lacking is the former name of [Segments.MissingCount].
+// Lacking is the former name of [SegmentReplicator.MissingCount].
 //
-// Deprecated: Use [Segments.MissingCount].
-func (s Segments) Lacking() (n int) {
+// Deprecated: Use [SegmentReplicator.MissingCount].
+func (s SegmentReplicator) Lacking() (n int) {
 	return s.MissingCount()
 }
 
-// AnswerSegment is the former name of [Segments.HandleSegment].
+// AnswerSegment is the former name of [SegmentReplicator.HandleSegment].
 //
-// Deprecated: Use [Segments.HandleSegment].
-func (s Segments) AnswerSegment(ctx context.Context, payload []byte) ([]byte, error) {
+// Deprecated: Use [SegmentReplicator.HandleSegment].
+func (s SegmentReplicator) AnswerSegment(ctx context.Context, payload []byte) ([]byte, error) {
 	return s.HandleSegment(ctx, payload)
 }

@@ -101,7 +101,7 @@ func (n *testNode) backupParts() (parts []fsm.RestorePart) {
 	if _, err := n.Store.WriteBackup(&b, backup.Metadata{Output: true}); err != nil {
 		n.t.Fatal(err)
 	}
-	_, _, err := backup.Read(&b, func(k backup.Kind, body []byte) error {
+	_, _, err := backup.Read(&b, func(k backup.PartKind, body []byte) error {
 		parts = append(parts, fsm.RestorePart{ID: "r", Part: len(parts), Kind: k, Data: slices.Clone(body)})
 		return nil
 	})

@@ -33,13 +33,13 @@ type missingSegmentsResponse struct {
 }
 
 // HandleMissing handles a peer.MissingSegments request.
-func (s Segments) HandleMissing(ctx context.Context, payload []byte) ([]byte, error) {
+func (s SegmentReplicator) HandleMissing(ctx context.Context, payload []byte) ([]byte, error) {
 	return peer.NewNodeHandler(s.listMissingSegments)(ctx, payload)
 }
 
 // listMissingSegments returns the segments (storage files) that this node needs to fetch. It omits the segments that
 // the node will create itself as it applies the rest of the Raft log.
-func (s Segments) listMissingSegments(req missingSegmentsRequest) (missingSegmentsResponse, error) {
+func (s SegmentReplicator) listMissingSegments(req missingSegmentsRequest) (missingSegmentsResponse, error) {
 	var out missingSegmentsResponse
 	store := s.segmentStore(req.Feed)
 	if store == nil {
@@ -62,14 +62,16 @@ type Leadership interface {
 
 // LossTracker tracks the segments that the leader has found missing on all members.
 type LossTracker struct {
-	segments Segments
+	segments SegmentReplicator
 	// missingRounds counts the consecutive checks in which each segment was missing. The outer key is true for the
 	// change feed and false for output.
 	missingRounds map[bool]map[fsm.LostSegment]int
 }
 
-// Losses returns a new tracker for the segments that no member has. Use it for one leader term only.
-func (s Segments) Losses() *LossTracker { return &LossTracker{s, map[bool]map[fsm.LostSegment]int{}} }
+// NewLossTracker returns a new tracker for the segments that no member has. Use it for one leader term only.
+func (s SegmentReplicator) NewLossTracker() *LossTracker {
+	return &LossTracker{s, map[bool]map[fsm.LostSegment]int{}}
+}
 
 // AbandonLost asks all members which segments (storage files) they lack. Once a segment has been missing everywhere for
 // several consecutive calls, it proposes marking the segment as lost. A member that does not or can't answer is assumed
@@ -114,7 +116,7 @@ const maxLostSegmentsPerCommand = 5000
 
 // findSegmentsMissingOnAll returns the segments that all the given members lack. It returns nil if any member does not
 // respond, because that member may have every segment.
-func (s Segments) findSegmentsMissingOnAll(ctx context.Context, feed bool, ids []string) []fsm.LostSegment {
+func (s SegmentReplicator) findSegmentsMissingOnAll(ctx context.Context, feed bool, ids []string) []fsm.LostSegment {
 	var missingOnAll []fsm.LostSegment
 	for i, id := range ids {
 		resp, err := peer.Ask[missingSegmentsResponse](ctx, s.peers, id, peer.MissingSegments,
@@ -136,7 +138,7 @@ func (s Segments) findSegmentsMissingOnAll(ctx context.Context, feed bool, ids [
 
 // CheckRemoval returns an error if the leaving member has the only copy of an output segment. force overrides the check
 // only if that member does not respond and so may never return. The output is then lost.
-func (s Segments) CheckRemoval(ctx context.Context, leaving cluster.Member, force bool) error {
+func (s SegmentReplicator) CheckRemoval(ctx context.Context, leaving cluster.Member, force bool) error {
 	var remaining []string
 	for _, m := range s.peers.Members() {
 		if m.ID != leaving.ID {
@@ -159,7 +161,7 @@ func (s Segments) CheckRemoval(ctx context.Context, leaving cluster.Member, forc
 		return nil
 	}
 	e := saltpeter.Errorf(saltpeter.CodeConflict, "%s has the only copy of %s of output",
-		s.roster.NameOf(leaving.ID), units.Count(soleCopies, "segment"))
+		s.roster.NameOf(leaving.ID), units.FormatCount(soleCopies, "segment"))
 	if responded {
 		return e.WithHint(
 			"the other nodes are fetching them: wait until spctl cluster health no longer mentions segments")

@@ -62,7 +62,7 @@ func NewPacker(state *fsm.Store, log *slog.Logger) *Packer {
 func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 	view := p.state.View()
 	store := p.state.Output()
-	if !view.Follows(fsm.CodeRules4) || store == nil || !store.Complete() {
+	if !view.RulesActive(fsm.CodeRules4) || store == nil || !store.Complete() {
 		return nil
 	}
 	newRuns, _ := view.RunsToPack(p.nextRun, 0, math.MaxInt)
@@ -92,7 +92,7 @@ func (p *Packer) packQueuedRunOutput(
 	deadline := time.Now().Add(timeLimit)
 	for len(*queue) > 0 && time.Now().Before(deadline) && ctx.Err() == nil {
 		run := (*queue)[0]
-		parts, wait, err := p.state.PackParts(run)
+		parts, wait, err := p.state.BuildOutputPackParts(run)
 		switch {
 		case wait || len(parts) > 0 || errors.Is(err, outlog.ErrSegmentsMissing):
 			// Even a packed run is checked again, because late output can invalidate its parts.

@@ -32,7 +32,7 @@ type storageKeyRange struct{ low, high uint64 }
 
 // Scan searches the output from the newest segment to the oldest, and returns the number of damaged segments. If this
 // node lacks segments, it fails with CodeUnavailable, which makes clients try the next node.
-func (s *Scanner) Scan(ctx context.Context, scan *grep.Scan) (unreadable int, err error) {
+func (s *Scanner) Scan(ctx context.Context, scan *grep.ScanRequest) (unreadable int, err error) {
 	view := s.state.View()
 	store := s.state.Output()
 	if store == nil {
@@ -48,7 +48,7 @@ func (s *Scanner) Scan(ctx context.Context, scan *grep.Scan) (unreadable int, er
 	}
 	var remaining []uint64 // for each unread segment, the newest run that it may contain
 	shouldContinue := true
-	stats, err := store.Search(ctx, &outlog.Query{
+	stats, err := store.Search(ctx, &outlog.SearchQuery{
 		Lines: scan.Matcher,
 		Segment: func(low, high uint64) bool {
 			newest := keys.newestRunInSegment(storageKeyRange{low, high}, scan)
@@ -61,7 +61,7 @@ func (s *Scanner) Scan(ctx context.Context, scan *grep.Scan) (unreadable int, er
 			run := keys.restored.runForKey(key)
 			return scan.MinRun <= run && run <= scan.MaxRun && scan.WantsRun(run)
 		},
-		Found: func(line outlog.Line) {
+		Found: func(line outlog.MatchedLine) {
 			ref := saltpeter.TargetRef{Run: keys.restored.runForKey(line.Key.Run), Target: line.Key.Target}
 			scan.OnMatch(grep.Line{
 				Ref:      ref,
@@ -115,13 +115,13 @@ type storageKeyToRunIndex struct {
 // buildStorageKeyToRunIndex builds the mapping from storage keys to run numbers that a search needs. It has to read
 // segment files only if some output was restored from a backup.
 func (s *Scanner) buildStorageKeyToRunIndex(
-	ctx context.Context, view *fsm.View, store *outlog.Store, scan *grep.Scan,
+	ctx context.Context, view *fsm.View, store *outlog.Store, scan *grep.ScanRequest,
 ) (storageKeyToRunIndex, error) {
 	keys := storageKeyToRunIndex{mixed: map[storageKeyRange]uint64{}}
 	hasRestored := false
 	var mixed []storageKeyRange
 	var highest uint64
-	_, err := store.Search(ctx, &outlog.Query{
+	_, err := store.Search(ctx, &outlog.SearchQuery{
 		Lines: scan.Matcher,
 		Segment: func(low, high uint64) bool {
 			hasRestored = hasRestored || high >= fsm.RestoredKey
@@ -153,7 +153,7 @@ func (s *Scanner) buildStorageKeyToRunIndex(
 
 // newestRunInSegment returns the highest run number within the search's range that a segment file may contain, or 0 if
 // there is none.
-func (k storageKeyToRunIndex) newestRunInSegment(segment storageKeyRange, scan *grep.Scan) (newest uint64) {
+func (k storageKeyToRunIndex) newestRunInSegment(segment storageKeyRange, scan *grep.ScanRequest) (newest uint64) {
 	if high := cmp.Or(k.mixed[segment], segment.high); segment.low <= scan.MaxRun && high >= scan.MinRun {
 		newest = min(high, scan.MaxRun)
 	}

@@ -30,7 +30,7 @@ type searchNode struct {
 	runs    uint64
 }
 
-func (s *searchNode) Scan(ctx context.Context, scan *grep.Scan) (int, error) {
+func (s *searchNode) Scan(ctx context.Context, scan *grep.ScanRequest) (int, error) {
 	return s.Scanner.Scan(ctx, scan)
 }
 
@@ -50,7 +50,7 @@ func newSearchNode(t *testing.T) *searchNode {
 }
 
 func (s *searchNode) summarizer() *summary.Summarizer {
-	return summary.New(summary.Config{Node: s, Now: time.Now, Log: slog.New(slog.DiscardHandler)}).At(s.node.View())
+	return summary.New(summary.Config{Node: s, Now: time.Now, Log: slog.New(slog.DiscardHandler)}).SummarizerFor(s.node.View())
 }
 
 // startRun starts a run on the machines m0 and m1.

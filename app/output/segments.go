@@ -43,9 +43,9 @@ type segmentChunk struct {
 	Data []byte
 }
 
-// Segments copies the segments (storage files) of the output and the change feed between nodes. It fetches those that
+// SegmentReplicator copies the segments (storage files) of the output and the change feed between nodes. It fetches those that
 // this node lacks, and serves this node's own to others.
-type Segments struct {
+type SegmentReplicator struct {
 	peers     *peer.Client
 	state     *fsm.Store
 	roster    commit.Roster
@@ -53,21 +53,21 @@ type Segments struct {
 	available func() uint64 // returns how many more bytes may be stored; may be nil
 }
 
-// NewSegments returns the Segments of a state machine.
-func NewSegments(state *fsm.Store, peers *peer.Client, roster commit.Roster, log *slog.Logger) Segments {
-	return Segments{state: state, peers: peers, roster: roster, log: log}
+// NewSegments returns the SegmentReplicator of a state machine.
+func NewSegments(state *fsm.Store, peers *peer.Client, roster commit.Roster, log *slog.Logger) SegmentReplicator {
+	return SegmentReplicator{state: state, peers: peers, roster: roster, log: log}
 }
 
 // WithSpaceLimit returns a copy of s that postpones fetching instead of filling the disk. The available function
 // returns how many more bytes may be stored.
-func (s Segments) WithSpaceLimit(available func() uint64) Segments {
+func (s SegmentReplicator) WithSpaceLimit(available func() uint64) SegmentReplicator {
 	s.available = available
 	return s
 }
 
 // MissingCount returns the number of segment files that this node is waiting for. The output store and the feed store
 // each count as at least 1 while they are unreadable, even if they lack no file.
-func (s Segments) MissingCount() (n int) {
+func (s SegmentReplicator) MissingCount() (n int) {
 	for _, feed := range []bool{false, true} {
 		if store := s.segmentStore(feed); store != nil && !store.Complete() {
 			n += max(len(store.Missing()), 1)
@@ -78,7 +78,7 @@ func (s Segments) MissingCount() (n int) {
 
 // segmentStore returns the change feed's store if isFeed is true, and otherwise the output store. It returns nil before
 // the first log entry is applied.
-func (s Segments) segmentStore(isFeed bool) outlog.SegmentStore {
+func (s SegmentReplicator) segmentStore(isFeed bool) outlog.SegmentStore {
 	if isFeed {
 		if f := s.state.Feed(); f != nil {
 			return f
@@ -90,11 +90,11 @@ func (s Segments) segmentStore(isFeed bool) outlog.SegmentStore {
 }
 
 // HandleSegment handles a peer.Segment request.
-func (s Segments) HandleSegment(ctx context.Context, payload []byte) ([]byte, error) {
+func (s SegmentReplicator) HandleSegment(ctx context.Context, payload []byte) ([]byte, error) {
 	return peer.NewNodeHandler(s.readChunk)(ctx, payload)
 }
 
-func (s Segments) readChunk(req segmentRequest) (segmentChunk, error) {
+func (s SegmentReplicator) readChunk(req segmentRequest) (segmentChunk, error) {
 	store := s.segmentStore(req.Feed)
 	if store == nil {
 		return segmentChunk{}, outlog.ErrSegmentsMissing
@@ -122,7 +122,7 @@ func (s Segments) readChunk(req segmentRequest) (segmentChunk, error) {
 }
 
 // Fetch keeps fetching the segments that this node lacks, until ctx ends.
-func (s Segments) Fetch(ctx context.Context) error {
+func (s SegmentReplicator) Fetch(ctx context.Context) error {
 	for interval := minFetchInterval; sleep.For(ctx, interval); {
 		outputOK := s.fetchMissingSegments(ctx, s.segmentStore(false), false)
 		feedOK := s.fetchMissingSegments(ctx, s.segmentStore(true), true)
@@ -137,7 +137,7 @@ func (s Segments) Fetch(ctx context.Context) error {
 
 // fetchMissingSegments makes one attempt to fetch every missing segment, trying each node in turn. It returns true if
 // it made progress or if nothing is missing.
-func (s Segments) fetchMissingSegments(ctx context.Context, store outlog.SegmentStore, feed bool) bool {
+func (s SegmentReplicator) fetchMissingSegments(ctx context.Context, store outlog.SegmentStore, feed bool) bool {
 	if store == nil {
 		return true
 	}
@@ -169,7 +169,7 @@ func (s Segments) fetchMissingSegments(ctx context.Context, store outlog.Segment
 	return remaining < len(missing)
 }
 
-func (s Segments) fetchSegment(
+func (s SegmentReplicator) fetchSegment(
 	ctx context.Context, store outlog.SegmentStore, feed bool, want outlog.SegmentInfo,
 ) error {
 	errs := []error{}

@@ -36,7 +36,7 @@ func (s *unreadableStore) Reindex() error {
 
 // If the segments are present but could not be read, fetchMissingSegments tries to read them again.
 func TestFetchMissingRetriesReindex(t *testing.T) {
-	s, store := Segments{log: slog.New(slog.DiscardHandler)}, &unreadableStore{failuresLeft: 1}
+	s, store := SegmentReplicator{log: slog.New(slog.DiscardHandler)}, &unreadableStore{failuresLeft: 1}
 	if s.fetchMissingSegments(t.Context(), store, false) || !s.fetchMissingSegments(t.Context(), store, false) ||
 		store.failuresLeft >= 0 {
 		t.Errorf("not tried again: %+v", store)
@@ -86,7 +86,7 @@ func TestStoreReadsFromPeerUntilFetched(t *testing.T) {
 	if err := localStore.Restore(peerStore.Manifest()); err != nil {
 		t.Fatal(err)
 	}
-	peerSegments := Segments{state: complete.Store.Store}
+	peerSegments := SegmentReplicator{state: complete.Store.Store}
 	peers := peer.NewClient(twoNodeCluster{peer.NewHandlers(nil, map[peer.Kind]peer.Handler{
 		peer.Output:          NewStore(complete.Store.Store, nil, complete.changes).HandleOutput,
 		peer.Segment:         peerSegments.HandleSegment,

@@ -215,9 +215,9 @@ func (c *Connections) buildStandbyPublication(job *saltpeter.Job, spread time.Du
 	return c.newWrapperStarter().StandbyPublication(job, spread)
 }
 
-func (c *Connections) newWrapperStarter() *saltclient.Starter {
+func (c *Connections) newWrapperStarter() *saltclient.PublicationBuilder {
 	settings := c.opts.State.View().Settings()
-	return &saltclient.Starter{
+	return &saltclient.PublicationBuilder{
 		Cluster:  c.opts.ClusterID,
 		URLs:     c.opts.URLs,
 		Secrets:  c.opts.Secrets,

@@ -87,7 +87,7 @@ func (r *LocalRegistry) Came(w wsgateway.StandbyWrapper) {
 	r.wrappers[id] = w
 	r.unacked[id] = id
 	r.mu.Unlock()
-	sleep.Wake(r.wake)
+	sleep.NotifyNonBlocking(r.wake)
 }
 
 // Gone implements wsgateway.StandbyRegistry. It unregisters a standby wrapper.
@@ -99,7 +99,7 @@ func (r *LocalRegistry) Gone(w wsgateway.StandbyWrapper) {
 	r.lastChange++
 	r.unacked[id] = r.lastChange
 	r.mu.Unlock()
-	sleep.Wake(r.wake)
+	sleep.NotifyNonBlocking(r.wake)
 }
 
 // FullUpdate returns an update that lists all standby wrappers on this node. A new leader requests it from every node.

@@ -34,7 +34,7 @@ func (b *bareServer) serve(handle func(ws *websocket.Conn)) (BareEndpoint, error
 	if err != nil {
 		return BareEndpoint{}, err
 	}
-	conf, err := keyring.WrapperTLS()
+	conf, err := keyring.GatewayServerTLS()
 	if err != nil {
 		return BareEndpoint{}, err
 	}
@@ -56,7 +56,7 @@ func (b *bareServer) serve(handle func(ws *websocket.Conn)) (BareEndpoint, error
 	}
 	b.conns = make(map[*websocket.Conn]bool)
 	b.wg.Go(func() { _ = b.srv.Serve(tls.NewListener(ln, conf)) }) // returns when the server is closed
-	return BareEndpoint{Addr: ln.Addr().String(), Pin: keyring.Pin().String()}, nil
+	return BareEndpoint{Addr: ln.Addr().String(), Pin: keyring.GatewayCAPin().String()}, nil
 }
 
 // track registers a connection so that close can close it, because http.Server no longer tracks a connection after the

@@ -174,7 +174,7 @@ func (n *nodeRole) info() (NodeInfo, error) {
 	if err != nil {
 		return NodeInfo{}, err
 	}
-	info := NodeInfo{Cluster: id, Pin: n.keyring.Pin().String(), Socket: n.socketPath()}
+	info := NodeInfo{Cluster: id, Pin: n.keyring.GatewayCAPin().String(), Socket: n.socketPath()}
 	if n.spec.SharedDir != "" {
 		info.Gateway = n.spec.Bind + ":8889"
 		info.API = n.spec.Bind + ":8888"
@@ -275,7 +275,7 @@ func (n *nodeRole) handlers() map[string]handler {
 		view := store.View()
 		backlog := uint64(0)
 		for _, r := range view.Readers() {
-			backlog += view.FeedNext() - r.Next
+			backlog += view.NextEventSeq() - r.Next
 		}
 		return NodeState{
 			Readers:    len(view.Readers()),

@@ -132,7 +132,7 @@ func (f *fleet) connectStandby(ctx context.Context, machine string) (*standbyWra
 		Host:    machine,
 		Build:   "bench",
 		Place:   standbyInstallPath,
-		Proof: &wire.Proof{
+		Proof: &wire.IdentityProof{
 			Kind: wire.ProofFileKey,
 			Key:  wire.Bytes(f.key.Public().(ed25519.PublicKey)),
 			Signature: ed25519.Sign(f.key,

@@ -162,11 +162,11 @@ func (c *wrapperConn) obtainGrant(creds *credentials) error {
 		Build:   "bench",
 		Nonce:   nonce[:],
 		Token:   creds.token,
-		Proof: &wire.Proof{
+		Proof: &wire.IdentityProof{
 			Kind: "ed25519-file",
 			Key:  wire.Bytes(creds.key.Public().(ed25519.PublicKey)),
 			Signature: ed25519.Sign(creds.key,
-				wire.Transcript(creds.cluster, creds.launch, creds.machine, nonce[:], challenge.Challenge, exporter)),
+				wire.HandshakeTranscript(creds.cluster, creds.launch, creds.machine, nonce[:], challenge.Challenge, exporter)),
 		},
 	}
 	if err := c.roundTrip(hello, wire.TypeRuns); err != nil {

@@ -14,15 +14,15 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// About is the information that a node publishes about itself. Overlong fields are truncated.
-type About struct {
+// NodeMetadata is the information that a node publishes about itself. Overlong fields are truncated.
+type NodeMetadata struct {
 	Name    string `cbor:"1,keyasint,omitempty"`
 	Node    string `cbor:"2,keyasint,omitempty"` // host:port of its node port
 	Version string `cbor:"3,keyasint,omitempty"`
 	Files   string `cbor:"4,keyasint,omitempty"` // digest of its configuration files
 }
 
-// The maximum lengths of About's fields, in bytes. Together they fit in memberlist's 512 bytes of node metadata.
+// The maximum lengths of NodeMetadata's fields, in bytes. Together they fit in memberlist's 512 bytes of node metadata.
 const (
 	maxNameLen    = 128
 	maxNodeLen    = 128
@@ -30,14 +30,14 @@ const (
 	maxFilesLen   = 96
 )
 
-func (a About) truncated() About {
+func (a NodeMetadata) truncated() NodeMetadata {
 	clip := func(s string, n int) string { return s[:min(len(s), n)] }
-	return About{
+	return NodeMetadata{
 		clip(a.Name, maxNameLen), clip(a.Node, maxNodeLen), clip(a.Version, maxVersionLen), clip(a.Files, maxFilesLen),
 	}
 }
 
-func (a About) encode() []byte {
+func (a NodeMetadata) encode() []byte {
 	b, _ := cbor.Marshal(a.truncated()) // encoding four strings can't fail
 	return b
 }
@@ -50,11 +50,11 @@ var decoder = func() cbor.DecMode {
 	return mode
 }()
 
-// decodeNodeMetadata decodes untrusted metadata from another node. It returns an empty About if the data is invalid.
-func decodeNodeMetadata(b []byte) About {
-	var a About
+// decodeNodeMetadata decodes untrusted metadata from another node. It returns an empty value if the data is invalid.
+func decodeNodeMetadata(b []byte) NodeMetadata {
+	var a NodeMetadata
 	if len(b) > memberlist.MetaMaxSize || decoder.Unmarshal(b, &a) != nil {
-		return About{}
+		return NodeMetadata{}
 	}
 	return a.truncated()
 }

@@ -49,7 +49,7 @@ const (
 // Peer is the information that gossip has about another member.
 type Peer struct {
 	ID     string
-	About  About
+	About  NodeMetadata
 	Gossip string // host:port of its gossip port
 	State  string
 	// Left is when this node saw the peer leave. It is zero if the peer is alive, or left before this node started
@@ -67,7 +67,7 @@ type Config struct {
 	Keys      [][]byte // 32 bytes each, newest first
 	Listen    string   // host:port for both TCP and UDP
 	Advertise string   // host at which other nodes reach this one; a port is ignored
-	About     func() About
+	About     func() NodeMetadata
 	// Members returns the last known host of every member, including this node, by ID.
 	Members func() map[string]string
 	// Elsewhere returns additional hosts at which members may be found. It may be nil.
@@ -84,7 +84,7 @@ type Gossip struct {
 	port      int
 	list      *memberlist.Memberlist
 	delegate  *memberlistDelegate
-	announced About // the last value sent to the other nodes, or an older one
+	announced NodeMetadata // the last value sent to the other nodes, or an older one
 
 	closed atomic.Bool
 }

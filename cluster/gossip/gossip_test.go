@@ -70,8 +70,8 @@ func (tc *testCluster) open(id, host string, configure func(*Config)) *Gossip {
 		Listen:    fmt.Sprintf("%s:%d", host, tc.port),
 		Advertise: host + ":8890",
 		Lookup:    net.DefaultResolver.LookupHost,
-		About: func() About {
-			return About{Name: "name of " + id, Node: host + ":8890", Version: "1.0", Files: "f"}
+		About: func() NodeMetadata {
+			return NodeMetadata{Name: "name of " + id, Node: host + ":8890", Version: "1.0", Files: "f"}
 		},
 		Members: tc.memberHosts,
 		Wall:    time.Now,
@@ -143,7 +143,7 @@ func TestNodesSeeEachOther(t *testing.T) {
 	_, stopC := tc.start("c", tc.host(3), nil)
 	tc.waitForPeer("b is seen with what it says, and its clock", a, "b", func(p *Peer) bool {
 		return isAlive(p) &&
-			p.About == About{Name: "name of b", Node: tc.host(2) + ":8890", Version: "1.0", Files: "f"} &&
+			p.About == NodeMetadata{Name: "name of b", Node: tc.host(2) + ":8890", Version: "1.0", Files: "f"} &&
 			p.Gossip == fmt.Sprintf("%s:%d", tc.host(2), tc.port) && p.AheadKnown && p.Ahead > 6*time.Second &&
 			p.Ahead < 8*time.Second
 	})
@@ -165,7 +165,7 @@ func TestAboutChangesPropagate(t *testing.T) {
 	change := func(to string) { mu.Lock(); defer mu.Unlock(); files = to }
 	a, _ := tc.start("a", tc.host(1), nil)
 	b := tc.open("b", tc.host(2), func(c *Config) {
-		c.About = func() About { mu.Lock(); defer mu.Unlock(); return About{Files: files} }
+		c.About = func() NodeMetadata { mu.Lock(); defer mu.Unlock(); return NodeMetadata{Files: files} }
 	})
 	tc.waitForPeer("b", a, "b", func(p *Peer) bool { return isAlive(p) && p.About.Files == "old" })
 	change("new")
@@ -263,7 +263,7 @@ func (endlessConn) Read(p []byte) (int, error) { return len(p), nil }
 
 func TestAboutFitsInMetadata(t *testing.T) {
 	long := strings.Repeat("x", 1000)
-	a := About{long, long, long, long}
+	a := NodeMetadata{long, long, long, long}
 	b := a.encode()
 	if len(b) > memberlist.MetaMaxSize {
 		t.Fatalf("%d bytes", len(b))
@@ -274,7 +274,7 @@ func TestAboutFitsInMetadata(t *testing.T) {
 }
 
 func FuzzAbout(f *testing.F) {
-	f.Add(About{"n", "a:1", "1.0", "d"}.encode())
+	f.Add(NodeMetadata{"n", "a:1", "1.0", "d"}.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		a := decodeNodeMetadata(b)
 		if got := decodeNodeMetadata(a.encode()); got != a {

@@ -110,7 +110,7 @@ func (c *cli) showSaltMasterCount(ctx context.Context, cl *client.Client) {
 		color = yellow
 	}
 	c.stdout("%s\n",
-		c.colorize(color, fmt.Sprintf("Salt      %d of %s ok", working, units.Count(len(masters), "master"))))
+		c.colorize(color, fmt.Sprintf("Salt      %d of %s ok", working, units.FormatCount(len(masters), "master"))))
 }
 
 func (c *cli) showCluster(cluster *api.Cluster) {
@@ -130,7 +130,7 @@ func (c *cli) showCluster(cluster *api.Cluster) {
 		}
 	}
 	c.stdout("Cluster   %s (%s) · %s · can lose %s\nLeader    %s\n", shortClusterID(cluster.ID),
-		units.Count(cluster.Voters, "voter"), health, units.Count(cluster.CanLose, "node"), printable(leaderText))
+		units.FormatCount(cluster.Voters, "voter"), health, units.FormatCount(cluster.CanLose, "node"), printable(leaderText))
 	if len(cluster.Members) > 0 {
 		t := &table{
 			tight: true,
@@ -237,7 +237,7 @@ func formatOptional[N int | int64 | uint64](n *N, format string) string {
 // scheduleSummaryLine returns one line with the number of jobs, when the next job is due, and the numbers of running
 // and missed runs.
 func (c *cli) scheduleSummaryLine(s *api.Schedules) string {
-	line := "Schedules " + units.Count(s.Jobs, "job")
+	line := "Schedules " + units.FormatCount(s.Jobs, "job")
 	if s.Next != nil {
 		dueIn := "now"
 		if d := s.Next.Time().Sub(c.now()); d > 0 {
@@ -424,7 +424,7 @@ func (c *cli) describeTransferImpact(
 			// Missed covers the last 24 hours, so it can also drop as old ticks expire.
 			missed := max(int(current.Schedules.Missed)-int(oldState.Schedules.Missed), 0)
 			return fmt.Sprintf("; %s missed, %s untouched",
-				units.Count(missed, "start"), units.Count(wrappers, "wrapper connection"))
+				units.FormatCount(missed, "start"), units.FormatCount(wrappers, "wrapper connection"))
 		}
 	}
 	return ""
@@ -444,7 +444,7 @@ func isNextStartAfter(s *api.Schedules, t time.Time) bool {
 
 func (c *cli) showRemovedMember(resp client.Answer[api.Removed], err error) error {
 	return printResponse(c, resp, err, func(r *api.Removed) {
-		c.stdout("%s is removed; %s left\n", printable(r.Name), units.Count(r.Voters, "voter"))
+		c.stdout("%s is removed; %s left\n", printable(r.Name), units.FormatCount(r.Voters, "voter"))
 	})
 }
 

@@ -28,7 +28,7 @@ func (c *cli) diagnoseAllMachines(ctx context.Context, cl *client.Client) error 
 		all.Total = page.Total
 		all.Next = page.Next
 		if all.Next != "" && c.stdoutTTY {
-			c.stderr("%d of %s checked\n", all.Machines, units.Count(all.Total, "machine"))
+			c.stderr("%d of %s checked\n", all.Machines, units.FormatCount(all.Total, "machine"))
 		}
 	}
 	var err error
@@ -60,7 +60,7 @@ func (c *cli) showFailedChecks(d *api.Diagnosis) {
 	if len(d.Checks) > 0 {
 		c.printTable(t)
 	}
-	c.stdout("%s, %d with faults\n", units.Count(d.Machines, "machine"), len(faulty))
+	c.stdout("%s, %d with faults\n", units.FormatCount(d.Machines, "machine"), len(faulty))
 }
 
 // elapsedPattern matches the elapsed time in a check's text, which differs between machines with the same problem.

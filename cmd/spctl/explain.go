@@ -24,7 +24,7 @@ const maxExplainedTicks = 1000
 
 // explainFlags holds the flags of spctl jobs explain.
 type explainFlags struct {
-	cronexpr.Definition
+	cronexpr.ScheduleText
 	after    string
 	job      string
 	filesDir string // directory with configuration files that are not active yet
@@ -45,7 +45,7 @@ func (c *cli) explainCommand() *cobra.Command {
 		Args: exactArgs(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f.hasExpr = cmd.Flags().Changed("expr")
-			if f.job != "" && !f.hasExpr && f.Definition != (cronexpr.Definition{}) {
+			if f.job != "" && !f.hasExpr && f.ScheduleText != (cronexpr.ScheduleText{}) {
 				c.stderr("%s --timezone, --day-match, --every and --except are ignored with --job; "+
 					"to try a change, use --files DIR\n", c.colorize(yellow, "warning:"))
 			}
@@ -94,14 +94,14 @@ func (c *cli) explainJobFromFiles(name string, f explainFlags) error {
 		slices.ContainsFunc(errs, func(p saltpeter.Problem) bool { return makesScheduleUnreliable(p, result.Jobs[i]) }) {
 		c.stderr("%s", config.Format(errs))
 		return saltpeter.Errorf(saltpeter.CodeConfig, "can't explain %s: %s has %s",
-			name, f.filesDir, units.Count(len(errs), "error"))
+			name, f.filesDir, units.FormatCount(len(errs), "error"))
 	}
 	if len(errs) > 0 {
 		c.stderr("%s these files can't be activated because of %s elsewhere; see: spctl config check %s\n",
-			c.colorize(yellow, "warning:"), units.Count(len(errs), "error"), shellQuote(f.filesDir))
+			c.colorize(yellow, "warning:"), units.FormatCount(len(errs), "error"), shellQuote(f.filesDir))
 	}
 	schedule := &result.Jobs[i].Schedule
-	explanation := cronexpr.Of(schedule).Explain(after, f.count)
+	explanation := cronexpr.CompileCached(schedule).Explain(after, f.count)
 	if c.wantsJSONOrYAML() {
 		return c.printValue(explanation)
 	}
@@ -114,7 +114,7 @@ func (c *cli) explainJobFromFiles(name string, f explainFlags) error {
 func makesScheduleUnreliable(p saltpeter.Problem, job *saltpeter.Job) bool {
 	isUnder := func(path string) bool { return p.Path == path || strings.HasPrefix(p.Path, path+".") }
 	const calendars = "saltpeter_config.calendars"
-	names := cronexpr.Of(&job.Schedule).Except()
+	names := cronexpr.CompileCached(&job.Schedule).ExcludedDateNames()
 	if isUnder(job.Name) || (p.Path == calendars && len(names) > 0) {
 		return true
 	}
@@ -190,7 +190,7 @@ func (c *cli) explainCronExpr(f explainFlags) error {
 	if err != nil {
 		return err
 	}
-	explanation := cronexpr.Explain(f.Definition, after, f.count)
+	explanation := cronexpr.Explain(f.ScheduleText, after, f.count)
 	if c.wantsJSONOrYAML() {
 		return errorOrExitCode(c.printValue(explanation), explanation.Valid, exitInvalidConfig)
 	}
@@ -295,7 +295,7 @@ func (c *cli) showExcludedDays(days []cronexpr.SkippedDay, zoneSuffix string) {
 		if n > 1 {
 			span += ".." + days[n-1].Day
 		}
-		if !days[0].SkippedByEvery() {
+		if !days[0].SkippedByRecurrence() {
 			c.stdout("not on %s%s: %s\n", span, zoneSuffix, printable(days[0].For))
 		}
 		days = days[n:]

@@ -291,19 +291,19 @@ func (c *cli) reportCrontabImport(sources []crontab.Source, jobs []crontab.Job, 
 	}
 	if withoutUser > 0 {
 		c.stderr("%s no user is named for %s: the jobs run as root unless you give --user\n",
-			c.colorize(yellow, "note:"), units.Count(withoutUser, "job"))
+			c.colorize(yellow, "note:"), units.FormatCount(withoutUser, "job"))
 	}
 	if slices.ContainsFunc(sources, func(s crontab.Source) bool { return s.Host == nil }) && len(jobs) > 0 {
 		c.stderr(
 			"%s cron also gave jobs the variables in /etc/environment and the limits in /etc/security/limits.conf; "+
 				"to keep them, see: spctl help crontabs\n", c.colorize(yellow, "note:"))
 	}
-	omittedText := units.Count(omitted, "line")
+	omittedText := units.FormatCount(omitted, "line")
 	if omittedFiles > 0 {
-		omittedText += " and " + units.Count(omittedFiles, "file")
+		omittedText += " and " + units.FormatCount(omittedFiles, "file")
 	}
 	c.stderr("%s from %s; %s left out\n",
-		units.Count(len(jobs), "job"), units.Count(len(sources), "crontab"), omittedText)
+		units.FormatCount(len(jobs), "job"), units.FormatCount(len(sources), "crontab"), omittedText)
 	if len(jobs) > 0 {
 		c.stderr("Unlike under cron, a job does not start while its previous run is still running. " +
 			"Remove the lines from the crontabs before you activate the jobs, or both will run.\n")

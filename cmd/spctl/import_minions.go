@@ -89,7 +89,7 @@ func (f *importFlags) runSalt(ctx context.Context, result any, args ...string) (
 	if f.saltConfig != "" {
 		args = append([]string{"-c", f.saltConfig}, args...)
 	}
-	var stderr bounded.Tail
+	var stderr bounded.TailBuffer
 	cmd := exec.CommandContext(ctx, "salt", args...)
 	cmd.Stderr = &stderr
 	out, err := bounded.Output(cmd, maxImportBytes)
@@ -110,7 +110,7 @@ func (f *importFlags) runSalt(ctx context.Context, result any, args ...string) (
 func (c *cli) reportUnresponsiveMinions(f *importFlags, kind string) {
 	if len(f.unresponsive) > 0 {
 		c.stderr("%s the %s of %s, which did not answer: %s\n", c.colorize(red, "left out:"), kind,
-			units.Count(len(f.unresponsive), "minion"), printable(strings.Join(f.unresponsive, ", ")))
+			units.FormatCount(len(f.unresponsive), "minion"), printable(strings.Join(f.unresponsive, ", ")))
 	}
 }
 

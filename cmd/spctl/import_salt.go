@@ -105,7 +105,7 @@ func (c *cli) importSalt(im *saltImportOptions, sources []saltschedule.Source) e
 	}
 	if onAllMachines > 0 {
 		c.stderr("%s %s on all machines, since the file doesn't say which minions have it: write TARGETS=FILE, "+
-			"or use --minions\n", c.colorize(yellow, "note:"), units.Count(onAllMachines, "job"))
+			"or use --minions\n", c.colorize(yellow, "note:"), units.FormatCount(onAllMachines, "job"))
 	}
 	if im.zone == "" && len(jobs) > 0 {
 		c.stderr("%s times are read as UTC, but Salt used the minions' time zone: set it with --timezone\n",
@@ -113,9 +113,9 @@ func (c *cli) importSalt(im *saltImportOptions, sources []saltschedule.Source) e
 	}
 	if withSplay > 0 {
 		c.stderr("%s each minion counted intervals from its own start; splay keeps them apart for %s\n",
-			c.colorize(yellow, "note:"), units.Count(withSplay, "job"))
+			c.colorize(yellow, "note:"), units.FormatCount(withSplay, "job"))
 	}
-	c.stderr("%s; %s left out\n", units.Count(len(jobs), "job"), fmt.Sprint(omitted))
+	c.stderr("%s; %s left out\n", units.FormatCount(len(jobs), "job"), fmt.Sprint(omitted))
 	if len(jobs) == 0 {
 		return silentExitError(exitFailed)
 	}

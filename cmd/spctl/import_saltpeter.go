@@ -60,7 +60,7 @@ func (c *cli) classifyJobCompatibility(
 			Name:    j.Name,
 			Verdict: "as before",
 			Why:     []saltpeter.Problem{},
-			Next:    cronexpr.Of(&j.Schedule).Explain(c.now(), upcomingStartsShown).Next,
+			Next:    cronexpr.CompileCached(&j.Schedule).Explain(c.now(), upcomingStartsShown).Next,
 		})
 	}
 	for _, name := range result.Refused {
@@ -102,7 +102,7 @@ func (c *cli) showCompatibility(jobs []jobCompatibility, otherProblems []saltpet
 		fmt.Fprintf(&b, "%s\n", printable(p.String()))
 	}
 	fmt.Fprintf(&b, "%s: %d as before, %d different, %d refused\n",
-		units.Count(len(jobs), "job"), counts["as before"], counts["different"], counts["refused"])
+		units.FormatCount(len(jobs), "job"), counts["as before"], counts["different"], counts["refused"])
 	c.stdout("%s", b.String())
 }
 

@@ -299,7 +299,7 @@ func formatRetryCount(n int) string {
 func notifyPolicyLine(j *api.Job) string {
 	line := strings.Join(j.Notify, ", ")
 	if j.NotifyAfter > 0 {
-		line += fmt.Sprintf(" · after %s in a row", units.Count(j.NotifyAfter, "failure"))
+		line += fmt.Sprintf(" · after %s in a row", units.FormatCount(j.NotifyAfter, "failure"))
 	}
 	if j.FinishWithin > 0 {
 		line += " · if it is not done within " +

@@ -53,7 +53,7 @@ func (c *cli) killRun(ctx context.Context, cl *client.Client, run string, machin
 				printable(run), shellQuote(run))
 		} else {
 			c.stdoutUnlessQuiet("killing %s of %s; see: spctl runs machines %s\n",
-				units.Count(k.Killed, "machine"), printable(run), shellQuote(run))
+				units.FormatCount(k.Killed, "machine"), printable(run), shellQuote(run))
 		}
 	})
 }
@@ -79,7 +79,7 @@ func (c *cli) confirmKill(ctx context.Context, cl *client.Client, run string, ma
 			}
 		}
 	}
-	return c.confirm(ctx, fmt.Sprintf("Kill %s on %s?", printable(r.ID), units.Count(n, "machine")))
+	return c.confirm(ctx, fmt.Sprintf("Kill %s on %s?", printable(r.ID), units.FormatCount(n, "machine")))
 }
 
 // confirm asks a yes/no question and returns an error unless the user answers yes. Without a terminal, it returns nil

@@ -85,7 +85,7 @@ func (c *cli) showMachineRanking(r *api.MachineRanking) {
 			jobs = joinNonEmpty(", ", jobs, fmt.Sprintf("%s (%d)", j.Job, j.Alone))
 		}
 		if m.AloneJobCount > named {
-			jobs += " and " + units.Count(m.AloneJobCount-named, "other job")
+			jobs += " and " + units.FormatCount(m.AloneJobCount-named, "other job")
 		}
 		t.addRow(m.Rank, m.Machine, m.Alone, m.Failed, c.relativeTime(m.Last), jobs, m.LastRun)
 	}

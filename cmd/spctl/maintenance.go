@@ -187,13 +187,13 @@ func (c *cli) parseMaintenancePlan(f maintenanceOnFlags) (client.Plan, error) {
 			return plan, err
 		}
 		zone = cmp.Or(from.Zone(), zone) // a zone given in --from also applies to --until
-		plan.From = from.After(c.now())
+		plan.From = from.NextAfter(c.now())
 	}
 	if f.until != "" {
 		if until, err = c.parseTimeFlag("--until", f.until, zone); err != nil {
 			return plan, err
 		}
-		plan.Until = until.After(c.now())
+		plan.Until = until.NextAfter(c.now())
 	}
 	if f.from != "" && f.until != "" {
 		plan.From, plan.Until = units.ResolveRange(from, until, c.now())
@@ -238,7 +238,7 @@ func (c *cli) showMaintenanceBegun(scope, name string, m *api.Maintenance) {
 func (c *cli) printMaintenanceImpact(scope string, m *api.Maintenance) {
 	covers := &m.Covers
 	if scope == "machine" && len(m.Warnings) < len(m.Windows) {
-		c.stderrUnlessQuiet("covered now: %s\n", units.Count(covers.Machines, "known machine"))
+		c.stderrUnlessQuiet("covered now: %s\n", units.FormatCount(covers.Machines, "known machine"))
 	}
 	if len(covers.Next) > 0 {
 		effect := "will be skipped"
@@ -250,7 +250,7 @@ func (c *cli) printMaintenanceImpact(scope string, m *api.Maintenance) {
 			next[i] = covers.Next[i].Job + " " + c.formatShortTime(covers.Next[i].At)
 		}
 		c.stderrUnlessQuiet("starts of %s %s, first: %s\n",
-			units.Count(covers.Jobs, "job"), effect, printable(strings.Join(next, ", ")))
+			units.FormatCount(covers.Jobs, "job"), effect, printable(strings.Join(next, ", ")))
 	}
 	ids := printable(strings.Join(covers.RunIDs[:min(len(covers.RunIDs), 3)], ", "))
 	switch {
@@ -261,7 +261,7 @@ func (c *cli) printMaintenanceImpact(scope string, m *api.Maintenance) {
 	}
 	if covers.Waiting > 0 {
 		c.stderrUnlessQuiet("%s will be dropped, unless the maintenance ends first\n",
-			units.Count(covers.Waiting, "waiting run"))
+			units.FormatCount(covers.Waiting, "waiting run"))
 	}
 	for _, w := range m.Warnings {
 		c.stderr("%s %s\n", c.colorize(yellow, "!"), printable(w))

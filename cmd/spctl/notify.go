@@ -74,14 +74,14 @@ func (c *cli) channelWarnings(ch *api.Channel) (lines []string) {
 	if ch.Dropped > 0 {
 		lines = append(lines,
 			fmt.Sprintf("%s may have missed notifications: feed_total dropped %s before they were read",
-				ch.Name, units.Count(int(ch.Dropped), "event"))) //nolint:gosec // the count fits in an int
+				ch.Name, units.FormatCount(int(ch.Dropped), "event"))) //nolint:gosec // the count fits in an int
 	}
 	return lines
 }
 
 func undeliveredNotificationsLine(ch *api.Channel) string {
 	return fmt.Sprintf("%s was not notified of %s; last error: %s",
-		ch.Name, units.Count(int(ch.Refused), "change"), ch.Refusal) //nolint:gosec // the count fits in an int
+		ch.Name, units.FormatCount(int(ch.Refused), "change"), ch.Refusal) //nolint:gosec // the count fits in an int
 }
 
 func heartbeatFailureLine(h api.Heartbeat) string {

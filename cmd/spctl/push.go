@@ -96,7 +96,7 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 	return printResponse(c, resp, err, func(p *api.ConfigPushed) {
 		c.stdoutUnlessQuiet(
 			"revision %d is active, with %s; the nodes' own files are ignored until: spctl config source files\n",
-			p.Revision, units.Count(p.Jobs, "job"))
+			p.Revision, units.FormatCount(p.Jobs, "job"))
 	})
 }
 
@@ -133,7 +133,7 @@ func (c *cli) showInvalidConfig(problems []saltpeter.Problem, resp *api.ConfigPu
 func (c *cli) confirmDestructiveChanges(ctx context.Context, changes *api.ConfigChanges) error {
 	var losses []string
 	if len(changes.Removed) > 0 {
-		losses = append(losses, units.Count(len(changes.Removed), "job"))
+		losses = append(losses, units.FormatCount(len(changes.Removed), "job"))
 	}
 	if changes.Deletes != (api.Deletion{}) {
 		losses = append(losses, changes.Deletes.String())

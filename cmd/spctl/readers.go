@@ -14,7 +14,7 @@ func (c *cli) feedReaderLagLine(r *api.Reader) string {
 		return r.Name + " · up to date"
 	}
 	return fmt.Sprintf("%s · %s behind, since %s", r.Name,
-		units.Count(int(r.Behind), "event"), c.relativeTime(r.Oldest)) //nolint:gosec // the count fits in an int
+		units.FormatCount(int(r.Behind), "event"), c.relativeTime(r.Oldest)) //nolint:gosec // the count fits in an int
 }
 
 // feedReaderWarnings returns the delivery problems that need an operator's attention for one destination of the change
@@ -25,11 +25,11 @@ func feedReaderWarnings(r *api.Reader) (lines []string) {
 	}
 	if r.Refused > 0 {
 		lines = append(lines, fmt.Sprintf("%s has permanently rejected %s; last error: %s",
-			r.Name, units.Count(int(r.Refused), "document"), r.Refusal)) //nolint:gosec // the count fits in an int
+			r.Name, units.FormatCount(int(r.Refused), "document"), r.Refusal)) //nolint:gosec // the count fits in an int
 	}
 	if r.Dropped > 0 {
 		lines = append(lines, fmt.Sprintf("%s is missing %s: feed_total dropped them before they were written",
-			r.Name, units.Count(int(r.Dropped), "event"))) //nolint:gosec // the count fits in an int
+			r.Name, units.FormatCount(int(r.Dropped), "event"))) //nolint:gosec // the count fits in an int
 	}
 	return lines
 }

@@ -130,8 +130,8 @@ func (c *cli) showReport(report *periodReport) error {
 		return nil
 	}
 	c.stdoutUnlessQuiet("%s: %s ok, %d failed, %d still running; %s did not run when due\n", period,
-		units.Count(report.OK, "run"), len(report.Failed), len(report.Running),
-		units.Count(len(jobsWithSkippedStarts(report.Skips)), "job"))
+		units.FormatCount(report.OK, "run"), len(report.Failed), len(report.Running),
+		units.FormatCount(len(jobsWithSkippedStarts(report.Skips)), "job"))
 	if report.HistoryFrom != 0 {
 		c.stdoutUnlessQuiet("The history begins at %s; older runs may be missing\n", c.formatTime(report.HistoryFrom))
 	}

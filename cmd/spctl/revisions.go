@@ -40,7 +40,7 @@ func (c *cli) showReloadResult(resp client.Answer[api.Reloaded], err error) erro
 			format = "the files of %s are not active: revision %d stays, with %s, since %s\n"
 		}
 		c.stdout("%s"+format, config.Format(reloaded.Problems), printable(reloaded.Node), reloaded.Revision,
-			units.Count(reloaded.Jobs, "job"), c.formatTime(reloaded.Since))
+			units.FormatCount(reloaded.Jobs, "job"), c.formatTime(reloaded.Since))
 		if reloaded.Here != nil {
 			c.stderr("%s\n", c.colorize(yellow, "! "+printable(localFilesWarning(reloaded))))
 		}

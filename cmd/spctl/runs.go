@@ -185,7 +185,7 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 	}
 	reconnected := ""
 	if r.Back > 0 {
-		reconnected = units.Count(r.Back, "machine") + " assumed lost, still running the command"
+		reconnected = units.FormatCount(r.Back, "machine") + " assumed lost, still running the command"
 	}
 	output := outputDropReason(r)
 	c.printFields([][2]string{

@@ -96,7 +96,7 @@ func (c *cli) showFoundRun(r *api.FoundRun) {
 		return
 	}
 	c.stdout("%s  %s  %s on %s\n", printable(r.Run.ID), c.colorize(c.runResultCell(&r.Run).color, r.Run.State),
-		units.Count(r.Matches, "line"), units.Count(r.Machines, "machine"))
+		units.FormatCount(r.Matches, "line"), units.FormatCount(r.Machines, "machine"))
 	for i := range r.Lines {
 		l := &r.Lines[i]
 		c.stdout("  %s  %s  %s  %s\n", c.formatTime(l.Time), printable(l.Machine), formatOutcome(l), printable(l.Line))
@@ -128,7 +128,7 @@ func (c *cli) reportSearchOutcome(
 	switch {
 	case end.Unreadable > 0:
 		return saltpeter.Errorf(saltpeter.CodeInternal,
-			"the result is incomplete: the node could not read %s of output", units.Count(end.Unreadable, "file")).
+			"the result is incomplete: the node could not read %s of output", units.FormatCount(end.Unreadable, "file")).
 			WithHint("ask another node")
 	case found:
 		return nil
@@ -154,7 +154,7 @@ func (c *cli) printMissingOutput(missing api.MissingOutput) {
 	}
 	report := func(runs int, reason string) {
 		if runs > 0 {
-			c.stderr("the output of %s%s could not be searched: it was %s\n", atLeast, units.Count(runs, "run"), reason)
+			c.stderr("the output of %s%s could not be searched: it was %s\n", atLeast, units.FormatCount(runs, "run"), reason)
 		}
 	}
 	report(missing.Deleted, reasonDeleted)
@@ -171,7 +171,7 @@ func (c *cli) warnIfSearchPredatesHistory(end api.SearchEnd) {
 	}
 	if end.ShorterJobs > 0 {
 		c.stderr("older runs may be missing for %s with more runs or skips than are kept\n",
-			units.Count(end.ShorterJobs, "job"))
+			units.FormatCount(end.ShorterJobs, "job"))
 	}
 }
 
@@ -217,10 +217,10 @@ func (c *cli) showMessages(all *api.Messages) {
 		c.printTable(t)
 	}
 	if more := all.Messages - len(all.Items); more > 0 {
-		c.stderrUnlessQuiet("%s not shown: raise --limit\n", units.Count(more, "message"))
+		c.stderrUnlessQuiet("%s not shown: raise --limit\n", units.FormatCount(more, "message"))
 	}
 	if lines := all.Ungrouped - all.UngroupedMissing; lines > 0 { // reportSearchOutcome reports the others
 		c.stderrUnlessQuiet("%s not grouped: too many different messages, or the output is missing\n",
-			units.Count(lines, "line"))
+			units.FormatCount(lines, "line"))
 	}
 }

@@ -110,7 +110,7 @@ func (c *cli) runShadowReport(ctx context.Context, cl *client.Client, opts *shad
 
 // readPythonRecords reads the run history of the Python Saltpeter, this program's predecessor, from its job logs or
 // from a search server. This may take longer than the usual request timeout.
-func (c *cli) readPythonRecords(ctx context.Context, opts *shadowReportOptions) (*shadow.Records, error) {
+func (c *cli) readPythonRecords(ctx context.Context, opts *shadowReportOptions) (*shadow.RunLog, error) {
 	if opts.logs != "" {
 		return shadow.ReadLogs(opts.logs, opts.from)
 	}
@@ -123,14 +123,14 @@ func (c *cli) readPythonRecords(ctx context.Context, opts *shadowReportOptions) 
 			opts.documents = u.String()
 		}
 	}
-	return shadow.ReadDocuments(ctx, shadow.SearchServer{
+	return shadow.ReadFromSearchServer(ctx, shadow.SearchServer{
 		Address: opts.documents, Index: opts.index, Client: http.DefaultClient,
 	}, opts.from)
 }
 
 // compareStarts compares the scheduled times that this cluster recorded with the Python Saltpeter's records.
 func (c *cli) compareStarts(
-	ctx context.Context, cl *client.Client, opts *shadowReportOptions, records *shadow.Records,
+	ctx context.Context, cl *client.Client, opts *shadowReportOptions, records *shadow.RunLog,
 ) (*shadowComparison, error) {
 	due, err := fetchDueTimes(ctx, cl, opts.from, records)
 	if err != nil {
@@ -186,7 +186,7 @@ func (c *cli) showShadowComparison(comparison *shadowComparison) {
 		}
 	}
 	line := fmt.Sprintf("%s of %s were due. The other scheduler made %d",
-		units.Count(comparison.due, "start"), units.Count(len(comparison.Jobs), "job"), comparison.made)
+		units.FormatCount(comparison.due, "start"), units.FormatCount(len(comparison.Jobs), "job"), comparison.made)
 	if skipped > 0 {
 		line += fmt.Sprintf(" and skipped %d because the previous run was still running", skipped)
 	}
@@ -196,12 +196,12 @@ func (c *cli) showShadowComparison(comparison *shadowComparison) {
 	if n := counts[shadow.StartedByBoth]; n > 0 {
 		c.stderrUnlessQuiet("%s\n", c.colorize(red, fmt.Sprintf(
 			"! both schedulers made %s: remove the files of the groups you took over from the other scheduler",
-			units.Count(n, "start"))))
+			units.FormatCount(n, "start"))))
 	}
 	if comparison.After > 0 {
 		c.stderrUnlessQuiet("%s\n", c.colorize(yellow, fmt.Sprintf(
 			"! the other scheduler's records end at %s, with %s due since: it has stopped, or this is an old copy",
-			c.formatTime(comparison.Last), units.Count(comparison.After, "start"))))
+			c.formatTime(comparison.Last), units.FormatCount(comparison.After, "start"))))
 	}
 	if len(comparison.Unknown) > 0 {
 		c.stderrUnlessQuiet("%s\n",
@@ -225,8 +225,8 @@ func (c *cli) showShadowFindings(comparison *shadowComparison) {
 		if d := j.result.MaxDelay(); d > 0 {
 			maxDelay = formatRoughDuration(d)
 		}
-		jobs.addRow(j.Job, j.Due, j.Made, j.Skipped, j.result.Count(shadow.Missed), j.result.Count(shadow.Late),
-			maxDelay, j.result.Count(shadow.Duplicate))
+		jobs.addRow(j.Job, j.Due, j.Made, j.Skipped, j.result.CountProblem(shadow.Missed), j.result.CountProblem(shadow.Late),
+			maxDelay, j.result.CountProblem(shadow.Duplicate))
 	}
 	if len(all) == 0 {
 		return

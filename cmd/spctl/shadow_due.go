@@ -18,7 +18,7 @@ import (
 // jobDueTimes records when each job was due, and which scheduler was responsible for each start.
 type jobDueTimes struct {
 	names           []string // all job names, sorted
-	byJob           map[string][]shadow.Tick
+	byJob           map[string][]shadow.ScheduledStart
 	comparableAfter map[string]int64 // Unix time by job; until then, the job had a different schedule
 }
 
@@ -27,7 +27,7 @@ type jobDueTimes struct {
 //
 // It also deletes two kinds of entries from records: those that this cluster wrote, and those that can't be compared.
 func fetchDueTimes(
-	ctx context.Context, cl *client.Client, since time.Time, records *shadow.Records,
+	ctx context.Context, cl *client.Client, since time.Time, records *shadow.RunLog,
 ) (*jobDueTimes, error) {
 	jobs, err := cl.Jobs(ctx, nil, 0)
 	if err != nil {
@@ -42,7 +42,7 @@ func fetchDueTimes(
 	if err != nil {
 		return nil, err
 	}
-	times := &jobDueTimes{byJob: map[string][]shadow.Tick{}, comparableAfter: map[string]int64{}}
+	times := &jobDueTimes{byJob: map[string][]shadow.ScheduledStart{}, comparableAfter: map[string]int64{}}
 	schedules := map[string]*cronexpr.Schedule{}
 	for i := range jobs.Items {
 		j := &jobs.Items[i]
@@ -58,17 +58,17 @@ func fetchDueTimes(
 		r := &runs.Items[i]
 		claimedAt[r.ID] = r.Claimed
 		if r.Scheduled != 0 {
-			times.byJob[r.Job] = append(times.byJob[r.Job], shadow.Tick{
+			times.byJob[r.Job] = append(times.byJob[r.Job], shadow.ScheduledStart{
 				At: r.Scheduled.Time().Unix(), Owner: shadow.OwnerCluster,
 			})
 		}
 	}
 	for job, due := range times.byJob {
-		due = slices.DeleteFunc(due, func(at shadow.Tick) bool { return at.At <= times.comparableAfter[job] })
-		slices.SortFunc(due, func(a, b shadow.Tick) int { return cmp.Compare(a.At, b.At) })
+		due = slices.DeleteFunc(due, func(at shadow.ScheduledStart) bool { return at.At <= times.comparableAfter[job] })
+		slices.SortFunc(due, func(a, b shadow.ScheduledStart) int { return cmp.Compare(a.At, b.At) })
 		times.byJob[job] = due
 	}
-	records.DeleteFunc(func(job string, e *shadow.Entry) bool {
+	records.DeleteFunc(func(job string, e *shadow.LogEntry) bool {
 		if e.At.Unix() <= times.comparableAfter[job] {
 			return true
 		}
@@ -113,12 +113,12 @@ func (d *jobDueTimes) addSkippedStarts(s *api.JobSkip, schedule *cronexpr.Schedu
 		owner = shadow.OwnerPython
 	}
 	for at, ok := schedule.NextUnix(max(first, sinceUnix) - 1); ok && at <= last; at, ok = schedule.NextUnix(at) {
-		d.byJob[s.Job] = append(d.byJob[s.Job], shadow.Tick{At: at, Owner: owner})
+		d.byJob[s.Job] = append(d.byJob[s.Job], shadow.ScheduledStart{At: at, Owner: owner})
 	}
 }
 
 // jobsOnlyInPython returns the jobs that the Python Saltpeter started but this cluster does not have.
-func (d *jobDueTimes) jobsOnlyInPython(records *shadow.Records) (names []string) {
+func (d *jobDueTimes) jobsOnlyInPython(records *shadow.RunLog) (names []string) {
 	for _, name := range slices.Sorted(maps.Keys(records.Jobs)) {
 		if _, known := slices.BinarySearch(d.names, name); !known && len(records.Jobs[name]) > 0 {
 			names = append(names, name)

@@ -84,7 +84,7 @@ func (c *cli) showBackup(prefix string, b verifiedBackup) {
 	}
 	c.stdout("%s %s, index %d, term %d, %s, %s, %s, %s, sha256 %s\n",
 		printable(prefix), formatSize(b.bytes), b.about.Index, b.about.Term,
-		units.Count(b.about.Jobs, "job"), units.Count(b.about.Runs, "run"), units.Count(b.about.Targets, "machine"),
+		units.FormatCount(b.about.Jobs, "job"), units.FormatCount(b.about.Runs, "run"), units.FormatCount(b.about.Targets, "machine"),
 		output, b.totals.SHA256)
 }
 
@@ -170,7 +170,7 @@ func (c *cli) restoreBackup(
 	plan := preview.Value
 	age := c.now().Sub(time.UnixMilli(about.Created)).Round(time.Second)
 	c.stderr("This REPLACES the state of cluster %s (index %d → %d, saved %s ago) on %s.\n", printable(plan.Cluster),
-		plan.Before, about.Index, formatDuration(max(age, 0)), units.Count(plan.Members, "node"))
+		plan.Before, about.Index, formatDuration(max(age, 0)), units.FormatCount(plan.Members, "node"))
 	if about.Cluster != plan.Cluster {
 		c.stderr("The backup is from another cluster: %s.\n", printable(about.Cluster))
 	}

@@ -52,7 +52,7 @@ func (c *cli) showConfigSource(s *api.ConfigSource) {
 		origin = "pushed by " + s.Actor
 	}
 	c.stdout("revision %d: %s, with %s, since %s\n",
-		s.Revision, printable(origin), units.Count(s.Jobs, "job"), c.formatTime(s.Since))
+		s.Revision, printable(origin), units.FormatCount(s.Jobs, "job"), c.formatTime(s.Since))
 	var differing []string
 	for _, n := range s.Nodes {
 		if n.Same != nil && !*n.Same {

@@ -48,7 +48,7 @@ func (c *cli) showStatus(s *api.Status) {
 	if s.Cluster.Leader != "" {
 		leader = "leader " + s.Cluster.Leader
 	}
-	line("Cluster", "%s · %s · term %d", units.Count(max(len(s.Cluster.Members), 1), "node"), leader, s.Cluster.Term)
+	line("Cluster", "%s · %s · term %d", units.FormatCount(max(len(s.Cluster.Members), 1), "node"), leader, s.Cluster.Term)
 	line("Jobs", "%d · %d paused", s.Jobs.Total, s.Jobs.Paused)
 	line("Runs", "%d in progress · last: %s", s.Runs.Unfinished, c.lastRunLine(s.Runs.Last))
 	line("Config", "%s", c.configLine(&s.Config))
@@ -181,7 +181,7 @@ func (c *cli) showStatusWarnings(s *api.Status) {
 	for i, p := range s.Config.Problems {
 		if i == maxProblemsShown {
 			add(yellow, "%s with the files; see: spctl config check",
-				units.Count(len(s.Config.Problems)-i, "more problem"))
+				units.FormatCount(len(s.Config.Problems)-i, "more problem"))
 			break
 		}
 		color := yellow
@@ -196,7 +196,7 @@ func (c *cli) showStatusWarnings(s *api.Status) {
 	addAll(yellow, s.Retention)
 	if n := s.Runs.DroppedEarly; n > 0 {
 		add(yellow, "%s deleted earlier than history_age and history_runs allow: raise history_targets",
-			units.Count(int(n), "run"))
+			units.FormatCount(int(n), "run"))
 	}
 	if !s.Config.Valid {
 		add(red, "the files have errors: the last good configuration stays active; see: spctl config check")
@@ -225,7 +225,7 @@ func (c *cli) maintenanceLines(windows []api.Window) []string {
 	}
 	if machines > maxMachineWindowsShown {
 		lines = append(lines, fmt.Sprintf("maintenance of %s: see spctl maintenance",
-			units.Count(machines-maxMachineWindowsShown, "more machine")))
+			units.FormatCount(machines-maxMachineWindowsShown, "more machine")))
 	}
 	return lines
 }
@@ -263,10 +263,10 @@ func saltMasterLine(m *api.SaltMaster) string {
 	}
 	text := m.Name + " ok"
 	if m.Version != "" {
-		text += fmt.Sprintf(" (Salt %s, ping %d ms, %s)", m.Version, m.PingMillis, units.Count(m.Minions, "minion"))
+		text += fmt.Sprintf(" (Salt %s, ping %d ms, %s)", m.Version, m.PingMillis, units.FormatCount(m.Minions, "minion"))
 	}
 	if m.Waiting > 0 {
-		text += fmt.Sprintf(" · %s waiting", units.Count(m.Waiting, "call"))
+		text += fmt.Sprintf(" · %s waiting", units.FormatCount(m.Waiting, "call"))
 	}
 	return joinNonEmpty(" · ", text, m.Notes)
 }

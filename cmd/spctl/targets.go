@@ -112,7 +112,7 @@ func targetSummary(t *api.JobTargets) string {
 	}
 	parts := []string{
 		fmt.Sprintf("%s: %s matches %s",
-			t.TargetType, strings.Join(t.Targets, ","), units.Count(len(t.Machines), "machine")),
+			t.TargetType, strings.Join(t.Targets, ","), units.FormatCount(len(t.Machines), "machine")),
 	}
 	if t.Pinged {
 		parts = append(parts, fmt.Sprintf("%d up", up))

@@ -378,7 +378,7 @@ func (c *cli) describeRun(detail *api.RunDetail) []string {
 		if group.State == saltpeter.Failed.String() {
 			state += fmt.Sprintf(" with %d", group.Code)
 		}
-		text := fmt.Sprintf("  %s on %s: %s", state, units.Count(group.Count, "machine"), names)
+		text := fmt.Sprintf("  %s on %s: %s", state, units.FormatCount(group.Count, "machine"), names)
 		lines = append(lines, joinNonEmpty(" — ", text, group.Line))
 		if s, ok := saltpeter.ParseTargetState(group.State); ok && s.Final() && !s.IsSkipped() {
 			failedCount += group.Count

@@ -106,5 +106,5 @@ func (c *cli) parsePastTime(flag, text string, upperBound time.Time) (time.Time,
 		return upperBound, usageErrorf("%s %q is neither a duration nor a time", flag, text).
 			WithHint("for example 2h, 3d, 22:00, yesterday 18:00 or 2026-12-24 22:00")
 	}
-	return m.Before(upperBound), nil
+	return m.LastAtOrBefore(upperBound), nil
 }

@@ -34,7 +34,7 @@ type hostileWrapper struct {
 	key                                 ed25519.PrivateKey
 	secret                              [32]byte
 
-	run          wire.RunEntry // set by acquireGrant
+	run          wire.RunAssignment // set by acquireGrant
 	messagesSent atomic.Int64
 	bytesSent    atomic.Int64
 	connections  atomic.Int64
@@ -180,7 +180,7 @@ func (c *gatewayConn) newHello() (*wire.Message, error) {
 		Token:   w.token,
 		Text:    strings.Repeat("r", 4000),
 		Proof: wire.SignWithFileKey(w.key,
-			wire.Transcript(w.clusterID, w.launchID, w.machine, nonce[:], c.challenge, exporter)),
+			wire.HandshakeTranscript(w.clusterID, w.launchID, w.machine, nonce[:], c.challenge, exporter)),
 	}, nil
 }
 

@@ -228,13 +228,13 @@ func (p *pendingLaunch) newHello(c *wrapperConn) *wire.Message {
 		Nonce:   nonce[:],
 	}
 	clusterID := p.flagValue(p.t, "--cluster")
-	transcript := wire.Transcript(clusterID, hello.Launch, hello.Machine, hello.Nonce,
+	transcript := wire.HandshakeTranscript(clusterID, hello.Launch, hello.Machine, hello.Nonce,
 		c.challenge.Challenge, c.exporter)
 	hello.Proof = p.mustProve(key, transcript)
 	return hello
 }
 
-func (p *pendingLaunch) mustProve(key *rsa.PrivateKey, transcript []byte) *wire.Proof {
+func (p *pendingLaunch) mustProve(key *rsa.PrivateKey, transcript []byte) *wire.IdentityProof {
 	p.t.Helper()
 	proof, err := wire.SignWithSaltKey(key, transcript)
 	p.must(err)

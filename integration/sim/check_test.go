@@ -164,7 +164,7 @@ func (w *world) checkReplicas() {
 func dumpState(view *fsm.View) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "epoch %d revision %d next event %d windows %+v\n",
-		view.Epoch(), view.Revision().Number, view.FeedNext(), view.Windows())
+		view.Epoch(), view.Revision().Number, view.NextEventSeq(), view.Windows())
 	view.Jobs("", func(j saltpeter.JobStatus) bool {
 		fmt.Fprintf(&b, "job %s %s mark %d active %d skipped %d %+v\n",
 			j.Job.Name, j.Digest, j.Mark, j.Active, j.Skipped, view.Skips(j.Job.Name))

@@ -109,7 +109,7 @@ func (c *commitLog) recordNewEntry(proc *nodeProcess, log *raft.Log, results []a
 	commit := &committedEntry{
 		index: log.Index, term: log.Term, appliedAt: time.Now(), data: bytes.Clone(log.Data), results: results,
 	}
-	cmds, err := entry.Split(commit.data)
+	cmds, err := entry.SplitCommands(commit.data)
 	for _, cmd := range cmds {
 		env, body, decodeErr := fsm.Decode(cmd)
 		err = errors.Join(err, decodeErr)

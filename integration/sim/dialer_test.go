@@ -66,7 +66,7 @@ func (d dialer) handshake(ctx context.Context, addr string) (net.Conn, []byte, e
 	if err != nil {
 		return nil, nil, err
 	}
-	conn := tls.Client(raw, keys.PinnedClientTLS(w.keyring.Pin()))
+	conn := tls.Client(raw, keys.PinnedClientTLS(w.keyring.GatewayCAPin()))
 	if err := conn.HandshakeContext(ctx); err != nil {
 		raw.Close()
 		return nil, nil, err

@@ -216,7 +216,7 @@ func (m *machine) startSession(opts *wrapper.Options, handover wrapper.Handover)
 	m.mu.Unlock()
 	opts.Machine = m.name
 	opts.Cluster = clusterID
-	opts.Pin = w.keyring.Pin()
+	opts.Pin = w.keyring.GatewayCAPin()
 	for _, n := range w.launchNodes {
 		opts.URLs = append(opts.URLs, "wss://"+n.addr("8889")+"/v1/wrapper")
 	}

@@ -42,7 +42,7 @@ type node struct {
 	name        string // also its host name and node ID
 	configDir   string
 	dataDir     string
-	raftStorage *cluster.Memory
+	raftStorage *cluster.MemoryStorage
 	disk        *outlog.CrashFS
 	gate        pauseGate    // closed while the process is paused
 	clockOffset atomic.Int64 // offset of the wall clock, in nanoseconds
@@ -79,7 +79,7 @@ func newNode(w *world, name string) *node {
 		w:             w,
 		name:          name,
 		lifecycleLock: make(chan struct{}, 1),
-		raftStorage:   cluster.NewMemory(),
+		raftStorage:   cluster.NewMemoryStorage(),
 		disk:          outlog.NewCrashFS(w.seed + uint64(name[0])),
 	}
 	n.configDir = filepath.Join(w.dir, name, "config")
@@ -345,7 +345,9 @@ func (p recordingProposer) Propose(ctx context.Context, prio cluster.Priority, c
 type acceptAllIdentity struct{}
 
 // Verify implements wsgateway.IdentityVerifier.
-func (acceptAllIdentity) Verify(context.Context, string, *wire.Proof, []byte) error { return nil }
+func (acceptAllIdentity) Verify(context.Context, string, *wire.IdentityProof, []byte) error {
+	return nil
+}
 
 func (w *world) logger(name string) *slog.Logger {
 	if os.Getenv("SIM_LOG") != "debug" {

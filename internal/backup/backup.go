@@ -38,16 +38,16 @@ var (
 	ErrNewerFormat = errors.New("the backup's format is newer than this program")
 )
 
-// Kind is the type of a part (section) of a backup file. The values are stored in backup files and the Raft log, so
+// PartKind is the type of a part (section) of a backup file. The values are stored in backup files and the Raft log, so
 // existing values must never change.
-type Kind byte
+type PartKind byte
 
 // The kinds of parts.
 const (
-	KindEnd      Kind = 0 // the totals
-	KindMetadata Kind = 1 // the description
-	KindSnapshot Kind = 2 // a chunk of the snapshot of the replicated state
-	KindOutput   Kind = 3 // frames of output; see DecodeFrames
+	KindEnd      PartKind = 0 // the totals
+	KindMetadata PartKind = 1 // the description
+	KindSnapshot PartKind = 2 // a chunk of the snapshot of the replicated state
+	KindOutput   PartKind = 3 // frames of output; see DecodeFrames
 )
 
 // Metadata describes a backup. Times are in Unix milliseconds.

@@ -53,7 +53,7 @@ func newSampleBackup(t testing.TB) []byte {
 func TestRoundTrip(t *testing.T) {
 	var snapshot []byte
 	var frames []Frame
-	about, totals, err := Read(bytes.NewReader(newSampleBackup(t)), func(k Kind, body []byte) error {
+	about, totals, err := Read(bytes.NewReader(newSampleBackup(t)), func(k PartKind, body []byte) error {
 		if len(body) >= MaxPartSize {
 			t.Errorf("a part of %d bytes", len(body))
 		}
@@ -114,7 +114,7 @@ func flipBit(b []byte, n int) []byte {
 
 func TestCallbackAndIOErrorsArePropagated(t *testing.T) {
 	injectedErr := errors.New("mine")
-	failingVisit := func(Kind, []byte) error { return injectedErr }
+	failingVisit := func(PartKind, []byte) error { return injectedErr }
 	if _, _, err := Read(bytes.NewReader(newSampleBackup(t)), failingVisit); !errors.Is(err, injectedErr) {
 		t.Fatal(err)
 	}
@@ -170,7 +170,7 @@ func FuzzRead(f *testing.F) {
 	f.Add(binary.AppendUvarint(append([]byte(magic), formatVersion), 1<<40))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		parts := 0
-		_, totals, err := Read(bytes.NewReader(b), func(Kind, []byte) error { parts++; return nil })
+		_, totals, err := Read(bytes.NewReader(b), func(PartKind, []byte) error { parts++; return nil })
 		if err == nil && totals.Parts != parts {
 			t.Fatalf("%d parts of %d", parts, totals.Parts)
 		}

@@ -15,7 +15,7 @@ import (
 // visit function. The caller must not act on the parts until Read has returned without an error.
 //
 // The error wraps ErrNotBackup, ErrNewerFormat or ErrDamaged, or comes from visit or src.
-func Read(src io.Reader, visit func(Kind, []byte) error) (Metadata, Totals, error) {
+func Read(src io.Reader, visit func(PartKind, []byte) error) (Metadata, Totals, error) {
 	r := &reader{src: bufio.NewReaderSize(src, 64<<10), checksum: sha256.New()}
 	about, err := r.readMetadata()
 	if err != nil {
@@ -101,7 +101,7 @@ func (r *reader) ReadByte() (byte, error) {
 }
 
 // readPart returns the kind and body of the next part. The body is valid until the next call.
-func (r *reader) readPart() (Kind, []byte, error) {
+func (r *reader) readPart() (PartKind, []byte, error) {
 	n, err := binary.ReadUvarint(r)
 	switch {
 	case err != nil && !isEOF(err):
@@ -119,11 +119,11 @@ func (r *reader) readPart() (Kind, []byte, error) {
 		return 0, nil, eofToErrDamaged(err)
 	}
 	r.checksum.Write(b)
-	return Kind(b[0]), b[1:], nil
+	return PartKind(b[0]), b[1:], nil
 }
 
 // readParts reads all remaining parts, and verifies the totals and the checksum.
-func (r *reader) readParts(visit func(Kind, []byte) error) (Totals, error) {
+func (r *reader) readParts(visit func(PartKind, []byte) error) (Totals, error) {
 	var counted, declared Totals
 	for {
 		kind, body, err := r.readPart()

@@ -41,7 +41,7 @@ func (w *Writer) writeRaw(b []byte) {
 	}
 }
 
-func (w *Writer) writeCBORPart(kind Kind, v any) {
+func (w *Writer) writeCBORPart(kind PartKind, v any) {
 	body, err := cbor.Marshal(v)
 	if err != nil && w.err == nil {
 		w.err = err
@@ -49,7 +49,7 @@ func (w *Writer) writeCBORPart(kind Kind, v any) {
 	w.writePart(kind, body)
 }
 
-func (w *Writer) writePart(kind Kind, body []byte) {
+func (w *Writer) writePart(kind PartKind, body []byte) {
 	if len(body)+1 > MaxPartSize && w.err == nil {
 		w.err = fmt.Errorf("a part of kind %d has %d bytes", kind, len(body))
 	}

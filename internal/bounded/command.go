@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// maxTailBytes is how much a Tail keeps.
+	// maxTailBytes is how much a TailBuffer keeps.
 	maxTailBytes = 4 << 10
 	// pipeCloseTimeout is how long a command's child processes may keep its output open after it has exited or was
 	// killed.
@@ -28,7 +28,7 @@ func Output(cmd *exec.Cmd, limit int) ([]byte, error) {
 
 // CombinedOutput runs cmd and returns the last 4 KiB of its standard output and error, for use in messages.
 func CombinedOutput(cmd *exec.Cmd) ([]byte, error) {
-	var out Tail
+	var out TailBuffer
 	cmd.Stdout = &out
 	cmd.Stderr = &out
 	cmd.WaitDelay = pipeCloseTimeout
@@ -57,15 +57,15 @@ func (b *limitedBuffer) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Tail is a writer that keeps the last 4 KiB, which is where a failing program usually prints the reason.
-type Tail struct{ data []byte }
+// TailBuffer is a writer that keeps the last 4 KiB, which is where a failing program usually prints the reason.
+type TailBuffer struct{ data []byte }
 
 // Write implements io.Writer. It never fails.
-func (t *Tail) Write(p []byte) (int, error) {
+func (t *TailBuffer) Write(p []byte) (int, error) {
 	t.data = append(t.data, p...)
 	t.data = t.data[max(len(t.data)-maxTailBytes, 0):]
 	return len(p), nil
 }
 
 // String returns the last 4 KiB that were written.
-func (t *Tail) String() string { return string(t.data) }
+func (t *TailBuffer) String() string { return string(t.data) }

@@ -16,11 +16,11 @@ const (
 	maxCachedDates = 1000
 )
 
-// These caches hold the schedules compiled by [Of], and their lists of excluded days. Thousands of jobs share a few
+// These caches hold the schedules compiled by [CompileCached], and their lists of excluded days. Thousands of jobs share a few
 // schedules, and a new cluster leader needs all of them at once.
 var (
 	scheduleCache = boundedCache[saltpeter.Schedule, Schedule]{maxEntries: maxCachedSchedules}
-	datesCache    = boundedCache[string, Dates]{maxEntries: maxCachedDates}
+	datesCache    = boundedCache[string, Calendars]{maxEntries: maxCachedDates}
 )
 
 // boundedCache is a map that is safe for concurrent use and is cleared whenever it is full.
@@ -52,9 +52,9 @@ func (c *boundedCache[K, V]) put(key K, value *V) *V {
 	return value
 }
 
-// Of returns the compiled form of a job's schedule. If the schedule cannot be compiled, the result is never due and its
+// CompileCached returns the compiled form of a job's schedule. If the schedule cannot be compiled, the result is never due and its
 // Err method returns the reason.
-func Of(s *saltpeter.Schedule) *Schedule {
+func CompileCached(s *saltpeter.Schedule) *Schedule {
 	key := *s
 	key.Written = "" // redundant with the other fields
 	if cached := scheduleCache.get(key); cached != nil {
@@ -84,12 +84,12 @@ func invalidSchedule(err error) *Schedule {
 // Err returns the reason why the schedule could not be compiled, or nil.
 func (s *Schedule) Err() error { return s.err }
 
-// parseDatesCached is like ParseDates, but caches the result because many jobs share the same text.
-func parseDatesCached(text string) (*Dates, error) {
+// parseDatesCached is like ParseCalendars, but caches the result because many jobs share the same text.
+func parseDatesCached(text string) (*Calendars, error) {
 	if d := datesCache.get(text); d != nil {
 		return d, nil
 	}
-	d, err := ParseDates(text)
+	d, err := ParseCalendars(text)
 	if err != nil {
 		return nil, err
 	}

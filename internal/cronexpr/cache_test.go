@@ -15,7 +15,7 @@ func TestOfUsesAllScheduleFields(t *testing.T) {
 	}
 	start := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	next := func() string {
-		compiled := Of(&s)
+		compiled := CompileCached(&s)
 		if compiled.Err() != nil {
 			t.Fatal(compiled.Err())
 		}
@@ -32,7 +32,7 @@ func TestOfUsesAllScheduleFields(t *testing.T) {
 	for _, bad := range []saltpeter.Schedule{
 		{Sec: "0", Min: "61", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"}, {Timezone: "Mars/Olympus"},
 	} {
-		compiled := Of(&bad)
+		compiled := CompileCached(&bad)
 		if compiled.Err() == nil {
 			t.Errorf("%+v was compiled", bad)
 		}
@@ -50,11 +50,11 @@ func TestOfCachesSchedules(t *testing.T) {
 	s := saltpeter.Schedule{Min: "0", Hour: "1", Dom: "*", Mon: "*", Dow: "*"}
 	written := s
 	written.Written = "0 1 * * *"
-	if Of(&s) != Of(&written) {
+	if CompileCached(&s) != CompileCached(&written) {
 		t.Error("the same schedule was compiled twice")
 	}
 	for i := range maxCachedSchedules + 10 {
-		Of(&saltpeter.Schedule{Timezone: fmt.Sprint(i)})
+		CompileCached(&saltpeter.Schedule{Timezone: fmt.Sprint(i)})
 	}
 	if n := len(scheduleCache.entries); n > maxCachedSchedules {
 		t.Errorf("%d are kept", n)

@@ -1,6 +1,6 @@
 // Package cronexpr compiles cron schedules and finds the times at which they are due.
 //
-// [Parse] compiles a cron expression, [Compile] compiles separate [Fields], and [Of] compiles the schedule of a job.
+// [Parse] compiles a cron expression, [Compile] compiles separate [Fields], and [CompileCached] compiles the schedule of a job.
 // Each returns a [Schedule]. The package has its own strict grammar, and its errors suggest what to write instead. The
 // gronx library must accept the items too, and the tests compare their meaning with gronx's. A compiled schedule
 // consists of bit sets, so finding the next time takes a few bit scans and no allocation.
@@ -38,12 +38,12 @@ type Options struct {
 	// Every limits the schedule to every nth day, week or month, as in `2 weeks from 2026-01-10`. Weeks start on
 	// Monday.
 	Every string
-	// Except lists the days on which the schedule is not due, in the syntax of [Dates]. These days also don't count as
+	// Except lists the days on which the schedule is not due, in the syntax of [Calendars]. These days also don't count as
 	// working days in forms such as 15W and LW.
 	Except string
 }
 
-// Schedule is a compiled schedule. Create it with Of, Compile or Parse; it is safe for concurrent use.
+// Schedule is a compiled schedule. Create it with CompileCached, Compile or Parse; it is safe for concurrent use.
 type Schedule struct {
 	sec, min uint64
 	hour     uint32
@@ -113,8 +113,8 @@ func (s *Schedule) Next(after time.Time) (time.Time, bool) {
 	return time.Unix(unix, 0).In(s.loc), true
 }
 
-// Never reports whether the schedule is never due after the given time.
-func (s *Schedule) Never(after time.Time) bool {
+// IsNeverDueAfter reports whether the schedule is never due after the given time.
+func (s *Schedule) IsNeverDueAfter(after time.Time) bool {
 	_, ok := s.NextUnix(after.Unix())
 	return !ok
 }

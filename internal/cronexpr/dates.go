@@ -11,9 +11,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// Dates is a set of named lists of days, such as holiday calendars. It is parsed from text such as `holidays(25
+// Calendars is a set of named lists of days, such as holiday calendars. It is parsed from text such as `holidays(25
 // dec,2027-03-26),2026-12-24`. Days outside parentheses belong to no named list.
-type Dates struct {
+type Calendars struct {
 	lists   []namedDateList
 	allDays daySet // union of all lists
 }
@@ -21,7 +21,7 @@ type Dates struct {
 type namedDateList struct {
 	name   string
 	items  []dateSpan
-	packed []*daySet // see FormatSpans
+	packed []*daySet // see FormatDateSpans
 }
 
 // dateSpan is a range of days that occurs either once or every year.
@@ -44,7 +44,7 @@ type annualDay struct {
 // DateHint is the hint that shows users how to write dates.
 const DateHint = `examples: 2026-12-24, 2026-12-28..2026-12-31, 25 dec or 4th thu nov`
 
-// NormalizeDate parses one item of a list of days and returns it in the canonical form that Dates uses.
+// NormalizeDate parses one item of a list of days and returns it in the canonical form that Calendars uses.
 func NormalizeDate(text string) (string, error) {
 	it, err := parseDateSpan(text)
 	if err != nil {
@@ -53,12 +53,12 @@ func NormalizeDate(text string) (string, error) {
 	return it.String(), nil
 }
 
-// ParseDates parses text in the syntax described for Dates.
-func ParseDates(text string) (*Dates, error) {
+// ParseCalendars parses text in the syntax described for Calendars.
+func ParseCalendars(text string) (*Calendars, error) {
 	if strings.Count(text, packedPrefix) > maxPackedSets {
 		return nil, fmt.Errorf("has more than %d large calendar files", maxPackedSets)
 	}
-	d := &Dates{}
+	d := &Calendars{}
 	for rest := text; rest != ""; {
 		end := strings.IndexAny(rest, ",(")
 		if end >= 0 && rest[end] == '(' {
@@ -91,7 +91,7 @@ func ParseDates(text string) (*Dates, error) {
 	return d, nil
 }
 
-func (d *Dates) addList(name, items string) error {
+func (d *Calendars) addList(name, items string) error {
 	list := namedDateList{name: name}
 	for text := range strings.SplitSeq(items, ",") {
 		if text == "" {
@@ -115,7 +115,7 @@ func (d *Dates) addList(name, items string) error {
 	return nil
 }
 
-func (d *Dates) addToAllDays(it dateSpan) {
+func (d *Calendars) addToAllDays(it dateSpan) {
 	if !it.yearly {
 		d.allDays.addSpan(it.from, it.to)
 		return
@@ -125,9 +125,9 @@ func (d *Dates) addToAllDays(it dateSpan) {
 	}
 }
 
-// NameOf returns the name of the first list that contains the given day. If the day matches an item outside any named
+// NameOfListContaining returns the name of the first list that contains the given day. If the day matches an item outside any named
 // list, it returns the text of that item. It returns "" if nothing matches.
-func (d *Dates) NameOf(year, month, day int) string {
+func (d *Calendars) NameOfListContaining(year, month, day int) string {
 	epochDay := monthStartDay(year, month) + int64(day) - 1
 	for _, list := range d.lists {
 		if slices.ContainsFunc(list.packed, func(set *daySet) bool { return set.contains(epochDay) }) {
@@ -143,7 +143,7 @@ func (d *Dates) NameOf(year, month, day int) string {
 }
 
 // Names returns the name of each named list, and the text of each item outside a named list.
-func (d *Dates) Names() (names []string) {
+func (d *Calendars) Names() (names []string) {
 	for _, list := range d.lists {
 		if list.name != "" {
 			names = append(names, list.name)
@@ -307,7 +307,7 @@ func parseRecurrence(text string) (*recurrence, error) {
 		return nil, fmt.Errorf("%q is not a valid interval", truncateText(text))
 	case n > maxRecurrenceInterval:
 		return nil, fmt.Errorf("an interval of %s is too long (limit %d)",
-			units.Count(n, strings.TrimSuffix(unit, "s")), maxRecurrenceInterval)
+			units.FormatCount(n, strings.TrimSuffix(unit, "s")), maxRecurrenceInterval)
 	case len(tokens) != 4 || tokens[2] != "from":
 		return nil, fmt.Errorf("%q has no start date", truncateText(text))
 	}
@@ -319,7 +319,7 @@ func parseRecurrence(text string) (*recurrence, error) {
 const maxRecurrenceInterval = 1000
 
 func (r *recurrence) String() string {
-	return "every " + units.Count(r.n, strings.TrimSuffix(r.unit, "s")) + " from " + formatDate(r.from)
+	return "every " + units.FormatCount(r.n, strings.TrimSuffix(r.unit, "s")) + " from " + formatDate(r.from)
 }
 
 // selectedDaysInMonth returns the days of d's month that the recurrence selects, as a bit set.
@@ -351,7 +351,7 @@ func weekNumber(epochDay int64) int64 { return (epochDay + 3) / 7 }
 // dayFilter restricts a schedule's days according to Options.Every and Options.Except.
 type dayFilter struct {
 	every  *recurrence
-	except *Dates
+	except *Calendars
 	// dayItems holds the items of the day-of-month and day-of-week fields if the schedule refers to working days (W or
 	// LW). Otherwise it is nil. The items must be evaluated again for each month, because excluded days are not working
 	// days.
@@ -409,8 +409,8 @@ func combineDayFieldBits(dom, dow uint32, or bool) uint32 {
 	return dom & dow
 }
 
-// Except returns the names of the calendars and dates on which the schedule is not due.
-func (s *Schedule) Except() []string {
+// ExcludedDateNames returns the names of the calendars and dates on which the schedule is not due.
+func (s *Schedule) ExcludedDateNames() []string {
 	if s.filter == nil || s.filter.except == nil {
 		return nil
 	}
@@ -434,7 +434,7 @@ func (s *Schedule) SkipReason(t time.Time) string {
 		return s.filter.every.String()
 	}
 	if s.filter.except != nil {
-		return s.filter.except.NameOf(year, int(month), day)
+		return s.filter.except.NameOfListContaining(year, int(month), day)
 	}
 	return ""
 }

@@ -222,7 +222,7 @@ func referenceDomMatches(day time.Time, dom string, excluded map[string]bool) bo
 }
 
 func TestExplainListsSkippedDays(t *testing.T) {
-	e := Explain(Definition{Expr: "0 3 * * sat", Every: "2 weeks from 2026-12-12", Except: "xmas(26 dec)"},
+	e := Explain(ScheduleText{Expr: "0 3 * * sat", Every: "2 weeks from 2026-12-12", Except: "xmas(26 dec)"},
 		mustParseTime(t, "2026-12-12T12:00:00Z"), 1)
 	want := []SkippedDay{
 		{"2026-12-19", "every 2 weeks from 2026-12-12"},

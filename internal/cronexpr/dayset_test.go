@@ -7,8 +7,8 @@ import (
 )
 
 func TestFormatSpansListsFewDaysAsDates(t *testing.T) {
-	got := FormatSpans([][2]int64{{0, 0}, {30, 32}})
-	if want := "1970-01-01,1970-01-31..1970-02-02"; got != want || HasPackedDays(got) {
+	got := FormatDateSpans([][2]int64{{0, 0}, {30, 32}})
+	if want := "1970-01-01,1970-01-31..1970-02-02"; got != want || HasCompressedDays(got) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
@@ -24,8 +24,8 @@ func TestFormatSpansPacksManyDays(t *testing.T) {
 			spans = append(spans, [2]int64{day, day})
 		}
 	}
-	text := FormatSpans(spans)
-	if !HasPackedDays(text) || len(text) > 9000 {
+	text := FormatDateSpans(spans)
+	if !HasCompressedDays(text) || len(text) > 9000 {
 		t.Fatalf("%d bytes: %.40s", len(text), text)
 	}
 	_, s, err := Parse("0 0 * * *", Options{Except: "off(" + text + ")"})
@@ -34,13 +34,13 @@ func TestFormatSpansPacksManyDays(t *testing.T) {
 	}
 	for day := range end {
 		at := dateFromEpochDay(day)
-		reason := s.filter.except.NameOf(at.year, at.month, at.day)
+		reason := s.filter.except.NameOfListContaining(at.year, at.month, at.day)
 		if s.Due(day*daySeconds) == want[day] || (reason == "off") != want[day] {
 			t.Fatalf("%s: reason %q, want excluded %v", formatDate(day), reason, want[day])
 		}
 	}
 	for _, bad := range []string{text, "off(" + text[:100] + ")", strings.Repeat("off("+text+"),", maxPackedSets+1)} {
-		if _, err := ParseDates(bad); err == nil {
+		if _, err := ParseCalendars(bad); err == nil {
 			t.Errorf("%.40s (%d bytes) is accepted", bad, len(bad))
 		}
 	}

@@ -29,20 +29,20 @@ type SkippedDay struct {
 	For string `json:"for"`
 }
 
-// SkippedByEvery reports whether the day is skipped because of a recurrence such as "every 2 weeks", the most common
+// SkippedByRecurrence reports whether the day is skipped because of a recurrence such as "every 2 weeks", the most common
 // reason.
-func (d SkippedDay) SkippedByEvery() bool { return strings.HasPrefix(d.For, "every ") }
+func (d SkippedDay) SkippedByRecurrence() bool { return strings.HasPrefix(d.For, "every ") }
 
-// Definition is a schedule as the user writes it. Zone is an IANA time zone name, or "" for UTC. Match is the day_match
+// ScheduleText is a schedule as the user writes it. Zone is an IANA time zone name, or "" for UTC. Match is the day_match
 // setting, either "or" or "and". It may be empty if the expression is unambiguous.
-type Definition struct{ Expr, Zone, Match, Every, Except string }
+type ScheduleText struct{ Expr, Zone, Match, Every, Except string }
 
 // maxExplanationItems is the maximum length of each list in an Explanation: the scheduled times and the skipped days.
 const maxExplanationItems = 1000
 
 // Explain parses a schedule and lists its next n scheduled times after the given time. It lists at most 1,000 times,
 // and fewer if the schedule ends.
-func Explain(def Definition, after time.Time, n int) Explanation {
+func Explain(def ScheduleText, after time.Time, n int) Explanation {
 	loc, zoneErr := LoadLocation(def.Zone)
 	_, s, err := Parse(def.Expr, Options{
 		Location: loc, Or: def.Match == "or", And: def.Match == "and", Every: def.Every, Except: def.Except,
@@ -59,7 +59,7 @@ func (s *Schedule) Explain(after time.Time, n int) Explanation {
 		return Explanation{Errors: collectFieldErrors(s.err)}
 	}
 	e := Explanation{
-		Valid: true, Never: s.Never(after), Next: []time.Time{}, Warnings: append([]string{}, s.Warnings()...),
+		Valid: true, Never: s.IsNeverDueAfter(after), Next: []time.Time{}, Warnings: append([]string{}, s.Warnings()...),
 	}
 	start := after
 	for range min(n, maxExplanationItems) {

@@ -123,7 +123,7 @@ func splitFields(expr string) (Fields, map[string]int, error) {
 		firstField = 1
 	case 6, 7:
 	default:
-		return Fields{}, nil, errorForWholeExpr(expr, "the expression has "+units.Count(len(texts), "field"),
+		return Fields{}, nil, errorForWholeExpr(expr, "the expression has "+units.FormatCount(len(texts), "field"),
 			`write 5 (min hour dom mon dow), 6 (sec first) or 7 (sec min hour dom mon dow year), or one of `+macroNames)
 	}
 	all := [7]string{0: "0", 6: "*"}

@@ -118,7 +118,7 @@ func TestNeverDueAgain(t *testing.T) {
 		"0 1 5 23 11 * 2026": false,
 		"0 0 0 31W 4 * *":    true,
 	} {
-		if got := mustCompile(t, expr, Options{}).Never(now); got != want {
+		if got := mustCompile(t, expr, Options{}).IsNeverDueAfter(now); got != want {
 			t.Errorf("%q: never is %v", expr, got)
 		}
 	}
@@ -180,15 +180,15 @@ func TestExplainJSON(t *testing.T) {
 			`"message":"the step is larger than the field's maximum 59",` +
 			`"hint":"write \"0\", the only value that it could match"}]}`},
 	} {
-		got, err := json.Marshal(Explain(Definition{Expr: c.expr, Zone: c.zone}, after, c.n))
+		got, err := json.Marshal(Explain(ScheduleText{Expr: c.expr, Zone: c.zone}, after, c.n))
 		if err != nil || string(got) != c.want {
 			t.Errorf("%q: %v\n got  %s\n want %s", c.expr, err, got, c.want)
 		}
 	}
-	if e := Explain(Definition{Expr: "0 99 * * *", Zone: "Mars/Olympus"}, after, 1); e.Valid || len(e.Errors) != 2 {
+	if e := Explain(ScheduleText{Expr: "0 99 * * *", Zone: "Mars/Olympus"}, after, 1); e.Valid || len(e.Errors) != 2 {
 		t.Errorf("a bad expression in a bad zone: %+v, want both problems", e)
 	}
-	if e := Explain(Definition{Expr: "* * * * * *"}, after, 1e9); len(e.Next) != maxExplanationItems {
+	if e := Explain(ScheduleText{Expr: "* * * * * *"}, after, 1e9); len(e.Next) != maxExplanationItems {
 		t.Errorf("%d instants, want %d", len(e.Next), maxExplanationItems)
 	}
 }

@@ -68,7 +68,7 @@ func TestDateWarning(t *testing.T) {
 		"29 feb":                   "",
 		"2027-01-01..2027-01-05":   "",
 	} {
-		if got := DateWarning(text, 2028); !strings.Contains(got, want) || (got == "") != (want == "") {
+		if got := DateRangeWarning(text, 2028); !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%s: %q, want %q", text, got, want)
 		}
 	}

@@ -1,7 +1,7 @@
 // Package entry encodes a batch of opaque commands as one Raft log entry.
 //
 // An entry costs two disk syncs regardless of its size, so the leader combines the commands proposed within a
-// millisecond or two into one entry with [Append]. The state machine separates them with [Split].
+// millisecond or two into one entry with [AppendCommand]. The state machine separates them with [SplitCommands].
 //
 // The first byte is the format version, so that one release can either read or cleanly reject another release's log.
 // Each command follows as its length (unsigned varint) and its bytes. An entry without commands is valid, and is used
@@ -19,12 +19,12 @@ import (
 // Version is the format version that this release writes as the first byte of every entry.
 const Version = 1
 
-// ErrMalformed is wrapped by the error that Split returns for data that Append did not produce.
+// ErrMalformed is wrapped by the error that SplitCommands returns for data that AppendCommand did not produce.
 var ErrMalformed = errors.New("malformed log entry")
 
-// Append adds a command to the Raft log entry in dst, and returns the extended slice. An empty dst starts a new entry.
-// A nil cmd adds nothing, so Append(nil, nil) returns an entry without commands.
-func Append(dst, cmd []byte) []byte {
+// AppendCommand adds a command to the Raft log entry in dst, and returns the extended slice. An empty dst starts a new entry.
+// A nil cmd adds nothing, so AppendCommand(nil, nil) returns an entry without commands.
+func AppendCommand(dst, cmd []byte) []byte {
 	if len(dst) == 0 {
 		dst = append(dst, Version)
 	}
@@ -35,8 +35,8 @@ func Append(dst, cmd []byte) []byte {
 	return append(dst, cmd...)
 }
 
-// Overhead returns the size of the length prefix that Append adds to a command of n bytes.
-func Overhead(n int) int {
+// LengthPrefixSize returns the size of the length prefix that AppendCommand adds to a command of n bytes.
+func LengthPrefixSize(n int) int {
 	size := 1
 	for v := uint64(n); v >= 0x80; v >>= 7 {
 		size++
@@ -44,9 +44,9 @@ func Overhead(n int) int {
 	return size
 }
 
-// Split returns the commands in a Raft log entry, in order. The results point into data, so the caller must not modify
+// SplitCommands returns the commands in a Raft log entry, in order. The results point into data, so the caller must not modify
 // it while they are in use. Any error wraps ErrMalformed.
-func Split(data []byte) ([][]byte, error) {
+func SplitCommands(data []byte) ([][]byte, error) {
 	if len(data) == 0 {
 		return nil, fmt.Errorf("%w: empty", ErrMalformed)
 	}
@@ -57,7 +57,7 @@ func Split(data []byte) ([][]byte, error) {
 	cmds := make([][]byte, 0, 1)
 	for len(rest) > 0 {
 		size, n := binary.Uvarint(rest)
-		if n <= 0 || n != Overhead(int(size)) || size > uint64(len(rest)-n) {
+		if n <= 0 || n != LengthPrefixSize(int(size)) || size > uint64(len(rest)-n) {
 			return nil, fmt.Errorf("%w: length of command %d at byte %d", ErrMalformed, len(cmds), len(data)-len(rest))
 		}
 		end := n + int(size)

@@ -16,11 +16,11 @@ func TestAppendSplitRoundTrip(t *testing.T) {
 	}
 	for name, cmds := range tests {
 		t.Run(name, func(t *testing.T) {
-			data := Append(nil, nil)
+			data := AppendCommand(nil, nil)
 			for _, cmd := range cmds {
-				data = Append(data, cmd)
+				data = AppendCommand(data, cmd)
 			}
-			got, err := Split(data)
+			got, err := SplitCommands(data)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -47,7 +47,7 @@ func TestSplitRejectsMalformedEntry(t *testing.T) {
 	}
 	for name, data := range tests {
 		t.Run(name, func(t *testing.T) {
-			if cmds, err := Split(data); !errors.Is(err, ErrMalformed) {
+			if cmds, err := SplitCommands(data); !errors.Is(err, ErrMalformed) {
 				t.Fatalf("Split = %q, %v, want ErrMalformed", cmds, err)
 			}
 		})
@@ -55,8 +55,8 @@ func TestSplitRejectsMalformedEntry(t *testing.T) {
 }
 
 func TestSplitLimitsSliceCapacity(t *testing.T) {
-	data := Append(Append(nil, []byte("ab")), []byte("cd"))
-	cmds, err := Split(data)
+	data := AppendCommand(AppendCommand(nil, []byte("ab")), []byte("cd"))
+	cmds, err := SplitCommands(data)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,25 +68,25 @@ func TestSplitLimitsSliceCapacity(t *testing.T) {
 
 func TestOverheadIsExact(t *testing.T) {
 	for _, n := range []int{0, 1, 127, 128, 16383, 16384, 1 << 20} {
-		got := len(Append(Append(nil, nil), make([]byte, n))) - 1 - n
-		if got != Overhead(n) {
-			t.Errorf("overhead of %d bytes = %d, Append added %d", n, Overhead(n), got)
+		got := len(AppendCommand(AppendCommand(nil, nil), make([]byte, n))) - 1 - n
+		if got != LengthPrefixSize(n) {
+			t.Errorf("overhead of %d bytes = %d, Append added %d", n, LengthPrefixSize(n), got)
 		}
 	}
 }
 
 func FuzzSplit(f *testing.F) {
 	f.Add([]byte{Version})
-	f.Add(Append(Append(nil, []byte("a")), []byte{}))
+	f.Add(AppendCommand(AppendCommand(nil, []byte("a")), []byte{}))
 	f.Add([]byte{Version, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1})
 	f.Fuzz(func(t *testing.T, data []byte) {
-		cmds, err := Split(data)
+		cmds, err := SplitCommands(data)
 		if err != nil {
 			return
 		}
-		reencoded := Append(nil, nil)
+		reencoded := AppendCommand(nil, nil)
 		for _, cmd := range cmds {
-			reencoded = Append(reencoded, cmd)
+			reencoded = AppendCommand(reencoded, cmd)
 		}
 		if !bytes.Equal(reencoded, data) {
 			t.Fatalf("an entry has two encodings: %x and %x", data, reencoded)
@@ -95,14 +95,14 @@ func FuzzSplit(f *testing.F) {
 }
 
 func BenchmarkSplit1024(b *testing.B) {
-	data := Append(nil, nil)
+	data := AppendCommand(nil, nil)
 	for range 1024 {
-		data = Append(data, make([]byte, 200))
+		data = AppendCommand(data, make([]byte, 200))
 	}
 	b.SetBytes(int64(len(data)))
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := Split(data); err != nil {
+		if _, err := SplitCommands(data); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -2,14 +2,14 @@ package grep
 
 import "github.com/syscollective/saltpeter"
 
-// LineMatcher selects the lines that a Scan finds. Pattern implements it.
+// LineMatcher selects the lines that a ScanRequest finds. Pattern implements it.
 type LineMatcher interface {
 	May(lines []byte) bool
 	Match(line []byte) bool
 }
 
-// Scan describes one pass over stored output. Its callbacks all run on the goroutine that requested the scan.
-type Scan struct {
+// ScanRequest describes one pass over stored output. Its callbacks all run on the goroutine that requested the scan.
+type ScanRequest struct {
 	Matcher LineMatcher
 	// MinRun and MaxRun are the inclusive range of run numbers to read.
 	MinRun, MaxRun uint64

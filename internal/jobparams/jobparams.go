@@ -16,32 +16,32 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Problem describes a job parameter that is unknown, invalid or missing.
-type Problem struct {
+// InvalidParam describes a job parameter that is unknown, invalid or missing.
+type InvalidParam struct {
 	Message string
 	Hint    string // how to correct the value
 }
 
 // Check validates parameter values against the parameters that the job declares. It returns the first problem, or nil.
-func Check(job *saltpeter.Job, values map[string]string) *Problem {
+func Check(job *saltpeter.Job, values map[string]string) *InvalidParam {
 	known := slices.Sorted(maps.Keys(job.Parameters))
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		pattern, ok := job.Parameters[name]
 		if !ok {
 			hint := "known: " + cmp.Or(strings.Join(known, ", "), "none")
-			return &Problem{name + " is not a parameter of the job", hint}
+			return &InvalidParam{name + " is not a parameter of the job", hint}
 		}
 		value := values[name]
 		anchored, err := regexp.Compile(`^(?:` + pattern + `)$`)
 		if err != nil || !anchored.MatchString(value) || strings.ContainsRune(value, 0) {
-			return &Problem{fmt.Sprintf("%s=%q is not allowed", name, value), "the whole value must match " + pattern}
+			return &InvalidParam{fmt.Sprintf("%s=%q is not allowed", name, value), "the whole value must match " + pattern}
 		}
 	}
 	for _, name := range known {
 		_, isSet := values[name]
 		_, hasDefault := job.Env[name]
 		if !isSet && !hasDefault {
-			return &Problem{name + " is missing", "such as: spctl start " + job.Name + " " + name + "=…"}
+			return &InvalidParam{name + " is missing", "such as: spctl start " + job.Name + " " + name + "=…"}
 		}
 	}
 	return nil

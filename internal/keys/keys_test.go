@@ -72,7 +72,7 @@ func TestLoadOrCreateWritesOnceAndReadsBack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if first.Pin() != second.Pin() {
+	if first.GatewayCAPin() != second.GatewayCAPin() {
 		t.Fatal("the second start made a key of its own")
 	}
 	files, err := os.ReadDir(filepath.Dir(path))
@@ -230,12 +230,12 @@ func TestLaunchSelectsKeyByID(t *testing.T) {
 		t.Fatal("the rings don't know what they list")
 	}
 	token, pin, ok := both.LaunchCredentials(old.NewestID(), 4, "c", "l")
-	if !ok || pin != old.Pin() || token != old.StartToken(4, "c", "l") {
+	if !ok || pin != old.GatewayCAPin() || token != old.StartToken(4, "c", "l") {
 		t.Errorf("under the old key: %q, %s, %t", token, pin, ok)
 	}
 	for _, id := range []string{"", both.NewestID()} {
 		token, pin, ok = both.LaunchCredentials(id, 4, "c", "l")
-		if !ok || pin != both.Pin() || token != both.StartToken(4, "c", "l") {
+		if !ok || pin != both.GatewayCAPin() || token != both.StartToken(4, "c", "l") {
 			t.Errorf("under %q: %q, %s, %t", id, token, pin, ok)
 		}
 	}
@@ -245,7 +245,7 @@ func TestLaunchSelectsKeyByID(t *testing.T) {
 }
 
 func TestPinRoundTrip(t *testing.T) {
-	pin := mustKeyring(t, testKey(1)).Pin()
+	pin := mustKeyring(t, testKey(1)).GatewayCAPin()
 	got, err := ParsePin(pin.String())
 	if err != nil || got != pin {
 		t.Fatalf("ParsePin = %v, %v", got, err)

@@ -170,14 +170,14 @@ func TestPinnedClientVerifiesPin(t *testing.T) {
 		pin     Pin
 		ok      bool
 	}{
-		"own key":              {old, old.Pin(), true},
-		"older of two":         {both, old.Pin(), true},
-		"newer of two":         {both, next.Pin(), true},
-		"key that is not here": {next, old.Pin(), false},
+		"own key":              {old, old.GatewayCAPin(), true},
+		"older of two":         {both, old.GatewayCAPin(), true},
+		"newer of two":         {both, next.GatewayCAPin(), true},
+		"key that is not here": {next, old.GatewayCAPin(), false},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			server, err := tt.gateway.WrapperTLS()
+			server, err := tt.gateway.GatewayServerTLS()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -205,7 +205,7 @@ func TestPinnedClientRejectsForgedChains(t *testing.T) {
 		t.Fatal(err)
 	}
 	ca := mine.sets[0].gatewayCA.cert
-	if sha256.Sum256(ca.RawSubjectPublicKeyInfo) != mine.Pin() {
+	if sha256.Sum256(ca.RawSubjectPublicKeyInfo) != mine.GatewayCAPin() {
 		t.Fatal("the pin is not the authority's")
 	}
 	for name, server := range map[string]*tls.Config{
@@ -215,7 +215,7 @@ func TestPinnedClientRejectsForgedChains(t *testing.T) {
 		"authority first": forge([][]byte{ca.Raw, ca.Raw}, tls.Certificate{PrivateKey: mine.sets[0].gatewayCA.key}),
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, _, _, clientErr := runHandshake(t, server, PinnedClientTLS(mine.Pin()))
+			_, _, _, clientErr := runHandshake(t, server, PinnedClientTLS(mine.GatewayCAPin()))
 			if !errors.Is(clientErr, ErrPeer) {
 				t.Fatalf("client: %v, want ErrPeer", clientErr)
 			}
@@ -240,11 +240,11 @@ func BenchmarkWrapperHandshake(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	server, err := r.WrapperTLS()
+	server, err := r.GatewayServerTLS()
 	if err != nil {
 		b.Fatal(err)
 	}
-	client := PinnedClientTLS(r.Pin())
+	client := PinnedClientTLS(r.GatewayCAPin())
 	for b.Loop() {
 		if _, _, serverErr, clientErr := runHandshake(b, server, client); serverErr != nil || clientErr != nil {
 			b.Fatal(serverErr, clientErr)

@@ -47,7 +47,7 @@ func BenchmarkAppend(b *testing.B) {
 					}
 					m := s.Manifest()
 					must(b, s.Compact(1, m.Segments[len(m.Segments)-1].No))
-					must(b, s.Release(s.Manifest()))
+					must(b, s.DeleteObsoleteSegments(s.Manifest()))
 				}
 			}
 		})

@@ -37,12 +37,12 @@ func (s *Store) NextCompaction() (firstNo, lastNo uint64, ok bool) {
 	return 0, 0, false
 }
 
-// NextDropCleanup returns the oldest segment with deleted frames. Compacting it helps to free later deletion markers,
+// NextDeletionMarkerCleanup returns the oldest segment with deleted frames. Compacting it helps to free later deletion markers,
 // which must be kept while those frames exist. ok is false unless the markers in sealed segments take more space than
 // one segment.
 //
 // Do not loop until ok is false: after each compaction, the next segment may become the oldest one with deleted frames.
-func (s *Store) NextDropCleanup() (firstNo, lastNo uint64, ok bool) {
+func (s *Store) NextDeletionMarkerCleanup() (firstNo, lastNo uint64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if !s.complete {
@@ -134,7 +134,7 @@ func (s *Store) countMergeableSegments(sealed []*segment) int {
 // If a source segment is corrupt, the outcome depends on Options.PeersHaveCopies. With that option, the result is
 // recorded as missing. Without it, the node keeps the sources, and CompactionErr reports the error.
 func (s *Store) Compact(firstNo, lastNo uint64) error {
-	if err := s.Failed(); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	s.mu.RLock()
@@ -178,7 +178,7 @@ func (s *Store) Compact(firstNo, lastNo uint64) error {
 //     from a peer.
 //   - After any other read error, the source segments are kept unchanged.
 func (s *Store) abortCompaction(sources []*segment, out *segment, err error) error {
-	if storeErr := s.Failed(); storeErr != nil {
+	if storeErr := s.Err(); storeErr != nil {
 		return storeErr
 	}
 	if removeErr := s.files.remove(out.fileName()); removeErr != nil {

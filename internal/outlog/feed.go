@@ -6,8 +6,8 @@ import "slices"
 // behaves like a Store, including the rule that only the writer may change it.
 type Feed struct{ *Store }
 
-// Bounds describes the range of records in a Feed.
-type Bounds struct {
+// FeedBounds describes the range of records in a Feed.
+type FeedBounds struct {
 	First   uint64 // number of the oldest record, or Next if the feed is empty
 	Next    uint64 // number of the newest record plus 1, or 1 for a new feed
 	Dropped uint64 // total number of records dropped so far
@@ -28,7 +28,7 @@ func OpenFeed(fs FS, dir string, opts Options, m *Manifest) (*Feed, error) {
 // Append does nothing if the feed already has a record numbered seq or higher.
 func (f *Feed) Append(seq uint64, rec []byte, maxBytes int64) error {
 	if seq < f.Bounds().Next {
-		return f.Failed()
+		return f.Err()
 	}
 	if len(rec) > MaxData {
 		return ErrTooLarge
@@ -43,10 +43,10 @@ func (f *Feed) Append(seq uint64, rec []byte, maxBytes int64) error {
 }
 
 // Bounds returns the range of record numbers in the feed. The result is exact even while segments are missing.
-func (f *Feed) Bounds() Bounds {
+func (f *Feed) Bounds() FeedBounds {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	bounds := Bounds{Next: 1, Dropped: f.dropped}
+	bounds := FeedBounds{Next: 1, Dropped: f.dropped}
 	for _, seg := range slices.Backward(f.segs) {
 		if seg.Records > 0 {
 			bounds.Next = seg.LastSeq + 1

@@ -26,7 +26,7 @@ func mustOpenFeed(t fataler, fs FS, opts Options, m *Manifest) *Feed {
 	return f
 }
 
-// assertFeed reads f from several positions and checks its records and bounds. next is the expected Bounds.Next.
+// assertFeed reads f from several positions and checks its records and bounds. next is the expected FeedBounds.Next.
 func assertFeed(t fataler, f *Feed, next uint64) {
 	t.Helper()
 	bounds := f.Bounds()
@@ -65,7 +65,7 @@ func TestFeedDropsOldestSegments(t *testing.T) {
 	}
 	assertErrorIs(t, f.Append(201, make([]byte, MaxData+1), feedLimit), ErrTooLarge)
 	disk.FailWrites(io.ErrShortWrite, 0)
-	for seq := uint64(201); seq < 5000 && f.Failed() == nil; seq++ {
+	for seq := uint64(201); seq < 5000 && f.Err() == nil; seq++ {
 		_ = f.Append(seq, feedRecord(seq), feedLimit)
 	}
 	assertErrorIs(t, f.Append(5000, feedRecord(1), feedLimit), ErrFailed)
@@ -91,7 +91,7 @@ func TestFeedSurvivesCrashes(t *testing.T) {
 			"snapshot": func(t *rapid.T) {
 				m := f.Manifest()
 				must(t, f.Sync(m))
-				must(t, f.Release(m))
+				must(t, f.DeleteObsoleteSegments(m))
 				m = roundTripManifest(t, m)
 				durable, snapshotSeq = &m, next
 			},

@@ -10,17 +10,17 @@ import (
 // MaxData is the maximum size in bytes of the data in one frame or feed record.
 const MaxData = 1 << 20
 
-// Kind is the type of a frame.
-type Kind byte
+// FrameKind is the type of a frame.
+type FrameKind byte
 
 const (
 	// Data is the kind of a frame that contains output.
-	Data Kind = 1
+	Data FrameKind = 1
 	// Skip is the kind of a frame that replaces omitted output. Frame.Skipped is the number of omitted bytes.
-	Skip Kind = 2
+	Skip FrameKind = 2
 
-	kindDropKey Kind = 3
-	kindDropRun Kind = 4
+	kindDropKey FrameKind = 3
+	kindDropRun FrameKind = 4
 )
 
 // Key identifies the output stream of one run on one target machine.
@@ -34,7 +34,7 @@ type Frame struct {
 	// Seq is the frame's sequence number, which starts at 1 and increases. A Skip frame that replaces several frames
 	// has the number of the last one.
 	Seq      uint64
-	Kind     Kind
+	Kind     FrameKind
 	AtMillis uint64 // milliseconds since the command started
 	Skipped  uint64 // number of omitted bytes, for Skip frames only
 	// Data is set for Data frames only. It is valid only during the call that receives the frame.
@@ -88,8 +88,8 @@ func appendRecord(dst []byte, k Key, f Frame) []byte {
 	return dst
 }
 
-// Overhead returns how many bytes a frame occupies on disk in addition to its data.
-func Overhead(k Key, f *Frame) int {
+// FrameOverhead returns how many bytes a frame occupies on disk in addition to its data.
+func FrameOverhead(k Key, f *Frame) int {
 	n := frameHeaderLen + varintLen(k.Run) + varintLen(uint64(k.Target)) + varintLen(f.Seq) + varintLen(f.AtMillis)
 	if f.Kind == Skip {
 		n += varintLen(f.Skipped)
@@ -103,7 +103,7 @@ func varintLen(v uint64) int { return (bits.Len64(v|1) + 6) / 7 }
 func recordSize(header []byte) (int, error) {
 	kindAndLen := binary.LittleEndian.Uint32(header[4:])
 	bodyLen := int(kindAndLen & (1<<bodyLenBits - 1))
-	if k := Kind(kindAndLen >> bodyLenBits); k < Data || k > kindDropRun || bodyLen > maxBodyLen {
+	if k := FrameKind(kindAndLen >> bodyLenBits); k < Data || k > kindDropRun || bodyLen > maxBodyLen {
 		return 0, errFormat
 	}
 	return frameHeaderLen + bodyLen, nil
@@ -125,7 +125,7 @@ func decodeRecord(b []byte) (record, error) {
 		return record{}, errChecksum
 	}
 	r := record{size: n}
-	r.Kind = Kind(binary.LittleEndian.Uint32(b[4:]) >> bodyLenBits)
+	r.Kind = FrameKind(binary.LittleEndian.Uint32(b[4:]) >> bodyLenBits)
 	d := varintDecoder{buf: b[frameHeaderLen:]}
 	r.key.Run = d.uvarint()
 	r.key.Target = d.uint32()

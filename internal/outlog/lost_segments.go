@@ -2,7 +2,7 @@ package outlog
 
 import "errors"
 
-// DiscardLost replaces segments that no node has with empty ones, and discards any local remains of them. Reads work
+// DiscardLostSegments replaces segments that no node has with empty ones, and discards any local remains of them. Reads work
 // again once no other segment is missing. It ignores a segment that the store does not list with the same generation
 // (compaction count).
 //
@@ -10,8 +10,8 @@ import "errors"
 //
 // Deletion markers in the lost segments are lost too. The frames that they deleted reappear in the index, but no caller
 // reads or counts those frames.
-func (s *Store) DiscardLost(lost []SegmentInfo) error {
-	if err := s.Failed(); err != nil {
+func (s *Store) DiscardLostSegments(lost []SegmentInfo) error {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	for _, info := range lost {
@@ -57,12 +57,12 @@ func (s *Store) replaceWithEmptySegment(info SegmentInfo) {
 	}
 }
 
-// DiscardLost drops segments that no node has. It also drops all older segments, because a feed must not have gaps.
+// DiscardLostSegments drops segments that no node has. It also drops all older segments, because a feed must not have gaps.
 // Their records are counted as dropped. The caller must append at least one record afterward, and numbering continues
 // from that record.
-func (f *Feed) DiscardLost(lost []SegmentInfo) error {
+func (f *Feed) DiscardLostSegments(lost []SegmentInfo) error {
 	s := f.Store
-	if err := s.Failed(); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	var lastLost uint64

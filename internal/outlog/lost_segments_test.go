@@ -17,7 +17,7 @@ func mustReadStream(t *testing.T, s *Store, k Key) string {
 	return string(out)
 }
 
-// After DiscardLost, both existing and newly appended output can be read. A node that had the segments ends up with the
+// After DiscardLostSegments, both existing and newly appended output can be read. A node that had the segments ends up with the
 // same segment list, and a restart changes nothing.
 func TestLoseEmptiesLostSegments(t *testing.T) {
 	a, b, disk, _ := newRestoredPair(t)
@@ -28,8 +28,8 @@ func TestLoseEmptiesLostSegments(t *testing.T) {
 	k := Key{9, 9}
 	for _, s := range []*Store{a, b} {
 		must(t, s.Append(k, Frame{Seq: 1, Kind: Data, Data: []byte("before ")})) // on b, the head has a hole
-		must(t, s.DiscardLost(lost))
-		must(t, s.DiscardLost(lost))
+		must(t, s.DiscardLostSegments(lost))
+		must(t, s.DiscardLostSegments(lost))
 		must(t, s.Append(k, Frame{Seq: 2, Kind: Data, Data: []byte("after")}))
 		if !s.Complete() || len(s.Missing()) > 0 {
 			t.Fatal("reads don't work")
@@ -46,7 +46,7 @@ func TestLoseEmptiesLostSegments(t *testing.T) {
 	}
 	m := b.Manifest()
 	must(t, b.Sync(m))
-	must(t, b.Release(m))
+	must(t, b.DeleteObsoleteSegments(m))
 	must(t, b.Close())
 	disk.Crash()
 	opts := testOpts
@@ -70,8 +70,8 @@ func TestLoseKeepsOtherSegments(t *testing.T) {
 		t.Fatalf("%+v", lost)
 	}
 	for _, s := range []*Store{a, b} {
-		must(t, s.DiscardLost([]SegmentInfo{{No: 77, Last: 77}, {No: 3, Last: 3, Gen: 9}}))
-		must(t, s.DiscardLost(lost))
+		must(t, s.DiscardLostSegments([]SegmentInfo{{No: 77, Last: 77}, {No: 3, Last: 3, Gen: 9}}))
+		must(t, s.DiscardLostSegments(lost))
 	}
 	for _, k := range []Key{{1, 1}, {1, 2}} {
 		x, y := mustReadStream(t, a, k), mustReadStream(t, b, k)
@@ -111,10 +111,10 @@ func TestFeedContinuesAfterLostSegments(t *testing.T) {
 		t.Fatalf("%d are missing", len(lost))
 	}
 	for _, f := range []*Feed{a, b} {
-		must(t, f.DiscardLost(lost))
+		must(t, f.DiscardLostSegments(lost))
 		must(t, f.Append(31, rec, 1<<20))
-		must(t, f.DiscardLost(lost))
-		if got := f.Bounds(); got != (Bounds{First: 31, Next: 32, Dropped: 30}) {
+		must(t, f.DiscardLostSegments(lost))
+		if got := f.Bounds(); got != (FeedBounds{First: 31, Next: 32, Dropped: 30}) {
 			t.Errorf("%+v", got)
 		}
 		var seqs []uint64

@@ -118,7 +118,7 @@ func assertKeyOutput(t fataler, s *Store, k Key, want []Frame) int64 {
 		size += int64(len(appendRecord(nil, k, f)))
 	}
 	st, ok := s.Stat(k)
-	wantStat := Stat{want[len(want)-1].Seq, uint64(len(stream)), skipped, uint64(len(stream)) + skipped}
+	wantStat := OutputSize{want[len(want)-1].Seq, uint64(len(stream)), skipped, uint64(len(stream)) + skipped}
 	if !ok || st != wantStat {
 		t.Fatalf("%v: stat %+v %v, want %+v", k, st, ok, wantStat)
 	}
@@ -289,7 +289,7 @@ func (h *crashHarness) sync(t *rapid.T) {
 
 func (h *crashHarness) release(t *rapid.T) {
 	if h.durable != nil {
-		must(t, h.store.Release(*h.durable))
+		must(t, h.store.DeleteObsoleteSegments(*h.durable))
 	}
 }
 

@@ -43,7 +43,7 @@ func (s *Store) open(m *Manifest) error {
 // Restore replaces the store's contents with the segments listed in m. The manifest comes from another node's snapshot,
 // or from an earlier snapshot of this node. Matching local segments are kept, and the others are reported by Missing.
 func (s *Store) Restore(m Manifest) error {
-	if err := s.Failed(); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	if err := m.Validate(); err != nil {

@@ -28,7 +28,7 @@ func appendPack(t fataler, s *Store, run uint64, b []byte, size int, complete bo
 
 func packRun(t fataler, s *Store, run uint64) int {
 	t.Helper()
-	b, err := s.Pack(run)
+	b, err := s.BuildPack(run)
 	must(t, err)
 	if b != nil {
 		appendPack(t, s, run, b, PartBytes, true)
@@ -64,8 +64,8 @@ func (e suffixMatcher) Match(line []byte) bool { return bytes.HasSuffix(line, []
 // mustSearchSorted returns the sorted results of a search. It calls afterSegment after each segment.
 func mustSearchSorted(t fataler, s *Store, lines LineMatcher, afterSegment func()) (found []string) {
 	t.Helper()
-	stats, err := s.Search(context.Background(), &Query{Lines: lines, Next: func() bool { afterSegment(); return true },
-		Found: func(l Line) { found = append(found, fmt.Sprintf("%v %d %s", l.Key, l.AtMillis, l.Text)) }})
+	stats, err := s.Search(context.Background(), &SearchQuery{Lines: lines, Next: func() bool { afterSegment(); return true },
+		Found: func(l MatchedLine) { found = append(found, fmt.Sprintf("%v %d %s", l.Key, l.AtMillis, l.Text)) }})
 	must(t, err)
 	if stats.Unread > 0 {
 		t.Fatalf("%d segments were not read", stats.Unread)
@@ -86,7 +86,7 @@ func TestPackedReadsMatchUnpacked(t *testing.T) {
 		must(t, err)
 		seqs, isPacked := map[Key]uint64{}, map[uint64]bool{}
 		pack := func(run uint64, complete bool) {
-			b, err := s.Pack(run)
+			b, err := s.BuildPack(run)
 			must(t, err)
 			if b != nil && !isPacked[run] {
 				appendPack(t, s, run, b, 10+intn(200), complete)
@@ -249,7 +249,7 @@ func TestCorruptPackIsIsolated(t *testing.T) {
 		must(t, err)
 		appendRunOutput(t, s, 1, 3, func(i int) []byte { return fmt.Appendln(nil, "a", i%2) })
 		appendRunOutput(t, s, 2, 1, func(int) []byte { return []byte("whole\n") })
-		b, err := s.Pack(1)
+		b, err := s.BuildPack(1)
 		must(t, err)
 		at, cut := rapid.IntRange(0, len(b)-1).Draw(t, "at"), rapid.Bool().Draw(t, "cut")
 		b[at] = rapid.Byte().Draw(t, "byte")
@@ -285,7 +285,7 @@ func BenchmarkPacks(b *testing.B) {
 	must(b, s.Compact(1, 1<<20))
 	b.Run("pack", func(b *testing.B) {
 		for b.Loop() {
-			s.Pack(runs)
+			s.BuildPack(runs)
 		}
 	})
 	for name, runCount := range map[string]uint64{"read in one run": 1, "read across runs": runs} {

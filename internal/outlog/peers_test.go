@@ -60,7 +60,7 @@ func TestSupplyRejectsBadSegments(t *testing.T) {
 	}
 	must(t, b.Supply(info, bytes.NewReader(whole)))
 	assertErrorIs(t, b.Supply(info, bytes.NewReader(whole)), ErrStale)
-	must(t, b.Failed())
+	must(t, b.Err())
 }
 
 var errBroken = errors.New("stream broken")

@@ -13,8 +13,8 @@ import (
 // errPackChanged means that a run was packed, or that its pack was dropped, after a read started.
 var errPackChanged = errors.New("the run was packed or its pack was dropped during the read")
 
-// Stat describes the size of a key's output.
-type Stat struct {
+// OutputSize describes the size of a key's output.
+type OutputSize struct {
 	LastSeq uint64
 	Stored  uint64 // bytes in Data frames
 	Skipped uint64 // omitted bytes that Skip frames represent
@@ -23,9 +23,9 @@ type Stat struct {
 
 // Stat returns the size of a key's output without reading the output. ok is false if the key has no output, if segments
 // are missing on this node, or if the run's pack cannot be read.
-func (s *Store) Stat(k Key) (st Stat, ok bool) {
+func (s *Store) Stat(k Key) (st OutputSize, ok bool) {
 	err := s.withPackDirectory(k, func(p *packDirectory) error {
-		st = Stat{}
+		st = OutputSize{}
 		output, inPack := p.findTarget(k.Target)
 		ok = inPack
 		if inPack {
@@ -48,7 +48,7 @@ func (s *Store) Stat(k Key) (st Stat, ok bool) {
 		return ignoreErr(ErrNoOutput, err)
 	})
 	if err != nil {
-		return Stat{}, false
+		return OutputSize{}, false
 	}
 	st.Total = st.Stored + st.Skipped
 	return st, ok
@@ -86,11 +86,11 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 	})
 }
 
-// PackedFrames calls yield for the frames physically stored under k, in a run whose outputs were merged into a pack. If
+// RawFramesOfPackedRun calls yield for the frames physically stored under k, in a run whose outputs were merged into a pack. If
 // k is the run's PackKey, they are the pieces of the pack. Otherwise they are the frames appended after the merge.
 //
 // It returns the same errors as Frames.
-func (s *Store) PackedFrames(k Key, yield func(Frame) bool) error {
+func (s *Store) RawFramesOfPackedRun(k Key, yield func(Frame) bool) error {
 	return ignoreErr(errPackChanged, s.forEachFrameIgnoringPack(k, true, 0, yield))
 }
 

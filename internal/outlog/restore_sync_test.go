@@ -27,7 +27,7 @@ func TestRestoreDuringSync(t *testing.T) {
 		must(t, s.Restore(peerManifest))
 		wg.Wait()
 		assertErrorIs(t, s.Sync(ownManifest), ErrStale)
-		must(t, s.Failed())
+		must(t, s.Err())
 		must(t, s.Sync(s.Manifest()))
 	}
 }

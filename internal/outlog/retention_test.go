@@ -26,7 +26,7 @@ func TestCompactionKeepsStoreSmall(t *testing.T) {
 		for n := 0; ; n++ {
 			from, to, ok := s.NextCompaction()
 			if !ok {
-				from, to, ok = s.NextDropCleanup()
+				from, to, ok = s.NextDeletionMarkerCleanup()
 			}
 			if !ok {
 				break
@@ -42,7 +42,7 @@ func TestCompactionKeepsStoreSmall(t *testing.T) {
 				t.Fatal("more segments than before")
 			}
 		}
-		must(t, s.Release(s.Manifest()))
+		must(t, s.DeleteObsoleteSegments(s.Manifest()))
 		usage := s.Usage()
 		if limit := 3*usage.Live + 8*s.opts.SegmentBytes; usage.Total > limit {
 			t.Fatalf("run %d: %+v on disk, want at most %d", run, usage, limit)

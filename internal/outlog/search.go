@@ -29,8 +29,8 @@ type LineMatcher interface {
 	Match(line []byte) bool
 }
 
-// Line is a search result. Text has no line feed and is valid only during the call to Query.Found.
-type Line struct {
+// MatchedLine is a search result. Text has no line feed and is valid only during the call to SearchQuery.Found.
+type MatchedLine struct {
 	Key      Key
 	AtMillis uint64 // time of the frame in which the line starts
 	Segment  uint64
@@ -38,8 +38,8 @@ type Line struct {
 	Text     []byte
 }
 
-// Query describes a search through all stored output.
-type Query struct {
+// SearchQuery describes a search through all stored output.
+type SearchQuery struct {
 	Lines LineMatcher
 	// Segment reports whether to read a segment, given the lowest and highest run that it has output of. If it is nil,
 	// all segments are read.
@@ -47,7 +47,7 @@ type Query struct {
 	// Run reports whether to search the output of a run. If it is nil, all runs are searched.
 	Run func(run uint64) bool
 	// Found is called for each matching line. The lines of one segment arrive in no particular order.
-	Found func(Line)
+	Found func(MatchedLine)
 	// Next is called after each segment and reports whether the search should continue.
 	Next func() bool
 }
@@ -63,13 +63,13 @@ type SearchStats struct {
 //
 // It returns ErrSegmentsMissing while segments are missing, ErrStale if the store is restored during the search, and
 // ctx.Err() if ctx is done.
-func (s *Store) Search(ctx context.Context, q *Query) (SearchStats, error) {
+func (s *Store) Search(ctx context.Context, q *SearchQuery) (SearchStats, error) {
 	sr := &searcher{
 		store:             s,
 		query:             q,
 		lineByKey:         make(map[Key]int32),
-		continuations:     make(map[Key]Line),
-		nextContinuations: make(map[Key]Line),
+		continuations:     make(map[Key]MatchedLine),
+		nextContinuations: make(map[Key]MatchedLine),
 		packedSince:       make(map[Key]extent),
 	}
 	s.mu.Lock()
@@ -142,7 +142,7 @@ func (sr *searcher) isFrameLive(k Key, seg uint64, off int64) bool {
 // searcher holds the state of one call to Search.
 type searcher struct {
 	store       *Store
-	query       *Query
+	query       *SearchQuery
 	epoch       uint64
 	views       []*segmentView
 	pinnedViews int // number of views whose files keepSegmentFilesOpen has tried to open
@@ -162,12 +162,12 @@ type searcher struct {
 	lastLines []partialLine
 	// A line can start in one segment and end in a later one. continuations holds such line endings from the later
 	// segments, which were searched first. nextContinuations collects them for the segment that is searched next.
-	continuations, nextContinuations map[Key]Line
+	continuations, nextContinuations map[Key]MatchedLine
 }
 
 // partialLine is the last line that a search has read so far for one key in the current segment. It may be incomplete.
 type partialLine struct {
-	Line
+	MatchedLine
 	isContinuation bool // the line may start in an earlier segment
 	reported       bool // the line exceeds maxLineLen, and an earlier part already matched
 }
@@ -277,7 +277,7 @@ func (sr *searcher) searchFrame(r *record, off int64) {
 	}
 	end := bytes.LastIndexByte(text, '\n') + 1
 	if end > 0 && sr.query.Lines.May(text[:end]) {
-		sr.searchLines(Line{Key: r.key, AtMillis: r.AtMillis, Segment: sr.seg, Position: off, Text: text[:end]})
+		sr.searchLines(MatchedLine{Key: r.key, AtMillis: r.AtMillis, Segment: sr.seg, Position: off, Text: text[:end]})
 	}
 	if end == len(text) {
 		return
@@ -325,7 +325,7 @@ func (sr *searcher) addPartialLine(k Key) *partialLine {
 	if cap(text) > lineOverlap {
 		text = nil
 	}
-	*last = partialLine{Line: Line{Key: k, Segment: sr.seg, Text: text}}
+	*last = partialLine{MatchedLine: MatchedLine{Key: k, Segment: sr.seg, Text: text}}
 	return last
 }
 
@@ -347,9 +347,9 @@ func (sr *searcher) extendLine(last *partialLine, text []byte) {
 func (sr *searcher) finishLine(last *partialLine) bool {
 	reported := last.reported
 	if last.isContinuation {
-		sr.saveLineContinuation(last.Line)
+		sr.saveLineContinuation(last.MatchedLine)
 	} else if !reported {
-		reported = sr.searchLine(&last.Line)
+		reported = sr.searchLine(&last.MatchedLine)
 	}
 	last.Text = last.Text[:0]
 	last.isContinuation = false
@@ -359,7 +359,7 @@ func (sr *searcher) finishLine(last *partialLine) bool {
 
 // saveLineContinuation saves a copy of a line's ending, until the search reaches the earlier segment in which the line
 // begins.
-func (sr *searcher) saveLineContinuation(line Line) {
+func (sr *searcher) saveLineContinuation(line MatchedLine) {
 	line.Text = bytes.Clone(line.Text)
 	sr.nextContinuations[line.Key] = line
 }
@@ -395,7 +395,7 @@ func (sr *searcher) searchLastLinesOfSegment() {
 }
 
 // searchLines searches each of the complete lines in line.Text.
-func (sr *searcher) searchLines(line Line) {
+func (sr *searcher) searchLines(line MatchedLine) {
 	for rest := line.Text; len(rest) > 0; {
 		end := bytes.IndexByte(rest, '\n')
 		line.Text = rest[:end]
@@ -407,13 +407,13 @@ func (sr *searcher) searchLines(line Line) {
 	}
 }
 
-// searchLine calls Query.Found with the line if it matches and has not been deleted. It reports whether it made that
+// searchLine calls SearchQuery.Found with the line if it matches and has not been deleted. It reports whether it made that
 // call.
-func (sr *searcher) searchLine(line *Line) bool {
+func (sr *searcher) searchLine(line *MatchedLine) bool {
 	return sr.query.Lines.May(line.Text) && sr.query.Lines.Match(line.Text) && sr.reportMatchUnlessDeleted(line)
 }
 
-func (sr *searcher) reportMatchUnlessDeleted(line *Line) bool {
+func (sr *searcher) reportMatchUnlessDeleted(line *MatchedLine) bool {
 	live := sr.isFrameLive(line.Key, line.Segment, line.Position)
 	if live {
 		sr.query.Found(*line)

@@ -19,9 +19,9 @@ func (c substringMatcher) May(lines []byte) bool  { return bytes.Contains(lines,
 func (c substringMatcher) Match(line []byte) bool { return bytes.Contains(line, []byte(c)) }
 
 // mustSearch returns the lines that a search finds, formatted as "run/target text".
-func mustSearch(t fataler, s *Store, q Query) (lines []string) {
+func mustSearch(t fataler, s *Store, q SearchQuery) (lines []string) {
 	t.Helper()
-	q.Found = func(l Line) { lines = append(lines, fmt.Sprintf("%d/%d %s", l.Key.Run, l.Key.Target, l.Text)) }
+	q.Found = func(l MatchedLine) { lines = append(lines, fmt.Sprintf("%d/%d %s", l.Key.Run, l.Key.Target, l.Text)) }
 	if q.Next == nil {
 		q.Next = func() bool { return true }
 	}
@@ -91,7 +91,7 @@ func TestSearchMatchesModel(t *testing.T) {
 				}
 			}
 		}
-		got := mustSearch(t, s, Query{Lines: text})
+		got := mustSearch(t, s, SearchQuery{Lines: text})
 		slices.Sort(got)
 		slices.Sort(want)
 		if !slices.Equal(got, want) {
@@ -112,13 +112,13 @@ func TestSearchFindsLongLineOnce(t *testing.T) {
 			Kind: Data, Seq: uint64(i + 1), Data: []byte(line[i*1000 : min(i*1000+1000, len(line))]),
 		}))
 	}
-	got := mustSearch(t, s, Query{Lines: substringMatcher("needle")})
+	got := mustSearch(t, s, SearchQuery{Lines: substringMatcher("needle")})
 	if len(got) != 1 || len(got[0]) > maxLineLen+lineOverlap {
 		t.Errorf("%d lines", len(got))
 	}
 }
 
-// A search starts at the newest segment and stops when Query.Next returns false.
+// A search starts at the newest segment and stops when SearchQuery.Next returns false.
 func TestSearchStartsAtNewestSegment(t *testing.T) {
 	s := mustOpen(t, NewCrashFS(1), testDir, Options{SegmentBytes: 100}, nil)
 	for run := range uint64(20) {
@@ -127,13 +127,13 @@ func TestSearchStartsAtNewestSegment(t *testing.T) {
 		}))
 	}
 	segments := 0
-	got := mustSearch(t, s, Query{
+	got := mustSearch(t, s, SearchQuery{
 		Lines: substringMatcher("line"), Next: func() bool { segments++; return segments < 3 },
 	})
 	if len(got) != 3 || !strings.HasPrefix(got[0], "20/0") || !strings.HasPrefix(got[2], "18/0") {
 		t.Errorf("%q", got)
 	}
-	got = mustSearch(t, s, Query{
+	got = mustSearch(t, s, SearchQuery{
 		Lines:   substringMatcher("line"),
 		Run:     func(run uint64) bool { return run == 7 },
 		Segment: func(from, to uint64) bool { return from <= 7 && 7 <= to },
@@ -154,13 +154,13 @@ func TestSearchDuringCompactionAndRestore(t *testing.T) {
 	}
 	first := s.Manifest()
 	compacted := false
-	got := mustSearch(t, s, Query{Lines: substringMatcher("line"), Next: func() bool {
+	got := mustSearch(t, s, SearchQuery{Lines: substringMatcher("line"), Next: func() bool {
 		if !compacted {
 			compacted = true
 			must(t, s.Compact(1, first.Segments[len(first.Segments)-1].No))
 			m := s.Manifest()
 			must(t, s.Sync(m))
-			must(t, s.Release(m))
+			must(t, s.DeleteObsoleteSegments(m))
 		}
 		return true
 	}})
@@ -169,8 +169,8 @@ func TestSearchDuringCompactionAndRestore(t *testing.T) {
 	}
 	m := s.Manifest()
 	must(t, s.Sync(m))
-	q := Query{
-		Lines: substringMatcher("line"), Found: func(Line) {}, Next: func() bool { must(t, s.Restore(m)); return true },
+	q := SearchQuery{
+		Lines: substringMatcher("line"), Found: func(MatchedLine) {}, Next: func() bool { must(t, s.Restore(m)); return true },
 	}
 	if _, err := s.Search(t.Context(), &q); !errors.Is(err, ErrStale) {
 		t.Errorf("after a Restore: %v", err)
@@ -204,7 +204,7 @@ func BenchmarkSearch(b *testing.B) {
 				b.SetBytes(256 << 20)
 				b.ReportAllocs()
 				for b.Loop() {
-					if got := mustSearch(b, s, Query{Lines: substringMatcher("disk full")}); len(got) > 0 {
+					if got := mustSearch(b, s, SearchQuery{Lines: substringMatcher("disk full")}); len(got) > 0 {
 						b.Fatal(got)
 					}
 				}

@@ -27,7 +27,7 @@ func (s *Store) Manifest() Manifest {
 // data. A failed verification fails the store permanently, because only a restart can rewrite the segment from the Raft
 // log.
 func (s *Store) Sync(m Manifest) error {
-	if err := s.Failed(); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	s.syncMu.Lock()
@@ -154,9 +154,9 @@ func (s *Store) ensureIndexFile(info SegmentInfo) error {
 	return s.writeIndexFile(info, summary, true)
 }
 
-// Release deletes the files of the segments that were compacted or dropped before m was created. The caller must ensure
+// DeleteObsoleteSegments deletes the files of the segments that were compacted or dropped before m was created. The caller must ensure
 // that the newest durable snapshot contains m. Files left behind after an error are removed by the next Open.
-func (s *Store) Release(m Manifest) error {
+func (s *Store) DeleteObsoleteSegments(m Manifest) error {
 	s.mu.Lock()
 	var obsolete []*segment
 	s.retired = slices.DeleteFunc(s.retired, func(seg *segment) bool {

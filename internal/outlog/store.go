@@ -46,7 +46,7 @@ type Store struct {
 	// the writer never acquires them. filesMu is held by Restore, which removes files, and by Sync for each segment.
 	syncMu, supplyMu, filesMu sync.Mutex
 
-	// mu guards the fields below. Apart from the writer, only Supply, Reindex, Verify, Sync, Release and Search change
+	// mu guards the fields below. Apart from the writer, only Supply, Reindex, Verify, Sync, DeleteObsoleteSegments and Search change
 	// them.
 	mu       sync.RWMutex
 	segs     segmentList
@@ -80,7 +80,7 @@ func (s *Store) Append(k Key, f Frame) error {
 		return ErrTooLarge
 	}
 	if s.hasFrame(k, f.Seq) {
-		return s.Failed()
+		return s.Err()
 	}
 	return s.writeFrame(k, f)
 }
@@ -116,7 +116,7 @@ func (s *Store) DropRun(run uint64) error {
 
 // writeFrame appends a frame to the newest segment.
 func (s *Store) writeFrame(k Key, f Frame) error {
-	if err := s.Failed(); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	s.scratch = appendRecord(s.scratch[:0], k, f)
@@ -231,9 +231,9 @@ func (s *Store) writeAt(name string, p []byte, off int64) error {
 	return nil
 }
 
-// Failed returns nil if the store has not failed. Otherwise it returns an error that wraps ErrFailed and the first
+// Err returns nil if the store has not failed. Otherwise it returns an error that wraps ErrFailed and the first
 // cause.
-func (s *Store) Failed() error {
+func (s *Store) Err() error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.failErr
@@ -262,7 +262,7 @@ type Usage struct {
 	Dead     int64 // size of the frames that were dropped
 	Total    int64 // size of all segments, including drop frames and missing segments
 	Local    int64 // the part of Total that is on this node's disk
-	Retired  int64 // size of the files that are waiting for Release to delete them
+	Retired  int64 // size of the files that are waiting for DeleteObsoleteSegments to delete them
 	Segments int
 	Missing  int // number of segments that are missing
 	Keys     int

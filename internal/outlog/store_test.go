@@ -261,7 +261,7 @@ func TestWriteFailuresArePermanent(t *testing.T) {
 				assertErrorIs(t, s.Compact(1, 9), ErrFailed)
 				assertErrorIs(t, s.Sync(s.Manifest()), ErrFailed)
 				assertErrorIs(t, s.Restore(s.Manifest()), ErrFailed)
-				assertErrorIs(t, s.Failed(), cause)
+				assertErrorIs(t, s.Err(), cause)
 				assertKeyOutput(t, s, Key{1, 2}, m[Key{1, 2}])
 			})
 		}
@@ -277,12 +277,12 @@ func TestRetiredFilesRemainUntilRelease(t *testing.T) {
 	must(t, s.Sync(old))
 	must(t, s.Drop(Key{1, 1}))
 	must(t, s.Compact(1, 3))
-	must(t, s.Release(old))
+	must(t, s.DeleteObsoleteSegments(old))
 	mustOpen(t, OS(), copyDir(t, root), testOpts, &old)
 
 	fresh := s.Manifest()
 	must(t, s.Sync(fresh))
-	must(t, s.Release(fresh))
+	must(t, s.DeleteObsoleteSegments(fresh))
 	if u := s.Usage(); u.Retired != 0 {
 		t.Errorf("usage %+v", u)
 	}
@@ -345,7 +345,7 @@ func TestSegmentFilesAreDeterministic(t *testing.T) {
 			if snapshots && i%200 == 0 {
 				m := s.Manifest()
 				must(t, s.Sync(m))
-				must(t, s.Release(m))
+				must(t, s.DeleteObsoleteSegments(m))
 			}
 		}
 		return segmentDigests(t, s)
@@ -395,7 +395,7 @@ func TestConcurrentReadersAndWriter(t *testing.T) {
 			default:
 			}
 			m := s.Manifest()
-			if err := errors.Join(s.Sync(m), s.Release(m)); err != nil {
+			if err := errors.Join(s.Sync(m), s.DeleteObsoleteSegments(m)); err != nil {
 				t.Error(err)
 				return
 			}

@@ -37,7 +37,7 @@ func (s *segmentStats) countRecord(r *record) {
 // segmentSummaryItem describes a range of one key's frames in a segment if its kind is Data. Otherwise it describes a
 // deletion marker.
 type segmentSummaryItem struct {
-	kind                      Kind
+	kind                      FrameKind
 	diskBytes                 uint32
 	key                       Key
 	off                       int64
@@ -240,7 +240,7 @@ func (d *varintDecoder) decodeSummaryItem(it *segmentSummaryItem, prevOff, segme
 	if len(d.buf) == 0 {
 		return false
 	}
-	it.kind, d.buf = Kind(d.buf[0]), d.buf[1:]
+	it.kind, d.buf = FrameKind(d.buf[0]), d.buf[1:]
 	it.key.Run, it.key.Target = d.uvarint(), d.uint32()
 	delta := d.uvarint()
 	if delta > uint64(segmentBytes) {

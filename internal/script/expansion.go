@@ -27,13 +27,13 @@ var (
 		`^(?:(?:~|%h|\$\{?(?:HOME|PATH|USER|LOGNAME|PWD|TMPDIR)\}?)?(?:/[\w.+-]+)*/?(?::|$))+$`)
 )
 
-// FindUnexpanded detects shell syntax, such as $HOME or ~, in the value of an environment variable, where no shell will
+// FindUnexpandedShellSyntax detects shell syntax, such as $HOME or ~, in the value of an environment variable, where no shell will
 // expand it. It reports only clear cases, because a $ may be meant literally, as in a password. isDefined reports
 // whether the job defines a variable.
 //
 // It returns a description of the syntax, and shell code that sets the variable as intended when put before the
 // command. Both are empty if nothing is found.
-func FindUnexpanded(name, value string, isDefined func(name string) bool) (found, fix string) {
+func FindUnexpandedShellSyntax(name, value string, isDefined func(name string) bool) (found, fix string) {
 	for _, m := range variablePattern.FindAllStringSubmatch(value, -1) {
 		referenced := cmp.Or(m[1], m[2])
 		if found == "" && isKnownVariable(referenced, isDefined) {

@@ -11,10 +11,10 @@ import (
 	"sync"
 )
 
-// NewestField finds the most recently introduced field that is set in v, according to the fields' `since` tags. It
+// NewestFieldInUse finds the most recently introduced field that is set in v, according to the fields' `since` tags. It
 // returns the tag's code, which is higher for newer fields, and the field's display name. The code is 0 if v uses only
 // fields that all versions know.
-func NewestField(v any) (code int, name string) {
+func NewestFieldInUse(v any) (code int, name string) {
 	value := reflect.ValueOf(v)
 	if !value.IsValid() {
 		return 0, ""

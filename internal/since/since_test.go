@@ -31,7 +31,7 @@ func TestNewest(t *testing.T) {
 		{(*outer)(nil), 0, ""},
 		{[]byte("text"), 0, ""},
 	} {
-		if code, name := NewestField(test.v); code != test.code || name != test.name {
+		if code, name := NewestFieldInUse(test.v); code != test.code || name != test.name {
 			t.Errorf("%+v: %d %q, want %d %q", test.v, code, name, test.code, test.name)
 		}
 	}

@@ -19,9 +19,9 @@ func For(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Wake signals the goroutine that receives from c, without blocking. c must have a buffer of one, so that the signal is
+// NotifyNonBlocking signals the goroutine that receives from c, without blocking. c must have a buffer of one, so that the signal is
 // kept until the next receive.
-func Wake(c chan<- struct{}) {
+func NotifyNonBlocking(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:

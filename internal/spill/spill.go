@@ -64,8 +64,8 @@ type Item struct {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// PartChecksum returns the checksum that Item.ReadRange needs to verify a part of an item.
-func PartChecksum(part []byte) uint16 { return uint16(crc32.Checksum(part, castagnoli)) }
+// RangeChecksum returns the checksum that Item.ReadRange needs to verify a part of an item.
+func RangeChecksum(part []byte) uint16 { return uint16(crc32.Checksum(part, castagnoli)) }
 
 // Put stores a copy of data. If the disk is full or the write fails, the copy stays on the heap.
 func (f *File) Put(data []byte) *Item {
@@ -90,13 +90,13 @@ func (it *Item) Bytes() []byte {
 	return it.readAndVerify(0, it.size, func(b []byte) bool { return crc32.Checksum(b, castagnoli) == it.checksum })
 }
 
-// ReadRange returns the item's bytes in the range [start, end). The checksum must be the result of PartChecksum for
+// ReadRange returns the item's bytes in the range [start, end). The checksum must be the result of RangeChecksum for
 // those bytes.
 func (it *Item) ReadRange(start, end int, checksum uint16) []byte {
 	if it.spill == nil {
 		return it.heap[start:end]
 	}
-	return it.readAndVerify(start, end, func(b []byte) bool { return PartChecksum(b) == checksum })
+	return it.readAndVerify(start, end, func(b []byte) bool { return RangeChecksum(b) == checksum })
 }
 
 func (it *Item) readAndVerify(from, to int, isIntact func([]byte) bool) []byte {

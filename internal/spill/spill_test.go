@@ -32,7 +32,7 @@ func TestReadItemsFromFileAndHeap(t *testing.T) {
 		first, second := spill.Put(data), spill.Put(bytes.Repeat(data, 1000))
 		data[0] = 'x'
 		if got := string(first.Bytes()) +
-			string(second.ReadRange(9995, 9998, PartChecksum([]byte("567")))); got != "0123456789567" {
+			string(second.ReadRange(9995, 9998, RangeChecksum([]byte("567")))); got != "0123456789567" {
 			t.Errorf("%s: %q", name, got)
 		}
 	}
@@ -55,7 +55,7 @@ func TestReadPanicsOnCorruptedData(t *testing.T) {
 	item := spill.Put([]byte("0123456789"))
 	spill.file.WriteAt([]byte("x"), 3)
 	for name, read := range map[string]func(){
-		"all": func() { item.Bytes() }, "part": func() { item.ReadRange(2, 5, PartChecksum([]byte("234"))) },
+		"all": func() { item.Bytes() }, "part": func() { item.ReadRange(2, 5, RangeChecksum([]byte("234"))) },
 	} {
 		func() {
 			defer func() {

@@ -100,11 +100,11 @@ func (m TimeSpec) Zone() *time.Location { return m.zone }
 // IsFixed reports whether m is a single point in time, as opposed to a recurring time.
 func (m TimeSpec) IsFixed() bool { return m.periodDays == 0 }
 
-// After returns the first occurrence of m after t. For a fixed time, it returns that time.
-func (m TimeSpec) After(t time.Time) time.Time { return m.findOccurrence(t, +1) }
+// NextAfter returns the first occurrence of m after t. For a fixed time, it returns that time.
+func (m TimeSpec) NextAfter(t time.Time) time.Time { return m.findOccurrence(t, +1) }
 
-// Before returns the last occurrence of m at or before t. For a fixed time, it returns that time.
-func (m TimeSpec) Before(t time.Time) time.Time { return m.findOccurrence(t, -1) }
+// LastAtOrBefore returns the last occurrence of m at or before t. For a fixed time, it returns that time.
+func (m TimeSpec) LastAtOrBefore(t time.Time) time.Time { return m.findOccurrence(t, -1) }
 
 func (m TimeSpec) findOccurrence(t time.Time, direction int) time.Time {
 	if m.IsFixed() {
@@ -125,12 +125,12 @@ func (m TimeSpec) findOccurrence(t time.Time, direction int) time.Time {
 // has not ended yet. For example, 22:00 to 06:00 is the current night, even after midnight.
 func ResolveRange(startSpec, endSpec TimeSpec, now time.Time) (start, end time.Time) {
 	if startSpec.IsFixed() {
-		start = startSpec.After(now)
+		start = startSpec.NextAfter(now)
 		if now.After(start) {
-			return start, endSpec.After(now)
+			return start, endSpec.NextAfter(now)
 		}
-		return start, endSpec.After(start)
+		return start, endSpec.NextAfter(start)
 	}
-	end = endSpec.After(now)
-	return startSpec.Before(end.Add(-1)), end
+	end = endSpec.NextAfter(now)
+	return startSpec.LastAtOrBefore(end.Add(-1)), end
 }

@@ -193,8 +193,8 @@ func FormatSize(n int64) string {
 	return fmt.Sprintf("%d bytes", n)
 }
 
-// Count formats a number with a noun, such as "1 run" or "2 runs". It forms the plural by appending "s".
-func Count(n int, noun string) string {
+// FormatCount formats a number with a noun, such as "1 run" or "2 runs". It forms the plural by appending "s".
+func FormatCount(n int, noun string) string {
 	if n != 1 {
 		noun += "s"
 	}

@@ -83,7 +83,7 @@ func TestFormatDuration(t *testing.T) {
 
 func TestCount(t *testing.T) {
 	for n, want := range map[int]string{0: "0 runs", 1: "1 run", 2: "2 runs"} {
-		if got := Count(n, "run"); got != want {
+		if got := FormatCount(n, "run"); got != want {
 			t.Errorf("%d: %q", n, got)
 		}
 	}

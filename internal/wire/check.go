@@ -1,6 +1,6 @@
 package wire
 
-// The values of DialCheck.Result, which describe the outcome when "sp_wrapper check" dials a gateway.
+// The values of DialCheckResult.Result, which describe the outcome when "sp_wrapper check" dials a gateway.
 const (
 	DialOK           = "ok"            // the gateway sent a challenge
 	DialUnknownHost  = "unknown-host"  // the host name does not resolve
@@ -8,7 +8,7 @@ const (
 	DialTimeout      = "timeout"       // no response: a firewall, a hung node or a wrong address
 	DialPinMismatch  = "pin-mismatch"  // the certificate is from another cluster, or another key of this cluster
 	DialOtherCluster = "other-cluster" // the gateway has the right key but belongs to another cluster
-	DialFailed       = "failed"        // any other failure; see DialCheck.Detail
+	DialFailed       = "failed"        // any other failure; see DialCheckResult.Detail
 )
 
 // LogDirEnv is the environment variable that passes the job log directory to "sp_wrapper check". It is not a flag
@@ -17,32 +17,32 @@ const LogDirEnv = "SP_WRAPPER_LOGS"
 
 // CheckReport is the report that "sp_wrapper check --json" prints about its machine, as one JSON object on one line.
 type CheckReport struct {
-	Version  string      `json:"version"`           // the wrapper's version
-	Program  string      `json:"program,omitempty"` // path of the wrapper binary
-	Protocol int         `json:"protocol"`          // protocol version that the wrapper uses
-	Millis   int64       `json:"ms"`                // the machine's wall clock, in Unix milliseconds
-	Key      *KeyCheck   `json:"key,omitempty"`
-	State    *DirCheck   `json:"state,omitempty"`
-	Logs     *DirCheck   `json:"logs,omitempty"` // the directory named by LogDirEnv
-	Gateways []DialCheck `json:"gateways"`       // in the same order as --urls
+	Version  string            `json:"version"`           // the wrapper's version
+	Program  string            `json:"program,omitempty"` // path of the wrapper binary
+	Protocol int               `json:"protocol"`          // protocol version that the wrapper uses
+	Millis   int64             `json:"ms"`                // the machine's wall clock, in Unix milliseconds
+	Key      *KeyCheckResult   `json:"key,omitempty"`
+	State    *DirCheckResult   `json:"state,omitempty"`
+	Logs     *DirCheckResult   `json:"logs,omitempty"` // the directory named by LogDirEnv
+	Gateways []DialCheckResult `json:"gateways"`       // in the same order as --urls
 }
 
-// KeyCheck is the result of checking the private key that proves the machine's identity.
-type KeyCheck struct {
+// KeyCheckResult is the result of checking the private key that proves the machine's identity.
+type KeyCheckResult struct {
 	Path   string `json:"path"`
 	Public Bytes  `json:"public,omitempty"` // SHA-256 of the public key (PKIX, DER)
 	Error  string `json:"error,omitempty"`  // why the key can't be used
 }
 
-// DirCheck is the result of checking a directory that wrappers write to: either the state directory (journal, spool
+// DirCheckResult is the result of checking a directory that wrappers write to: either the state directory (journal, spool
 // and locks) or the job log directory.
-type DirCheck struct {
+type DirCheckResult struct {
 	Path  string `json:"path"`
 	Error string `json:"error,omitempty"`
 }
 
-// DialCheck is the result of dialing one gateway.
-type DialCheck struct {
+// DialCheckResult is the result of dialing one gateway.
+type DialCheckResult struct {
 	URL    string `json:"url"`
 	Result string `json:"result"`
 	Detail string `json:"detail,omitempty"`

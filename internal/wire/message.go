@@ -1,6 +1,6 @@
 // Package wire defines version 1 of the protocol between sp_wrapper and a node's gateway. The protocol uses WebSocket
 // over TLS. Control messages ([Message]) are JSON in text frames, and output ([Frame]) is sent in binary frames. A
-// machine authenticates with a [Proof].
+// machine authenticates with a [IdentityProof].
 //
 // This package is the authority on names and formats, and PROTOCOL.md explains the design. The package starts no
 // goroutines and opens no connections.
@@ -96,15 +96,15 @@ type Message struct {
 	LeaderAge *int64 `json:"leader_age_ms,omitempty"`
 
 	// Fields of hello.
-	Version int    `json:"version,omitempty"` // protocol version
-	Launch  string `json:"launch,omitempty"`
-	Machine string `json:"machine,omitempty"`
-	BootID  string `json:"boot_id,omitempty"`
-	Host    string `json:"host,omitempty"`
-	Build   string `json:"build,omitempty"` // wrapper version
-	Nonce   Bytes  `json:"nonce,omitempty"` // SHA-256 of the wrapper's secret
-	Token   string `json:"token,omitempty"`
-	Proof   *Proof `json:"proof,omitempty"`
+	Version int            `json:"version,omitempty"` // protocol version
+	Launch  string         `json:"launch,omitempty"`
+	Machine string         `json:"machine,omitempty"`
+	BootID  string         `json:"boot_id,omitempty"`
+	Host    string         `json:"host,omitempty"`
+	Build   string         `json:"build,omitempty"` // wrapper version
+	Nonce   Bytes          `json:"nonce,omitempty"` // SHA-256 of the wrapper's secret
+	Token   string         `json:"token,omitempty"`
+	Proof   *IdentityProof `json:"proof,omitempty"`
 
 	// Place, in wait, selects the launches that a standby wrapper accepts. Its value is chosen by the launcher. A wait
 	// message also has the fields of hello that describe the machine.
@@ -113,7 +113,7 @@ type Message struct {
 	SinceMS int64 `json:"since_ms,omitempty"`
 
 	// Runs, in the runs and launch messages, lists the runs of a launch on this machine.
-	Runs []RunEntry `json:"runs,omitempty"`
+	Runs []RunAssignment `json:"runs,omitempty"`
 
 	// Fields of start and grant. Ask numbers the wrapper's start requests, and a grant repeats the number of the
 	// request that it responds to.
@@ -169,8 +169,8 @@ type Message struct {
 	GraceMS int64 `json:"grace_ms,omitempty"`
 }
 
-// RunEntry describes one run to a wrapper, in a message of type TypeRuns or TypeLaunch.
-type RunEntry struct {
+// RunAssignment describes one run to a wrapper, in a message of type TypeRuns or TypeLaunch.
+type RunAssignment struct {
 	RunNum        uint64 `json:"run_num"`
 	Target        uint32 `json:"target"`
 	Run           string `json:"run"`

@@ -10,7 +10,7 @@ import (
 	"net/url"
 )
 
-// The values of Proof.Kind. The node's settings determine which kind it accepts; the wrapper cannot choose.
+// The values of IdentityProof.Kind. The node's settings determine which kind it accepts; the wrapper cannot choose.
 const (
 	// ProofFileKey is an Ed25519 signature made with the key file of a simulated machine.
 	ProofFileKey = "ed25519-file"
@@ -26,17 +26,17 @@ func KeyFileName(machine string) string { return url.PathEscape(machine) + ".pub
 // MinSaltKeyBits is the size of the smallest RSA key that is accepted for a proof.
 const MinSaltKeyBits = 2048
 
-// Proof is a machine's proof of identity: its signature over the handshake data that Transcript returns. The Key field
+// IdentityProof is a machine's proof of identity: its signature over the handshake data that HandshakeTranscript returns. The Key field
 // is only a debugging aid and is never used for verification.
-type Proof struct {
+type IdentityProof struct {
 	Kind      string `json:"kind"`
 	Key       Bytes  `json:"key,omitempty"`
 	Signature Bytes  `json:"signature"`
 }
 
 // SignWithFileKey signs a transcript with the key of a simulated machine.
-func SignWithFileKey(key ed25519.PrivateKey, transcript []byte) *Proof {
-	return &Proof{
+func SignWithFileKey(key ed25519.PrivateKey, transcript []byte) *IdentityProof {
+	return &IdentityProof{
 		Kind: ProofFileKey, Key: Bytes(key.Public().(ed25519.PublicKey)), Signature: ed25519.Sign(key, transcript),
 	}
 }
@@ -45,13 +45,13 @@ func SignWithFileKey(key ed25519.PrivateKey, transcript []byte) *Proof {
 //
 // The signature can't be confused with one from Salt's own protocol, which uses PKCS #1 v1.5. A label in the transcript
 // also sets it apart from anything else that the key signs.
-func SignWithSaltKey(key *rsa.PrivateKey, transcript []byte) (*Proof, error) {
+func SignWithSaltKey(key *rsa.PrivateKey, transcript []byte) (*IdentityProof, error) {
 	digest := sha256.Sum256(transcript)
 	signature, err := rsa.SignPSS(rand.Reader, key, crypto.SHA256, digest[:], pssOptions())
 	if err != nil {
 		return nil, fmt.Errorf("sign transcript: %w", err)
 	}
-	return &Proof{Kind: ProofSaltKey, Signature: signature}, nil
+	return &IdentityProof{Kind: ProofSaltKey, Signature: signature}, nil
 }
 
 // VerifySaltSignature reports whether signature is a valid signature of transcript by a minion's Salt key.

@@ -62,8 +62,8 @@ func TestParseFrameRejectsMalformed(t *testing.T) {
 }
 
 func TestTranscriptSeparatesParts(t *testing.T) {
-	a := Transcript("ab", "c", "m", nil, nil, nil)
-	b := Transcript("a", "bc", "m", nil, nil, nil)
+	a := HandshakeTranscript("ab", "c", "m", nil, nil, nil)
+	b := HandshakeTranscript("a", "bc", "m", nil, nil, nil)
 	if bytes.Equal(a, b) {
 		t.Fatal("two different tuples have one transcript")
 	}

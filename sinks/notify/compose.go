@@ -222,10 +222,10 @@ func (c *Composer) describeFailure(change *Change, e *saltpeter.Event, detailed 
 		change.Title = e.Job + " failed on " + names
 	case names != "":
 		change.Title = fmt.Sprintf("%s failed on %d of %s: %s",
-			e.Job, change.Failed, units.Count(change.Machines, "machine"), names)
+			e.Job, change.Failed, units.FormatCount(change.Machines, "machine"), names)
 	default:
 		change.Title = fmt.Sprintf("%s failed on %d of %s",
-			e.Job, change.Failed, units.Count(change.Machines, "machine"))
+			e.Job, change.Failed, units.FormatCount(change.Machines, "machine"))
 	}
 	if e.Code > 1 {
 		change.Title += fmt.Sprintf(" (%d times in a row)", e.Code)
@@ -254,7 +254,7 @@ func (c *Change) fillFromMissedRunEvent(e *saltpeter.Event) {
 	c.Title = fmt.Sprintf("%s was not started at %s", e.Job, formatTimeOfDay(int64(e.Code)))
 	c.Command = "spctl why " + plain.ShellQuote(e.Job)
 	if e.Counted > 1 {
-		c.Title += fmt.Sprintf(", and %s after that", units.Count(e.Counted-1, "time"))
+		c.Title += fmt.Sprintf(", and %s after that", units.FormatCount(e.Counted-1, "time"))
 	}
 	c.Reason = "no node could start it in time"
 	if e.Text == saltpeter.SkipNoLauncher.String() {

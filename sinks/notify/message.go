@@ -188,5 +188,5 @@ func summaryTitle(changes []Change) string {
 	if resolved > 0 {
 		parts = append(parts, fmt.Sprintf("%d ok again", resolved))
 	}
-	return cmp.Or(strings.Join(parts, ", "), units.Count(len(changes), "change"))
+	return cmp.Or(strings.Join(parts, ", "), units.FormatCount(len(changes), "change"))
 }

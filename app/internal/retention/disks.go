@@ -1,5 +1,5 @@
-// Package retention computes how the nodes' disks limit the stored output ([Disks]), and announces deletions before
-// they happen ([Announcer]). Package fsm does the deleting. This package starts no goroutines.
+// Package retention computes how the nodes' disks limit the stored output ([OutputLimitInputs]), and announces deletions before
+// they happen ([DeletionWarner]). Package fsm does the deleting. This package starts no goroutines.
 package retention
 
 import (
@@ -12,8 +12,8 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// Disks holds the inputs from which the leader computes the output limit.
-type Disks struct {
+// OutputLimitInputs holds the inputs from which the leader computes the output limit.
+type OutputLimitInputs struct {
 	Hosts         map[string]health.HostReport // by node name; only the nodes that responded
 	Settings      saltpeter.Settings           // with the currently active output_total and feed_total
 	CanRaiseTotal bool                         // large disks may raise the limit above output_total
@@ -29,11 +29,11 @@ type nodeOutputLimit struct {
 	isLowOnSpace bool // the limit comes from free space, not from disk size or the settings
 }
 
-// Limit returns the new limit on stored output, given the previous one.
+// NextOutputLimit returns the new limit on stored output, given the previous one.
 //
 // Normally the smallest disk sets the limit. If more than that is already stored, the output is only kept from growing.
 // The limit drops further only after most nodes have been low on space for the time set in history_delay.
-func (d Disks) Limit(previous fsm.DiskLimit) fsm.DiskLimit {
+func (d OutputLimitInputs) NextOutputLimit(previous fsm.DiskLimit) fsm.DiskLimit {
 	ceiling := d.outputLimitForHosts(nil).bytes
 	current := min(cmp.Or(previous.Bytes, ceiling), ceiling)
 	limits := d.nodeOutputLimits()
@@ -70,7 +70,7 @@ func (d Disks) Limit(previous fsm.DiskLimit) fsm.DiskLimit {
 }
 
 // nodeOutputLimits returns the output limit of each node that reported its disk size, lowest first.
-func (d Disks) nodeOutputLimits() []nodeOutputLimit {
+func (d OutputLimitInputs) nodeOutputLimits() []nodeOutputLimit {
 	var limits []nodeOutputLimit
 	for name, host := range d.Hosts {
 		if host.DiskAll > 0 {
@@ -85,7 +85,7 @@ func (d Disks) nodeOutputLimits() []nodeOutputLimit {
 	return limits
 }
 
-func (d Disks) outputLimitForHosts(hosts map[string]health.HostReport) nodeOutputLimit {
+func (d OutputLimitInputs) outputLimitForHosts(hosts map[string]health.HostReport) nodeOutputLimit {
 	bytes, _, lowNode := health.StorageLimits(hosts, &d.Settings, d.CanRaiseTotal)
 	return nodeOutputLimit{bytes: cmp.Or(bytes, d.Settings.OutputTotal), isLowOnSpace: lowNode != ""}
 }

@@ -15,7 +15,7 @@ import (
 
 const mib = 1 << 20
 
-// limitStep is the input and expected result of one call to Limit. Sizes are in MiB.
+// limitStep is the input and expected result of one call to NextOutputLimit. Sizes are in MiB.
 type limitStep struct {
 	minute     int
 	capacities []uint64 // output capacity per node, or 0 if unknown
@@ -60,7 +60,7 @@ func TestLimit(t *testing.T) {
 	} {
 		var limit fsm.DiskLimit
 		for _, step := range steps {
-			d := Disks{
+			d := OutputLimitInputs{
 				Hosts:       map[string]health.HostReport{},
 				Settings:    saltpeter.DefaultSettings(),
 				StoredBytes: step.stored * mib,
@@ -71,7 +71,7 @@ func TestLimit(t *testing.T) {
 					OutputRoom: capacity * mib, DiskAll: min(capacity, 1) << 34,
 				}
 			}
-			limit = d.Limit(limit)
+			limit = d.NextOutputLimit(limit)
 			if limit.Bytes != step.want*mib {
 				t.Errorf("%s: at minute %d the limit is %d MiB, want %d", name, step.minute, limit.Bytes/mib, step.want)
 			}
@@ -87,7 +87,7 @@ func TestWarnings(t *testing.T) {
 		started := store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: fmt.Sprint(i)}})
 		store.MustApply(&fsm.Kill{Run: started.(fsm.RunStarted).Run})
 	}
-	var announcer Announcer
+	var announcer DeletionWarner
 	assertWarning := func(want string) {
 		t.Helper()
 		got := announcer.Warnings(store.View())
@@ -121,7 +121,7 @@ func TestWarnings(t *testing.T) {
 		jobs := store.View().Revision().Jobs
 		store.MustApply(&fsm.ApplyConfig{ID: fmt.Sprint("c", i), Last: true, Jobs: jobs, Settings: encoded})
 		assertWarning(want)
-		due := time.UnixMilli(store.View().DelayEnds()).UTC().Format(time.RFC3339)
+		due := time.UnixMilli(store.View().DeletionDelayEndMillis()).UTC().Format(time.RFC3339)
 		if got := announcer.Warnings(store.View()); want != "" && !strings.HasSuffix(got[0].Name, due) {
 			t.Errorf("the alert %q would not be sent again for a later time than %s", got[0].Name, due)
 		}

@@ -14,9 +14,9 @@ import (
 // maxEstimateAge is how long a deletion estimate is cached. Computing one reads some runs of every job.
 const maxEstimateAge = time.Minute
 
-// Announcer warns that history is about to be deleted, or is already being deleted because a disk is too full. The zero
+// DeletionWarner warns that history is about to be deleted, or is already being deleted because a disk is too full. The zero
 // value is ready to use.
-type Announcer struct {
+type DeletionWarner struct {
 	mu          sync.Mutex // guards the fields below
 	estimate    api.Deletion
 	revision    uint64
@@ -25,7 +25,7 @@ type Announcer struct {
 }
 
 // Warnings returns one alert for each reason why history is deleted early, such as a lowered limit or a full disk.
-func (a *Announcer) Warnings(view *fsm.View) []saltpeter.Alert {
+func (a *DeletionWarner) Warnings(view *fsm.View) []saltpeter.Alert {
 	var warnings []saltpeter.Alert
 	add := func(name, format string, args ...any) {
 		text := fmt.Sprintf(format, args...)
@@ -34,7 +34,7 @@ func (a *Announcer) Warnings(view *fsm.View) []saltpeter.Alert {
 	if deletion := a.estimatePendingDeletion(view); deletion != (api.Deletion{}) {
 		// Lowering a limit again restarts the delay. The alert's name includes the deadline, so that this raises a new
 		// alert.
-		at := time.UnixMilli(view.DelayEnds())
+		at := time.UnixMilli(view.DeletionDelayEndMillis())
 		add("limits due at "+at.UTC().Format(time.RFC3339),
 			"the limits of history will delete %s after %s; to prevent it, raise them in saltpeter_config",
 			deletion, formatTime(at))
@@ -59,8 +59,8 @@ func (a *Announcer) Warnings(view *fsm.View) []saltpeter.Alert {
 
 // estimatePendingDeletion estimates how much history will be deleted when recently lowered limits take effect, at the
 // end of their delay.
-func (a *Announcer) estimatePendingDeletion(view *fsm.View) api.Deletion {
-	delayEnd := view.DelayEnds()
+func (a *DeletionWarner) estimatePendingDeletion(view *fsm.View) api.Deletion {
+	delayEnd := view.DeletionDelayEndMillis()
 	if delayEnd == 0 {
 		return api.Deletion{}
 	}

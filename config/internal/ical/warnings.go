@@ -77,7 +77,7 @@ func (w *warningGroups) add(reason *warningReason, e *component) {
 
 func (w *warningGroups) toWarnings() (all []Warning) {
 	for _, g := range *w {
-		message := fmt.Sprintf("%s %s: %s", units.Count(g.count, "event"), g.text, strings.Join(g.names, ", "))
+		message := fmt.Sprintf("%s %s: %s", units.FormatCount(g.count, "event"), g.text, strings.Join(g.names, ", "))
 		if g.hasMore {
 			message += " and others"
 		}

@@ -223,9 +223,9 @@ func (c *Column) At(i int) uint64 {
 	return c.at(i)
 }
 
-// Fill copies numbers from the column into dst, beginning at position start. It is several times faster than calling At
+// CopyTo copies numbers from the column into dst, beginning at position start. It is several times faster than calling At
 // for each.
-func (c *Column) Fill(dst []uint64, start int) {
+func (c *Column) CopyTo(dst []uint64, start int) {
 	i := 0
 	base := c.base
 	width := c.width
@@ -262,18 +262,18 @@ func (c *Column) CountValues(n int, yield func(value uint64, count int)) {
 	var buf [256]uint64
 	for from := 0; from < n; from += len(buf) {
 		batch := buf[:min(len(buf), n-from)]
-		c.Fill(batch, from)
+		c.CopyTo(batch, from)
 		for _, v := range batch {
 			yield(v, 1)
 		}
 	}
 }
 
-// Find calls yield with the position of each number that is in a given set, in order. The set is a bit mask: bit v of
+// FindValues calls yield with the position of each number that is in a given set, in order. The set is a bit mask: bit v of
 // valueMask selects the value v. n is the length of the column.
 //
 // If only outliers can match, the other numbers are not read.
-func (c *Column) Find(n int, valueMask uint64, yield func(position int)) {
+func (c *Column) FindValues(n int, valueMask uint64, yield func(position int)) {
 	if c.width == 0 && valueMask>>c.base&1 == 0 {
 		for k := 0; c.outliers != nil && k < c.outliers.count; k++ {
 			if valueMask>>c.outliers.values.at(k)&1 != 0 {
@@ -285,7 +285,7 @@ func (c *Column) Find(n int, valueMask uint64, yield func(position int)) {
 	var buf [256]uint64
 	for from := 0; from < n; from += len(buf) {
 		batch := buf[:min(len(buf), n-from)]
-		c.Fill(batch, from)
+		c.CopyTo(batch, from)
 		for i, v := range batch {
 			if valueMask>>v&1 != 0 {
 				yield(from + i)

@@ -38,7 +38,7 @@ func TestColumnRoundTrip(t *testing.T) {
 		}
 		from := rapid.IntRange(0, len(values)-1).Draw(t, "from")
 		got := make([]uint64, rapid.IntRange(0, len(values)-from).Draw(t, "count"))
-		c.Fill(got, from)
+		c.CopyTo(got, from)
 		if !slices.Equal(got, values[from:from+len(got)]) {
 			t.Fatalf("from %d on: %v", from, got)
 		}
@@ -65,7 +65,7 @@ func FuzzRead(f *testing.F) {
 			return
 		}
 		all := make([]uint64, n)
-		c.Fill(all, 0)
+		c.CopyTo(all, 0)
 		for i, v := range all {
 			if c.At(i) != v {
 				t.Fatalf("number %d is %d alone, and %d among all", i, c.At(i), v)

@@ -32,7 +32,7 @@ func commandNames(logs ...*raft.Log) []string {
 		if l.Type != raft.LogCommand {
 			continue
 		}
-		cmds, err := entry.Split(l.Data)
+		cmds, err := entry.SplitCommands(l.Data)
 		if err != nil {
 			continue // the state machine reports the error
 		}

@@ -162,8 +162,8 @@ func (e *saltEnv) applyWrapperState(t *testing.T, minion saltrig.Minion) (change
 }
 
 // newStarter returns a Starter that builds publications the way a node does, but with placeholder URLs and secrets.
-func (e *saltEnv) newStarter(useModule bool) *saltclient.Starter {
-	return &saltclient.Starter{
+func (e *saltEnv) newStarter(useModule bool) *saltclient.PublicationBuilder {
+	return &saltclient.PublicationBuilder{
 		Cluster: "0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11", Module: useModule,
 		Identity: func() string { return saltpeter.IdentitySaltKey },
 		URLs:     func(*saltpeter.Job) []string { return []string{"wss://127.0.0.1:1"} },

@@ -21,15 +21,15 @@ type Leader interface {
 	PullMarks(ctx context.Context, tick int64) error
 }
 
-// View is the interface through which the scheduler reads the replicated state.
-type View interface {
+// StateView is the interface through which the scheduler reads the replicated state.
+type StateView interface {
 	Run(num uint64) (*saltpeter.Run, bool)
 	TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool)
 }
 
 // TestLeader checks that an implementation of the replicated state behaves as the scheduler expects. newLeader must
 // create a state in which job j has just become active. Its second result must return the current view of that state.
-func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Leader, func() View)) {
+func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Leader, func() StateView)) {
 	synctest.Test(t, func(t *testing.T) {
 		job := &saltpeter.Job{
 			Name:            "j",

@@ -104,10 +104,10 @@ func TestOutputAccountsForEveryByte(t *testing.T) {
 				}
 				got = append(got, data...)
 				seq = buf.NextSeq()
-				ackSeq = buf.AckedSeq() + uint64(rnd.IntN(int(seq-buf.AckedSeq())+1))
-				frame, nextSeq, err := buf.ReadFrame(buf.AckedSeq())
-				if seq > buf.AckedSeq() && (err != nil || nextSeq <= buf.AckedSeq() || frame.Seq != buf.AckedSeq()) {
-					t.Fatalf("number %d: %+v, %v", buf.AckedSeq(), frame, err)
+				ackSeq = buf.FirstUnackedSeq() + uint64(rnd.IntN(int(seq-buf.FirstUnackedSeq())+1))
+				frame, nextSeq, err := buf.ReadFrame(buf.FirstUnackedSeq())
+				if seq > buf.FirstUnackedSeq() && (err != nil || nextSeq <= buf.FirstUnackedSeq() || frame.Seq != buf.FirstUnackedSeq()) {
+					t.Fatalf("number %d: %+v, %v", buf.FirstUnackedSeq(), frame, err)
 				}
 				if rnd.IntN(2) == 0 {
 					buf.Ack(ackSeq)

@@ -68,8 +68,8 @@ func newOutputFrameQueue(createTemp func() (*os.File, error)) *outputFrameQueue 
 // NextSeq returns the sequence number that the next new frame will get. The first frame has number 1.
 func (b *outputFrameQueue) NextSeq() uint64 { return b.nextSeq }
 
-// AckedSeq returns the lowest sequence number that has not been acknowledged.
-func (b *outputFrameQueue) AckedSeq() uint64 { return b.ackedSeq }
+// FirstUnackedSeq returns the lowest sequence number that has not been acknowledged.
+func (b *outputFrameQueue) FirstUnackedSeq() uint64 { return b.ackedSeq }
 
 // addOutputFrame adds data as an output frame, and may retain the slice. If there is no space, the data is dropped and
 // a skip frame reports its size.

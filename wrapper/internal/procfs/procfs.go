@@ -15,9 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// BootTime returns CLOCK_BOOTTIME, the time since boot including any suspend. The wrapper uses this clock to limit the
+// TimeSinceBoot returns CLOCK_BOOTTIME, the time since boot including any suspend. The wrapper uses this clock to limit the
 // time between asking for permission and executing the command.
-func BootTime() time.Duration {
+func TimeSinceBoot() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
 		return 0 // can't happen on a kernel that Go supports
@@ -94,9 +94,9 @@ func IsAlive(pid int, startTime uint64) bool {
 	return startTime == 0 || stat.StartTime == startTime
 }
 
-// SessionGroups returns the IDs of the live process groups in a process session. A group that contains only zombies is
+// ProcessGroupsInSession returns the IDs of the live process groups in a process session. A group that contains only zombies is
 // not live.
-func SessionGroups(session int) []int {
+func ProcessGroupsInSession(session int) []int {
 	dir, err := os.Open("/proc")
 	if err != nil {
 		return nil

@@ -15,9 +15,9 @@ import (
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
-// Entry is the journal's record of a command that may be running. It has enough information to find the command after
+// JournalEntry is the journal's record of a command that may be running. It has enough information to find the command after
 // its wrapper has died. It omits the wrapper's secret, so that a reader of the journal can't impersonate the wrapper.
-type Entry struct {
+type JournalEntry struct {
 	Run     string `json:"run"`
 	RunNum  uint64 `json:"run_num"`
 	Target  uint32 `json:"target"`
@@ -34,11 +34,11 @@ type Entry struct {
 // Journal records on disk which commands may be running.
 type Journal interface {
 	// Write stores an entry. The entry is durable if Write returns nil.
-	Write(entry Entry) error
+	Write(entry JournalEntry) error
 	// Remove deletes an entry, after its command has ended or failed to start.
-	Remove(entry Entry) error
+	Remove(entry JournalEntry) error
 	// Orphans returns the entries of commands that are still running although their wrapper has died.
-	Orphans() ([]Entry, error)
+	Orphans() ([]JournalEntry, error)
 }
 
 // FileJournal is a Journal that keeps one file per command. Files are written atomically.
@@ -62,13 +62,13 @@ func NewFileJournal(stateDir, currentBootID string) *FileJournal {
 	return j
 }
 
-func (j *FileJournal) entryPath(entry Entry) string {
+func (j *FileJournal) entryPath(entry JournalEntry) string {
 	return filepath.Join(j.dir, fmt.Sprintf("%d-%d.json", entry.RunNum, entry.Target))
 }
 
 // Write implements Journal. It replaces any entry for the same target. If the entry names no wrapper, Write fills in
 // the current process.
-func (j *FileJournal) Write(entry Entry) error {
+func (j *FileJournal) Write(entry JournalEntry) error {
 	if entry.Wrapper == 0 {
 		entry.Wrapper = j.pid
 		entry.Since = j.startTime
@@ -114,7 +114,7 @@ func (j *FileJournal) writeUsingSpareFile(path string, data []byte) error {
 
 // Remove implements Journal. It does not sync, because an entry that reappears after a power loss has an old boot ID
 // and is ignored.
-func (j *FileJournal) Remove(entry Entry) error {
+func (j *FileJournal) Remove(entry JournalEntry) error {
 	if err := j.reserve.recycle(j.entryPath(entry)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove journal entry: %w", err)
 	}
@@ -122,7 +122,7 @@ func (j *FileJournal) Remove(entry Entry) error {
 }
 
 // Orphans implements Journal. It also deletes the entries whose wrapper and command are both dead.
-func (j *FileJournal) Orphans() ([]Entry, error) {
+func (j *FileJournal) Orphans() ([]JournalEntry, error) {
 	files, err := os.ReadDir(j.dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -130,7 +130,7 @@ func (j *FileJournal) Orphans() ([]Entry, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read journal: %w", err)
 	}
-	var orphans []Entry
+	var orphans []JournalEntry
 	for _, file := range files {
 		if !strings.HasSuffix(file.Name(), ".json") {
 			continue
@@ -140,7 +140,7 @@ func (j *FileJournal) Orphans() ([]Entry, error) {
 		if err != nil {
 			continue // its wrapper has just removed it
 		}
-		var entry Entry
+		var entry JournalEntry
 		if err := json.Unmarshal(encoded, &entry); err != nil {
 			// Entries are written atomically, so no wrapper wrote this file.
 			os.Remove(path)

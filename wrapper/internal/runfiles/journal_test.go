@@ -32,7 +32,7 @@ func TestJournalOrphans(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	entry := Entry{
+	entry := JournalEntry{
 		Run:     "a_1",
 		RunNum:  1,
 		Job:     "a",
@@ -49,7 +49,7 @@ func TestJournalOrphans(t *testing.T) {
 	// The session leaves these fields empty, and the journal fills them in.
 	own.Wrapper = 0
 	own.Since = 0
-	for _, e := range []Entry{entry, otherBoot, own} {
+	for _, e := range []JournalEntry{entry, otherBoot, own} {
 		if err := j.Write(e); err != nil {
 			t.Fatal(err)
 		}
@@ -80,7 +80,7 @@ func TestLockAndJournalOnFullDisk(t *testing.T) {
 	defer unix.Unmount(dir, unix.MNT_DETACH)
 	j := NewFileJournal(dir, "boot-1")
 	locker := NewFileLocker(dir, filepath.Join(t.TempDir(), "guard"), j)
-	entry := Entry{
+	entry := JournalEntry{
 		Run: "a_1", RunNum: 1, BootID: "boot-1", PID: os.Getpid(), Start: j.startTime, Wrapper: 4194000, Since: 1,
 	}
 	earlier := entry

@@ -28,21 +28,21 @@ var ErrSameRun = errors.New("lock is held by the same run")
 // errLockHeld reports that one attempt to acquire a lock found it held.
 var errLockHeld = errors.New("lock is held")
 
-// HeldError reports that another run or process holds a job's lock.
-type HeldError struct {
+// LockHeldError reports that another run or process holds a job's lock.
+type LockHeldError struct {
 	Job string
 	PID int // the holder's PID, or 0 if unknown
 }
 
 // Error returns the same message as the older Python wrapper, because users already know it.
-func (e *HeldError) Error() string {
+func (e *LockHeldError) Error() string {
 	return fmt.Sprintf("LOCKFILE ERROR: Job %s already running (PID %d), overlap not allowed", e.Job, e.PID)
 }
 
 // Locker acquires the locks that keep the runs of a job from overlapping on this machine.
 type Locker interface {
 	// Acquire takes a job's lock, waiting up to five seconds. If the lock is held, the error is ErrSameRun or a
-	// *HeldError.
+	// *LockHeldError.
 	Acquire(ctx context.Context, req LockRequest) (release func(), err error)
 }
 
@@ -125,7 +125,7 @@ func (l fileLocker) Acquire(ctx context.Context, req LockRequest) (func(), error
 		case other.run == self.run && other.machine == self.machine:
 			return nil, fmt.Errorf("lock %s: %w", path, ErrSameRun)
 		case time.Now().After(deadline):
-			return nil, &HeldError{req.Job, other.pid}
+			return nil, &LockHeldError{req.Job, other.pid}
 		}
 		select {
 		case <-ctx.Done():

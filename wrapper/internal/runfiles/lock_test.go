@@ -153,7 +153,7 @@ func TestAcquireTimesOut(t *testing.T) {
 	defer release()
 	start := time.Now()
 	_, err = fileLocker{}.Acquire(t.Context(), newLockRequest(path, "a_2", "m1"))
-	held, ok := errors.AsType[*HeldError](err)
+	held, ok := errors.AsType[*LockHeldError](err)
 	if !ok || held.PID != os.Getpid() {
 		t.Fatalf("got %v", err)
 	}

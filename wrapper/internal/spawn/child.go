@@ -12,7 +12,7 @@ import (
 )
 
 // ChildMode is the first argument with which a LocalExecutor starts sp_wrapper as a child. The binary must then call
-// RunChild.
+// ChildProcessMain.
 const ChildMode = "child"
 
 // Messages that the child writes to its status pipe. A successful exec closes the pipe.
@@ -27,10 +27,10 @@ const (
 	childStatusFD  = 4
 )
 
-// RunChild is the main function of the child process. It waits for its parameters on the control pipe, and then
+// ChildProcessMain is the main function of the child process. It waits for its parameters on the control pipe, and then
 // replaces itself with the command. It returns an exit code only if the command was not executed. bootTime must return
 // the current CLOCK_BOOTTIME.
-func RunChild(bootTime func() time.Duration) int {
+func ChildProcessMain(bootTime func() time.Duration) int {
 	CloseExtraFilesOnExec()
 	status := os.NewFile(childStatusFD, "status")
 	control := os.NewFile(childControlFD, "control")

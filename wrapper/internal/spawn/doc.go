@@ -4,7 +4,7 @@
 // A start has two steps, so that the wrapper can write the PID to its journal before the command runs.
 // [Executor.Prepare] returns a [Process] that waits, and [Process.Exec] lets it run. [LocalExecutor] makes the process
 // wait by stopping it with ptrace. Where that fails, it starts a copy of sp_wrapper as a child, which waits in
-// [RunChild] and then replaces itself with the command.
+// [ChildProcessMain] and then replaces itself with the command.
 //
 // A process that is stopped with ptrace owns a goroutine until Exec or Close is called. [NewLocalExecutor] starts one
 // that moves the wrapper to its own systemd unit, and exits within two seconds. Reading a secret or checking a

@@ -99,7 +99,7 @@ func (s *base64Strings) UnmarshalJSON(b []byte) error {
 
 // LocalExecutor is the Executor that runs commands as processes on this machine.
 type LocalExecutor struct {
-	// ChildCommand is the path and argv of a program that calls RunChild. It is used when a command can't be suspended
+	// ChildCommand is the path and argv of a program that calls ChildProcessMain. It is used when a command can't be suspended
 	// with ptrace.
 	ChildCommand []string
 	// Env is the environment that commands inherit.
@@ -146,7 +146,7 @@ func (e *LocalExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec
 	if err != nil {
 		return nil, err
 	}
-	prepareCtx, cancel := context.WithTimeout(ctx, spec.ExecLimit())
+	prepareCtx, cancel := context.WithTimeout(ctx, spec.StartTimeout())
 	defer cancel()
 	secrets, err := readSecrets(prepareCtx, spec.Secrets, e.saltConfigDir)
 	if err != nil {
@@ -386,7 +386,7 @@ func (p *localProcess) Wait() {
 // timeout(1) create additional groups.
 func (p *localProcess) SignalAll(sig syscall.Signal) {
 	_ = syscall.Kill(-p.proc.Pid, sig)
-	for _, group := range procfs.SessionGroups(p.proc.Pid) {
+	for _, group := range procfs.ProcessGroupsInSession(p.proc.Pid) {
 		if group != p.proc.Pid {
 			_ = syscall.Kill(-group, sig)
 		}
@@ -394,7 +394,7 @@ func (p *localProcess) SignalAll(sig syscall.Signal) {
 }
 
 // AnyAlive implements Process.
-func (p *localProcess) AnyAlive() bool { return len(procfs.SessionGroups(p.proc.Pid)) > 0 }
+func (p *localProcess) AnyAlive() bool { return len(procfs.ProcessGroupsInSession(p.proc.Pid)) > 0 }
 
 // Reap implements Process.
 func (p *localProcess) Reap() syscall.WaitStatus {

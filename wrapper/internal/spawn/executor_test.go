@@ -37,7 +37,7 @@ func runAndReadOutput(t *testing.T, executor *LocalExecutor, spec *saltpeter.Com
 	}
 	defer p.Reap()
 	defer p.Close()
-	if err := p.Exec(procfs.BootTime() + time.Minute); err != nil {
+	if err := p.Exec(procfs.TimeSinceBoot() + time.Minute); err != nil {
 		return "", err
 	}
 	out, err := io.ReadAll(p)
@@ -206,7 +206,7 @@ func TestExecFailsIfChildDied(t *testing.T) {
 	defer p.Close()
 	p.SignalAll(9)
 	p.Wait()
-	if err := p.Exec(procfs.BootTime() + saltpeter.MaxExecWithin); err == nil {
+	if err := p.Exec(procfs.TimeSinceBoot() + saltpeter.MaxExecWithin); err == nil {
 		t.Error("a dead child is taken for a command")
 	}
 	p.Reap()
@@ -233,7 +233,7 @@ func TestExecInterpretsChildStatus(t *testing.T) {
 			defer p.Reap()
 			defer p.Close()
 			got := ""
-			if err := p.Exec(procfs.BootTime() + saltpeter.MaxExecWithin); err != nil {
+			if err := p.Exec(procfs.TimeSinceBoot() + saltpeter.MaxExecWithin); err != nil {
 				got = err.Error()
 			}
 			if got != tt.want {
@@ -250,7 +250,7 @@ func BenchmarkExec(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		if err := p.Exec(procfs.BootTime() + saltpeter.MaxExecWithin); err != nil {
+		if err := p.Exec(procfs.TimeSinceBoot() + saltpeter.MaxExecWithin); err != nil {
 			b.Fatal(fmt.Errorf("exec: %w", err))
 		}
 		p.Wait()

@@ -13,7 +13,7 @@ func TestMain(m *testing.M) {
 	if len(os.Args) > 1 {
 		switch os.Args[1] {
 		case ChildMode:
-			os.Exit(RunChild(procfs.BootTime))
+			os.Exit(ChildProcessMain(procfs.TimeSinceBoot))
 		case "hold":
 			suspendUntilKilled()
 		case "kill-holders":

@@ -18,7 +18,7 @@ import (
 // ptraceStoppedCommand controls a command that ptrace has stopped before its first instruction. The command already has
 // a PID to record in the journal, and runs as soon as the tracer detaches.
 //
-// The alternative is a copy of the wrapper that waits and then executes the command (see RunChild), which costs 3 ms of
+// The alternative is a copy of the wrapper that waits and then executes the command (see ChildProcessMain), which costs 3 ms of
 // CPU time. That is used only if the kernel forbids tracing, or if the command's directory can't be entered right away.
 type ptraceStoppedCommand struct {
 	deadline chan time.Duration // receives the deadline of Exec; if closed instead, the command never runs
@@ -116,7 +116,7 @@ func (p *localProcess) runTracer(params execParams, attr *os.ProcAttr, started c
 	switch {
 	case !ok:
 		_ = proc.Kill()
-	case procfs.BootTime() > deadline:
+	case procfs.TimeSinceBoot() > deadline:
 		// This is the last deadline check before the command runs.
 		_ = proc.Kill()
 		p.suspended.done <- ErrTooLate

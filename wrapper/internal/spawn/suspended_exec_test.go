@@ -90,13 +90,13 @@ func TestSuspendedCommandRunsOnlyAfterExec(t *testing.T) {
 		action func(Process) error
 		runs   bool
 	}{
-		{"let go", func(p Process) error { return p.Exec(procfs.BootTime() + time.Minute) }, true},
-		{"too late", func(p Process) error { return p.Exec(procfs.BootTime() - 1) }, false},
+		{"let go", func(p Process) error { return p.Exec(procfs.TimeSinceBoot() + time.Minute) }, true},
+		{"too late", func(p Process) error { return p.Exec(procfs.TimeSinceBoot() - 1) }, false},
 		{"given up", func(p Process) error { p.Close(); return ErrTooLate }, false},
 		{"killed meanwhile", func(p Process) error {
 			p.SignalAll(syscall.SIGKILL)
 			p.Wait()
-			return p.Exec(procfs.BootTime() + time.Minute)
+			return p.Exec(procfs.TimeSinceBoot() + time.Minute)
 		}, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

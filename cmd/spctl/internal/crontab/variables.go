@@ -62,7 +62,7 @@ func (r *crontabParser) setVariable(line int, name, value string) {
 		isDefined := func(other string) bool {
 			return slices.ContainsFunc(r.env, func(v Variable) bool { return v.Name == other })
 		}
-		if found, _ := script.FindUnexpanded(name, value, isDefined); found != "" {
+		if found, _ := script.FindUnexpandedShellSyntax(name, value, isDefined); found != "" {
 			r.addNote(line, false,
 				"%s contains %s: cron expands nothing here, and neither does Saltpeter; write the value out",
 				name, found)

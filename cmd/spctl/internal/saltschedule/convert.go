@@ -64,7 +64,7 @@ func (c *converter) convertEntry(e *scheduleEntry) {
 	}
 	if maxRunning, ok := toNumber(e.fields["maxrunning"]); ok && maxRunning > 1 {
 		c.addNote(e, false, "up to %s could run at the same time; now only one can",
-			units.Count(int(maxRunning), "command"))
+			units.FormatCount(int(maxRunning), "command"))
 	}
 	for _, t := range times {
 		job := crontab.Job{

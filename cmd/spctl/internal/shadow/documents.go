@@ -28,8 +28,8 @@ const (
 	maxResponseSize = 64 << 20
 )
 
-// kindByMsgType maps the msg_type of each relevant document to its EntryKind. Other documents are not requested.
-var kindByMsgType = map[string]EntryKind{
+// kindByMsgType maps the msg_type of each relevant document to its LogEntryKind. Other documents are not requested.
+var kindByMsgType = map[string]LogEntryKind{
 	"start": Started, "machine_start": Launched, "overlap": Overlapped, "no_machines": NoTargets,
 }
 
@@ -48,9 +48,9 @@ type searchPage struct {
 	} `json:"hits"`
 }
 
-// ReadDocuments reads the documents that the Python Saltpeter wrote to the search server at or after the given time. It
+// ReadFromSearchServer reads the documents that the Python Saltpeter wrote to the search server at or after the given time. It
 // returns an error if there are none.
-func ReadDocuments(ctx context.Context, server SearchServer, since time.Time) (*Records, error) {
+func ReadFromSearchServer(ctx context.Context, server SearchServer, since time.Time) (*RunLog, error) {
 	types := slices.Sorted(maps.Keys(kindByMsgType))
 	query := map[string]any{
 		"size":    pageSize,
@@ -65,11 +65,11 @@ func ReadDocuments(ctx context.Context, server SearchServer, since time.Time) (*
 	}
 	page, err := server.request(ctx, http.MethodPost,
 		"/"+url.PathEscape(server.Index)+"-*/_search?scroll=1m&ignore_unavailable=true", query)
-	records := &Records{}
+	records := &RunLog{}
 	for err == nil && len(page.Hits.Hits) > 0 {
 		for i := range page.Hits.Hits {
 			doc := &page.Hits.Hits[i].Source
-			records.add(doc.Job, Entry{Kind: kindByMsgType[doc.Type], Run: doc.Run, At: doc.At})
+			records.add(doc.Job, LogEntry{Kind: kindByMsgType[doc.Type], Run: doc.Run, At: doc.At})
 		}
 		page, err = server.request(ctx, http.MethodPost, "/_search/scroll",
 			map[string]any{"scroll": "1m", "scroll_id": page.ScrollID})

@@ -31,7 +31,7 @@ func TestReadDocuments(t *testing.T) {
 		_, _ = io.WriteString(w, response)
 	}))
 	defer server.Close()
-	records, err := ReadDocuments(t.Context(), SearchServer{Address: server.URL, Index: "old", Client: server.Client()},
+	records, err := ReadFromSearchServer(t.Context(), SearchServer{Address: server.URL, Index: "old", Client: server.Client()},
 		noon.Add(-time.Hour))
 	if err != nil {
 		t.Fatal(err)
@@ -44,7 +44,7 @@ func TestReadDocuments(t *testing.T) {
 	if got := strings.Join(requests, ", "); got != wantRequests {
 		t.Error(got)
 	}
-	_, err = ReadDocuments(t.Context(), SearchServer{
+	_, err = ReadFromSearchServer(t.Context(), SearchServer{
 		Address: strings.Replace(server.URL, "://", "://user:secret@", 1), Index: "refuse", Client: server.Client(),
 	}, noon)
 	if err == nil || !strings.Contains(err.Error(), "answers 403") || strings.Contains(err.Error(), "secret") {

@@ -16,18 +16,18 @@ import (
 // pythonTimeLayout is the time format in the Python Saltpeter's logs. A fraction may follow the seconds.
 const pythonTimeLayout = "2006-01-02 15:04:05-07:00"
 
-// maxEntryLength is the length of the longest log line that is parsed as an Entry. An entry has only a job name, a
+// maxEntryLength is the length of the longest log line that is parsed as an LogEntry. An entry has only a job name, a
 // machine name and a few words, so longer lines are command output.
 const maxEntryLength = 64 << 10
 
 // ReadLogs reads the Python Saltpeter's job logs in dir, including rotated and compressed ones. It skips files whose
 // last modification is earlier than the given time.
-func ReadLogs(dir string, since time.Time) (*Records, error) {
+func ReadLogs(dir string, since time.Time) (*RunLog, error) {
 	paths, err := filepath.Glob(filepath.Join(escapeGlob(dir), "*.log*"))
 	if err != nil {
 		return nil, fmt.Errorf("look at %s: %w", dir, err)
 	}
-	records := &Records{}
+	records := &RunLog{}
 	found := false
 	for _, path := range paths {
 		info, err := os.Stat(path)
@@ -57,7 +57,7 @@ func escapeGlob(dir string) string {
 	return strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`).Replace(dir)
 }
 
-func (r *Records) readLog(path string, since time.Time) error {
+func (r *RunLog) readLog(path string, since time.Time) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -95,24 +95,24 @@ func (r *Records) readLog(path string, since time.Time) error {
 
 // parseLogLine parses one line of a job's log and reports whether it is an entry. An entry without its own timestamp
 // gets lastTime, the time of the previous entry.
-func parseLogLine(job string, line []byte, lastTime time.Time) (Entry, bool) {
+func parseLogLine(job string, line []byte, lastTime time.Time) (LogEntry, bool) {
 	text, isHeader := bytes.CutSuffix(bytes.TrimRight(line, "\r\n"), []byte(" ################"))
 	if !isHeader {
 		run, hasPrefix := strings.CutPrefix(string(bytes.TrimRight(line, "\r\n")), "!!!!!! No targets matched for ")
 		run, hasSuffix := strings.CutSuffix(run, " !!!!!!")
 		ok := hasPrefix && hasSuffix && isRunID(job, run) && !lastTime.IsZero()
-		return Entry{Kind: NoTargets, Run: run, At: lastTime}, ok
+		return LogEntry{Kind: NoTargets, Run: run, At: lastTime}, ok
 	}
 	for _, form := range [...]struct {
 		prefix string
-		kind   EntryKind
+		kind   LogEntryKind
 	}{{"###### Starting ", Started}, {"###### Overlap detected on ", Overlapped}} {
 		rest, ok := strings.CutPrefix(string(text), form.prefix)
 		atIndex := strings.LastIndex(rest, " at ")
 		if !ok || atIndex < 0 {
 			continue
 		}
-		e := Entry{Kind: form.kind, Run: rest[:atIndex]}
+		e := LogEntry{Kind: form.kind, Run: rest[:atIndex]}
 		var err error
 		if e.At, err = time.Parse(pythonTimeLayout, rest[atIndex+4:]); err != nil {
 			return e, false
@@ -126,7 +126,7 @@ func parseLogLine(job string, line []byte, lastTime time.Time) (Entry, bool) {
 		}
 		return e, isRunID(job, e.Run)
 	}
-	return Entry{}, false
+	return LogEntry{}, false
 }
 
 // isRunID reports whether text is a run ID of the given job: the job's name, an underscore and digits.

@@ -1,5 +1,5 @@
 // Package shadow compares the ticks (scheduled start times) that a cluster recorded in shadow mode with the runs that
-// the Python Saltpeter started. [ReadLogs] and [ReadDocuments] load the Python Saltpeter's [Records] from its job logs
+// the Python Saltpeter started. [ReadLogs] and [ReadFromSearchServer] load the Python Saltpeter's [RunLog] from its job logs
 // or from a search server, and [Compare] returns a [Result] for one job. The package starts no goroutines.
 package shadow
 
@@ -9,47 +9,47 @@ import (
 	"time"
 )
 
-// EntryKind is the type of event that the Python Saltpeter logged.
-type EntryKind uint8
+// LogEntryKind is the type of event that the Python Saltpeter logged.
+type LogEntryKind uint8
 
 // The kinds of entries.
 const (
-	Started    EntryKind = iota + 1 // a run started
-	Launched                        // a run was launched on one machine
-	Overlapped                      // the previous run was still running at a scheduled time
-	NoTargets                       // the run reached no machine
+	Started    LogEntryKind = iota + 1 // a run started
+	Launched                           // a run was launched on one machine
+	Overlapped                         // the previous run was still running at a scheduled time
+	NoTargets                          // the run reached no machine
 )
 
-// Entry is one event that the Python Saltpeter, this program's predecessor, logged for a job.
-type Entry struct {
-	Kind EntryKind
+// LogEntry is one event that the Python Saltpeter, this program's predecessor, logged for a job.
+type LogEntry struct {
+	Kind LogEntryKind
 	Run  string // run ID, "<job>_<unix seconds>"; runs that start in the same second share it
 	At   time.Time
 }
 
-// Records holds the log entries of the Python Saltpeter, this program's predecessor, by job name. Each job's entries
+// RunLog holds the log entries of the Python Saltpeter, this program's predecessor, by job name. Each job's entries
 // are sorted by time.
-type Records struct {
-	Jobs        map[string][]Entry
+type RunLog struct {
+	Jobs        map[string][]LogEntry
 	First, Last time.Time // times of the earliest and latest entry of any job
 }
 
-func (r *Records) add(job string, e Entry) {
+func (r *RunLog) add(job string, e LogEntry) {
 	if r.Jobs == nil {
-		r.Jobs = map[string][]Entry{}
+		r.Jobs = map[string][]LogEntry{}
 	}
 	r.Jobs[job] = append(r.Jobs[job], e)
 }
 
-func (r *Records) sort() {
+func (r *RunLog) sort() {
 	for _, entries := range r.Jobs {
-		slices.SortStableFunc(entries, func(a, b Entry) int { return a.At.Compare(b.At) })
+		slices.SortStableFunc(entries, func(a, b LogEntry) int { return a.At.Compare(b.At) })
 	}
 	r.updateTimeRange()
 }
 
 // updateTimeRange sets r.First and r.Last from the entries, which must be sorted.
-func (r *Records) updateTimeRange() {
+func (r *RunLog) updateTimeRange() {
 	r.First, r.Last = time.Time{}, time.Time{}
 	for _, entries := range r.Jobs {
 		if len(entries) == 0 {
@@ -64,20 +64,20 @@ func (r *Records) updateTimeRange() {
 	}
 }
 
-// Owner identifies the scheduler that was responsible for starting a job at a scheduled time.
-type Owner uint8
+// ResponsibleScheduler identifies the scheduler that was responsible for starting a job at a scheduled time.
+type ResponsibleScheduler uint8
 
 // The schedulers that can be responsible for a tick.
 const (
-	OwnerPython  Owner = iota + 1 // the Python Saltpeter had to start the job
-	OwnerCluster                  // this cluster started the job
-	OwnerNone                     // the job was paused or under maintenance, or this cluster was down
+	OwnerPython  ResponsibleScheduler = iota + 1 // the Python Saltpeter had to start the job
+	OwnerCluster                                 // this cluster started the job
+	OwnerNone                                    // the job was paused or under maintenance, or this cluster was down
 )
 
-// Tick is one scheduled start of a job: its time, and the scheduler that was responsible for it.
-type Tick struct {
+// ScheduledStart is one scheduled start of a job: its time, and the scheduler that was responsible for it.
+type ScheduledStart struct {
 	At    int64 // Unix seconds
-	Owner Owner
+	Owner ResponsibleScheduler
 }
 
 // Options sets the time range and the tolerance of a comparison.
@@ -152,7 +152,7 @@ func (r *pythonRun) commandStartTime() time.Time {
 
 // tickWithRuns is a scheduled time of a job, together with the runs that the Python Saltpeter started for it.
 type tickWithRuns struct {
-	Tick
+	ScheduledStart
 	runs       []*pythonRun
 	overlapped bool
 }
@@ -160,10 +160,10 @@ type tickWithRuns struct {
 func (t *tickWithRuns) dueTime() time.Time { return time.Unix(t.At, 0) }
 
 // Compare reports how the Python Saltpeter handled the scheduled starts of one job. Both slices must be sorted by time.
-func Compare(job string, dueTicks []Tick, entries []Entry, opts Options) Result {
+func Compare(job string, dueTicks []ScheduledStart, entries []LogEntry, opts Options) Result {
 	ticks := make([]tickWithRuns, len(dueTicks))
 	for i := range dueTicks {
-		ticks[i].Tick = dueTicks[i]
+		ticks[i].ScheduledStart = dueTicks[i]
 	}
 	assignEntriesToTicks(ticks, entries)
 	reassignLateRuns(ticks)
@@ -178,7 +178,7 @@ func Compare(job string, dueTicks []Tick, entries []Entry, opts Options) Result 
 
 // assignEntriesToTicks attaches each logged run to the latest tick (scheduled start) at or before it. It does the same
 // for starts that were skipped because the job was still running.
-func assignEntriesToTicks(ticks []tickWithRuns, entries []Entry) {
+func assignEntriesToTicks(ticks []tickWithRuns, entries []LogEntry) {
 	var lastRun *pythonRun
 	for _, e := range entries {
 		i := sort.Search(len(ticks), func(i int) bool { return ticks[i].dueTime().After(e.At.Add(maxClockSkew)) }) - 1
@@ -278,8 +278,8 @@ func (r *Result) evaluateTick(job string, tickIndex int, tick *tickWithRuns, opt
 	}
 }
 
-// Count returns how many times the given problem occurred.
-func (r *Result) Count(what string) (n int) {
+// CountProblem returns how many times the given problem occurred.
+func (r *Result) CountProblem(what string) (n int) {
 	for i := range r.Findings {
 		if r.Findings[i].What == what {
 			n += r.Findings[i].Times
@@ -300,9 +300,9 @@ func (r *Result) MaxDelay() (longest time.Duration) {
 
 // DeleteFunc removes the entries for which shouldDrop returns true. It serves to remove entries that can't be compared,
 // and those that this cluster wrote to the Python Saltpeter's logs or indices.
-func (r *Records) DeleteFunc(shouldDrop func(job string, e *Entry) bool) {
+func (r *RunLog) DeleteFunc(shouldDrop func(job string, e *LogEntry) bool) {
 	for job, entries := range r.Jobs {
-		r.Jobs[job] = slices.DeleteFunc(entries, func(e Entry) bool { return shouldDrop(job, &e) })
+		r.Jobs[job] = slices.DeleteFunc(entries, func(e LogEntry) bool { return shouldDrop(job, &e) })
 	}
 	r.updateTimeRange()
 }

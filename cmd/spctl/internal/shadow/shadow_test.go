@@ -14,15 +14,15 @@ import (
 var noon = time.Date(2026, 12, 22, 12, 0, 0, 0, time.UTC)
 
 // ticksEveryMinute returns n ticks for the Python Saltpeter, one minute apart and starting at noon.
-func ticksEveryMinute(n int) (due []Tick) {
+func ticksEveryMinute(n int) (due []ScheduledStart) {
 	for i := range n {
-		due = append(due, Tick{At: noon.Unix() + int64(i)*60, Owner: OwnerPython})
+		due = append(due, ScheduledStart{At: noon.Unix() + int64(i)*60, Owner: OwnerPython})
 	}
 	return due
 }
 
 // parseEntries parses a list such as "0:00.1 start, 0:20 machine". Each time is in minutes and seconds after noon.
-func parseEntries(t *testing.T, text string) (entries []Entry) {
+func parseEntries(t *testing.T, text string) (entries []LogEntry) {
 	t.Helper()
 	for part := range strings.SplitSeq(text, ", ") {
 		var minute int
@@ -34,7 +34,7 @@ func parseEntries(t *testing.T, text string) (entries []Entry) {
 		if _, err := fmt.Sscanf(part, "%d:%f %s", &minute, &sec, &kindName); err != nil {
 			t.Fatalf("%q: %v", part, err)
 		}
-		kind := map[string]EntryKind{
+		kind := map[string]LogEntryKind{
 			"start": Started, "machine": Launched, "overlap": Overlapped, "empty": NoTargets,
 		}[kindName]
 		at := noon.Add(time.Duration(minute)*time.Minute + time.Duration(sec*float64(time.Second)))
@@ -42,14 +42,14 @@ func parseEntries(t *testing.T, text string) (entries []Entry) {
 		if kind == Launched || kind == NoTargets {
 			run = entries[len(entries)-1].Run
 		}
-		entries = append(entries, Entry{Kind: kind, Run: run, At: at})
+		entries = append(entries, LogEntry{Kind: kind, Run: run, At: at})
 	}
 	return entries
 }
 
 func TestCompare(t *testing.T) {
 	for name, tc := range map[string]struct {
-		due      []Tick
+		due      []ScheduledStart
 		entries  string
 		made     int
 		skipped  int
@@ -94,13 +94,13 @@ func TestCompare(t *testing.T) {
 		},
 		"its clock is half a second behind": {due: ticksEveryMinute(2)[1:], entries: "0:59.5 start", made: 1},
 		"a maintenance was on here": {
-			due: []Tick{{noon.Unix(), OwnerNone}}, entries: "0:0.1 start", findings: "0 by hand",
+			due: []ScheduledStart{{noon.Unix(), OwnerNone}}, entries: "0:0.1 start", findings: "0 by hand",
 		},
 		"taken over, and still started there": {
-			due: []Tick{{noon.Unix(), OwnerCluster}}, entries: "0:0.1 start", findings: "0 by both",
+			due: []ScheduledStart{{noon.Unix(), OwnerCluster}}, entries: "0:0.1 start", findings: "0 by both",
 		},
 		"taken over": {
-			due: append(ticksEveryMinute(1), Tick{noon.Unix() + 60, OwnerCluster}), entries: "0:0.1 start", made: 1,
+			due: append(ticksEveryMinute(1), ScheduledStart{noon.Unix() + 60, OwnerCluster}), entries: "0:0.1 start", made: 1,
 		},
 		"it has stopped": {
 			due: ticksEveryMinute(9), entries: "0:0.1 start", made: 1, unknown: 5, findings: "1 missed++",
