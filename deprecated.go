@@ -244,3 +244,24 @@ func (s TargetState) Nexts() []TargetState {
 func (n Nonce) OfExecution() bool {
 	return n.IsWrapperless()
 }
+
+// Shadows is the former name of [Settings.IsGroupInShadowMode].
+//
+// Deprecated: Use [Settings.IsGroupInShadowMode].
+func (s *Settings) Shadows(group string) bool {
+	return s.IsGroupInShadowMode(group)
+}
+
+// ExecutionNonce is the former name of [WrapperlessNonce].
+//
+// Deprecated: Use [WrapperlessNonce].
+func ExecutionNonce(launch LaunchID) Nonce {
+	return WrapperlessNonce(launch)
+}
+
+// ExecLimit is the former name of [CommandSpec.StartTimeout].
+//
+// Deprecated: Use [CommandSpec.StartTimeout].
+func (s *CommandSpec) ExecLimit() time.Duration {
+	return s.StartTimeout()
+}

@@ -63,3 +63,32 @@ const PlaceTaken = AddressConfirmed
 func (n *Node) Pace() LinkStats {
 	return n.LinkStats()
 }
+
+// Outcome is the former name of [JoinOutcome].
+//
+// Deprecated: Use [JoinOutcome].
+type Outcome = JoinOutcome
+
+// Lead is the former name of [LeaderFunc].
+//
+// Deprecated: Use [LeaderFunc].
+type Lead = LeaderFunc
+
+// Memory is the former name of [MemoryStorage].
+//
+// Deprecated: Use [MemoryStorage].
+type Memory = MemoryStorage
+
+// NewMemory is the former name of [NewMemoryStorage].
+//
+// Deprecated: Use [NewMemoryStorage].
+func NewMemory() *MemoryStorage {
+	return NewMemoryStorage()
+}
+
+// Inspect is the former name of [InspectDataDir].
+//
+// Deprecated: Use [InspectDataDir].
+func Inspect(dir, id string) (Lost, error) {
+	return InspectDataDir(dir, id)
+}

@@ -113,3 +113,59 @@ func (v *View) Late(millis int64, limit int) (runs []uint64) {
 func (v *View) Used() Code {
 	return v.HighestUsedCode()
 }
+
+// RulesOf is the former name of [RulesCommandForFeature].
+//
+// Deprecated: Use [RulesCommandForFeature].
+func RulesOf(code Code) Command {
+	return RulesCommandForFeature(code)
+}
+
+// Follows is the former name of [View.RulesActive].
+//
+// Deprecated: Use [View.RulesActive].
+func (v *View) Follows(rules Code) bool {
+	return v.RulesActive(rules)
+}
+
+// PackParts is the former name of [Store.BuildOutputPackParts].
+//
+// Deprecated: Use [Store.BuildOutputPackParts].
+func (st *Store) PackParts(num uint64) (parts []PackPart, wait bool, err error) {
+	return st.BuildOutputPackParts(num)
+}
+
+// KnowsFiles is the former name of [View.HasAppliedConfigDigest].
+//
+// Deprecated: Use [View.HasAppliedConfigDigest].
+func (v *View) KnowsFiles(digest string) bool {
+	return v.HasAppliedConfigDigest(digest)
+}
+
+// NextRetain is the former name of [View.NextRetentionNumber].
+//
+// Deprecated: Use [View.NextRetentionNumber].
+func (v *View) NextRetain() uint64 {
+	return v.NextRetentionNumber()
+}
+
+// FeedNext is the former name of [View.NextEventSeq].
+//
+// Deprecated: Use [View.NextEventSeq].
+func (v *View) FeedNext() uint64 {
+	return v.NextEventSeq()
+}
+
+// OutputByDisk is the former name of [View.OutputLimitFollowsDiskSize].
+//
+// Deprecated: Use [View.OutputLimitFollowsDiskSize].
+func (v *View) OutputByDisk() bool {
+	return v.OutputLimitFollowsDiskSize()
+}
+
+// RetainDue is the former name of [View.RetentionDue].
+//
+// Deprecated: Use [View.RetentionDue].
+func (v *View) RetainDue(nowMillis int64, proposal *Retain) bool {
+	return v.RetentionDue(nowMillis, proposal)
+}

@@ -137,3 +137,8 @@ func (m *Masters) Standings(ctx context.Context, machines []string) map[string]m
 func (s *PublicationBuilder) Waiting(job *saltpeter.Job, spread time.Duration) (*Publication, error) {
 	return s.StandbyPublication(job, spread)
 }
+
+// Starter is the former name of [PublicationBuilder].
+//
+// Deprecated: Use [PublicationBuilder].
+type Starter = PublicationBuilder

@@ -1,6 +1,10 @@
 package scheduler
 
-import "github.com/syscollective/saltpeter"
+import (
+	"context"
+
+	"github.com/syscollective/saltpeter"
+)
 
 // Summoner is the former name of [Prestarter].
 //
@@ -55,3 +59,17 @@ func (s *Scheduler) Came(info saltpeter.WrapperInfo) {
 func (s *Scheduler) Awaited(machines []string) {
 	s.StandbysConnected(machines)
 }
+
+// Replace is the former name of [Scheduler.ApplyConfigBeforeLead].
+//
+// Deprecated: Use [Scheduler.ApplyConfigBeforeLead].
+func (s *Scheduler) Replace(
+	ctx context.Context, term uint64, candidate PendingConfig, newSchedule func(job string) (saltpeter.Schedule, bool),
+) error {
+	return s.ApplyConfigBeforeLead(ctx, term, candidate, newSchedule)
+}
+
+// Clocks is the former name of [ClockComparer].
+//
+// Deprecated: Use [ClockComparer].
+type Clocks = ClockComparer

@@ -41,3 +41,8 @@ type Waiters = StandbyRegistry
 //
 // Deprecated: Use [StandbyWrapper].
 type Waiter = StandbyWrapper
+
+// AnyMachine is the former name of [TrustAllVerifier].
+//
+// Deprecated: Use [TrustAllVerifier].
+type AnyMachine = TrustAllVerifier

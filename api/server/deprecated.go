@@ -90,3 +90,17 @@ func (p *PageRequest) Search(query url.Values) (summary.Search, error) {
 func (p *PageRequest) Cursor(end api.SearchEnd) string {
 	return p.SearchCursor(end)
 }
+
+// KeepSummaries is the former name of [Server.RefreshSummariesLoop].
+//
+// Deprecated: Use [Server.RefreshSummariesLoop].
+func (s *Server) KeepSummaries(ctx context.Context) error {
+	return s.RefreshSummariesLoop(ctx)
+}
+
+// Starting is the former name of [NewStartupPlaceholder].
+//
+// Deprecated: Use [NewStartupPlaceholder].
+func Starting(startupErr func() error, cfg Config) *Server {
+	return NewStartupPlaceholder(startupErr, cfg)
+}

@@ -56,3 +56,73 @@ func (s *Service) Keep(ctx context.Context) error {
 func (s *Summarizer) Next(ctx context.Context, jobs []*saltpeter.JobStatus) ([]api.Time, error) {
 	return s.NextStartTimes(ctx, jobs)
 }
+
+// FailedOn is the former name of [FailedMachinesOfRun].
+//
+// Deprecated: Use [FailedMachinesOfRun].
+func FailedOn(v View, r *saltpeter.Run) []string {
+	return FailedMachinesOfRun(v, r)
+}
+
+// Covers is the former name of [Summarizer.MaintenanceCoverage].
+//
+// Deprecated: Use [Summarizer.MaintenanceCoverage].
+func (s *Summarizer) Covers(ctx context.Context, windows []saltpeter.Window) (api.Covers, []string) {
+	return s.MaintenanceCoverage(ctx, windows)
+}
+
+// Names is the former name of [Summarizer.SearchNames].
+//
+// Deprecated: Use [Summarizer.SearchNames].
+func (s *Summarizer) Names(ctx context.Context, text string) (api.Names, error) {
+	return s.SearchNames(ctx, text)
+}
+
+// Frame is the former name of [Summarizer.PageHeaderStatus].
+//
+// Deprecated: Use [Summarizer.PageHeaderStatus].
+func (s *Summarizer) Frame(ctx context.Context, group string) api.Frame {
+	return s.PageHeaderStatus(ctx, group)
+}
+
+// PassesTarget is the former name of [RunQuery.MatchesMachine].
+//
+// Deprecated: Use [RunQuery.MatchesMachine].
+func (q *RunQuery) PassesTarget(machine string, state saltpeter.TargetState) bool {
+	return q.MatchesMachine(machine, state)
+}
+
+// Passes is the former name of [RunQuery.MatchesRun].
+//
+// Deprecated: Use [RunQuery.MatchesRun].
+func (q *RunQuery) Passes(v View, r *saltpeter.Run) bool {
+	return q.MatchesRun(v, r)
+}
+
+// At is the former name of [Service.SummarizerFor].
+//
+// Deprecated: Use [Service.SummarizerFor].
+func (s *Service) At(v View) *Summarizer {
+	return s.SummarizerFor(v)
+}
+
+// WhereFailing is the former name of [FindFailingMachines].
+//
+// Deprecated: Use [FindFailingMachines].
+func WhereFailing(v View, job string) (run string, machines []string, err error) {
+	return FindFailingMachines(v, job)
+}
+
+// Commands is the former name of [Summarizer.RecentExecRuns].
+//
+// Deprecated: Use [Summarizer.RecentExecRuns].
+func (s *Summarizer) Commands(ctx context.Context) []api.JobStart {
+	return s.RecentExecRuns(ctx)
+}
+
+// HasCommands is the former name of [Summarizer.HasExecRuns].
+//
+// Deprecated: Use [Summarizer.HasExecRuns].
+func (s *Summarizer) HasCommands() bool {
+	return s.HasExecRuns()
+}

@@ -6,7 +6,9 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
+	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/scheduler"
 )
 
 // Note is the former name of [Changes.Record].
@@ -105,4 +107,39 @@ func (c *Committer) Answer(ctx context.Context, req Request) (any, error) {
 // Deprecated: Use [Roster.Lookup].
 func (r Roster) About(id string) fsm.NodeRecord {
 	return r.Lookup(id)
+}
+
+// LeaderEnv is the former name of [Committer.LeaderEnvelope].
+//
+// Deprecated: Use [Committer.LeaderEnvelope].
+func (c *Committer) LeaderEnv(term uint64) fsm.Envelope {
+	return c.LeaderEnvelope(term)
+}
+
+// WrapperEnv is the former name of [Committer.WrapperEnvelope].
+//
+// Deprecated: Use [Committer.WrapperEnvelope].
+func (c *Committer) WrapperEnv() fsm.Envelope {
+	return c.WrapperEnvelope()
+}
+
+// FinishPush is the former name of [NewFinishPushHandler].
+//
+// Deprecated: Use [NewFinishPushHandler].
+func FinishPush(s *scheduler.Scheduler) func(context.Context, FinishPushRequest) (fsm.Done, error) {
+	return NewFinishPushHandler(s)
+}
+
+// BeginRulesOf is the former name of [Leadership.UpgradeRulesForConfig].
+//
+// Deprecated: Use [Leadership.UpgradeRulesForConfig].
+func (l *Leadership) BeginRulesOf(ctx context.Context, files *config.Result) error {
+	return l.UpgradeRulesForConfig(ctx, files)
+}
+
+// BeginNewestRules is the former name of [Leadership.UpgradeToNewestRules].
+//
+// Deprecated: Use [Leadership.UpgradeToNewestRules].
+func (l *Leadership) BeginNewestRules(ctx context.Context) error {
+	return l.UpgradeToNewestRules(ctx)
 }

@@ -22,3 +22,8 @@ func TestEverywhere(
 func (w *EventForwarder) AnswerTest(ctx context.Context, payload []byte) ([]byte, error) {
 	return w.HandleChannelTest(ctx, payload)
 }
+
+// Writers is the former name of [EventForwarder].
+//
+// Deprecated: Use [EventForwarder].
+type Writers = EventForwarder

@@ -55,3 +55,13 @@ func (f *Files) Applied() {
 func (f *Files) Over() string {
 	return f.BaseDigest()
 }
+
+// Cluster is the former name of [ClusterLeadership].
+//
+// Deprecated: Use [ClusterLeadership].
+type Cluster = ClusterLeadership
+
+// Holders is the former name of [MembersWithSameFiles].
+//
+// Deprecated: Use [MembersWithSameFiles].
+type Holders = MembersWithSameFiles

@@ -154,3 +154,27 @@ func (r NodeReportExchange) Ask(ctx context.Context, m cluster.Member) (report R
 func (r NodeReportExchange) Room(ctx context.Context) map[string]uint64 {
 	return r.AvailableSpace(ctx)
 }
+
+// Clocks is the former name of [ClockSkewMonitor].
+//
+// Deprecated: Use [ClockSkewMonitor].
+type Clocks = ClockSkewMonitor
+
+// Reports is the former name of [NodeReportExchange].
+//
+// Deprecated: Use [NodeReportExchange].
+type Reports = NodeReportExchange
+
+// Hosts is the former name of [NodeReportExchange.QueryHostReports].
+//
+// Deprecated: Use [NodeReportExchange.QueryHostReports].
+func (r NodeReportExchange) Hosts(ctx context.Context, members []cluster.Member) map[string]HostReport {
+	return r.QueryHostReports(ctx, members)
+}
+
+// Applied is the former name of [NodeReportExchange.QueryAppliedIndexes].
+//
+// Deprecated: Use [NodeReportExchange.QueryAppliedIndexes].
+func (r NodeReportExchange) Applied(ctx context.Context) map[string]uint64 {
+	return r.QueryAppliedIndexes(ctx)
+}

@@ -144,3 +144,20 @@ func (a *Admitter) HandOver(ctx context.Context, req AdminRequest) (AdminRespons
 func (m *Membership) Met(req cluster.JoinRequest) {
 	m.RecordDuplicateCluster(req)
 }
+
+// Advertise is the former name of [Membership.AdvertiseAddr].
+//
+// Deprecated: Use [Membership.AdvertiseAddr].
+func (m *Membership) Advertise() (string, error) {
+	return m.AdvertiseAddr()
+}
+
+// Request is the former name of [AdminRequest].
+//
+// Deprecated: Use [AdminRequest].
+type Request = AdminRequest
+
+// Overview is the former name of [ClusterAdmin].
+//
+// Deprecated: Use [ClusterAdmin].
+type Overview = ClusterAdmin

@@ -59,3 +59,15 @@ func (s SegmentReplicator) Lacking() (n int) {
 func (s SegmentReplicator) AnswerSegment(ctx context.Context, payload []byte) ([]byte, error) {
 	return s.HandleSegment(ctx, payload)
 }
+
+// Losses is the former name of [SegmentReplicator.NewLossTracker].
+//
+// Deprecated: Use [SegmentReplicator.NewLossTracker].
+func (s SegmentReplicator) Losses() *LossTracker {
+	return s.NewLossTracker()
+}
+
+// Segments is the former name of [SegmentReplicator].
+//
+// Deprecated: Use [SegmentReplicator].
+type Segments = SegmentReplicator
