@@ -168,8 +168,8 @@ type Run struct {
 	Backs int `cbor:"23,keyasint,omitempty"`
 }
 
-// TriggeringRunID returns the ID of the run whose outcome triggered this run. That run belongs to another job. A retry or
-// rerun has the same trigger as its original run.
+// TriggeringRunID returns the ID of the run whose outcome triggered this run. That run belongs to another job. A retry
+// or rerun has the same trigger as its original run.
 func (r *Run) TriggeringRunID() string {
 	if r.Cause == CauseAfter {
 		return r.Parent

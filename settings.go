@@ -193,8 +193,8 @@ func (s *Settings) SecretVariables() []string {
 	return names
 }
 
-// IsGroupInShadowMode reports whether the group is in shadow mode: another scheduler still runs the group's jobs, so this cluster
-// must not.
+// IsGroupInShadowMode reports whether the group is in shadow mode: another scheduler still runs the group's jobs, so
+// this cluster must not.
 func (s *Settings) IsGroupInShadowMode(group string) bool {
 	isTakenOver := func(name string) bool { return name == group || MatchPattern(name, group) }
 	return s.Shadow && !slices.ContainsFunc(s.TakenOver, isTakenOver)

@@ -82,7 +82,8 @@ var errNewEpoch = errors.New("a new epoch began")
 // Set wasRestored after such a replacement, so that the configuration files override the restored configuration.
 func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leadership, wasRestored bool) error {
 	newEpoch := a.changes.NextEpoch()
-	if err := errors.Join(leadership.UpgradeToNewestRules(ctx), a.launchKeys.RecordNewestKey(ctx, leadership)); err != nil {
+	if err := errors.Join(leadership.UpgradeToNewestRules(ctx),
+		a.launchKeys.RecordNewestKey(ctx, leadership)); err != nil {
 		return ignoreLeadershipLoss(ctx, err)
 	}
 	filesCluster := files.ClusterLeadership{

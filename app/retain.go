@@ -52,8 +52,12 @@ func (r *retentionProposer) planRetentionCommand(ctx context.Context) fsm.Retain
 	}
 	view := a.state.View()
 	disks := retention.OutputLimitInputs{
-		Hosts: hosts, Settings: *view.Settings(), CanRaiseTotal: view.OutputLimitFollowsDiskSize(), StoredBytes: view.OutputBytes(),
-		Now: a.wallClock(), ClockSuspect: next.Doubt,
+		Hosts:         hosts,
+		Settings:      *view.Settings(),
+		CanRaiseTotal: view.OutputLimitFollowsDiskSize(),
+		StoredBytes:   view.OutputBytes(),
+		Now:           a.wallClock(),
+		ClockSuspect:  next.Doubt,
 	}
 	disks.Settings.OutputTotal, disks.Settings.FeedTotal = view.OutputAndFeedLimits()
 	r.diskLimit = disks.NextOutputLimit(r.diskLimit)

@@ -39,7 +39,11 @@ type checksumStore struct {
 
 func newChecksumStore(log raft.LogStore, stable raft.StableStore, onFailure func(error)) *checksumStore {
 	return &checksumStore{
-		log: log, stable: stable, onFailure: onFailure, cache: newLogCache(maxCacheBytes), appended: newChangeNotifier(),
+		log:       log,
+		stable:    stable,
+		onFailure: onFailure,
+		cache:     newLogCache(maxCacheBytes),
+		appended:  newChangeNotifier(),
 	}
 }
 

@@ -43,8 +43,8 @@ const (
 // from this node, req is the value that was passed to Call.
 type Handler func(ctx context.Context, kind byte, req any) (any, error)
 
-// LeaderFunc is the function that runs while this node is the leader. It starts once the node has committed and applied a
-// barrier in the new term. It must return when ctx ends, which happens when leadership is lost or uncertain.
+// LeaderFunc is the function that runs while this node is the leader. It starts once the node has committed and applied
+// a barrier in the new term. It must return when ctx ends, which happens when leadership is lost or uncertain.
 //
 // If Lead returns before ctx ends, with or without an error, the node transfers leadership. If no other node can take
 // over, the node fails.

@@ -53,7 +53,9 @@ type pendingCall struct {
 }
 
 func newPeerLink(peer Member, p *peerPortMux) *peerLink {
-	l := &peerLink{peer: peer, port: p, queue: newSendQueue(), calls: map[uint64]*pendingCall{}, done: make(chan struct{})}
+	l := &peerLink{
+		peer: peer, port: p, queue: newSendQueue(), calls: map[uint64]*pendingCall{}, done: make(chan struct{}),
+	}
 	l.retired, l.retire = context.WithCancel(context.Background())
 	for prio := range l.slots {
 		l.slots[prio] = make(chan struct{}, maxOpenRequests[prio])
@@ -73,7 +75,9 @@ func (l *peerLink) usable() bool {
 
 // roundTrip sends one request and waits for its response. An error that wraps errNotSent means that the other node
 // never received the request.
-func (l *peerLink) roundTrip(ctx context.Context, typ frameType, prio Priority, kind byte, payload []byte) ([]byte, error) {
+func (l *peerLink) roundTrip(
+	ctx context.Context, typ frameType, prio Priority, kind byte, payload []byte,
+) ([]byte, error) {
 	select {
 	case l.slots[prio] <- struct{}{}:
 	case <-l.done:

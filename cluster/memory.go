@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// MemoryStorage is in-memory storage that replaces a node's data directory in tests that use testing/synctest. Its contents
-// survive Close and are available to the next Open.
+// MemoryStorage is in-memory storage that replaces a node's data directory in tests that use testing/synctest. Its
+// contents survive Close and are available to the next Open.
 type MemoryStorage struct {
 	store     *raft.InmemStore
 	snapshots memorySnapshotStore

@@ -318,7 +318,8 @@ func readConnectionHeader(r io.Reader) (connectionHeader, error) {
 		return connectionHeader{}, fmt.Errorf("%w: read preface: %w", errConnRejected, err)
 	}
 	if head[1] != prefaceVersion {
-		return connectionHeader{}, fmt.Errorf("%w: preface version %d (known: %d)", errConnRejected, head[1], prefaceVersion)
+		return connectionHeader{}, fmt.Errorf("%w: preface version %d (known: %d)",
+			errConnRejected, head[1], prefaceVersion)
 	}
 	hello := connectionHeader{kind: head[0]}
 	for _, field := range []*string{&hello.clusterID, &hello.fromID, &hello.toID} {

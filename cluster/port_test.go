@@ -40,13 +40,15 @@ func TestPortAcceptsOnlyMembers(t *testing.T) {
 	}{
 		"a member":                  {"b", func(p connectionHeader) connectionHeader { return p }, true},
 		"a member that knows no id": {"b", func(p connectionHeader) connectionHeader { p.toID = ""; return p }, true},
-		"no member":                 {"x", func(p connectionHeader) connectionHeader { p.fromID = "x"; return p }, false},
+		"no member": {"x", func(p connectionHeader) connectionHeader { p.fromID = "x"; return p },
+			false},
 		"no member, for Raft": {"x", func(p connectionHeader) connectionHeader {
 			p.fromID, p.kind = "x", connKindRaft
 			return p
 		}, false},
-		"another's id":       {"c", func(p connectionHeader) connectionHeader { return p }, false},
-		"another cluster":    {"b", func(p connectionHeader) connectionHeader { p.clusterID = "other"; return p }, false},
+		"another's id": {"c", func(p connectionHeader) connectionHeader { return p }, false},
+		"another cluster": {"b", func(p connectionHeader) connectionHeader { p.clusterID = "other"; return p },
+			false},
 		"another node meant": {"b", func(p connectionHeader) connectionHeader { p.toID = "c"; return p }, false},
 		"another protocol":   {"b", func(p connectionHeader) connectionHeader { p.kind = 'G'; return p }, false},
 	}
@@ -241,10 +243,11 @@ func assertFloodIsDisconnected(t *testing.T, numIDs uint64, maxRead int) {
 	client, server := net.Pipe()
 	serveErr := make(chan error, 1)
 	go func() {
-		serveErr <- servePeerLink(t.Context(), server, time.Minute, func(ctx context.Context, _ *frame) ([]byte, error) {
-			<-ctx.Done()
-			return nil, ctx.Err()
-		})
+		serveErr <- servePeerLink(t.Context(), server, time.Minute,
+			func(ctx context.Context, _ *frame) ([]byte, error) {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			})
 		server.Close()
 	}()
 	go io.Copy(io.Discard, client)

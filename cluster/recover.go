@@ -28,8 +28,8 @@ type Lost struct {
 	Alone     bool // whether this node is already the only member
 }
 
-// InspectDataDir reads the data directory of a stopped node. The error wraps ErrStore if a node is running on the directory,
-// and ErrNothingToRecover if the directory has no Raft state.
+// InspectDataDir reads the data directory of a stopped node. The error wraps ErrStore if a node is running on the
+// directory, and ErrNothingToRecover if the directory has no Raft state.
 func InspectDataDir(dir, id string) (Lost, error) {
 	r, err := openStoppedNodeStores(dir)
 	if err != nil {

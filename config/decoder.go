@@ -45,7 +45,9 @@ func (d *sizedValue) addChildSizes(child sizedValue) {
 }
 
 func newYAMLDecoder(src *sourceFile, rep *problemReport) *yamlDecoder {
-	return &yamlDecoder{src: src, rep: rep, cache: make(map[*yaml.Node]sizedValue), inProgress: make(map[*yaml.Node]bool)}
+	return &yamlDecoder{
+		src: src, rep: rep, cache: make(map[*yaml.Node]sizedValue), inProgress: make(map[*yaml.Node]bool),
+	}
 }
 
 // decode returns the value of a node. The value is never nil. An invalid node is reported and decoded as null.

@@ -36,7 +36,8 @@ func (l *loader) checkDependencies(jobs []*saltpeter.Job) {
 					continue
 				}
 				f, _ := l.jobsByName[job.Name].val.field(key)
-				hint := cmp.Or(didYouMean(&l.problemReport, name, l.jobsByName), "write the name of a job in these files")
+				hint := cmp.Or(didYouMean(&l.problemReport, name, l.jobsByName),
+					"write the name of a job in these files")
 				l.errorf(f.pos(), joinPath(job.Name, key), hint, "there is no job %s", replaceUnprintable(name))
 			}
 		}

@@ -68,7 +68,9 @@ func TestCheckDependenciesScalesToManyJobs(t *testing.T) {
 		var jobs []*saltpeter.Job
 		for i := 1; i <= n; i++ {
 			job, predecessor := fmt.Sprint("j", i), fmt.Sprint("j", tt.predecessor(i))
-			f := yamlField{name: job, val: &yamlValue{fields: []yamlField{{name: "after", val: &yamlValue{text: predecessor}}}}}
+			f := yamlField{
+				name: job, val: &yamlValue{fields: []yamlField{{name: "after", val: &yamlValue{text: predecessor}}}},
+			}
 			l.jobs = append(l.jobs, f)
 			l.jobsByName[job] = f
 			predecessors[job] = predecessor

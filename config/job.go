@@ -46,7 +46,9 @@ type jobReader struct {
 
 // readJob returns the complete definition of a job and adds any problems to rep. The job must not be used if there were
 // errors.
-func readJob(rep *problemReport, f yamlField, settings *settingsWithJobDefaults, schedules *scheduleCompiler) *saltpeter.Job {
+func readJob(
+	rep *problemReport, f yamlField, settings *settingsWithJobDefaults, schedules *scheduleCompiler,
+) *saltpeter.Job {
 	pos := f.key.pos()
 	if rep.rejectOversized(f, "the job is too large", oversizedJobHint(f)) {
 		return &saltpeter.Job{Name: f.name, Group: defaultGroup(pos.src.name)}

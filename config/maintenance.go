@@ -33,7 +33,9 @@ type knownNames struct{ machines, groups, jobs map[string]bool }
 
 // readMaintenance merges the saltpeter_maintenance sections of all files. Global maintenance is on if any section
 // enables it, and the lists of names are combined. It also returns the position of each machine name.
-func readMaintenance(rep *problemReport, sections []yamlField, known knownNames) (saltpeter.FileMaintenance, map[string]sourcePosition) {
+func readMaintenance(
+	rep *problemReport, sections []yamlField, known knownNames,
+) (saltpeter.FileMaintenance, map[string]sourcePosition) {
 	m := maintenanceReader{problemReport: rep, positions: make(map[string]sourcePosition)}
 	for _, f := range sections {
 		r := newMapReader(rep, f.val, maintenanceKey)

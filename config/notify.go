@@ -204,7 +204,8 @@ func (r channelReader) readWebhookBody() json.RawMessage {
 	}
 	os.Expand(string(text), func(variable string) string {
 		if variable != "$" && !slices.Contains(saltpeter.ChannelWords, variable) {
-			r.reportError(f, "known: $"+strings.Join(saltpeter.ChannelWords, ", $")+"; $$ stands for $", "there is no $%s",
+			r.reportError(f, "known: $"+strings.Join(saltpeter.ChannelWords, ", $")+"; $$ stands for $",
+				"there is no $%s",
 				variable)
 		}
 		return ""
@@ -242,9 +243,12 @@ func (r settingsReader) readNotifyDefaults() {
 		r.settings.notify.groups["*"] = r.readChannelNames(f, r.settings.Channels)
 	}
 	for _, group := range f.val.fields {
-		r.settings.notify.groups[group.name] = r.readChannelNames(yamlField{"notify." + group.name, group.key, group.val},
+		r.settings.notify.groups[group.name] = r.readChannelNames(yamlField{
+			"notify." + group.name, group.key, group.val,
+		},
 			r.settings.Channels)
-		r.settings.notify.groupFields = append(r.settings.notify.groupFields, yamlField{group.name, group.key, group.key})
+		r.settings.notify.groupFields = append(r.settings.notify.groupFields,
+			yamlField{group.name, group.key, group.key})
 	}
 	r.settings.Notify = r.settings.notify.groups["*"]
 }
@@ -344,7 +348,8 @@ func (l *loader) warnUnknownNotifyGroups(defaults *notifyDefaults, known map[str
 	m := maintenanceReader{problemReport: &l.problemReport}
 	for _, f := range defaults.groupFields {
 		if f.name != "*" {
-			m.warnIfUnknownName(newMapReader(&l.problemReport, &yamlValue{}, joinPath(configKey, "notify")), f, f.name, known,
+			m.warnIfUnknownName(newMapReader(&l.problemReport, &yamlValue{}, joinPath(configKey, "notify")), f,
+				f.name, known,
 				"no job is in this group")
 		}
 	}

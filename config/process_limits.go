@@ -100,7 +100,8 @@ func (r *mapReader) readCPUTimeLimit(f yamlField) int64 {
 	case err != nil || d < time.Second || d > units.MaxDuration:
 		r.reportError(f, "write a time such as 90s or 5m, or unlimited", "is %s, expected 1s or more", f.val.describe())
 	case f.val.kind == kindInt:
-		r.reportError(f, fmt.Sprintf("write cpu: %sm for what limits.conf calls %s", f.val.text, f.val.text), "has no unit")
+		r.reportError(f, fmt.Sprintf("write cpu: %sm for what limits.conf calls %s", f.val.text, f.val.text),
+			"has no unit")
 	}
 	return int64(d.Seconds())
 }

@@ -27,7 +27,9 @@ type mapReader struct {
 }
 
 func newMapReader(rep *problemReport, mapping *yamlValue, path string) *mapReader {
-	return &mapReader{problemReport: rep, mapping: mapping, path: path, used: make(map[string]bool, len(mapping.fields))}
+	return &mapReader{
+		problemReport: rep, mapping: mapping, path: path, used: make(map[string]bool, len(mapping.fields)),
+	}
 }
 
 func (r *mapReader) keyPath(key string) string { return joinPath(r.path, key) }
@@ -259,7 +261,8 @@ func (r *mapReader) readSize(key string, fallback, low, high int64) int64 {
 	case err != nil:
 		r.reportError(f, units.SizeHint, "%v", err)
 	case n < low || n > high:
-		r.reportError(f, fmt.Sprintf("allowed: %s to %s", units.FormatSize(low), units.FormatSize(high)), "%s is out of range",
+		r.reportError(f, fmt.Sprintf("allowed: %s to %s", units.FormatSize(low), units.FormatSize(high)),
+			"%s is out of range",
 			s)
 	default:
 		return n

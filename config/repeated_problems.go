@@ -50,6 +50,7 @@ func (r *problemReport) suppressExcessProblem(p saltpeter.Problem) bool {
 	if count.total <= maxProblemsPerKey {
 		return false
 	}
-	r.problems[count.summaryIndex].Message = units.FormatCount(count.total-maxProblemsPerKey, "more problem") + " not shown"
+	r.problems[count.summaryIndex].Message = units.FormatCount(count.total-maxProblemsPerKey, "more problem") +
+		" not shown"
 	return true
 }

@@ -66,7 +66,9 @@ func (r *problemReport) addProblemAt(level string, pos sourcePosition, path, hin
 	r.addProblem(newProblem(level, pos, path, hint, message, false))
 }
 
-func newProblem(level string, pos sourcePosition, path, hint, message string, isLegacyDifference bool) saltpeter.Problem {
+func newProblem(
+	level string, pos sourcePosition, path, hint, message string, isLegacyDifference bool,
+) saltpeter.Problem {
 	problem := saltpeter.Problem{
 		Line:    pos.line,
 		Col:     pos.col,

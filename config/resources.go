@@ -19,7 +19,8 @@ func (r settingsReader) readResources() {
 		return
 	}
 	if f.val.kind != kindMap {
-		r.reportError(f, "write resources: {oracle: 4, disk: 1 per machine}", "is %s, expected a mapping", f.val.describe())
+		r.reportError(f, "write resources: {oracle: 4, disk: 1 per machine}", "is %s, expected a mapping",
+			f.val.describe())
 		return
 	}
 	r.settings.Resources = make(map[string]saltpeter.Resource, len(f.val.fields))

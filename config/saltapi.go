@@ -37,7 +37,8 @@ func (r settingsReader) readSaltAPI() {
 	for i, v := range f.val.list {
 		item := yamlField{fmt.Sprintf("salt_api[%d]", i), f.key, v}
 		if v.kind != kindMap {
-			r.reportError(item, saltAPIHint, "is %s, expected a mapping with url, eauth, user and password_file", v.kind)
+			r.reportError(item, saltAPIHint, "is %s, expected a mapping with url, eauth, user and password_file",
+				v.kind)
 			continue
 		}
 		endpoint := r.readSaltAPIEndpoint(item)
@@ -75,7 +76,8 @@ func (r settingsReader) readSaltAPIEndpoint(item yamlField) saltpeter.SaltAPI {
 	}
 	if out.Insecure && out.CAFile != "" {
 		f, _ := sub.lookUpKey("insecure")
-		sub.reportError(f, "leave out insecure or ca_file", "insecure accepts any certificate, so ca_file has no effect")
+		sub.reportError(f, "leave out insecure or ca_file",
+			"insecure accepts any certificate, so ca_file has no effect")
 	}
 	sub.warnInsecureEndpoint(&out)
 	sub.rejectUnknownKeys("salt_api", saltAPIKeys)

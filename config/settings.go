@@ -256,7 +256,8 @@ func (r settingsReader) readStorageLimits() {
 	s.FeedTotal = r.readSize("feed_total", s.FeedTotal, minFeedTotal, maxTotalSize)
 	// One machine can store up to 1.5 times output_limit.
 	if maxPerMachine := s.OutputLimit / 2 * 3; s.OutputTotal < maxPerMachine {
-		r.reportError(r.firstPresentField("output_total", "output_limit"), "make output_total at least 1.5 times output_limit",
+		r.reportError(r.firstPresentField("output_total", "output_limit"),
+			"make output_total at least 1.5 times output_limit",
 			"output_total is %s: one machine may store %d bytes", units.FormatSize(s.OutputTotal), maxPerMachine)
 	}
 }
@@ -279,7 +280,8 @@ func (r settingsReader) readSearchURLs(key string) string {
 	case !ok || (f.val.kind == kindBool && !f.val.boolVal):
 		return ""
 	case f.val.kind == kindMap:
-		r.reportError(f, "for example, https://es.example:9200", "is a mapping, expected an address or a list of addresses")
+		r.reportError(f, "for example, https://es.example:9200",
+			"is a mapping, expected an address or a list of addresses")
 		return ""
 	}
 	items := f.val.list

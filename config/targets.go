@@ -87,10 +87,12 @@ func (r jobReader) checkTargetList(f yamlField) {
 	case r.job.TargetType == "compound":
 		r.job.Targets = []string{strings.Join(r.job.Targets, " ")}
 	case r.job.TargetType == "glob":
-		r.reportError(f, fmt.Sprintf("write target_type: compound and targets: '%s'", strings.Join(r.job.Targets, " or ")),
+		r.reportError(f,
+			fmt.Sprintf("write target_type: compound and targets: '%s'", strings.Join(r.job.Targets, " or ")),
 			"is a list with patterns, which target_type: glob does not accept")
 	default:
-		r.reportError(f, "write target_type: list, or one expression", "is a list, which target_type: %s does not accept",
+		r.reportError(f, "write target_type: list, or one expression",
+			"is a list, which target_type: %s does not accept",
 			r.job.TargetType)
 	}
 }

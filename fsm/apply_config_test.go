@@ -41,7 +41,8 @@ func TestApplyConfigInParts(t *testing.T) {
 	mustAccept(t, applyPart("x", 1, false, digestB)) // a repeated part
 	mustAccept(t, applyPart("x", 2, true))
 	v := h.store.View()
-	if v.JobCount() != 2 || v.Revision().Number != 1 || v.Revision().FilesDigest != "f-x" || !v.HasAppliedConfigDigest("f-x") ||
+	if v.JobCount() != 2 || v.Revision().Number != 1 || v.Revision().FilesDigest != "f-x" ||
+		!v.HasAppliedConfigDigest("f-x") ||
 		v.HasAppliedConfigDigest("f-y") {
 		t.Fatalf("%+v", v.Revision())
 	}
@@ -51,7 +52,8 @@ func TestApplyConfigInParts(t *testing.T) {
 		t.Fatal("a revision that is in force was applied again")
 	}
 	mustAccept(t, applyPart("z", 0, true, digestB))
-	if h.store.View().JobCount() != 1 || h.store.View().Revision().Number != 2 || !h.store.View().HasAppliedConfigDigest("f-x") {
+	if h.store.View().JobCount() != 1 || h.store.View().Revision().Number != 2 ||
+		!h.store.View().HasAppliedConfigDigest("f-x") {
 		t.Fatalf("%+v", h.store.View().Revision())
 	}
 }
@@ -238,7 +240,8 @@ func TestRecordFilesDigestEvictsOldest(t *testing.T) {
 		s.recordConfigFilesDigest("2")
 	}
 	v := View{s}
-	if v.HasAppliedConfigDigest("0") || v.HasAppliedConfigDigest("1") || !v.HasAppliedConfigDigest("2") || !v.HasAppliedConfigDigest(fmt.Sprint(maxFilesDigests+1)) ||
+	if v.HasAppliedConfigDigest("0") || v.HasAppliedConfigDigest("1") || !v.HasAppliedConfigDigest("2") ||
+		!v.HasAppliedConfigDigest(fmt.Sprint(maxFilesDigests+1)) ||
 		len(s.FilesDigests) != maxFilesDigests {
 		t.Fatalf("%d digests are kept", len(s.FilesDigests))
 	}

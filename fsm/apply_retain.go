@@ -80,15 +80,15 @@ func (s *state) outputLimitFor(c *Retain) int64 {
 	return limit
 }
 
-// OutputLimitFollowsDiskSize reports whether the limit on stored output may grow to fit large disks. That is the case if no
-// configuration file sets output_total.
+// OutputLimitFollowsDiskSize reports whether the limit on stored output may grow to fit large disks. That is the case
+// if no configuration file sets output_total.
 func (v *View) OutputLimitFollowsDiskSize() bool { return v.s.activeLimits.ByDisk }
 
 // OutputBytes returns how many bytes count against output_total.
 func (v *View) OutputBytes() int64 { return int64(v.s.outputBytes) }
 
-// RetentionDue reports whether the given Retain command is worth a log entry at nowMillis. While the history is within its
-// size limits, a command is due only every ten minutes (maxRetentionClockStepMillis).
+// RetentionDue reports whether the given Retain command is worth a log entry at nowMillis. While the history is within
+// its size limits, a command is due only every ten minutes (maxRetentionClockStepMillis).
 func (v *View) RetentionDue(nowMillis int64, proposal *Retain) bool {
 	s := v.s
 	elapsed := nowMillis - s.RetentionClock

@@ -195,7 +195,8 @@ func (h *runHistory) buildRunBlock(first uint64, oldBlock *runBlock, newRuns []*
 		oldBlock.eachEncodedRun(func(i int, row *encodedRun) bool {
 			addBefore(oldBlock.runNumber(i))
 			bb.data = row.appendWithRemappedSymbols(bb.data, oldBlock.symbols, h.symbols)
-			bb.addEncodedRun(oldBlock.rows[i].numOffset, oldBlock.rows[i].flags, row.targetCount, oldBlock.separatelyStoredTargetsAt(i))
+			bb.addEncodedRun(oldBlock.rows[i].numOffset, oldBlock.rows[i].flags, row.targetCount,
+				oldBlock.separatelyStoredTargetsAt(i))
 			return true
 		})
 	}

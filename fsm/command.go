@@ -252,8 +252,9 @@ type LiftWindow struct {
 // Retain is the command that deletes history beyond the retention limits. Each command deletes a bounded amount, so
 // that it applies quickly.
 //
-// The Round field is a sequence number (see View.NextRetentionNumber), so that a repeated command deletes nothing more. If Round
-// is 0, the command is always applied, and measures ages from its own timestamp instead of the retention clock.
+// The Round field is a sequence number (see View.NextRetentionNumber), so that a repeated command deletes nothing more.
+// If Round is 0, the command is always applied, and measures ages from its own timestamp instead of the retention
+// clock.
 type Retain struct {
 	Round uint64 `cbor:"1,keyasint,omitempty"`
 	Doubt bool   `cbor:"2,keyasint,omitempty"` // the proposer's clock may be wrong, so ages must not advance

@@ -19,7 +19,9 @@ func (h *runHistory) Scan(yield func(*run) bool) {
 
 // scanWithoutDecoding is like Scan, but passes the runs that are stored in compact blocks to yieldRow, without decoding
 // them. In-memory runs go to yieldUnpacked.
-func (h *runHistory) scanWithoutDecoding(yieldUnpacked func(*run) bool, yieldRow func(*runBlock, int, *encodedRun) bool) {
+func (h *runHistory) scanWithoutDecoding(
+	yieldUnpacked func(*run) bool, yieldRow func(*runBlock, int, *encodedRun) bool,
+) {
 	unpacked := h.unpacked.Iter()
 	hasNext, proceed := unpacked.First(), true
 	yieldUnpackedBefore := func(num uint64) bool {

@@ -330,8 +330,8 @@ func checkJobs(t testingT, s *state, active map[string]int, runs map[string][]ui
 	}
 }
 
-// checkTicksAhead checks that runForScheduledTime finds each of the job's runs whose tick is above the high-water mark. Otherwise
-// that tick could get a second run.
+// checkTicksAhead checks that runForScheduledTime finds each of the job's runs whose tick is above the high-water mark.
+// Otherwise that tick could get a second run.
 func checkTicksAhead(t testingT, s *state, j *job) {
 	t.Helper()
 	for _, num := range j.Runs {

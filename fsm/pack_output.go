@@ -131,8 +131,8 @@ func (v *View) RunsToPack(minNum, beforeNum uint64, limit int) (nums []uint64, n
 // NextRun returns the lowest number that a future run can get.
 func (v *View) NextRun() uint64 { return v.s.LastRun + 1 }
 
-// BuildOutputPackParts compacts a run's output into a pack, and returns the pack's parts for a PackOutput command. Errors come
-// from outlog.Store.Frames.
+// BuildOutputPackParts compacts a run's output into a pack, and returns the pack's parts for a PackOutput command.
+// Errors come from outlog.Store.Frames.
 //
 // It returns no parts if packing would save nothing. If the run is still active, it returns no parts and sets wait to
 // true.

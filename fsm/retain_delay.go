@@ -103,12 +103,12 @@ func (s *state) endDeletionDelayIfDue(now int64) {
 	}
 }
 
-// DeletionDelayEndMillis returns when a recently lowered history limit takes effect, in Unix milliseconds. It returns 0 if no such
-// change is pending.
+// DeletionDelayEndMillis returns when a recently lowered history limit takes effect, in Unix milliseconds. It returns 0
+// if no such change is pending.
 func (v *View) DeletionDelayEndMillis() int64 { return v.s.deletionDelayEndMillis() }
 
-// OutputAndFeedLimits returns the size limits in effect for output (output_total) and for the change feed (feed_total). If a
-// limit was lowered recently, its previous value applies until the deletion delay is over.
+// OutputAndFeedLimits returns the size limits in effect for output (output_total) and for the change feed (feed_total).
+// If a limit was lowered recently, its previous value applies until the deletion delay is over.
 func (v *View) OutputAndFeedLimits() (output, feed int64) {
 	return v.s.activeLimits.Output, v.s.activeLimits.Feed
 }

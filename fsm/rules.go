@@ -34,8 +34,8 @@ func AllRules() []Command { return []Command{&Rules1{}, &Rules2{}, &Rules3{}, &R
 // NewestRules returns the command that activates the newest rules.
 func NewestRules() Command { return &Rules5{} }
 
-// RulesCommandForFeature returns the upgrade command (such as Rules3) that activates a feature. The code comes from the feature's
-// `since` struct tag. The result is the oldest upgrade command with an equal or higher code.
+// RulesCommandForFeature returns the upgrade command (such as Rules3) that activates a feature. The code comes from the
+// feature's `since` struct tag. The result is the oldest upgrade command with an equal or higher code.
 func RulesCommandForFeature(code Code) Command {
 	for _, rules := range AllRules() {
 		if rules.Code() >= code {
@@ -97,6 +97,6 @@ func (s *state) recordCommandCode(code Code) {
 	}
 }
 
-// RulesActive reports whether the cluster has activated a version of the state machine's behavior. The version is named by
-// its command code, such as CodeRules3.
+// RulesActive reports whether the cluster has activated a version of the state machine's behavior. The version is named
+// by its command code, such as CodeRules3.
 func (v *View) RulesActive(rules Code) bool { return v.s.rulesActive(rules) }

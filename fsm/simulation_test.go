@@ -169,7 +169,9 @@ func isIdempotent(c Command) bool {
 // compareReplicas applies the command to the other replicas, and checks that their results and states match the
 // primary's.
 func (sim *simulation) compareReplicas(c Command, once *raft.Log, encoded []byte, want any) {
-	double := &raft.Log{Index: sim.index, Term: sim.term, Data: entry.AppendCommand(entry.AppendCommand(nil, encoded), encoded)}
+	double := &raft.Log{
+		Index: sim.index, Term: sim.term, Data: entry.AppendCommand(entry.AppendCommand(nil, encoded), encoded),
+	}
 	if !isIdempotent(c) {
 		double = once
 	}

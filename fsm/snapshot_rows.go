@@ -105,7 +105,9 @@ func (l *snapshotLoader) loadEncodedRunsRecord(body []byte) error {
 	}
 	for _, fields := range record.Symbols {
 		l.symbols = append(l.symbols,
-			newHashedSymbol(internedSymbol{unique.Make(fields[0]), unique.Make(hostInfo{fields[1], fields[2], fields[3]})}))
+			newHashedSymbol(internedSymbol{
+				unique.Make(fields[0]), unique.Make(hostInfo{fields[1], fields[2], fields[3]}),
+			}))
 	}
 	// One run is reused for validation, because most rows are copied into blocks unchanged.
 	r := new(run)

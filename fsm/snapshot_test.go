@@ -489,7 +489,8 @@ func collectSetFields(isSet map[string]bool, v reflect.Value) {
 	for i := range v.NumField() {
 		value, field := v.Field(i), v.Type().Field(i)
 		isNested := field.Anonymous ||
-			(value.Kind() == reflect.Struct && value.Type().PkgPath() == reflect.TypeFor[snapshotHeaderRecord]().PkgPath())
+			(value.Kind() == reflect.Struct &&
+				value.Type().PkgPath() == reflect.TypeFor[snapshotHeaderRecord]().PkgPath())
 		switch {
 		case field.Tag.Get("cbor") == "-", !field.IsExported() && !field.Anonymous:
 			continue

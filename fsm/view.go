@@ -29,7 +29,8 @@ func (v *View) Revision() *saltpeter.Revision { return v.s.revision }
 // History returns the most recent configuration revisions, newest last, including the active one.
 func (v *View) History() []saltpeter.PastRevision { return v.s.PastRevisions }
 
-// HasAppliedConfigDigest reports whether the configuration files with this digest are active now or were active earlier.
+// HasAppliedConfigDigest reports whether the configuration files with this digest are active now or were active
+// earlier.
 func (v *View) HasAppliedConfigDigest(digest string) bool {
 	return slices.Contains(v.s.FilesDigests, digest)
 }

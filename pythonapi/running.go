@@ -121,7 +121,10 @@ func (s *legacyAPIService) cachedStatus(view summary.View, requireCurrent bool) 
 		}
 	}
 	fresh := &statusSnapshot{
-		index: view.Index(), createdAt: time.Now(), running: listActiveRuns(view), lastRuns: map[string]lastRunSummary{},
+		index:     view.Index(),
+		createdAt: time.Now(),
+		running:   listActiveRuns(view),
+		lastRuns:  map[string]lastRunSummary{},
 	}
 	view.Jobs("", func(j saltpeter.JobStatus) bool {
 		if j.LastRun != nil {

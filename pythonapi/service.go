@@ -98,7 +98,9 @@ func (s *legacyAPIService) handler(origin server.Origin, rt httpRoute) http.Hand
 	})
 }
 
-func (s *legacyAPIService) callRouteHandler(w http.ResponseWriter, r *http.Request, origin server.Origin, rt httpRoute) (any, error) {
+func (s *legacyAPIService) callRouteHandler(
+	w http.ResponseWriter, r *http.Request, origin server.Origin, rt httpRoute,
+) (any, error) {
 	if r.Method != rt.method && (r.Method != http.MethodHead || rt.method != http.MethodGet) {
 		w.Header().Set("Allow", rt.method)
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s requires the method %s", r.URL.Path, rt.method)

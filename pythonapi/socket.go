@@ -80,7 +80,11 @@ func (s *legacyAPIService) serveWebSocket(w http.ResponseWriter, r *http.Request
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	c := &browserConn{
-		legacyAPIService: s, ws: ws, pageReq: pageReq, requests: make(chan browserRequest), subscriptions: map[string]*jobOutputSubscription{},
+		legacyAPIService: s,
+		ws:               ws,
+		pageReq:          pageReq,
+		requests:         make(chan browserRequest),
+		subscriptions:    map[string]*jobOutputSubscription{},
 	}
 	go func() { defer cancel(); c.readRequests(ctx) }()
 	s.Log.Debug("websocket ended", "why", c.serve(ctx))
@@ -242,7 +246,8 @@ func (c *browserConn) configVersionNumber(view summary.View) float64 {
 func (c *browserConn) sendStatus(ctx context.Context, status *statusSnapshot, first *orderedObjectEntry) error {
 	running := status.running
 	if first != nil {
-		others := slices.DeleteFunc(slices.Clone(running), func(e orderedObjectEntry) bool { return e.key == first.key })
+		others := slices.DeleteFunc(slices.Clone(running),
+			func(e orderedObjectEntry) bool { return e.key == first.key })
 		running = slices.Insert(others, 0, *first)
 	}
 	return c.send(ctx, map[string]any{"type": "status", "running": running, "last_state": status.lastRuns})

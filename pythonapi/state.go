@@ -117,7 +117,9 @@ func (s *legacyAPIService) addOutputToResults(
 
 // readOutput returns up to limit bytes from the start of a machine's stored output. complete is false if the limit or
 // an error cut it short.
-func (s *legacyAPIService) readOutput(ctx context.Context, ref saltpeter.TargetRef, limit int) (text string, complete bool) {
+func (s *legacyAPIService) readOutput(
+	ctx context.Context, ref saltpeter.TargetRef, limit int,
+) (text string, complete bool) {
 	output, err := s.Node.Output(ctx, ref)
 	if err != nil {
 		return "[its output can't be read now]\n", true

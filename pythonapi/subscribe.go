@@ -137,7 +137,8 @@ func (s *jobOutputSubscription) sendNextOutputChunk(ctx context.Context, t *salt
 		return 0, nil
 	}
 	end := pos.bytes + int64(len(buf))
-	text, units := textWithUTF16Length(api.Marked(buf, pos.bytes, output.Gaps(), t.State.Final() && end >= output.Size()))
+	text, units := textWithUTF16Length(
+		api.Marked(buf, pos.bytes, output.Gaps(), t.State.Final() && end >= output.Size()))
 	err = s.send(ctx, map[string]any{
 		"type":         "output_chunk",
 		"cron":         s.job,
@@ -172,7 +173,9 @@ func textWithUTF16Length(p []byte) (text string, units int64) {
 }
 
 // sendJobDetailsIfChanged sends the state of the job and its machines, if it has changed.
-func (s *jobOutputSubscription) sendJobDetailsIfChanged(ctx context.Context, view summary.View, j *saltpeter.JobStatus, found bool) error {
+func (s *jobOutputSubscription) sendJobDetailsIfChanged(
+	ctx context.Context, view summary.View, j *saltpeter.JobStatus, found bool,
+) error {
 	key := jobDetailsVersion{run: j.LastRun, paused: j.Paused, skipped: j.Skipped, valid: true}
 	if s.isVersion31 {
 		for _, pos := range s.positions {

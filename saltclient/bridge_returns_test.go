@@ -62,7 +62,8 @@ func TestReturnCacheIsBounded(t *testing.T) {
 	for i := range 74 {
 		cache.addReturn(fmt.Sprint("big", i), big)
 	}
-	if cache.bytes > cache.maxBytes || len(cache.jobs) != len(cache.order) || len(cache.returnsForMinions("big0", minions)) != 0 ||
+	if cache.bytes > cache.maxBytes || len(cache.jobs) != len(cache.order) ||
+		len(cache.returnsForMinions("big0", minions)) != 0 ||
 		len(cache.returnsForMinions(cache.order[len(cache.order)-2], minions)) != 1 {
 		t.Errorf("%d bytes of %d jobs", cache.bytes, len(cache.jobs))
 	}

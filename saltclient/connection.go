@@ -162,7 +162,9 @@ func (c *masterConnection) publish(ctx context.Context, p *Publication) (minions
 
 // ping pings minions until they reply or the timeout passes. Pings are exempt from the limit on concurrent publishes.
 // They spend their time waiting for machines, so a few machines that are down would otherwise block every launch.
-func (c *masterConnection) ping(ctx context.Context, timeout time.Duration, ping Ping, answered func(machine string)) error {
+func (c *masterConnection) ping(
+	ctx context.Context, timeout time.Duration, ping Ping, answered func(machine string),
+) error {
 	size, broadcastSize := 0, 0
 	for _, target := range ping.publishTargets() {
 		p := &Publication{Target: target}
@@ -176,7 +178,9 @@ func (c *masterConnection) ping(ctx context.Context, timeout time.Duration, ping
 		c.recordMinionReply()
 		answered(machine)
 	}
-	return c.callAndTrackHealth(ctx, timeout, size, func(ctx context.Context) error { return c.getMaster().Ping(ctx, ping, onReply) })
+	return c.callAndTrackHealth(ctx, timeout, size, func(ctx context.Context) error {
+		return c.getMaster().Ping(ctx, ping, onReply)
+	})
 }
 
 // callAndTrackHealth runs f with a timeout, and updates the master's health from the result. publishedBytes is the size
@@ -241,7 +245,9 @@ func (c *masterConnection) waitForLoadLimits(ctx context.Context, slots chan str
 
 // acquireRateTokensAndSlot blocks until the master's load limits allow another call. It waits for the rate limiters if
 // broadcastSize is positive. It then takes a slot in the semaphore, unless the semaphore is nil.
-func (c *masterConnection) acquireRateTokensAndSlot(ctx context.Context, semaphore chan struct{}, broadcastSize int) error {
+func (c *masterConnection) acquireRateTokensAndSlot(
+	ctx context.Context, semaphore chan struct{}, broadcastSize int,
+) error {
 	var failing <-chan struct{} // nil for queries, which are served from files even if the master is down
 	if broadcastSize > 0 {
 		failing = c.masterFailedChan()

@@ -4,8 +4,8 @@
 //
 // A [Master] is a connection to one Salt master. [Bridge] reaches the master on this host through Salt's own Python,
 // [API] uses salt-api, and [Remote] uses the master of another node. [Masters] combines them into the scheduler's
-// launcher. It chooses a master for each publish, fails over to the next one, and limits the load on each. [PublicationBuilder]
-// builds the publications that start wrappers.
+// launcher. It chooses a master for each publish, fails over to the next one, and limits the load on each.
+// [PublicationBuilder] builds the publications that start wrappers.
 //
 // A launch only starts sp_wrapper, which then requests its command from the cluster. So if the outcome of a publish is
 // unknown, it is safe to publish again under the same ID, even through another master. Jobs that run without the

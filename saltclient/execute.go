@@ -190,7 +190,8 @@ func (m *Masters) Returned(
 // the full text.
 const maxRejectionTextBytes = 200
 
-// toDirectResult converts a minion's result for a command that ran without the wrapper to a saltpeter.WrapperlessResult.
+// toDirectResult converts a minion's result for a command that ran without the wrapper to a
+// saltpeter.WrapperlessResult.
 func (r Return) toDirectResult() saltpeter.WrapperlessResult {
 	out := saltpeter.WrapperlessResult{
 		Machine: r.Minion, Code: r.Code, TimedOut: r.TimedOut, Output: []byte(r.Stdout + r.Stderr), LeftOut: r.LeftOut,

@@ -21,9 +21,10 @@ func queryAllMasters[T any](
 	ctx context.Context, connections []*masterConnection, gracePeriod time.Duration,
 	query func(context.Context, Master) (T, error),
 ) []masterReply[T] {
-	return fanOutToConnections(ctx, connections, gracePeriod, func(ctx context.Context, c *masterConnection) (T, error) {
-		return queryMaster(ctx, c, masterCallTimeout, query)
-	})
+	return fanOutToConnections(ctx, connections, gracePeriod,
+		func(ctx context.Context, c *masterConnection) (T, error) {
+			return queryMaster(ctx, c, masterCallTimeout, query)
+		})
 }
 
 // fanOutToConnections runs a callback for all connections concurrently, and returns the results in order of arrival.

@@ -25,8 +25,8 @@ const (
 // locks. It is meant for hosts with several minions, which would otherwise share the locks in the default directory.
 const StateDirOption = "sp_wrapper_state"
 
-// PublicationBuilder builds the Salt jobs (publications) that start wrappers on minions. All minions of a launch receive the same
-// job, and each minion fills in its own ID and key directory.
+// PublicationBuilder builds the Salt jobs (publications) that start wrappers on minions. All minions of a launch
+// receive the same job, and each minion fills in its own ID and key directory.
 type PublicationBuilder struct {
 	Cluster  string                        // cluster UUID
 	Identity func() string                 // returns the active wrapper_identity
@@ -92,8 +92,15 @@ func (s *PublicationBuilder) Publication(
 		return nil, err
 	}
 	payload := launchPayload{
-		id: launch.ID.String(), cluster: s.Cluster, token: token, pin: pin, urls: s.URLs(job), window: window,
-		identity: s.Identity(), wrapperPath: job.WrapperPath, matchTerms: jobTargetExpression(job).termsCheckableByMinion(),
+		id:          launch.ID.String(),
+		cluster:     s.Cluster,
+		token:       token,
+		pin:         pin,
+		urls:        s.URLs(job),
+		window:      window,
+		identity:    s.Identity(),
+		wrapperPath: job.WrapperPath,
+		matchTerms:  jobTargetExpression(job).termsCheckableByMinion(),
 	}
 	if err := payload.validate(); err != nil {
 		return nil, err
@@ -144,7 +151,8 @@ func (p *launchPayload) validate() error {
 // validateSharedFields validates the fields that every wrapper command line needs, whether it is for a launch, a
 // standby wrapper or a check.
 func (p *launchPayload) validateSharedFields() error {
-	if err := errors.Join(validateNoSpecialChars("cluster", p.cluster), validateNoSpecialChars("pin", p.pin)); err != nil {
+	if err := errors.Join(validateNoSpecialChars("cluster", p.cluster),
+		validateNoSpecialChars("pin", p.pin)); err != nil {
 		return err
 	}
 	if err := validateGateways(p.urls); err != nil {
@@ -192,7 +200,9 @@ func validateGateway(text string) error {
 	if u.Scheme != "wss" || u.Host == "" {
 		return errors.New("is not wss://host:port")
 	}
-	if strings.ContainsFunc(text, func(r rune) bool { return !isJinjaAndShellSafeRune(r) && r != '[' && r != ']' && r != '~' }) {
+	if strings.ContainsFunc(text, func(r rune) bool {
+		return !isJinjaAndShellSafeRune(r) && r != '[' && r != ']' && r != '~'
+	}) {
 		return errors.New("has a character that is not allowed (letters, digits, -_.:/+=~ and [] are)")
 	}
 	return nil

@@ -44,7 +44,9 @@ func newLaunchHistory() launchHistory {
 
 // mastersAndBundlesOfLaunch returns the masters that published a launch, and the job IDs of the bundles (multi-launch
 // publications) that included it.
-func (h *launchHistory) mastersAndBundlesOfLaunch(id saltpeter.LaunchID) (masters []string, bundles []saltpeter.LaunchID) {
+func (h *launchHistory) mastersAndBundlesOfLaunch(
+	id saltpeter.LaunchID,
+) (masters []string, bundles []saltpeter.LaunchID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if record := h.launches[id]; record != nil {

@@ -251,8 +251,10 @@ func TestLaunchRejectsInvalidValues(t *testing.T) {
 	}{
 		"a template in the path": {func(_ *PublicationBuilder, j *saltpeter.Job) { j.WrapperPath = "/x/{{ opts }}" },
 			"template"},
-		"a block in the path":   {func(_ *PublicationBuilder, j *saltpeter.Job) { j.WrapperPath = "/x{%y" }, "template"},
-		"a comment in the path": {func(_ *PublicationBuilder, j *saltpeter.Job) { j.WrapperPath = "/x{#y" }, "template"},
+		"a block in the path": {func(_ *PublicationBuilder, j *saltpeter.Job) { j.WrapperPath = "/x{%y" },
+			"template"},
+		"a comment in the path": {func(_ *PublicationBuilder, j *saltpeter.Job) { j.WrapperPath = "/x{#y" },
+			"template"},
 		"a relative path": {func(_ *PublicationBuilder, j *saltpeter.Job) { j.WrapperPath = "sp_wrapper" },
 			"not absolute"},
 		"no path": {func(_ *PublicationBuilder, j *saltpeter.Job) { j.WrapperPath = "" }, "not absolute"},
@@ -262,7 +264,8 @@ func TestLaunchRejectsInvalidValues(t *testing.T) {
 		"an endless path": {func(_ *PublicationBuilder, j *saltpeter.Job) {
 			j.WrapperPath = "/" + strings.Repeat("x", maxWrapperPathBytes)
 		}, "longer"},
-		"a template in a URL": {func(s *PublicationBuilder, _ *saltpeter.Job) { setGateways(s, "wss://{{x}}:1") }, "{{x}}"},
+		"a template in a URL": {func(s *PublicationBuilder, _ *saltpeter.Job) { setGateways(s, "wss://{{x}}:1") },
+			"{{x}}"},
 		"a template in its path": {func(s *PublicationBuilder, _ *saltpeter.Job) { setGateways(s, "wss://h:1/{{x}}") },
 			"not allowed"},
 		"a comma in a URL": {func(s *PublicationBuilder, _ *saltpeter.Job) { setGateways(s, "wss://h:1/a,b") },

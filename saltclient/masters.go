@@ -158,7 +158,9 @@ func (m *Masters) allConnections() []*masterConnection {
 // connectionsHealthyFirst returns all connections in order of preference, with the failing ones last.
 func (m *Masters) connectionsHealthyFirst() []*masterConnection {
 	conns := m.allConnections()
-	slices.SortStableFunc(conns, func(a, b *masterConnection) int { return cmp.Compare(a.healthSortKey(), b.healthSortKey()) })
+	slices.SortStableFunc(conns, func(a, b *masterConnection) int {
+		return cmp.Compare(a.healthSortKey(), b.healthSortKey())
+	})
 	return conns
 }
 

@@ -93,7 +93,8 @@ func (e Expression) intersectWithMinions(minions []string) Expression {
 	if terms == nil || (!hasNodegroup(terms) && slices.ContainsFunc(terms, hasSpace)) {
 		return Expression{Type: "list", Text: minions}
 	}
-	words := slices.Concat([]string{"("}, terms, []string{")", "and", "("}, compoundTermsForMinionIDs(minions), []string{")"})
+	words := slices.Concat([]string{"("}, terms, []string{")", "and", "("}, compoundTermsForMinionIDs(minions),
+		[]string{")"})
 	return Expression{Type: "compound", Text: words}
 }
 

@@ -72,7 +72,9 @@ func (w *wrapperlessLaunch) fetchAndRecordResults(ctx context.Context, unconfirm
 // reportsFromResult splits a machine's result into reports, omitting the updates that are already in the replicated
 // state. The same result always produces the same sequence numbers, so a new leader can continue where the previous
 // leader stopped.
-func (w *wrapperlessLaunch) reportsFromResult(t *saltpeter.Target, ret *saltpeter.WrapperlessResult) (reports []saltpeter.Report) {
+func (w *wrapperlessLaunch) reportsFromResult(
+	t *saltpeter.Target, ret *saltpeter.WrapperlessResult,
+) (reports []saltpeter.Report) {
 	if ret.Declined {
 		declined := saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: ret.Text}
 		if ret.Unmatched {

@@ -43,7 +43,8 @@ func (r *runController) matchMachines(
 		return last, nil
 	}
 	matched, err := r.leader.resolveMachinesViaLauncher(ctx, settings, job, nil, needUp)
-	if last := r.fallbackMachinesFromLastRun(settings, run, job); err != nil && !isPermanentError(err) && len(last) > 0 {
+	if last := r.fallbackMachinesFromLastRun(settings, run, job); err != nil && !isPermanentError(err) &&
+		len(last) > 0 {
 		r.leader.log.Warn("targets can't be matched: using those of the last run",
 			"run", run.ID, "machines", len(last), "err", err)
 		return last, nil

@@ -184,7 +184,8 @@ func TestSyncTouchesOnlyChanges(t *testing.T) {
 	m.putJob(changed, 1005)
 	delete(m.jobs, "j6")
 	m.jobs["j7"].mark = 5000
-	if latest := p.syncJobsFromView(modelView{m}, failOnBadSchedule(t)); latest != 5000 || compiled() != 11 || len(p.jobs) != 99 {
+	if latest := p.syncJobsFromView(modelView{m}, failOnBadSchedule(t)); latest != 5000 || compiled() != 11 ||
+		len(p.jobs) != 99 {
 		t.Errorf("latest mark %d, compiled %d, jobs %d", latest, compiled(), len(p.jobs))
 	}
 	got := []int64{p.jobs["j4"].nextTick, p.jobs["j5"].nextTick, p.jobs["j7"].nextTick}
@@ -263,7 +264,8 @@ func TestApplyResultsReloadsRejectedJobs(t *testing.T) {
 	p := newSyncedPlanner(t, m)
 	claims := p.planDueClaims(timeAfterTick(1200, 0), true)
 	delete(m.jobs, "j")
-	p.applyClaimResults(modelView{m}, claims, []saltpeter.ClaimResult{{Outcome: saltpeter.ClaimStale}}, failOnBadSchedule(t))
+	p.applyClaimResults(modelView{m}, claims, []saltpeter.ClaimResult{{Outcome: saltpeter.ClaimStale}},
+		failOnBadSchedule(t))
 	if _, _, ok := p.nextDueTick(); ok || len(p.jobs) > 0 {
 		t.Error("a job that is gone is still planned")
 	}

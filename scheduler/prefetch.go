@@ -336,7 +336,9 @@ func (p *targetPrefetcher) pruneUnusedCacheEntries() {
 
 // cachedTargets returns the cached list of machines that a job matches. If there is no fresh list, ok is false, and
 // launcherDown reports whether the reason is an unresponsive launcher.
-func (p *targetPrefetcher) cachedTargets(job *saltpeter.Job) (matched []saltpeter.ResolvedMachine, ok, launcherDown bool) {
+func (p *targetPrefetcher) cachedTargets(
+	job *saltpeter.Job,
+) (matched []saltpeter.ResolvedMachine, ok, launcherDown bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	entry := p.matches[targetExpressionCacheKey(job)]
@@ -364,7 +366,8 @@ func (p *targetPrefetcher) startStandbyWrappers(
 	var machines []string
 	for i := range matched {
 		name := matched[i].Machine
-		if p.allowStandbyStartAttempt(name, wrapperPath) && view.KeptFrom(name, p.leader.options.Wall().UnixMilli()) == "" {
+		if p.allowStandbyStartAttempt(name, wrapperPath) &&
+			view.KeptFrom(name, p.leader.options.Wall().UnixMilli()) == "" {
 			machines = append(machines, name)
 		}
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// ApplyConfigBeforeLead activates a configuration that was changed while the cluster had no leader. It must be called before
-// [Scheduler.Lead] in the same term. The newSchedule callback returns a job's schedule in the new configuration, or
-// false if the job was deleted.
+// ApplyConfigBeforeLead activates a configuration that was changed while the cluster had no leader. It must be called
+// before [Scheduler.Lead] in the same term. The newSchedule callback returns a job's schedule in the new configuration,
+// or false if the job was deleted.
 //
 // Overdue scheduled times of deleted or rescheduled jobs are recorded as skipped. Those of all other jobs are left for
 // Lead, which catches up on them with the new definition.
@@ -60,7 +60,8 @@ func endRunsOfDeletedJobs(ctx context.Context, state ReplicatedState, exists fun
 		}
 		if run.State == saltpeter.RunClaimed {
 			err = state.EndRun(ctx, run.Num, saltpeter.RunNoTargets, reason)
-		} else if ends := buildNotStartedOutcomes(view, run.Num, reason, saltpeter.Waiting, saltpeter.Launched); len(ends) > 0 {
+		} else if ends := buildNotStartedOutcomes(view, run.Num, reason, saltpeter.Waiting,
+			saltpeter.Launched); len(ends) > 0 {
 			err = state.EndTargets(ctx, run.Num, ends)
 		}
 		return err == nil

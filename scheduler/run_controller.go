@@ -126,7 +126,8 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 	}
 	counts := &run.Counts
 	if late && counts[saltpeter.Waiting] > 0 {
-		return stepAgain, r.leader.state.EndTargets(ctx, r.num, buildNotStartedOutcomes(view, r.num, reason, saltpeter.Waiting))
+		return stepAgain, r.leader.state.EndTargets(ctx, r.num,
+			buildNotStartedOutcomes(view, r.num, reason, saltpeter.Waiting))
 	}
 	switch {
 	case counts[saltpeter.Launched] > 0:

@@ -52,7 +52,9 @@ func (r *runController) recordSplayDeadlines(batch *watchedBatch, job *saltpeter
 }
 
 // launchNextBatch commits the launch of the run's next batch and starts publishing it.
-func (r *runController) launchNextBatch(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (controllerStepResult, error) {
+func (r *runController) launchNextBatch(
+	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job,
+) (controllerStepResult, error) {
 	r.publisher.stop()
 	launch, err := r.leader.state.LaunchBatch(ctx, r.num, len(run.Batches))
 	if err != nil {
@@ -77,7 +79,9 @@ func (r *runController) nextStepAfterEmptyLaunch(runBeforeLaunch *saltpeter.Run)
 
 // ensureNewestBatchPublished starts sending the run's newest batch to its machines, unless this controller has already
 // done so.
-func (r *runController) ensureNewestBatchPublished(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (controllerStepResult, error) {
+func (r *runController) ensureNewestBatchPublished(
+	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job,
+) (controllerStepResult, error) {
 	newest := len(run.Batches) - 1
 	if newest < 0 || (r.publisher != nil && r.publisher.launch.ID == run.Batches[newest].Launch) {
 		return stepIdle, nil

@@ -12,7 +12,9 @@ import (
 
 // resolveTargets gets the run's machines from the launcher and records them as targets. It ends the run if no machine
 // matches, or if the launcher keeps failing.
-func (r *runController) resolveTargets(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (controllerStepResult, error) {
+func (r *runController) resolveTargets(
+	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job,
+) (controllerStepResult, error) {
 	settings := r.leader.state.View().Settings()
 	picksSubset := (job.NumberOfTargets > 0 && len(run.Machines) == 0) || job.Batch.Size > 0
 	machines, err := r.matchMachines(ctx, settings, run, job, picksSubset)

@@ -246,7 +246,9 @@ func (h *harness) setMachines(command string, list []string) {
 // "declined" and a reason.
 func (h *harness) addReturn(args []string) error {
 	id, err := strconv.Atoi(args[0])
-	ret := saltpeter.WrapperlessResult{Machine: args[1], Declined: args[2] == "declined", Text: strings.Join(args[3:], " ")}
+	ret := saltpeter.WrapperlessResult{
+		Machine: args[1], Declined: args[2] == "declined", Text: strings.Join(args[3:], " "),
+	}
 	if !ret.Declined {
 		var size int
 		var codeErr, sizeErr error

@@ -85,7 +85,9 @@ func decideActionBeforeGrant(
 		if now < ping.endedAt+settings.SilenceToPing {
 			return silentTargetAction{nextCheck: min(ping.endedAt+settings.SilenceToPing, latestCheck)}
 		}
-		return silentTargetAction{ping: true, nextCheck: min(now+settings.PingTimeout+silenceSweepInterval, latestCheck)}
+		return silentTargetAction{
+			ping: true, nextCheck: min(now+settings.PingTimeout+silenceSweepInterval, latestCheck),
+		}
 	case now < unreachableAt:
 		return silentTargetAction{nextCheck: min(unreachableAt, latestCheck)}
 	default:

@@ -60,7 +60,8 @@ func TestEvaluateSilence(t *testing.T) {
 			func(target *watchedTarget) { markReached(target); target.recordContact(3 * s) }, "end 254 reported"},
 		{"its machine reported for another run", saltpeter.Launched, 6 * s,
 			func(target *watchedTarget) { markReached(target); target.machine.lastContact = 4 * s }, "wait 9s"},
-		{"another run's ping is under way", saltpeter.Launched, 6 * s, withPing(lastPingState{running: true, startedAt: 0}),
+		{"another run's ping is under way", saltpeter.Launched, 6 * s,
+			withPing(lastPingState{running: true, startedAt: 0}),
 			"wait 15.25s"},
 		{"another run's ping was before this publish", saltpeter.Launched, 16 * s,
 			withPing(lastPingState{startedAt: 0, endedAt: 15 * s, conclusive: true}), "ping"},
@@ -226,7 +227,9 @@ func TestStartDirectRunChangesBatchUnderLock(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // no polling is needed
 	tracker.mu.Lock()
-	leader.wrapperlessLaunches.Go(func() { controller.trackWrapperlessLaunch(ctx, &saltpeter.Launch{ID: b.launch}, nil, time.Time{}) })
+	leader.wrapperlessLaunches.Go(func() {
+		controller.trackWrapperlessLaunch(ctx, &saltpeter.Launch{ID: b.launch}, nil, time.Time{})
+	})
 	time.Sleep(50 * time.Millisecond) // synctest can't wait for a goroutine that is blocked on a mutex
 	changedEarly := b.wrapperless
 	tracker.mu.Unlock()

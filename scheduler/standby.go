@@ -71,7 +71,8 @@ func (p *launchPublisher) deliverToMachines(ctx context.Context) {
 		return
 	}
 	if late := p.keepTargetsAwaitingWrapper(dispatched); late != nil {
-		p.controller.leader.log.Debug("waiting wrappers did not ask", "run", p.launch.RunID, "machines", len(late.Machines))
+		p.controller.leader.log.Debug("waiting wrappers did not ask",
+			"run", p.launch.RunID, "machines", len(late.Machines))
 		p.publishWithRetry(ctx, late)
 	}
 }

@@ -289,7 +289,9 @@ func (w *wrapperlessLaunch) narrowLaunchTo(targets []saltpeter.Target) *saltpete
 
 // markTargetsNotStarted records that the command will never start on the targets of the given launch. The command must
 // not have reached them.
-func (w *wrapperlessLaunch) markTargetsNotStarted(ctx context.Context, remaining *saltpeter.Launch, update saltpeter.Update) {
+func (w *wrapperlessLaunch) markTargetsNotStarted(
+	ctx context.Context, remaining *saltpeter.Launch, update saltpeter.Update,
+) {
 	update.Kind = saltpeter.UpdateDeclined
 	var reports []saltpeter.Report
 	for _, i := range remaining.Targets {
@@ -405,7 +407,9 @@ func (w *wrapperlessLaunch) pollRunningMachines(ctx context.Context) {
 	}
 }
 
-func (w *wrapperlessLaunch) queryMachinesStillRunning(ctx context.Context, timeout time.Duration, machines []string) ([]string, error) {
+func (w *wrapperlessLaunch) queryMachinesStillRunning(
+	ctx context.Context, timeout time.Duration, machines []string,
+) ([]string, error) {
 	launcher, err := w.launcher()
 	if err != nil {
 		return nil, err
@@ -417,7 +421,9 @@ func (w *wrapperlessLaunch) queryMachinesStillRunning(ctx context.Context, timeo
 
 // reportsForNewlyStarted returns an UpdateStarted report for each target that is running but not yet recorded as
 // started.
-func (w *wrapperlessLaunch) reportsForNewlyStarted(unfinished []saltpeter.Target, running []string) (reports []saltpeter.Report) {
+func (w *wrapperlessLaunch) reportsForNewlyStarted(
+	unfinished []saltpeter.Target, running []string,
+) (reports []saltpeter.Report) {
 	isRunning := toSet(running)
 	for _, t := range unfinished {
 		if isRunning[t.Machine] && t.State == saltpeter.Granted {

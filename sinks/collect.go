@@ -40,7 +40,9 @@ type eventRange struct {
 //
 // If events are missing because the feed has dropped them, it adds a record about the gap to the log file named by
 // gapLogName.
-func (l *LogFiles) readEventRange(from, to uint64, gapLogName string, includeFile func(name string) bool) (eventRange, error) {
+func (l *LogFiles) readEventRange(
+	from, to uint64, gapLogName string, includeFile func(name string) bool,
+) (eventRange, error) {
 	// Preallocate, because a busy node's batches take several MiB. Growing them by doubling caused an eighth of all
 	// allocations in the cluster-runs benchmark.
 	events := eventRange{next: from, items: make([]eventWithLogName, 0, l.lastItemCount)}

@@ -57,7 +57,9 @@ func (c *logFilesCursor) markFileBlocked(name string, seq uint64) {
 
 // setCheckpoint adds a file checkpoint to the cursor, replacing any earlier one with the same path and file ID.
 func (c *logFilesCursor) setCheckpoint(updated fileCheckpoint) {
-	isSameFile := func(other fileCheckpoint) bool { return other.Path == updated.Path && other.fileID == updated.fileID }
+	isSameFile := func(other fileCheckpoint) bool {
+		return other.Path == updated.Path && other.fileID == updated.fileID
+	}
 	c.Files = append(slices.DeleteFunc(c.Files, isSameFile), updated)
 }
 

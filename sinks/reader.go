@@ -210,7 +210,9 @@ func (r *Reader) doBackgroundWork(ctx context.Context, delivered bool) (delay ti
 //
 // In that mode the cursor is saved after each delivery, so a new leader repeats at most one delivery. It is rarely
 // saved at other times, because rescanning unwanted events is harmless.
-func (r *Reader) waitToBatchEvents(ctx context.Context, moved <-chan struct{}, delay time.Duration, delivered, more bool) {
+func (r *Reader) waitToBatchEvents(
+	ctx context.Context, moved <-chan struct{}, delay time.Duration, delivered, more bool,
+) {
 	switch {
 	case delivered:
 		waitForWakeOrTimeout(ctx, nil, r.Every)

@@ -77,7 +77,9 @@ func buildQuickSearchPage(ctx context.Context, p *page) (string, any, error) {
 
 func (p *page) searchHitsForNames(names *api.Names) (hits []quickSearchHit) {
 	for _, j := range names.Jobs {
-		hits = append(hits, quickSearchHit{"job", j.Name, abbreviateCommand(j.Command), "/ui/jobs/" + pathEscape(j.Name)})
+		hits = append(hits, quickSearchHit{
+			"job", j.Name, abbreviateCommand(j.Command), "/ui/jobs/" + pathEscape(j.Name),
+		})
 	}
 	for _, m := range names.Machines {
 		hits = append(hits, quickSearchHit{"machine", m, "", buildURL("/ui/machines", "machine", m)})

@@ -45,9 +45,13 @@ func (p *page) Notice() *noticeBanner {
 		if frame.LeaderLost != 0 {
 			text = "The leader was lost at " + formatTime(frame.LeaderLost.Time().In(p.zone), p.now) + ". " + text
 		}
-		return &noticeBanner{"bad", "No leader", text + " This page shows the last state that " + frame.Node + " knows."}
+		return &noticeBanner{
+			"bad", "No leader", text + " This page shows the last state that " + frame.Node + " knows.",
+		}
 	case frame.Banner != "":
-		return &noticeBanner{"warn", "Open", "Authentication is off: anyone who can reach this port can start and kill jobs."}
+		return &noticeBanner{
+			"warn", "Open", "Authentication is off: anyone who can reach this port can start and kill jobs.",
+		}
 	case frame.Shadow != nil:
 		text := "Another scheduler starts the jobs; this cluster only records when they are due."
 		if n := len(frame.Shadow.TakenOver); n > 0 {

@@ -68,7 +68,9 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 		links = append(links, filterLink{choice.label, link, -1, choice.show == period})
 	}
 	if from.After(p.now) {
-		return p.buildUpcomingRunsPage(ctx, &upcomingRunsData{Query: query.Get("q"), Date: query.Get("date"), Filters: links}, from, to)
+		return p.buildUpcomingRunsPage(ctx, &upcomingRunsData{
+			Query: query.Get("q"), Date: query.Get("date"), Filters: links,
+		}, from, to)
 	}
 	filter := summary.JobFilter{Query: query.Get("q"), Group: p.Group}
 	timeline, err := p.state.Timeline(ctx, from, to.Add(-time.Millisecond), filter)

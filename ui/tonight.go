@@ -42,7 +42,9 @@ const maxUnfoldedStarts = 60
 
 func buildTonightPage(ctx context.Context, p *page) (string, any, error) {
 	query := p.r.URL.Query()
-	data := &upcomingRunsData{Query: query.Get("q"), Date: query.Get("date"), From: query.Get("from"), To: query.Get("to")}
+	data := &upcomingRunsData{
+		Query: query.Get("q"), Date: query.Get("date"), From: query.Get("from"), To: query.Get("to"),
+	}
 	y, m, d := p.now.Date()
 	if p.now.Hour() < morningHour {
 		d--
@@ -73,7 +75,9 @@ func buildTonightPage(ctx context.Context, p *page) (string, any, error) {
 
 // buildUpcomingRunsPage fills in data with the job starts that are planned in a period. It returns the name of the
 // template and its data.
-func (p *page) buildUpcomingRunsPage(ctx context.Context, data *upcomingRunsData, from, to time.Time) (_ string, _ any, err error) {
+func (p *page) buildUpcomingRunsPage(
+	ctx context.Context, data *upcomingRunsData, from, to time.Time,
+) (_ string, _ any, err error) {
 	if data.Plan, err = p.state.Plan(ctx, from, to, summary.JobFilter{Query: data.Query, Group: p.Group}); err != nil {
 		return "", nil, err
 	}

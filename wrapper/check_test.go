@@ -173,7 +173,9 @@ func TestCheckRejectsBadArguments(t *testing.T) {
 func TestPrintCheckupAsText(t *testing.T) {
 	var out bytes.Buffer
 	err := printCheckReport(&wire.CheckReport{
-		Version: "1.2.3", Key: &wire.KeyCheckResult{Path: "/k"}, State: &wire.DirCheckResult{Path: "/s", Error: "no space"},
+		Version: "1.2.3",
+		Key:     &wire.KeyCheckResult{Path: "/k"},
+		State:   &wire.DirCheckResult{Path: "/s", Error: "no space"},
 		Gateways: []wire.DialCheckResult{
 			{URL: "wss://a", Result: wire.DialOK, Millis: 12},
 			{URL: "wss://b", Result: wire.DialRefused, Detail: "connection refused", Millis: 1},

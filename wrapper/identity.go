@@ -143,7 +143,9 @@ func newSaltKeyProver(block *pem.Block) (identityProver, error) {
 	if err != nil {
 		return nil, err
 	}
-	return func(transcript []byte) (*wire.IdentityProof, error) { return wire.SignWithSaltKey(private, transcript) }, nil
+	return func(transcript []byte) (*wire.IdentityProof, error) {
+		return wire.SignWithSaltKey(private, transcript)
+	}, nil
 }
 
 // parseSaltKey parses a minion's private key. Depending on its version, Salt writes the key as PKCS #1 or PKCS #8.

@@ -261,7 +261,9 @@ func (s *Session) maybeRequestStart(run *localRun) {
 	run.requestPending = true
 	run.lastRequestAt = s.now
 	s.current.enqueueRequest(
-		s.messageWithRunIdentity(attached, wire.Message{Type: wire.TypeStart, Ask: uint32(len(run.requestTimes))}), s.now)
+		s.messageWithRunIdentity(attached, wire.Message{
+			Type: wire.TypeStart, Ask: uint32(len(run.requestTimes)),
+		}), s.now)
 	s.wakeNoLaterThan(s.now.Add(startRequestTimeout))
 }
 

@@ -11,7 +11,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// newTestMinion returns the fileMinionTracker of a minion with the given name. It creates the key file in dir if necessary.
+// newTestMinion returns the fileMinionTracker of a minion with the given name. It creates the key file in dir if
+// necessary.
 func newTestMinion(t *testing.T, dir, key, name string) *fileMinionTracker {
 	t.Helper()
 	m := &fileMinionTracker{dir: dir, keyPath: filepath.Join(dir, key), name: name}

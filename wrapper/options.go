@@ -31,10 +31,12 @@ type Options struct {
 	First   []string // the subset of URLs to dial first
 	Token   string
 	Pin     keys.Pin
-	Window  time.Duration                                        // how long to keep requesting a start
-	Prove   func(transcript []byte) (*wire.IdentityProof, error) // proves the machine's identity; nil if the token is enough
-	State   string                                               // directory for the journal, spool and wrapper.log
-	SaltKey string                                               // path of the minion's private key, if that is the identity
+	Window  time.Duration // how long to keep requesting a start
+	// proves the machine's identity; nil if the token is enough
+	Prove func(transcript []byte) (*wire.IdentityProof, error)
+	State string // directory for the journal, spool and wrapper.log
+	// path of the minion's private key, if that is the identity
+	SaltKey string
 	// LockDir is the directory of the jobs' default lock files. If it is world-writable and the wrapper is root,
 	// LockGuard is a file that only root can open, which serializes the creation of lock files.
 	LockDir, LockGuard string

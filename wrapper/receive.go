@@ -229,7 +229,9 @@ func (s *Session) onResumeResponse(attached *attachedRun, msg *wire.Message) {
 
 // onResumeResponseBeforeStart handles the leader's response to a resume message, which asks how to continue a run. It
 // covers runs whose command has not started on this machine.
-func (s *Session) onResumeResponseBeforeStart(attached *attachedRun, msg *wire.Message, state saltpeter.TargetState, known bool) {
+func (s *Session) onResumeResponseBeforeStart(
+	attached *attachedRun, msg *wire.Message, state saltpeter.TargetState, known bool,
+) {
 	run := attached.run
 	holdsGrant := run.granted || msg.Next > 0 // only the grant holder is sent a sequence number
 	switch {

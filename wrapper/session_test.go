@@ -981,7 +981,9 @@ func TestHelloMessage(t *testing.T) {
 		f.journal.orphans = []Entry{{Run: "old_1", Job: "old", PID: 9}}
 		msg := func() *wire.Message {
 			f.Session.orphanWarning = f.Session.describeOrphanedCommands()
-			return f.Session.helloMessage(&gatewayLink{Link: &fakeLink{}, challenge: &wire.Message{Challenge: []byte("c")}})
+			return f.Session.helloMessage(&gatewayLink{
+				Link: &fakeLink{}, challenge: &wire.Message{Challenge: []byte("c")},
+			})
 		}()
 		if msg.Proof != nil || msg.Text != "command may still run: old_1 (PID 9)" || msg.Token != "token" ||
 			len(msg.Nonce) != 32 {

@@ -104,8 +104,12 @@ func serveTCP(b *testing.B, leader Leader) string {
 		b.Fatal(err)
 	}
 	g := New(Config{
-		Cluster: clusterID, Leader: leader, Tokens: fakeTokens{}, Identity: TrustAllVerifier{}, Contact: noLeaderContact,
-		Limits: Limits{PerMachine: 1 << 20, Rate: 1e9, Burst: 1e9},
+		Cluster:  clusterID,
+		Leader:   leader,
+		Tokens:   fakeTokens{},
+		Identity: TrustAllVerifier{},
+		Contact:  noLeaderContact,
+		Limits:   Limits{PerMachine: 1 << 20, Rate: 1e9, Burst: 1e9},
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)

@@ -49,8 +49,8 @@ type TokenVerifier interface {
 // of date.
 var ErrTokenUnchecked = errors.New("start token can't be checked")
 
-// IdentityVerifier checks a machine's proof, which is a signature over a wire.HandshakeTranscript. Verify returns nil, or an
-// error that wraps ErrIdentityRefused or ErrIdentityUnavailable. Any other error is treated like
+// IdentityVerifier checks a machine's proof, which is a signature over a wire.HandshakeTranscript. Verify returns nil,
+// or an error that wraps ErrIdentityRefused or ErrIdentityUnavailable. Any other error is treated like
 // ErrIdentityUnavailable.
 type IdentityVerifier interface {
 	Verify(ctx context.Context, machine string, proof *wire.IdentityProof, transcript []byte) error

@@ -78,7 +78,9 @@ type LocalMachineKeys struct {
 }
 
 // Verify checks the machine's signature.
-func (k LocalMachineKeys) Verify(ctx context.Context, machine string, proof *wire.IdentityProof, transcript []byte) error {
+func (k LocalMachineKeys) Verify(
+	ctx context.Context, machine string, proof *wire.IdentityProof, transcript []byte,
+) error {
 	if proof != nil && proof.Kind == wire.ProofFileKey {
 		for _, key := range k.Derived(machine) {
 			if ed25519.Verify(key, transcript, proof.Signature) {

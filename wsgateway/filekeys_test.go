@@ -33,7 +33,8 @@ func mustWriteKey(t testing.TB, dir, machine string) ed25519.PrivateKey {
 func TestFileKeys(t *testing.T) {
 	dir := t.TempDir()
 	keys := NewFileKeys(dir)
-	transcript := wire.HandshakeTranscript(clusterID, testLaunch.String(), "web/1", []byte("nonce"), []byte("challenge"), nil)
+	transcript := wire.HandshakeTranscript(clusterID, testLaunch.String(), "web/1", []byte("nonce"),
+		[]byte("challenge"), nil)
 	ownKey, otherKey := mustWriteKey(t, dir, "web/1"), mustWriteKey(t, dir, "..")
 	if err := os.WriteFile(filepath.Join(dir, wire.KeyFileName("broken")), []byte("x"), 0o600); err != nil {
 		t.Fatal(err)

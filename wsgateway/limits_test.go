@@ -223,7 +223,8 @@ func TestAppendAckOrExpectMatchesEncode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := appendAckOrResendRequest(nil, m.Type, m.Run, m.Next, m.Started, m.Ended); string(got) != string(want) {
+		if got := appendAckOrResendRequest(nil, m.Type, m.Run, m.Next, m.Started,
+			m.Ended); string(got) != string(want) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}

@@ -92,7 +92,8 @@ func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
 		return s.rejectHello("token refused")
 	}
 	transcript := func(exporter []byte) []byte {
-		return wire.HandshakeTranscript(s.gateway.cfg.Cluster, msg.Launch, msg.Machine, msg.Nonce, s.challenge[:], exporter)
+		return wire.HandshakeTranscript(s.gateway.cfg.Cluster, msg.Launch, msg.Machine, msg.Nonce,
+			s.challenge[:], exporter)
 	}
 	if ok, err := s.verifyIdentity(ctx, msg, transcript); err != nil || !ok {
 		return err
@@ -404,7 +405,8 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 	case resp.State == saltpeter.Waiting || resp.State == saltpeter.Launched:
 		return s.send(&wire.Message{Type: wire.TypeResumed, Run: msg.Run, State: resp.State.String()})
 	}
-	return s.sendFinalRunRejection(target, "another wrapper holds this target, or it can no longer start: "+resp.State.String())
+	return s.sendFinalRunRejection(target,
+		"another wrapper holds this target, or it can no longer start: "+resp.State.String())
 }
 
 // acceptGrantHolder records that this session's wrapper may run the target, and tells the wrapper so. If the

@@ -165,7 +165,8 @@ func TestSaltKeys(t *testing.T) {
 			ErrIdentityRefused},
 		"another kind": {"web-1", modifiedProof(func(p *wire.IdentityProof) { p.Kind = wire.ProofFileKey }),
 			ErrIdentityRefused},
-		"unknown kind":           {"web-1", modifiedProof(func(p *wire.IdentityProof) { p.Kind = "" }), ErrIdentityRefused},
+		"unknown kind": {"web-1", modifiedProof(func(p *wire.IdentityProof) { p.Kind = "" }),
+			ErrIdentityRefused},
 		"a key of its own":       {"web-1", wire.SignWithFileKey(edPrivate, transcript), ErrIdentityRefused},
 		"small key":              {"small", mustSignProof(t, small, transcript), ErrIdentityRefused},
 		"a curve":                {"curve", ownProof, ErrIdentityRefused},
@@ -254,7 +255,8 @@ func FuzzSaltKeys(f *testing.F) {
 	f.Add([]byte("-----BEGIN PUBLIC KEY-----\n-----END PUBLIC KEY-----\n"), []byte("x"))
 	f.Fuzz(func(t *testing.T, text, signature []byte) {
 		s := NewSaltKeys(keysFromMasters(&fakeMaster{keys: map[string][]byte{"web-1": text}}))
-		err := s.Verify(t.Context(), "web-1", &wire.IdentityProof{Kind: wire.ProofSaltKey, Signature: signature}, transcript)
+		err := s.Verify(t.Context(), "web-1", &wire.IdentityProof{Kind: wire.ProofSaltKey, Signature: signature},
+			transcript)
 		key, parseErr := parseSaltKey(text)
 		switch {
 		case parseErr == nil && key.N.BitLen() < wire.MinSaltKeyBits:

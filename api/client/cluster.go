@@ -37,7 +37,9 @@ func (c *Client) InitClusterBeside(ctx context.Context) (Answer[api.ClusterBegun
 // ConfirmMove confirms that the node at the first address has moved, and that no other node is running with its data
 // directory.
 func (c *Client) ConfirmMove(ctx context.Context) (Answer[api.Member], error) {
-	return doJSONRequest[api.Member](ctx, c.First(), request{method: http.MethodPost, path: "cluster/moved", body: struct{}{}})
+	return doJSONRequest[api.Member](ctx, c.First(), request{
+		method: http.MethodPost, path: "cluster/moved", body: struct{}{},
+	})
 }
 
 // TransferLeader makes the named member the leader. If the name is empty, the current leader chooses its successor.

@@ -16,7 +16,9 @@ func (c *Client) CountRuns(ctx context.Context, query url.Values) (api.RunCounts
 	states := map[string]int{}
 	maps.Copy(params, query)
 	for {
-		part, err := doJSONRequest[api.RunCounts](ctx, c, request{method: http.MethodGet, path: "summaries/runs", query: params})
+		part, err := doJSONRequest[api.RunCounts](ctx, c, request{
+			method: http.MethodGet, path: "summaries/runs", query: params,
+		})
 		for state, n := range part.Value.States {
 			states[state] += n
 		}
@@ -31,7 +33,9 @@ func (c *Client) CountRuns(ctx context.Context, query url.Values) (api.RunCounts
 // RankMachines lists the machines that fail in runs where other machines succeed. The query takes the same filters as
 // Runs, and an optional limit.
 func (c *Client) RankMachines(ctx context.Context, query url.Values) (Answer[api.MachineRanking], error) {
-	return doJSONRequest[api.MachineRanking](ctx, c, request{method: http.MethodGet, path: "summaries/failures", query: query})
+	return doJSONRequest[api.MachineRanking](ctx, c, request{
+		method: http.MethodGet, path: "summaries/failures", query: query,
+	})
 }
 
 // JobDetail returns a job's recent history and its trend.

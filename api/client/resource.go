@@ -44,7 +44,8 @@ func listAll[T any](ctx context.Context, c *Client, path string, query url.Value
 			pageSize = min(pageSize, limit-len(result.Raw))
 		}
 		params.Set("limit", strconv.Itoa(pageSize))
-		page, err := doJSONRequest[api.Page[json.RawMessage]](ctx, c, request{method: http.MethodGet, path: path, query: params})
+		page, err := doJSONRequest[api.Page[json.RawMessage]](ctx, c,
+			request{method: http.MethodGet, path: path, query: params})
 		if err != nil {
 			return result, err
 		}
@@ -94,8 +95,11 @@ func (c *Client) Job(ctx context.Context, name string) (Answer[api.Job], error) 
 
 // NextOf returns the next n scheduled times of a job after the given time, and the days that its schedule excludes.
 func (c *Client) NextOf(ctx context.Context, job string, after time.Time, n int) (Answer[api.NextStarts], error) {
-	return doJSONRequest[api.NextStarts](ctx, c, request{method: http.MethodGet, path: "jobs/" + pathEscape(job) + "/next",
-		query: url.Values{"after": {after.UTC().Format(time.RFC3339)}, "n": {strconv.Itoa(n)}}})
+	return doJSONRequest[api.NextStarts](ctx, c, request{
+		method: http.MethodGet,
+		path:   "jobs/" + pathEscape(job) + "/next",
+		query:  url.Values{"after": {after.UTC().Format(time.RFC3339)}, "n": {strconv.Itoa(n)}},
+	})
 }
 
 // Skips lists the scheduled times of a job that did not become runs.
@@ -267,7 +271,9 @@ func (c *Client) MarkKnown(ctx context.Context, job, remark string) (Answer[api.
 
 // UnmarkKnown removes the mark that MarkKnown set.
 func (c *Client) UnmarkKnown(ctx context.Context, job string) (Answer[api.KnownJob], error) {
-	return doJSONRequest[api.KnownJob](ctx, c, request{method: http.MethodDelete, path: "jobs/" + pathEscape(job) + "/known"})
+	return doJSONRequest[api.KnownJob](ctx, c, request{
+		method: http.MethodDelete, path: "jobs/" + pathEscape(job) + "/known",
+	})
 }
 
 // Notifications returns the notification channels, the open alerts and the recent notifications.

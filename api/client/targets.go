@@ -27,7 +27,9 @@ func (c *Client) Targets(ctx context.Context, job string, ping bool) (Answer[api
 // Match returns the machines that a target expression currently matches.
 func (c *Client) Match(ctx context.Context, targetType string, targets []string) (Answer[api.Matched], error) {
 	body := api.TargetsBody{TargetType: targetType, Targets: targets}
-	return doJSONRequest[api.Matched](ctx, c, request{method: http.MethodPost, path: "targets", body: body, readOnly: true})
+	return doJSONRequest[api.Matched](ctx, c, request{
+		method: http.MethodPost, path: "targets", body: body, readOnly: true,
+	})
 }
 
 // DoctorAll checks the connections to all machines, one page per call. The node chooses the page size. To get the next

@@ -27,7 +27,9 @@ func (c *Client) Tokens(ctx context.Context, all bool) (List[api.Token], error) 
 // the token's secret, which can't be retrieved later.
 func (c *Client) CreateToken(ctx context.Context, name, role string, expires time.Duration) (Answer[api.Token], error) {
 	body := api.TokenBody{Name: name, Role: role, Expires: api.Duration(max(expires, 0))}
-	return doJSONRequest[api.Token](ctx, c, request{method: http.MethodPost, path: "tokens", body: body, nonIdempotent: true})
+	return doJSONRequest[api.Token](ctx, c, request{
+		method: http.MethodPost, path: "tokens", body: body, nonIdempotent: true,
+	})
 }
 
 // RevokeToken revokes the named API token.

@@ -75,7 +75,9 @@ type preencodedListPage struct {
 
 // encodeWithETag returns the page as JSON, in the same format as api.Page, and its ETag. The ETag is computed from the
 // checksums of the items.
-func (p preencodedListPage) encodeWithETag() (body []byte, tag string, err error) { //nolint:unparam // one interface with Page
+//
+//nolint:unparam // one interface with Page
+func (p preencodedListPage) encodeWithETag() (body []byte, tag string, err error) {
 	size := 64 + len(p.nextCursor)
 	for _, item := range p.items {
 		size += len(item.json) + 1

@@ -103,7 +103,9 @@ func (c *apiCall) putMaintenanceWindow() error {
 
 // setMaintenanceWindows atomically sets one maintenance window for each name listed in template.Name. If the template
 // describes a pause, it pauses the named job instead.
-func (c *apiCall) setMaintenanceWindows(template saltpeter.Window, req api.MaintenanceBody) ([]saltpeter.Window, error) {
+func (c *apiCall) setMaintenanceWindows(
+	template saltpeter.Window, req api.MaintenanceBody,
+) ([]saltpeter.Window, error) {
 	if err := checkTextField("reason", req.Reason, maxNoteLen); err != nil {
 		return nil, err
 	}
@@ -133,7 +135,9 @@ func (c *apiCall) setMaintenanceWindows(template saltpeter.Window, req api.Maint
 
 // expandMaintenanceTemplate returns a copy of the template window for each name in nameList. A template for a pause is
 // returned as the only element, because a pause applies to exactly one job.
-func expandMaintenanceTemplate(view summary.View, template saltpeter.Window, nameList string) ([]saltpeter.Window, error) {
+func expandMaintenanceTemplate(
+	view summary.View, template saltpeter.Window, nameList string,
+) ([]saltpeter.Window, error) {
 	if template.Pause {
 		return []saltpeter.Window{template}, nil
 	}

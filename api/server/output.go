@@ -110,7 +110,9 @@ func readOutputChunk(
 
 // sendOutputEvents sends each chunk as an "output" event whose ID is the next offset, and an "end" event when the
 // output is final. A disconnected client can resume from Last-Event-ID on any node.
-func (c *apiCall) sendOutputEvents(run *saltpeter.Run, target *saltpeter.Target, out summary.Output, offset int64) error {
+func (c *apiCall) sendOutputEvents(
+	run *saltpeter.Run, target *saltpeter.Target, out summary.Output, offset int64,
+) error {
 	if last := c.r.Header.Get("Last-Event-ID"); last != "" {
 		var err error
 		if offset, err = strconv.ParseInt(last, 10, 64); err != nil || offset < 0 {

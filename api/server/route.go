@@ -71,7 +71,9 @@ func streamRoute(h routeFunc, params ...string) route {
 // summaryRoute returns a longPollRoute whose response is built with a summary.Summarizer.
 func summaryRoute(build func(c *apiCall, summarizer *summary.Summarizer) (any, error), params ...string) route {
 	return longPollRoute(func(c *apiCall) error {
-		return c.respondWithLongPoll(func(view summary.View) (any, error) { return build(c, c.srv.summaries.SummarizerFor(view)) })
+		return c.respondWithLongPoll(func(view summary.View) (any, error) {
+			return build(c, c.srv.summaries.SummarizerFor(view))
+		})
 	}, params...)
 }
 

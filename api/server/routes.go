@@ -34,9 +34,12 @@ func (s *Server) routes() map[string]route {
 				api.KnownJob{}, `{"remark": "disk is ordered"}`),
 		"DELETE jobs/{job}/known": bodylessWriteRoute(NeedMaintenance, (*apiCall).unmarkJobFailureAsKnown).
 			withDoc("Clear a job's known failure", api.KnownJob{}),
-		"GET skips": longPollRoute((*apiCall).listAllSkippedStarts, withPaginationParams("group", "reason", "since", "until")...).
+		"GET skips": longPollRoute((*apiCall).listAllSkippedStarts,
+			withPaginationParams("group", "reason", "since", "until")...).
 			withDoc("List the skipped times of all jobs, newest first", api.Page[api.JobSkip]{}),
-		"POST schedule/explain": route{handle: (*apiCall).explainSchedule, requestType: api.ExplainBody{}, need: NeedRead}.
+		"POST schedule/explain": route{
+			handle: (*apiCall).explainSchedule, requestType: api.ExplainBody{}, need: NeedRead,
+		}.
 			withDoc("Explain a schedule", cronexpr.Explanation{}, `{"expr": "0 2 * * *"}`),
 
 		// Runs.
@@ -99,7 +102,8 @@ func (s *Server) routes() map[string]route {
 		}, "group").withDoc("Summarize the recent runs on a machine", api.MachineSummary{}),
 		"GET summaries/runs": readRoute((*apiCall).countRuns, append([]string{"cursor"}, runFilterParams...)...).
 			withDoc("Count runs by state, and show how far back the history goes", api.RunCounts{}),
-		"GET summaries/failures": readRoute((*apiCall).rankMachinesByFailures, append([]string{"limit"}, runFilterParams...)...).
+		"GET summaries/failures": readRoute((*apiCall).rankMachinesByFailures,
+			append([]string{"limit"}, runFilterParams...)...).
 			withDoc("Rank the machines that fail where others don't", api.MachineRanking{}),
 		"GET summaries/maintenance": longPollRoute((*apiCall).listMaintenanceDetails).
 			withDoc("List maintenance windows and pauses, with what they cover", api.Page[api.WindowDetail]{}),
@@ -161,7 +165,9 @@ func (s *Server) routes() map[string]route {
 	maintenance := map[string]route{
 		"GET ": longPollRoute((*apiCall).listMaintenanceWindows, withPaginationParams("all")...).
 			withDoc("List the active maintenance windows", api.Page[api.Window]{}),
-		"PUT ": route{handle: (*apiCall).putMaintenanceWindow, requestType: api.MaintenanceBody{}, need: NeedMaintenance}.
+		"PUT ": route{
+			handle: (*apiCall).putMaintenanceWindow, requestType: api.MaintenanceBody{}, need: NeedMaintenance,
+		}.
 			withDoc("Start or schedule a maintenance", api.Maintenance{}, `{"for": "2h"}`),
 		"DELETE ": route{handle: (*apiCall).deleteMaintenanceWindow, need: NeedMaintenance}.
 			withDoc("End a maintenance", api.Lifted{}),
@@ -207,7 +213,9 @@ func (s *Server) routes() map[string]route {
 			"POST jobs/{job}/targets": bodylessWriteRoute(NeedDiagnose, func(c *apiCall) error {
 				return c.listJobTargets(true)
 			}).withDoc("List the machines that a job matches now, and ping them", api.JobTargets{}),
-			"POST targets": route{handle: (*apiCall).resolveTargetExpression, requestType: api.TargetsBody{}, need: needMatch}.
+			"POST targets": route{
+				handle: (*apiCall).resolveTargetExpression, requestType: api.TargetsBody{}, need: needMatch,
+			}.
 				withDoc("List the machines that an expression matches", api.Matched{}, `{"targets": ["db*"]}`),
 			"POST doctor": jsonWriteRoute(NeedDiagnose, (*apiCall).diagnoseMachines).
 				withDoc("Diagnose problems in reaching machines", api.Diagnosis{}, `{}`),

@@ -148,8 +148,8 @@ func (s *Server) Mount(pattern string, newHandler func(Origin) http.Handler) {
 	s.mounted[pattern] = newHandler
 }
 
-// RefreshSummariesLoop updates the cached job and machine summaries periodically, until ctx ends. It requires the change
-// tracker in Config.Touched.
+// RefreshSummariesLoop updates the cached job and machine summaries periodically, until ctx ends. It requires the
+// change tracker in Config.Touched.
 func (s *Server) RefreshSummariesLoop(ctx context.Context) error {
 	return s.summaries.RefreshIndex(ctx)
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// NewStartupPlaceholder returns a placeholder server to use while the node is starting. The server responds to every request with
-// the error from startupErr. Only cfg.Log, cfg.TLS and cfg.ProblemPage are used.
+// NewStartupPlaceholder returns a placeholder server to use while the node is starting. The server responds to every
+// request with the error from startupErr. Only cfg.Log, cfg.TLS and cfg.ProblemPage are used.
 func NewStartupPlaceholder(startupErr func() error, cfg Config) *Server {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)

@@ -46,7 +46,9 @@ func (c *userActionEventCache) read(
 		c.epoch = epoch
 	}
 	first, next := feed.Bounds()
-	maps.DeleteFunc(c.chunks, func(chunkNum uint64, _ *cachedEventRange) bool { return chunkNum < first/eventsPerChunk })
+	maps.DeleteFunc(c.chunks, func(chunkNum uint64, _ *cachedEventRange) bool {
+		return chunkNum < first/eventsPerChunk
+	})
 	for end := next; end > first; {
 		chunkNum := (end - 1) / eventsPerChunk
 		begin := max(chunkNum*eventsPerChunk, first)

@@ -164,7 +164,9 @@ type concurrentRuns struct {
 
 // findMachineConflicts finds the times at which more than maxRuns runs share a machine for at least minOverlapMillis.
 // It assumes that each job uses the machines of its last run, and ignores jobs that pick their machines at random.
-func (f *runForecaster) findMachineConflicts(runs []*predictedRun, minOverlapMillis int64, maxRuns int) (found []predictedRunConflict) {
+func (f *runForecaster) findMachineConflicts(
+	runs []*predictedRun, minOverlapMillis int64, maxRuns int,
+) (found []predictedRunConflict) {
 	var groups []*concurrentRuns
 	groupByMachine := map[string]*concurrentRuns{}
 	for _, start := range runs {

@@ -129,8 +129,8 @@ func runToAPIOrNil(r *saltpeter.Run) *api.Run {
 	return new(RunOf(r))
 }
 
-// FailedMachinesOfRun returns the machines on which a run failed or was killed. The command "spctl start --failed-of" reruns the
-// job on these machines.
+// FailedMachinesOfRun returns the machines on which a run failed or was killed. The command "spctl start --failed-of"
+// reruns the job on these machines.
 func FailedMachinesOfRun(v View, r *saltpeter.Run) []string {
 	names := []string{}
 	v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {

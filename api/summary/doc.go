@@ -1,8 +1,8 @@
 // Package summary builds the response types of package api from the replicated state, from a single run up to an
 // overview of all jobs. The HTTP API and the web pages both use it, so they show the same information.
 //
-// Each node has one [Service], which holds the caches that requests share. [Service.SummarizerFor] returns a [Summarizer], which
-// builds summaries from one immutable [View] of the replicated state.
+// Each node has one [Service], which holds the caches that requests share. [Service.SummarizerFor] returns a
+// [Summarizer], which builds summaries from one immutable [View] of the replicated state.
 //
 // The package is independent of HTTP, never changes the replicated state, and starts no goroutines.
 package summary

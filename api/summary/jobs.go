@@ -121,7 +121,9 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 	j.machineCount = s.machineCountOfLastFullRun(&status)
 	lastLines := s.newLastOutputLineReader(ctx)
 	out := api.JobDetail{
-		JobSummary: s.summarizeJob(j, lastLines), Starts: s.jobStartHistory(j, lastLines), Upcoming: s.upcomingStartTimes(j),
+		JobSummary: s.summarizeJob(j, lastLines),
+		Starts:     s.jobStartHistory(j, lastLines),
+		Upcoming:   s.upcomingStartTimes(j),
 	}
 	out.FailingMachines = s.summarizeFailingMachines(j, lastLines)
 	if len(out.FailingMachines) > 0 {

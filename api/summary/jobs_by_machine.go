@@ -128,7 +128,8 @@ func (s *Summarizer) machinesMatching(word string, fleet []string) *machineSet {
 // searchableText returns the lowercase text that job searches are matched against.
 func searchableText(j *jobWithHistory) string {
 	parts := slices.Concat([]string{
-		j.Job.Name, j.Job.Group, cronexpr.CompileCached(&j.Job.Schedule).Description(), j.Job.AfterFailure, j.Job.Command,
+		j.Job.Name, j.Job.Group, cronexpr.CompileCached(&j.Job.Schedule).Description(), j.Job.AfterFailure,
+		j.Job.Command,
 	}, j.Job.Predecessors(), j.Job.Targets)
 	if j.LastEnd != nil {
 		parts = append(parts, j.LastEnd.State.String())

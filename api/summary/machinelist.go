@@ -51,7 +51,9 @@ func (s *Summarizer) rankMachinesByWeeklyFailures(group string) *weeklyMachineFa
 		return r
 	}
 	ranked := RankMachines(s.View, RunQuery{SinceMillis: s.Now.Add(-week).UnixMilli(), Group: group}, math.MaxInt)
-	r := &weeklyMachineFailureRanking{byMachine: make(map[string]*api.RankedMachine, ranked.Total), group: group, cutAt: ranked.CutAt}
+	r := &weeklyMachineFailureRanking{
+		byMachine: make(map[string]*api.RankedMachine, ranked.Total), group: group, cutAt: ranked.CutAt,
+	}
 	for i := range ranked.Machines {
 		r.byMachine[ranked.Machines[i].Machine] = &ranked.Machines[i]
 	}
@@ -130,7 +132,9 @@ func machineSortKey(m *api.MachineSummary) int {
 	}
 }
 
-func (s *Summarizer) summarizeMachine(m *index.Machine, nodeVersion string, ranking *weeklyMachineFailureRanking) api.MachineSummary {
+func (s *Summarizer) summarizeMachine(
+	m *index.Machine, nodeVersion string, ranking *weeklyMachineFailureRanking,
+) api.MachineSummary {
 	out := api.MachineSummary{
 		Name:    m.Name,
 		State:   machineResponding,

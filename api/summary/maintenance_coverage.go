@@ -56,8 +56,8 @@ func (s *Summarizer) newMaintenanceCoverage(
 	}
 }
 
-// MaintenanceCoverage reports which machines, jobs and runs the given maintenance windows affect. It also returns warnings about
-// names that match nothing and are probably typos.
+// MaintenanceCoverage reports which machines, jobs and runs the given maintenance windows affect. It also returns
+// warnings about names that match nothing and are probably typos.
 func (s *Summarizer) MaintenanceCoverage(ctx context.Context, windows []saltpeter.Window) (api.Covers, []string) {
 	cov, warnings := s.newMaintenanceCoverage(ctx, windows)
 	out := api.Covers{Machines: len(cov.machines.names), RunIDs: []string{}}

@@ -110,7 +110,9 @@ func (s *Summarizer) Maintenance(ctx context.Context) []api.WindowDetail {
 
 // coveragePerMaintenanceWindow returns, for each maintenance window, the jobs and machines that it covers. It takes
 // machine names from the run history only, because asking Salt on every call would be too expensive.
-func (s *Summarizer) coveragePerMaintenanceWindow(ctx context.Context, windows []saltpeter.Window) []*maintenanceCoverage {
+func (s *Summarizer) coveragePerMaintenanceWindow(
+	ctx context.Context, windows []saltpeter.Window,
+) []*maintenanceCoverage {
 	out := make([]*maintenanceCoverage, len(windows))
 	var fleet []string
 	for i := range windows {

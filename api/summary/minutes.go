@@ -13,7 +13,9 @@ import (
 const minutesAhead = 60
 
 // countStartsPerMinute counts the past and upcoming starts of jobs in each minute around the current time.
-func (s *Summarizer) countStartsPerMinute(ctx context.Context, jobs []*jobWithHistory, group string) (api.Minutes, error) {
+func (s *Summarizer) countStartsPerMinute(
+	ctx context.Context, jobs []*jobWithHistory, group string,
+) (api.Minutes, error) {
 	now := s.Now.Unix()
 	size := index.MinutesBack + 1 + minutesAhead
 	firstMinute := now/60 - index.MinutesBack

@@ -57,8 +57,8 @@ func (words SearchTerms) rank(name string) int {
 	return boolToInt(len(words) > 0 && !strings.HasPrefix(strings.ToLower(name), words[0]))
 }
 
-// SearchNames finds jobs by name or command, machines by name, and runs by ID or job. An empty text finds only unfinished
-// runs.
+// SearchNames finds jobs by name or command, machines by name, and runs by ID or job. An empty text finds only
+// unfinished runs.
 func (s *Summarizer) SearchNames(ctx context.Context, text string) (api.Names, error) {
 	out := api.Names{Jobs: []api.NamedJob{}, Machines: []string{}, Runs: []api.RunSummary{}}
 	words := ParseSearchTerms(text)

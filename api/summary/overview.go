@@ -107,7 +107,9 @@ func (s *Summarizer) allJobs(ctx context.Context) (*sortedJobLists, error) {
 	jobs := []*jobWithHistory{}
 	names := []string{}
 	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
-		info := &jobWithHistory{JobStatus: j, machineCount: s.machineCountOfLastFullRun(&j), sortKey: j.Job.Group + "\n" + j.Job.Name}
+		info := &jobWithHistory{
+			JobStatus: j, machineCount: s.machineCountOfLastFullRun(&j), sortKey: j.Job.Group + "\n" + j.Job.Name,
+		}
 		jobs = append(jobs, info)
 		names = append(names, j.Job.Name)
 		return true

@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// PageHeaderStatus returns the cluster status for the header of every web page. Its job counts cover the named job group, or all
-// jobs if the name is empty. It works without a leader.
+// PageHeaderStatus returns the cluster status for the header of every web page. Its job counts cover the named job
+// group, or all jobs if the name is empty. It works without a leader.
 func (s *Summarizer) PageHeaderStatus(ctx context.Context, group string) api.Frame {
 	contact := s.service.Node.Contact()
 	status := s.service.Node.Status(ctx)

@@ -99,7 +99,9 @@ func (s *Summarizer) Plan(ctx context.Context, from, to time.Time, filter JobFil
 	matchesQuery := s.newJobMatcher(ctx, filter.Query)
 	for i, j := range infos {
 		jobs[i] = jobForecast{
-			jobWithHistory: j, nameOrder: i, selected: (filter.Group == "" || j.Job.Group == filter.Group) && matchesQuery(j),
+			jobWithHistory: j,
+			nameOrder:      i,
+			selected:       (filter.Group == "" || j.Job.Group == filter.Group) && matchesQuery(j),
 		}
 		f.jobs[j.Job.Name] = &jobs[i]
 	}

@@ -39,7 +39,9 @@ func (q RunQuery) walkWithDeadline(
 
 // walkOneBatch is like [RunQuery.Walk], but covers only about runsPerWalkStep runs. Its work is bounded, however few
 // runs match.
-func (q RunQuery) walkOneBatch(v View, before uint64, yield func(*saltpeter.Run, *saltpeter.Target) bool) (next uint64) {
+func (q RunQuery) walkOneBatch(
+	v View, before uint64, yield func(*saltpeter.Run, *saltpeter.Target) bool,
+) (next uint64) {
 	return q.walkWithDeadline(v, before, time.Time{}, yield)
 }
 

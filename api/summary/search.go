@@ -125,7 +125,8 @@ func (m *runSearchMatches) add(line *grep.Line, maxLines int, format func() api.
 		return false
 	}
 	previousLen := len(m.firstLines)
-	m.firstLines = slices.Insert(m.firstLines[:min(previousLen, maxLines-1)], pos, matchedLineWithSortKey{order, new(format())})
+	m.firstLines = slices.Insert(m.firstLines[:min(previousLen, maxLines-1)], pos,
+		matchedLineWithSortKey{order, new(format())})
 	return previousLen < maxLines
 }
 

@@ -55,7 +55,9 @@ func (s *Search) oldestAndNewestRun(v View) (oldest, newest *saltpeter.Run) {
 	if newest == nil {
 		return nil, nil
 	}
-	lowest := sort.Search(int(newest.Num), func(n int) bool { return newestRunBeforeNumber(v, filter, uint64(n)+1) != nil })
+	lowest := sort.Search(int(newest.Num), func(n int) bool {
+		return newestRunBeforeNumber(v, filter, uint64(n)+1) != nil
+	})
 	return newestRunBeforeNumber(v, filter, uint64(lowest)+1), newest
 }
 

@@ -24,7 +24,9 @@ func newSearchSummarizer(t *testing.T, n summary.Node) *summary.Summarizer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return summary.New(summary.Config{Node: n, Now: apitest.New().Now, Log: slog.New(slog.DiscardHandler)}).SummarizerFor(v)
+	return summary.New(summary.Config{
+		Node: n, Now: apitest.New().Now, Log: slog.New(slog.DiscardHandler),
+	}).SummarizerFor(v)
 }
 
 // newNodeWithFailures returns a node with three runs, an hour apart, and the newest of those runs. In each run, 40

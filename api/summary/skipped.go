@@ -58,7 +58,9 @@ func isShadowModeSkip(s saltpeter.Skip) bool { return s.Reason == saltpeter.Skip
 
 // summarizeSkippedStarts summarizes the skipped starts of the given jobs in a period, newest first. periodEndUnix is in
 // seconds.
-func (s *Summarizer) summarizeSkippedStarts(jobs []*jobWithHistory, periodStart time.Time, periodEndUnix int64) []api.SkipSummary {
+func (s *Summarizer) summarizeSkippedStarts(
+	jobs []*jobWithHistory, periodStart time.Time, periodEndUnix int64,
+) []api.SkipSummary {
 	groupByKey := map[skippedStartCauseKey]*skippedStartGroup{}
 	var groups []*skippedStartGroup
 	for _, j := range jobs {

@@ -117,7 +117,8 @@ func (s *Summarizer) nextStartOf(j *saltpeter.JobStatus, usual time.Duration) ap
 	if hasUnfinishedFullRun && j.Active > 0 && !j.Job.MayOverlap() && usual > 0 {
 		after = max(after, (index.RunStartMillis(r)+usual.Milliseconds())/1000)
 	}
-	next, due := nextStartOutsideMaintenance(cronexpr.CompileCached(&j.Job.Schedule), s.windows.forJob(j.Job.Name, j.Job.Group), after)
+	next, due := nextStartOutsideMaintenance(cronexpr.CompileCached(&j.Job.Schedule),
+		s.windows.forJob(j.Job.Name, j.Job.Group), after)
 	if !due {
 		return 0
 	}

@@ -76,7 +76,9 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 			out.Later += boolToInt(s.firstStartBetween(lane.jobWithHistory, from, to) != 0)
 		}
 	}
-	slices.SortStableFunc(withProblems, func(a, b *timelineJobHistory) int { return cmp.Compare(b.lastProblem, a.lastProblem) })
+	slices.SortStableFunc(withProblems, func(a, b *timelineJobHistory) int {
+		return cmp.Compare(b.lastProblem, a.lastProblem)
+	})
 	out.Troubled = len(withProblems)
 	shown := withProblems[:min(len(withProblems), maxLanes)]
 	if strings.TrimSpace(filter.Query) != "" { // a search also shows the jobs without problems
@@ -236,7 +238,8 @@ func (s *Summarizer) firstStartBetween(j *jobWithHistory, from, to time.Time) in
 	if j.nextStart == 0 || j.nextStart > api.TimeOf(to) {
 		return 0
 	}
-	at, due := nextStartOutsideMaintenance(cronexpr.CompileCached(&j.Job.Schedule), s.windows.forJob(j.Job.Name, j.Job.Group),
+	at, due := nextStartOutsideMaintenance(cronexpr.CompileCached(&j.Job.Schedule),
+		s.windows.forJob(j.Job.Name, j.Job.Group),
 		max(int64(j.nextStart)/1000, from.Unix())-1)
 	if !due || at > to.Unix() {
 		return 0
@@ -249,7 +252,8 @@ func (s *Summarizer) upcomingTimelineSpans(j *jobWithHistory, from, to time.Time
 	schedule := cronexpr.CompileCached(&j.Job.Schedule)
 	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
 	first := s.firstStartBetween(j, from, to)
-	for at, due := first, first != 0; due && at <= to.Unix(); at, due = nextStartOutsideMaintenance(schedule, windows, at) {
+	for at, due := first, first != 0; due && at <= to.Unix(); at, due = nextStartOutsideMaintenance(schedule,
+		windows, at) {
 		spans = appendOrMergeSpan(spans, api.Span{From: unixSecondsToAPITime(at), To: unixSecondsToAPITime(at), N: 1},
 			timelineSpanMergeThreshold(from, to))
 	}
@@ -296,7 +300,9 @@ func (s *Summarizer) timelineEvents(
 
 // timelineFailureEvents returns one timeline event for each job and distinct failure message. It reads the jobs' failed
 // runs round-robin, newest first, so that a constantly failing job can't hide the others.
-func (s *Summarizer) timelineFailureEvents(ctx context.Context, lanes []*timelineJobHistory) (events []api.TimelineEvent) {
+func (s *Summarizer) timelineFailureEvents(
+	ctx context.Context, lanes []*timelineJobHistory,
+) (events []api.TimelineEvent) {
 	lastLines := s.newLastOutputLineReader(ctx)
 	eventIndexes := map[[3]string]int{}
 	lanes = slices.Clone(lanes)

@@ -45,7 +45,9 @@ type failureMessageCount struct {
 
 // triageFailingJobs divides the failing jobs into new and old failures, and groups the new ones by common cause.
 // failingJobs must be sorted with the newest failure first.
-func (s *Summarizer) triageFailingJobs(failingJobs []*jobWithHistory, since time.Time, lastLines *lastOutputLineReader) api.Triage {
+func (s *Summarizer) triageFailingJobs(
+	failingJobs []*jobWithHistory, since time.Time, lastLines *lastOutputLineReader,
+) api.Triage {
 	out := api.Triage{Since: api.TimeOf(since), Old: []api.FailingJob{}}
 	var newFailures []*failingJobAnalysis
 	var old, known []*jobWithHistory
@@ -161,8 +163,8 @@ func (j *jobWithHistory) stillFailsOn(machine string) bool {
 	return !hasCompleteFailingMachineList(&j.JobStatus) || slices.Contains(j.FailsOn, machine)
 }
 
-// FindFailingMachines returns the ID of a job's last failed run, and the machines on which the job is still failing. An empty
-// list means that the job failed as a whole.
+// FindFailingMachines returns the ID of a job's last failed run, and the machines on which the job is still failing. An
+// empty list means that the job failed as a whole.
 func FindFailingMachines(v View, job string) (run string, machines []string, err error) {
 	j, err := FindJob(v, job)
 	switch {
@@ -270,7 +272,9 @@ func (s *Summarizer) groupByCause(candidates []*failingJobAnalysis) []api.Troubl
 
 // groupBySharedKey returns the groups of two or more jobs that have the same key, and marks those jobs as grouped. It
 // ignores empty keys and jobs that are already grouped.
-func groupBySharedKey(candidates []*failingJobAnalysis, keyOf func(*failingJobAnalysis) string) (groups [][]*failingJobAnalysis) {
+func groupBySharedKey(
+	candidates []*failingJobAnalysis, keyOf func(*failingJobAnalysis) string,
+) (groups [][]*failingJobAnalysis) {
 	indexByKey := map[string]int{}
 	for _, job := range candidates {
 		key := keyOf(job)

@@ -89,7 +89,9 @@ func endsLater(a, b *saltpeter.Window) bool {
 
 // nextStartOutsideMaintenance returns the first scheduled time after afterUnix that no maintenance window or pause
 // covers. Times are in Unix seconds. It returns false if there is none.
-func nextStartOutsideMaintenance(schedule *cronexpr.Schedule, windows []*saltpeter.Window, afterUnix int64) (int64, bool) {
+func nextStartOutsideMaintenance(
+	schedule *cronexpr.Schedule, windows []*saltpeter.Window, afterUnix int64,
+) (int64, bool) {
 	at, due := schedule.NextUnix(afterUnix)
 	for i := 0; due && i < len(windows); i++ {
 		w := windows[i]

@@ -148,7 +148,8 @@ func (w *Watcher) detectProblems(ctx context.Context) (alerts []saltpeter.Alert)
 			certProblems = append(certProblems, status.Members[i].Name+" ("+problem+")")
 		}
 		if n := hosts[status.Members[i].ID].Errors; n > 0 {
-			configErrors = append(configErrors, fmt.Sprintf("%s (%s)", status.Members[i].Name, units.FormatCount(n, "error")))
+			configErrors = append(configErrors,
+				fmt.Sprintf("%s (%s)", status.Members[i].Name, units.FormatCount(n, "error")))
 		}
 	}
 	if len(configErrors) > 0 {

@@ -82,14 +82,14 @@ func (c *Committer) proposeWithRetry(
 	}
 }
 
-// LeaderEnvelope returns the envelope (metadata) for a command that the leader itself issues. It includes the Raft term, so
-// the command is rejected once a later leader has committed anything.
+// LeaderEnvelope returns the envelope (metadata) for a command that the leader itself issues. It includes the Raft
+// term, so the command is rejected once a later leader has committed anything.
 func (c *Committer) LeaderEnvelope(term uint64) fsm.Envelope {
 	return fsm.Envelope{Millis: c.Wall().UnixMilli(), Term: term, Actor: "schedule", Origin: "node " + c.Roster.Name}
 }
 
-// WrapperEnvelope returns the envelope (metadata) for a command that records a wrapper's report. It includes no Raft term,
-// because the report stays true whichever leader commits it.
+// WrapperEnvelope returns the envelope (metadata) for a command that records a wrapper's report. It includes no Raft
+// term, because the report stays true whichever leader commits it.
 func (c *Committer) WrapperEnvelope() fsm.Envelope {
 	return fsm.Envelope{Millis: c.Wall().UnixMilli(), Origin: "node " + c.Roster.Name}
 }

@@ -53,8 +53,8 @@ func Push(ctx context.Context, c *peer.Client, actor saltpeter.Actor, view *fsm.
 	return err
 }
 
-// NewFinishPushHandler returns the leader's handler for a [FinishPushRequest]. On a node that is not the leader, the handler
-// returns cluster.ErrNotLeader, so that the sender retries with the next leader.
+// NewFinishPushHandler returns the leader's handler for a [FinishPushRequest]. On a node that is not the leader, the
+// handler returns cluster.ErrNotLeader, so that the sender retries with the next leader.
 func NewFinishPushHandler(s *scheduler.Scheduler) func(context.Context, FinishPushRequest) (fsm.Done, error) {
 	return func(ctx context.Context, req FinishPushRequest) (fsm.Done, error) {
 		err := s.Apply(ctx, &req)

@@ -74,8 +74,8 @@ func (l *Leadership) UpgradeToNewestRules(ctx context.Context) error {
 	return nil
 }
 
-// UpgradeRulesForConfig raises the state machine's rules (its behavior version) far enough to support the jobs and settings in
-// the given files. If a member is too old for that, the error wraps ErrTooOld.
+// UpgradeRulesForConfig raises the state machine's rules (its behavior version) far enough to support the jobs and
+// settings in the given files. If a member is too old for that, the error wraps ErrTooOld.
 func (l *Leadership) UpgradeRulesForConfig(ctx context.Context, files *config.Result) error {
 	for _, j := range files.Jobs {
 		if err := l.committer.upgradeFSMRulesIfNeeded(ctx, l.Env(), j); err != nil {

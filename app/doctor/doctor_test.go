@@ -124,8 +124,10 @@ func TestDiagnoseMachines(t *testing.T) {
 				u.Key.Public, u.Key.Error = nil, "/k can't be read by user salt (uid 7): permission denied"
 			},
 			"otherkey": func(u *wire.CheckReport) { u.Key.Public = make([]byte, 32) },
-			"logs":     func(u *wire.CheckReport) { u.Logs = &wire.DirCheckResult{Path: "/l", Error: "permission denied"} },
-			"state":    func(u *wire.CheckReport) { u.State.Error = "read-only file system" },
+			"logs": func(u *wire.CheckReport) {
+				u.Logs = &wire.DirCheckResult{Path: "/l", Error: "permission denied"}
+			},
+			"state": func(u *wire.CheckReport) { u.State.Error = "read-only file system" },
 			"cutoff": func(u *wire.CheckReport) {
 				u.Gateways[0] = wire.DialCheckResult{URL: "wss://a", Result: wire.DialTimeout, Millis: 6000}
 				u.Gateways[1] = wire.DialCheckResult{URL: "wss://b", Result: wire.DialPinMismatch}

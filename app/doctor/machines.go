@@ -67,7 +67,8 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 			m.Reply = &reply
 		}
 		if !m.Up {
-			m.SameKey, m.SilentMaster = d.Salt.Client.MachinesWithSameKey(id), findMasterWithSilentMinions(keys[id], masters)
+			m.SameKey, m.SilentMaster = d.Salt.Client.MachinesWithSameKey(id), findMasterWithSilentMinions(keys[id],
+				masters)
 		}
 		f.checkMachine(m, path, requestedAt, settings.WrapperIdentity != saltpeter.IdentityToken)
 	}
@@ -76,7 +77,9 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 
 // findMasterWithSilentMinions returns a Salt master that gets no response from any minion, among the masters that
 // accepted a machine's key. It returns nil if at least one of those masters gets responses.
-func findMasterWithSilentMinions(keys map[string][]byte, masters []saltclient.MasterState) (silent *saltclient.MasterState) {
+func findMasterWithSilentMinions(
+	keys map[string][]byte, masters []saltclient.MasterState,
+) (silent *saltclient.MasterState) {
 	for i := range masters {
 		if s := &masters[i]; len(keys[s.Name]) > 0 && s.Err == nil {
 			if !s.Silent {

@@ -1,8 +1,8 @@
 // Package documents delivers run events to the destinations in the settings: search servers, notification channels and
 // heartbeat URLs.
 //
-// While this node is the leader, [EventForwarder] runs one sinks.Reader for each configured destination. It replaces the
-// reader when the destination's settings change.
+// While this node is the leader, [EventForwarder] runs one sinks.Reader for each configured destination. It replaces
+// the reader when the destination's settings change.
 //
 // [EventForwarder.Lead] owns all goroutines and stops them when its context ends.
 package documents
@@ -65,7 +65,9 @@ func (w *EventForwarder) Lead(ctx context.Context, term commit.TermProposer) err
 }
 
 // deliverEventsToDestination delivers events to one destination until its settings change or ctx ends.
-func (w *EventForwarder) deliverEventsToDestination(ctx context.Context, term commit.TermProposer, name string, dest destinationConfig) {
+func (w *EventForwarder) deliverEventsToDestination(
+	ctx context.Context, term commit.TermProposer, name string, dest destinationConfig,
+) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	sink, err := dest.open(w)
@@ -75,7 +77,12 @@ func (w *EventForwarder) deliverEventsToDestination(ctx context.Context, term co
 		return
 	}
 	reader := &sinks.Reader{
-		Name: name, Feed: w.Feed, Marks: feedCursorStore{w.State, term}, Place: sink, Every: dest.minInterval(), Log: w.Log,
+		Name:  name,
+		Feed:  w.Feed,
+		Marks: feedCursorStore{w.State, term},
+		Place: sink,
+		Every: dest.minInterval(),
+		Log:   w.Log,
 	}
 	var g errgroup.Group
 	g.Go(func() error { return reader.Run(ctx) })

@@ -63,7 +63,9 @@ func (c ClusterLeadership) Announce(ctx context.Context, digest string) error {
 //
 // One changed default can alter thousands of job definitions. Activate therefore commits the definitions before it
 // involves the scheduler, so that jobs keep starting on time.
-func (c ClusterLeadership) Activate(ctx context.Context, files *config.Result, baseRevision uint64, userName string) error {
+func (c ClusterLeadership) Activate(
+	ctx context.Context, files *config.Result, baseRevision uint64, userName string,
+) error {
 	if err := c.UpgradeRulesForConfig(ctx, files); err != nil {
 		return err
 	}

@@ -248,7 +248,8 @@ func (f *Files) problemsWhileFilesIgnored() (out []saltpeter.Problem) {
 			out[i].Level = config.LevelWarning
 		}
 	}
-	return append(append(out, f.restartImpactWarnings(f.pushed.Settings)...), f.node.SecurityWarnings(f.pushed.Settings)...)
+	return append(append(out, f.restartImpactWarnings(f.pushed.Settings)...),
+		f.node.SecurityWarnings(f.pushed.Settings)...)
 }
 
 // activationProblem explains why the leader's configuration files are not active although they are valid.

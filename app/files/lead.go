@@ -48,7 +48,8 @@ type Leadership interface {
 	Maintain(ctx context.Context, m saltpeter.FileMaintenance, isComplete bool) error
 }
 
-// MembersWithSameFiles describes how many members, including the leader, have the same configuration files as the leader.
+// MembersWithSameFiles describes how many members, including the leader, have the same configuration files as the
+// leader.
 type MembersWithSameFiles struct {
 	// All is set if every member has the files, and Most if a majority has them.
 	All, Most bool
@@ -207,7 +208,9 @@ func newFilesIgnoredError(pushed *saltpeter.Revision, diff *api.ConfigChanges) e
 	if diff != nil && !diff.Empty() {
 		reason += ", and these files would " + diff.String()
 	}
-	return &activationBlockedError{reason, "the files are ignored until you run: spctl config source files", config.LevelNote}
+	return &activationBlockedError{
+		reason, "the files are ignored until you run: spctl config source files", config.LevelNote,
+	}
 }
 
 // checkMayReplaceActiveConfig returns an *activationBlockedError if the leader's files must not replace the active
@@ -256,7 +259,9 @@ var errMaintenanceNotActive = errors.New("some maintenance windows in the files 
 
 // applyMaintenanceWindows activates the maintenance windows in the configuration files. This is a separate step because
 // activating the configuration can leave some windows out, and does not happen at all while any file has errors.
-func (f *Files) applyMaintenanceWindows(ctx context.Context, leader Leadership, files *config.Result, changed bool) error {
+func (f *Files) applyMaintenanceWindows(
+	ctx context.Context, leader Leadership, files *config.Result, changed bool,
+) error {
 	if files.Digest == "" || leader.Active().Pushed {
 		return nil
 	}

@@ -53,8 +53,8 @@ func (c *ClockSkewMonitor) Problem() string {
 // Agreed returns how far this node's clock is ahead of the voters' median, and whether this node is the only voter. It
 // implements scheduler.ClockComparer.
 //
-// It fails if no majority agrees on the time. It also fails while [ClockSkewMonitor.Problem] reports a problem with this node's
-// clock.
+// It fails if no majority agrees on the time. It also fails while [ClockSkewMonitor.Problem] reports a problem with
+// this node's clock.
 func (c *ClockSkewMonitor) Agreed(ctx context.Context) (ahead time.Duration, alone bool, err error) {
 	others := c.Voters.otherVoters()
 	if len(others) == 0 {

@@ -29,7 +29,9 @@ type NodeReportExchange struct {
 
 // NewReports returns the NodeReportExchange for a node. The wall function returns the node's wall clock time.
 func NewReports(peers *peer.Client, node Cluster, wall func() time.Time) NodeReportExchange {
-	return NodeReportExchange{peers: peers, node: node, wall: wall, applied: &appliedIndexCache{byNodeID: map[string]uint64{}}}
+	return NodeReportExchange{
+		peers: peers, node: node, wall: wall, applied: &appliedIndexCache{byNodeID: map[string]uint64{}},
+	}
 }
 
 // appliedIndexCache remembers the highest applied log index that each node has reported since this node started. A
@@ -95,8 +97,8 @@ func (r NodeReportExchange) Query(ctx context.Context, m cluster.Member) (report
 	return report
 }
 
-// QueryHostReports requests the members' health reports concurrently, and returns them by node ID. Members that don't respond are
-// omitted.
+// QueryHostReports requests the members' health reports concurrently, and returns them by node ID. Members that don't
+// respond are omitted.
 func (r NodeReportExchange) QueryHostReports(ctx context.Context, members []cluster.Member) map[string]HostReport {
 	return peer.AskAll(ctx, members, func(ctx context.Context, m cluster.Member) (HostReport, bool) {
 		host, err := peer.Ask[HostReport](ctx, r.peers, m.ID, peer.Health, nil)

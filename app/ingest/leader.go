@@ -168,7 +168,8 @@ func (l *Leader) lookupGrantDecision(
 // remainingDelaySinceLaunch returns how much is left of a delay that began when the target was launched. The result
 // never exceeds the full delay, even if the clock was set back.
 func (l *Leader) remainingDelaySinceLaunch(target *saltpeter.Target, delay time.Duration) time.Duration {
-	return delay - time.Duration(max(l.options.Committer.WrapperEnvelope().Millis-target.LaunchedMillis, 0))*time.Millisecond
+	return delay - time.Duration(max(l.options.Committer.WrapperEnvelope().Millis-target.LaunchedMillis,
+		0))*time.Millisecond
 }
 
 // maxOldWrapperDelay is how long an old wrapper keeps asking for permission to start. It applies to wrappers that don't

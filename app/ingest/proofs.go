@@ -31,7 +31,9 @@ func NewProofVerifier(
 // Verify implements wsgateway.IdentityVerifier. A rejection is final for the wrapper, so Verify catches up with the
 // leader and checks again before it rejects a proof. A node that is behind may have outdated settings or miss some Salt
 // masters.
-func (p *ProofVerifier) Verify(ctx context.Context, machine string, proof *wire.IdentityProof, transcript []byte) error {
+func (p *ProofVerifier) Verify(
+	ctx context.Context, machine string, proof *wire.IdentityProof, transcript []byte,
+) error {
 	err := p.activeVerifier().Verify(ctx, machine, proof, transcript)
 	if !errors.Is(err, wsgateway.ErrIdentityRefused) {
 		return err

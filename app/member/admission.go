@@ -177,7 +177,8 @@ func (a *Admitter) TransferLeadership(ctx context.Context, req AdminRequest) (Ad
 		if !a.Node.Alive(ctx)[successor.ID] {
 			reason = "does not answer"
 		}
-		return AdminResponse{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s %s", a.Roster.NameOf(successor.ID), reason).
+		return AdminResponse{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s %s",
+			a.Roster.NameOf(successor.ID), reason).
 			WithHint("name another node, or name none to let the cluster choose")
 	}
 	if err != nil {

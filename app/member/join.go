@@ -92,7 +92,9 @@ func (m *Membership) sendJoinRequests(ctx context.Context) (verdict cluster.Join
 
 // summarizeJoinResponses picks the deciding response among the responses to join requests. If none is decisive, it
 // returns cluster.RetryLater with a message that lists all responses.
-func (m *Membership) summarizeJoinResponses(addrs []string, responses []joinResponseOrError) (cluster.JoinResponse, string) {
+func (m *Membership) summarizeJoinResponses(
+	addrs []string, responses []joinResponseOrError,
+) (cluster.JoinResponse, string) {
 	var messages []string
 	var rejection *joinResponseOrError
 	for i, resp := range responses {

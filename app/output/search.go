@@ -157,7 +157,8 @@ func (k storageKeyToRunIndex) newestRunInSegment(segment storageKeyRange, scan *
 	if high := cmp.Or(k.mixed[segment], segment.high); segment.low <= scan.MaxRun && high >= scan.MinRun {
 		newest = min(high, scan.MaxRun)
 	}
-	for _, r := range k.restored[k.restored.firstIndexAtOrAboveKey(segment.low):k.restored.firstIndexAtOrAboveKey(segment.high+1)] {
+	for _, r := range k.restored[k.restored.firstIndexAtOrAboveKey(segment.low):k.restored.firstIndexAtOrAboveKey(
+		segment.high+1)] {
 		if scan.MinRun <= r.num && r.num <= scan.MaxRun {
 			newest = max(newest, r.num)
 		}

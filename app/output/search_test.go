@@ -50,7 +50,8 @@ func newSearchNode(t *testing.T) *searchNode {
 }
 
 func (s *searchNode) summarizer() *summary.Summarizer {
-	return summary.New(summary.Config{Node: s, Now: time.Now, Log: slog.New(slog.DiscardHandler)}).SummarizerFor(s.node.View())
+	return summary.New(summary.Config{Node: s, Now: time.Now, Log: slog.New(slog.DiscardHandler)}).SummarizerFor(
+		s.node.View())
 }
 
 // startRun starts a run on the machines m0 and m1.

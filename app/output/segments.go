@@ -43,8 +43,8 @@ type segmentChunk struct {
 	Data []byte
 }
 
-// SegmentReplicator copies the segments (storage files) of the output and the change feed between nodes. It fetches those that
-// this node lacks, and serves this node's own to others.
+// SegmentReplicator copies the segments (storage files) of the output and the change feed between nodes. It fetches
+// those that this node lacks, and serves this node's own to others.
 type SegmentReplicator struct {
 	peers     *peer.Client
 	state     *fsm.Store

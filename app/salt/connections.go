@@ -211,7 +211,9 @@ func (c *Connections) buildLaunchPublication(
 
 // buildStandbyPublication returns the Salt publication (a command sent to minions) that starts a job's wrappers in
 // advance, as standbys.
-func (c *Connections) buildStandbyPublication(job *saltpeter.Job, spread time.Duration) (*saltclient.Publication, error) {
+func (c *Connections) buildStandbyPublication(
+	job *saltpeter.Job, spread time.Duration,
+) (*saltclient.Publication, error) {
 	return c.newWrapperStarter().StandbyPublication(job, spread)
 }
 

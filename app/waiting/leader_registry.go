@@ -36,9 +36,10 @@ type LeaderRegistry struct {
 	mu           sync.Mutex    // guards the fields below
 	ready        chan struct{} // closed when Ask has returned
 	leadingSince time.Time
-	nodes        map[string]*standbyWrappersOnNode                    // nil while this node is not the leader
-	wrappers     map[machineAndWrapperPath][]registeredStandbyWrapper // each list is sorted with the newest wrapper first
-	lastSeq      uint64
+	nodes        map[string]*standbyWrappersOnNode // nil while this node is not the leader
+	// each list is sorted with the newest wrapper first
+	wrappers map[machineAndWrapperPath][]registeredStandbyWrapper
+	lastSeq  uint64
 }
 
 // machineAndWrapperPath identifies a group of interchangeable standby wrappers. The place field is usually the path of
@@ -197,7 +198,9 @@ func newestStandbyPerHost(entries []registeredStandbyWrapper) []registeredStandb
 	}
 	var newest []registeredStandbyWrapper
 	for _, entry := range entries {
-		if !slices.ContainsFunc(newest, func(other registeredStandbyWrapper) bool { return other.bootID == entry.bootID }) {
+		if !slices.ContainsFunc(newest, func(other registeredStandbyWrapper) bool {
+			return other.bootID == entry.bootID
+		}) {
 			newest = append(newest, entry)
 		}
 	}

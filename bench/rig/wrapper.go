@@ -166,7 +166,8 @@ func (c *wrapperConn) obtainGrant(creds *credentials) error {
 			Kind: "ed25519-file",
 			Key:  wire.Bytes(creds.key.Public().(ed25519.PublicKey)),
 			Signature: ed25519.Sign(creds.key,
-				wire.HandshakeTranscript(creds.cluster, creds.launch, creds.machine, nonce[:], challenge.Challenge, exporter)),
+				wire.HandshakeTranscript(creds.cluster, creds.launch, creds.machine, nonce[:],
+					challenge.Challenge, exporter)),
 		},
 	}
 	if err := c.roundTrip(hello, wire.TypeRuns); err != nil {

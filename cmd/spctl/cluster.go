@@ -130,7 +130,8 @@ func (c *cli) showCluster(cluster *api.Cluster) {
 		}
 	}
 	c.stdout("Cluster   %s (%s) · %s · can lose %s\nLeader    %s\n", shortClusterID(cluster.ID),
-		units.FormatCount(cluster.Voters, "voter"), health, units.FormatCount(cluster.CanLose, "node"), printable(leaderText))
+		units.FormatCount(cluster.Voters, "voter"), health, units.FormatCount(cluster.CanLose, "node"),
+		printable(leaderText))
 	if len(cluster.Members) > 0 {
 		t := &table{
 			tight: true,

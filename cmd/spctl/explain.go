@@ -91,7 +91,9 @@ func (c *cli) explainJobFromFiles(name string, f explainFlags) error {
 	}
 	errs := slices.DeleteFunc(result.Problems, func(p saltpeter.Problem) bool { return p.Level != config.LevelError })
 	if i < 0 ||
-		slices.ContainsFunc(errs, func(p saltpeter.Problem) bool { return makesScheduleUnreliable(p, result.Jobs[i]) }) {
+		slices.ContainsFunc(errs, func(p saltpeter.Problem) bool {
+			return makesScheduleUnreliable(p, result.Jobs[i])
+		}) {
 		c.stderr("%s", config.Format(errs))
 		return saltpeter.Errorf(saltpeter.CodeConfig, "can't explain %s: %s has %s",
 			name, f.filesDir, units.FormatCount(len(errs), "error"))

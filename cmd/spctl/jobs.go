@@ -45,8 +45,9 @@ func (c *cli) jobsCommand() *cobra.Command {
 		}
 		if len(args) == 1 && len(jobs.Items) == 0 { // the text may be a mistyped subcommand
 			return saltpeter.Errorf(saltpeter.CodeNotFound, "%s has %q in its name", subject, args[0]).
-				WithHint("%s", didYouMean(suggest.Nearest(args[0], append(subcommandNames(cmd), allJobNames(ctx, cl)...)),
-					"see: spctl jobs, spctl jobs --help"))
+				WithHint("%s",
+					didYouMean(suggest.Nearest(args[0], append(subcommandNames(cmd), allJobNames(ctx, cl)...)),
+						"see: spctl jobs, spctl jobs --help"))
 		}
 		return printList(c, jobs, nil, "no jobs", func(jobs []api.Job) {
 			c.showJobs(jobs)

@@ -25,7 +25,8 @@ func feedReaderWarnings(r *api.Reader) (lines []string) {
 	}
 	if r.Refused > 0 {
 		lines = append(lines, fmt.Sprintf("%s has permanently rejected %s; last error: %s",
-			r.Name, units.FormatCount(int(r.Refused), "document"), r.Refusal)) //nolint:gosec // the count fits in an int
+			r.Name, units.FormatCount(int(r.Refused),
+				"document"), r.Refusal)) //nolint:gosec // the count fits in an int
 	}
 	if r.Dropped > 0 {
 		lines = append(lines, fmt.Sprintf("%s is missing %s: feed_total dropped them before they were written",

@@ -128,7 +128,8 @@ func (c *cli) reportSearchOutcome(
 	switch {
 	case end.Unreadable > 0:
 		return saltpeter.Errorf(saltpeter.CodeInternal,
-			"the result is incomplete: the node could not read %s of output", units.FormatCount(end.Unreadable, "file")).
+			"the result is incomplete: the node could not read %s of output",
+			units.FormatCount(end.Unreadable, "file")).
 			WithHint("ask another node")
 	case found:
 		return nil
@@ -154,7 +155,8 @@ func (c *cli) printMissingOutput(missing api.MissingOutput) {
 	}
 	report := func(runs int, reason string) {
 		if runs > 0 {
-			c.stderr("the output of %s%s could not be searched: it was %s\n", atLeast, units.FormatCount(runs, "run"), reason)
+			c.stderr("the output of %s%s could not be searched: it was %s\n",
+				atLeast, units.FormatCount(runs, "run"), reason)
 		}
 	}
 	report(missing.Deleted, reasonDeleted)
@@ -194,7 +196,8 @@ func (c *cli) messagesCommand() *cobra.Command {
 			if err := printResponse(c, messages, err, c.showMessages); err != nil {
 				return err
 			}
-			return c.reportSearchOutcome(ctx, cl, &f, messages.Value.SearchEnd, len(messages.Value.Items) > 0, "no messages")
+			return c.reportSearchOutcome(ctx, cl, &f, messages.Value.SearchEnd, len(messages.Value.Items) > 0,
+				"no messages")
 		}),
 	}
 	c.addSearchFlags(cmd, &f, "how many messages; 0 for all")

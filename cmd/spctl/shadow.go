@@ -225,7 +225,8 @@ func (c *cli) showShadowFindings(comparison *shadowComparison) {
 		if d := j.result.MaxDelay(); d > 0 {
 			maxDelay = formatRoughDuration(d)
 		}
-		jobs.addRow(j.Job, j.Due, j.Made, j.Skipped, j.result.CountProblem(shadow.Missed), j.result.CountProblem(shadow.Late),
+		jobs.addRow(j.Job, j.Due, j.Made, j.Skipped, j.result.CountProblem(shadow.Missed),
+			j.result.CountProblem(shadow.Late),
 			maxDelay, j.result.CountProblem(shadow.Duplicate))
 	}
 	if len(all) == 0 {

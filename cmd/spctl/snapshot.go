@@ -84,7 +84,8 @@ func (c *cli) showBackup(prefix string, b verifiedBackup) {
 	}
 	c.stdout("%s %s, index %d, term %d, %s, %s, %s, %s, sha256 %s\n",
 		printable(prefix), formatSize(b.bytes), b.about.Index, b.about.Term,
-		units.FormatCount(b.about.Jobs, "job"), units.FormatCount(b.about.Runs, "run"), units.FormatCount(b.about.Targets, "machine"),
+		units.FormatCount(b.about.Jobs, "job"), units.FormatCount(b.about.Runs, "run"),
+		units.FormatCount(b.about.Targets, "machine"),
 		output, b.totals.SHA256)
 }
 

@@ -48,7 +48,8 @@ func (c *cli) showStatus(s *api.Status) {
 	if s.Cluster.Leader != "" {
 		leader = "leader " + s.Cluster.Leader
 	}
-	line("Cluster", "%s · %s · term %d", units.FormatCount(max(len(s.Cluster.Members), 1), "node"), leader, s.Cluster.Term)
+	line("Cluster", "%s · %s · term %d",
+		units.FormatCount(max(len(s.Cluster.Members), 1), "node"), leader, s.Cluster.Term)
 	line("Jobs", "%d · %d paused", s.Jobs.Total, s.Jobs.Paused)
 	line("Runs", "%d in progress · last: %s", s.Runs.Unfinished, c.lastRunLine(s.Runs.Last))
 	line("Config", "%s", c.configLine(&s.Config))
@@ -263,7 +264,8 @@ func saltMasterLine(m *api.SaltMaster) string {
 	}
 	text := m.Name + " ok"
 	if m.Version != "" {
-		text += fmt.Sprintf(" (Salt %s, ping %d ms, %s)", m.Version, m.PingMillis, units.FormatCount(m.Minions, "minion"))
+		text += fmt.Sprintf(" (Salt %s, ping %d ms, %s)",
+			m.Version, m.PingMillis, units.FormatCount(m.Minions, "minion"))
 	}
 	if m.Waiting > 0 {
 		text += fmt.Sprintf(" · %s waiting", units.FormatCount(m.Waiting, "call"))

@@ -16,8 +16,8 @@ const (
 	maxCachedDates = 1000
 )
 
-// These caches hold the schedules compiled by [CompileCached], and their lists of excluded days. Thousands of jobs share a few
-// schedules, and a new cluster leader needs all of them at once.
+// These caches hold the schedules compiled by [CompileCached], and their lists of excluded days. Thousands of jobs
+// share a few schedules, and a new cluster leader needs all of them at once.
 var (
 	scheduleCache = boundedCache[saltpeter.Schedule, Schedule]{maxEntries: maxCachedSchedules}
 	datesCache    = boundedCache[string, Calendars]{maxEntries: maxCachedDates}
@@ -52,8 +52,8 @@ func (c *boundedCache[K, V]) put(key K, value *V) *V {
 	return value
 }
 
-// CompileCached returns the compiled form of a job's schedule. If the schedule cannot be compiled, the result is never due and its
-// Err method returns the reason.
+// CompileCached returns the compiled form of a job's schedule. If the schedule cannot be compiled, the result is never
+// due and its Err method returns the reason.
 func CompileCached(s *saltpeter.Schedule) *Schedule {
 	key := *s
 	key.Written = "" // redundant with the other fields

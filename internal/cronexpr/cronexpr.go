@@ -1,9 +1,9 @@
 // Package cronexpr compiles cron schedules and finds the times at which they are due.
 //
-// [Parse] compiles a cron expression, [Compile] compiles separate [Fields], and [CompileCached] compiles the schedule of a job.
-// Each returns a [Schedule]. The package has its own strict grammar, and its errors suggest what to write instead. The
-// gronx library must accept the items too, and the tests compare their meaning with gronx's. A compiled schedule
-// consists of bit sets, so finding the next time takes a few bit scans and no allocation.
+// [Parse] compiles a cron expression, [Compile] compiles separate [Fields], and [CompileCached] compiles the schedule
+// of a job. Each returns a [Schedule]. The package has its own strict grammar, and its errors suggest what to write
+// instead. The gronx library must accept the items too, and the tests compare their meaning with gronx's. A compiled
+// schedule consists of bit sets, so finding the next time takes a few bit scans and no allocation.
 //
 // The package starts no goroutines and does not read the clock. A Schedule is safe for concurrent use, and every result
 // is a pure function of the fields, the options and the given time. Its only mutable state is a cache of the most
@@ -38,8 +38,8 @@ type Options struct {
 	// Every limits the schedule to every nth day, week or month, as in `2 weeks from 2026-01-10`. Weeks start on
 	// Monday.
 	Every string
-	// Except lists the days on which the schedule is not due, in the syntax of [Calendars]. These days also don't count as
-	// working days in forms such as 15W and LW.
+	// Except lists the days on which the schedule is not due, in the syntax of [Calendars]. These days also don't count
+	// as working days in forms such as 15W and LW.
 	Except string
 }
 

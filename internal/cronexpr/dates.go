@@ -125,8 +125,8 @@ func (d *Calendars) addToAllDays(it dateSpan) {
 	}
 }
 
-// NameOfListContaining returns the name of the first list that contains the given day. If the day matches an item outside any named
-// list, it returns the text of that item. It returns "" if nothing matches.
+// NameOfListContaining returns the name of the first list that contains the given day. If the day matches an item
+// outside any named list, it returns the text of that item. It returns "" if nothing matches.
 func (d *Calendars) NameOfListContaining(year, month, day int) string {
 	epochDay := monthStartDay(year, month) + int64(day) - 1
 	for _, list := range d.lists {

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// maxListedSpans is the maximum number of spans that FormatDateSpans writes as plain dates. Longer lists are packed.
-	// All Saltpeter releases can read plain dates.
+	// maxListedSpans is the maximum number of spans that FormatDateSpans writes as plain dates. Longer lists are
+	// packed. All Saltpeter releases can read plain dates.
 	maxListedSpans = 1000
 	// packedPrefix starts the text form of a packed daySet. The rest is the set's uint32 values in little-endian order,
 	// compressed with DEFLATE and encoded as URL-safe base64.
@@ -43,9 +43,9 @@ func (s *daySet) contains(day int64) bool {
 	return day >= 0 && d.year <= maxYear && s[(d.year-minYear)*12+d.month-1]>>d.day&1 != 0
 }
 
-// FormatDateSpans formats spans of days as a comma-separated list in the syntax of [Calendars]. Each span is a first and a last
-// day, counted from 1970-01-01. A long list is compressed into one "packed:" item of at most 9 KB, because every job
-// stores a copy of its calendars.
+// FormatDateSpans formats spans of days as a comma-separated list in the syntax of [Calendars]. Each span is a first
+// and a last day, counted from 1970-01-01. A long list is compressed into one "packed:" item of at most 9 KB, because
+// every job stores a copy of its calendars.
 func FormatDateSpans(spans [][2]int64) string {
 	if len(spans) <= maxListedSpans {
 		items := make([]string, len(spans))
@@ -66,7 +66,8 @@ func FormatDateSpans(spans [][2]int64) string {
 	return packedPrefix + base64.RawURLEncoding.EncodeToString(packed.Bytes())
 }
 
-// HasCompressedDays reports whether text, in the syntax of [Calendars], contains a list of days that [FormatDateSpans] compressed.
+// HasCompressedDays reports whether text, in the syntax of [Calendars], contains a list of days that [FormatDateSpans]
+// compressed.
 func HasCompressedDays(text string) bool { return strings.Contains(text, packedPrefix) }
 
 // decompressDaySet decodes a set of days that FormatDateSpans compressed. text must not include the "packed:" prefix.

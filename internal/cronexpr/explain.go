@@ -29,12 +29,12 @@ type SkippedDay struct {
 	For string `json:"for"`
 }
 
-// SkippedByRecurrence reports whether the day is skipped because of a recurrence such as "every 2 weeks", the most common
-// reason.
+// SkippedByRecurrence reports whether the day is skipped because of a recurrence such as "every 2 weeks", the most
+// common reason.
 func (d SkippedDay) SkippedByRecurrence() bool { return strings.HasPrefix(d.For, "every ") }
 
-// ScheduleText is a schedule as the user writes it. Zone is an IANA time zone name, or "" for UTC. Match is the day_match
-// setting, either "or" or "and". It may be empty if the expression is unambiguous.
+// ScheduleText is a schedule as the user writes it. Zone is an IANA time zone name, or "" for UTC. Match is the
+// day_match setting, either "or" or "and". It may be empty if the expression is unambiguous.
 type ScheduleText struct{ Expr, Zone, Match, Every, Except string }
 
 // maxExplanationItems is the maximum length of each list in an Explanation: the scheduled times and the skipped days.
@@ -59,7 +59,10 @@ func (s *Schedule) Explain(after time.Time, n int) Explanation {
 		return Explanation{Errors: collectFieldErrors(s.err)}
 	}
 	e := Explanation{
-		Valid: true, Never: s.IsNeverDueAfter(after), Next: []time.Time{}, Warnings: append([]string{}, s.Warnings()...),
+		Valid:    true,
+		Never:    s.IsNeverDueAfter(after),
+		Next:     []time.Time{},
+		Warnings: append([]string{}, s.Warnings()...),
 	}
 	start := after
 	for range min(n, maxExplanationItems) {

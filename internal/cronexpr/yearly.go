@@ -58,9 +58,9 @@ func (y annualDay) epochDayInYear(year int) int64 {
 	return monthStart + int64(day) - 1
 }
 
-// DateRangeWarning returns a warning if text is a valid date range that probably does not mean what its author intended.
-// Otherwise it returns "". If the problem occurs only in some years, the warning names the first such year, searching
-// from fromYear.
+// DateRangeWarning returns a warning if text is a valid date range that probably does not mean what its author
+// intended. Otherwise it returns "". If the problem occurs only in some years, the warning names the first such year,
+// searching from fromYear.
 func DateRangeWarning(text string, fromYear int) string {
 	it, err := parseDateSpan(text)
 	if err != nil || !it.yearly || it.first == it.last || it.first.month != it.last.month {

@@ -22,8 +22,8 @@ const Version = 1
 // ErrMalformed is wrapped by the error that SplitCommands returns for data that AppendCommand did not produce.
 var ErrMalformed = errors.New("malformed log entry")
 
-// AppendCommand adds a command to the Raft log entry in dst, and returns the extended slice. An empty dst starts a new entry.
-// A nil cmd adds nothing, so AppendCommand(nil, nil) returns an entry without commands.
+// AppendCommand adds a command to the Raft log entry in dst, and returns the extended slice. An empty dst starts a new
+// entry. A nil cmd adds nothing, so AppendCommand(nil, nil) returns an entry without commands.
 func AppendCommand(dst, cmd []byte) []byte {
 	if len(dst) == 0 {
 		dst = append(dst, Version)
@@ -44,8 +44,8 @@ func LengthPrefixSize(n int) int {
 	return size
 }
 
-// SplitCommands returns the commands in a Raft log entry, in order. The results point into data, so the caller must not modify
-// it while they are in use. Any error wraps ErrMalformed.
+// SplitCommands returns the commands in a Raft log entry, in order. The results point into data, so the caller must not
+// modify it while they are in use. Any error wraps ErrMalformed.
 func SplitCommands(data []byte) ([][]byte, error) {
 	if len(data) == 0 {
 		return nil, fmt.Errorf("%w: empty", ErrMalformed)

@@ -1,7 +1,7 @@
 // Package grep searches command output for matching lines, and normalizes lines so that equal messages can be grouped.
 //
-// [Pattern] is a compiled search, and [ScanRequest] describes one pass over stored output. The package does no I/O and starts
-// no goroutines.
+// [Pattern] is a compiled search, and [ScanRequest] describes one pass over stored output. The package does no I/O and
+// starts no goroutines.
 package grep
 
 import (

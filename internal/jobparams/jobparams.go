@@ -34,7 +34,9 @@ func Check(job *saltpeter.Job, values map[string]string) *InvalidParam {
 		value := values[name]
 		anchored, err := regexp.Compile(`^(?:` + pattern + `)$`)
 		if err != nil || !anchored.MatchString(value) || strings.ContainsRune(value, 0) {
-			return &InvalidParam{fmt.Sprintf("%s=%q is not allowed", name, value), "the whole value must match " + pattern}
+			return &InvalidParam{
+				fmt.Sprintf("%s=%q is not allowed", name, value), "the whole value must match " + pattern,
+			}
 		}
 	}
 	for _, name := range known {

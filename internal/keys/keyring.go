@@ -181,8 +181,8 @@ func (r *Keyring) LaunchCredentials(
 	return ks.startToken(epoch, cluster, launch), Pin(ks.gatewayCA.spkiHash()), true
 }
 
-// GatewayCAPin returns the hash of the gateway CA's public key, for the newest cluster key. Wrappers receive the hash when they
-// are launched, and use it to verify the gateway.
+// GatewayCAPin returns the hash of the gateway CA's public key, for the newest cluster key. Wrappers receive the hash
+// when they are launched, and use it to verify the gateway.
 func (r *Keyring) GatewayCAPin() Pin { return Pin(r.sets[0].gatewayCA.spkiHash()) }
 
 // Pin identifies the CA that a client trusts to sign gateway certificates. It is the SHA-256 of the CA's public key

@@ -179,9 +179,9 @@ func idFromCert(leaf *x509.Certificate, role string) (string, error) {
 	return id, nil
 }
 
-// GatewayServerTLS issues the gateway's certificates, and returns the TLS configuration for the port that wrappers dial. The
-// configuration presents the certificate that matches the client's server name (see Pin.ServerName), or the newest
-// key's certificate if none matches.
+// GatewayServerTLS issues the gateway's certificates, and returns the TLS configuration for the port that wrappers
+// dial. The configuration presents the certificate that matches the client's server name (see Pin.ServerName), or the
+// newest key's certificate if none matches.
 func (r *Keyring) GatewayServerTLS() (*tls.Config, error) {
 	certs := make(map[string]*tls.Certificate, len(r.sets))
 	var newest *tls.Certificate

@@ -37,9 +37,9 @@ func (s *Store) NextCompaction() (firstNo, lastNo uint64, ok bool) {
 	return 0, 0, false
 }
 
-// NextDeletionMarkerCleanup returns the oldest segment with deleted frames. Compacting it helps to free later deletion markers,
-// which must be kept while those frames exist. ok is false unless the markers in sealed segments take more space than
-// one segment.
+// NextDeletionMarkerCleanup returns the oldest segment with deleted frames. Compacting it helps to free later deletion
+// markers, which must be kept while those frames exist. ok is false unless the markers in sealed segments take more
+// space than one segment.
 //
 // Do not loop until ok is false: after each compaction, the next segment may become the oldest one with deleted frames.
 func (s *Store) NextDeletionMarkerCleanup() (firstNo, lastNo uint64, ok bool) {

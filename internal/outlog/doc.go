@@ -15,14 +15,15 @@
 // # Concurrency
 //
 // The package starts no goroutines. The goroutine that applies Raft entries is the writer. Only the writer may call
-// Append, Drop, DropRun, Compact, DiscardLostSegments, Trim, Restore and Manifest. All other methods may be called from any
-// goroutine at any time.
+// Append, Drop, DropRun, Compact, DiscardLostSegments, Trim, Restore and Manifest. All other methods may be called from
+// any goroutine at any time.
 //
 // # Durability
 //
 // Appends are not synced, because the Raft log holds everything that no snapshot covers yet. To take a snapshot, call
-// Manifest (in the writer, without I/O), call Sync, write the snapshot, and then call DeleteObsoleteSegments. After a crash, Open
-// truncates the files to the manifest of the newest snapshot, and the rest of the Raft log is applied again.
+// Manifest (in the writer, without I/O), call Sync, write the snapshot, and then call DeleteObsoleteSegments. After a
+// crash, Open truncates the files to the manifest of the newest snapshot, and the rest of the Raft log is applied
+// again.
 //
 // # Invariants
 //

@@ -79,7 +79,9 @@ type frameIndex struct {
 }
 
 func newFrameIndex() *frameIndex {
-	return &frameIndex{compact: singleKeyRunIndex{pages: make(map[uint64]runIndexPage)}, liveBytes: make(map[uint32]int64)}
+	return &frameIndex{
+		compact: singleKeyRunIndex{pages: make(map[uint64]runIndexPage)}, liveBytes: make(map[uint32]int64),
+	}
 }
 
 func (idx *frameIndex) entryAt(id uint32) *indexEntry {

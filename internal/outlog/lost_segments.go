@@ -2,9 +2,9 @@ package outlog
 
 import "errors"
 
-// DiscardLostSegments replaces segments that no node has with empty ones, and discards any local remains of them. Reads work
-// again once no other segment is missing. It ignores a segment that the store does not list with the same generation
-// (compaction count).
+// DiscardLostSegments replaces segments that no node has with empty ones, and discards any local remains of them. Reads
+// work again once no other segment is missing. It ignores a segment that the store does not list with the same
+// generation (compaction count).
 //
 // DiscardLost is called from a replicated command, so all nodes end up with the same segment list.
 //
@@ -57,9 +57,9 @@ func (s *Store) replaceWithEmptySegment(info SegmentInfo) {
 	}
 }
 
-// DiscardLostSegments drops segments that no node has. It also drops all older segments, because a feed must not have gaps.
-// Their records are counted as dropped. The caller must append at least one record afterward, and numbering continues
-// from that record.
+// DiscardLostSegments drops segments that no node has. It also drops all older segments, because a feed must not have
+// gaps. Their records are counted as dropped. The caller must append at least one record afterward, and numbering
+// continues from that record.
 func (f *Feed) DiscardLostSegments(lost []SegmentInfo) error {
 	s := f.Store
 	if err := s.Err(); err != nil {

@@ -17,8 +17,8 @@ func mustReadStream(t *testing.T, s *Store, k Key) string {
 	return string(out)
 }
 
-// After DiscardLostSegments, both existing and newly appended output can be read. A node that had the segments ends up with the
-// same segment list, and a restart changes nothing.
+// After DiscardLostSegments, both existing and newly appended output can be read. A node that had the segments ends up
+// with the same segment list, and a restart changes nothing.
 func TestLoseEmptiesLostSegments(t *testing.T) {
 	a, b, disk, _ := newRestoredPair(t)
 	lost := b.Missing()

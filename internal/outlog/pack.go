@@ -32,7 +32,8 @@ const (
 	// maxAlwaysPackedOutputSize is the average output size up to which a run is packed even if its outputs all differ.
 	// For larger outputs, the cost of their index entries is negligible.
 	maxAlwaysPackedOutputSize = 4 << 10
-	// packEarlyCheckSize is the size above which BuildPack gives up on an unfinished pack that has saved too little so far.
+	// packEarlyCheckSize is the size above which BuildPack gives up on an unfinished pack that has saved too little so
+	// far.
 	packEarlyCheckSize = 2 << 20
 )
 
@@ -42,8 +43,8 @@ func PackKey(run uint64) Key { return Key{Run: run, Target: packTarget} }
 // isLastPackPart reports whether k and seq identify the final frame of a pack, which holds a run's merged outputs.
 func isLastPackPart(k Key, seq uint64) bool { return k.Target == packTarget && seq == LastPart }
 
-// BuildPack merges the outputs of all of a run's targets into an encoded pack, which stores identical texts only once. It
-// returns nil if that would save too little. It does not modify the store, and returns the same errors as Frames.
+// BuildPack merges the outputs of all of a run's targets into an encoded pack, which stores identical texts only once.
+// It returns nil if that would save too little. It does not modify the store, and returns the same errors as Frames.
 func (s *Store) BuildPack(run uint64) ([]byte, error) {
 	targets, err := s.UnpackedTargets(run)
 	if err != nil || len(targets) < 2 {

@@ -64,8 +64,11 @@ func (e suffixMatcher) Match(line []byte) bool { return bytes.HasSuffix(line, []
 // mustSearchSorted returns the sorted results of a search. It calls afterSegment after each segment.
 func mustSearchSorted(t fataler, s *Store, lines LineMatcher, afterSegment func()) (found []string) {
 	t.Helper()
-	stats, err := s.Search(context.Background(), &SearchQuery{Lines: lines, Next: func() bool { afterSegment(); return true },
-		Found: func(l MatchedLine) { found = append(found, fmt.Sprintf("%v %d %s", l.Key, l.AtMillis, l.Text)) }})
+	stats, err := s.Search(context.Background(), &SearchQuery{
+		Lines: lines,
+		Next:  func() bool { afterSegment(); return true },
+		Found: func(l MatchedLine) { found = append(found, fmt.Sprintf("%v %d %s", l.Key, l.AtMillis, l.Text)) },
+	})
 	must(t, err)
 	if stats.Unread > 0 {
 		t.Fatalf("%d segments were not read", stats.Unread)

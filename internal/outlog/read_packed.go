@@ -86,8 +86,9 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 	})
 }
 
-// RawFramesOfPackedRun calls yield for the frames physically stored under k, in a run whose outputs were merged into a pack. If
-// k is the run's PackKey, they are the pieces of the pack. Otherwise they are the frames appended after the merge.
+// RawFramesOfPackedRun calls yield for the frames physically stored under k, in a run whose outputs were merged into a
+// pack. If k is the run's PackKey, they are the pieces of the pack. Otherwise they are the frames appended after the
+// merge.
 //
 // It returns the same errors as Frames.
 func (s *Store) RawFramesOfPackedRun(k Key, yield func(Frame) bool) error {

@@ -407,8 +407,8 @@ func (sr *searcher) searchLines(line MatchedLine) {
 	}
 }
 
-// searchLine calls SearchQuery.Found with the line if it matches and has not been deleted. It reports whether it made that
-// call.
+// searchLine calls SearchQuery.Found with the line if it matches and has not been deleted. It reports whether it made
+// that call.
 func (sr *searcher) searchLine(line *MatchedLine) bool {
 	return sr.query.Lines.May(line.Text) && sr.query.Lines.Match(line.Text) && sr.reportMatchUnlessDeleted(line)
 }

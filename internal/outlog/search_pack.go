@@ -93,7 +93,9 @@ func (sr *searcher) searchPack(run uint64, b []byte, off int64) error {
 
 // searchPackedOutput searches one target's part of a run's merged outputs. p.data must hold all of the merged data, not
 // only the directory.
-func (sr *searcher) searchPackedOutput(k Key, p *packDirectory, output packDirectoryEntry, off int64, hasUnpacked bool) {
+func (sr *searcher) searchPackedOutput(
+	k Key, p *packDirectory, output packDirectoryEntry, off int64, hasUnpacked bool,
+) {
 	// Discard a partial line left over from the key's dead frames.
 	if i, known := sr.lineByKey[k]; known {
 		sr.lastLines[i].Text = nil

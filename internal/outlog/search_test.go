@@ -170,7 +170,9 @@ func TestSearchDuringCompactionAndRestore(t *testing.T) {
 	m := s.Manifest()
 	must(t, s.Sync(m))
 	q := SearchQuery{
-		Lines: substringMatcher("line"), Found: func(MatchedLine) {}, Next: func() bool { must(t, s.Restore(m)); return true },
+		Lines: substringMatcher("line"),
+		Found: func(MatchedLine) {},
+		Next:  func() bool { must(t, s.Restore(m)); return true },
 	}
 	if _, err := s.Search(t.Context(), &q); !errors.Is(err, ErrStale) {
 		t.Errorf("after a Restore: %v", err)

@@ -154,8 +154,9 @@ func (s *Store) ensureIndexFile(info SegmentInfo) error {
 	return s.writeIndexFile(info, summary, true)
 }
 
-// DeleteObsoleteSegments deletes the files of the segments that were compacted or dropped before m was created. The caller must ensure
-// that the newest durable snapshot contains m. Files left behind after an error are removed by the next Open.
+// DeleteObsoleteSegments deletes the files of the segments that were compacted or dropped before m was created. The
+// caller must ensure that the newest durable snapshot contains m. Files left behind after an error are removed by the
+// next Open.
 func (s *Store) DeleteObsoleteSegments(m Manifest) error {
 	s.mu.Lock()
 	var obsolete []*segment

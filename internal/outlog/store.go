@@ -46,8 +46,8 @@ type Store struct {
 	// the writer never acquires them. filesMu is held by Restore, which removes files, and by Sync for each segment.
 	syncMu, supplyMu, filesMu sync.Mutex
 
-	// mu guards the fields below. Apart from the writer, only Supply, Reindex, Verify, Sync, DeleteObsoleteSegments and Search change
-	// them.
+	// mu guards the fields below. Apart from the writer, only Supply, Reindex, Verify, Sync, DeleteObsoleteSegments and
+	// Search change them.
 	mu       sync.RWMutex
 	segs     segmentList
 	tail     []byte     // unflushed bytes of the head; never overwritten in place

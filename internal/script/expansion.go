@@ -27,9 +27,9 @@ var (
 		`^(?:(?:~|%h|\$\{?(?:HOME|PATH|USER|LOGNAME|PWD|TMPDIR)\}?)?(?:/[\w.+-]+)*/?(?::|$))+$`)
 )
 
-// FindUnexpandedShellSyntax detects shell syntax, such as $HOME or ~, in the value of an environment variable, where no shell will
-// expand it. It reports only clear cases, because a $ may be meant literally, as in a password. isDefined reports
-// whether the job defines a variable.
+// FindUnexpandedShellSyntax detects shell syntax, such as $HOME or ~, in the value of an environment variable, where no
+// shell will expand it. It reports only clear cases, because a $ may be meant literally, as in a password. isDefined
+// reports whether the job defines a variable.
 //
 // It returns a description of the syntax, and shell code that sets the variable as intended when put before the
 // command. Both are empty if nothing is found.

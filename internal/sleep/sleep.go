@@ -19,8 +19,8 @@ func For(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// NotifyNonBlocking signals the goroutine that receives from c, without blocking. c must have a buffer of one, so that the signal is
-// kept until the next receive.
+// NotifyNonBlocking signals the goroutine that receives from c, without blocking. c must have a buffer of one, so that
+// the signal is kept until the next receive.
 func NotifyNonBlocking(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:

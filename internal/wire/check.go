@@ -34,8 +34,8 @@ type KeyCheckResult struct {
 	Error  string `json:"error,omitempty"`  // why the key can't be used
 }
 
-// DirCheckResult is the result of checking a directory that wrappers write to: either the state directory (journal, spool
-// and locks) or the job log directory.
+// DirCheckResult is the result of checking a directory that wrappers write to: either the state directory (journal,
+// spool and locks) or the job log directory.
 type DirCheckResult struct {
 	Path  string `json:"path"`
 	Error string `json:"error,omitempty"`

@@ -26,8 +26,8 @@ func KeyFileName(machine string) string { return url.PathEscape(machine) + ".pub
 // MinSaltKeyBits is the size of the smallest RSA key that is accepted for a proof.
 const MinSaltKeyBits = 2048
 
-// IdentityProof is a machine's proof of identity: its signature over the handshake data that HandshakeTranscript returns. The Key field
-// is only a debugging aid and is never used for verification.
+// IdentityProof is a machine's proof of identity: its signature over the handshake data that HandshakeTranscript
+// returns. The Key field is only a debugging aid and is never used for verification.
 type IdentityProof struct {
 	Kind      string `json:"kind"`
 	Key       Bytes  `json:"key,omitempty"`

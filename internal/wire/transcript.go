@@ -13,17 +13,17 @@ const (
 // bytes.
 const ExporterLabel = "EXPORTER-saltpeter-wrapper-v1"
 
-// HandshakeTranscript returns the bytes that a machine signs to prove its identity in its hello message. They are a fixed label
-// followed by all arguments; exporter is the TLS exporter value. Each part is prefixed with its length, so different
-// inputs never produce the same bytes.
+// HandshakeTranscript returns the bytes that a machine signs to prove its identity in its hello message. They are a
+// fixed label followed by all arguments; exporter is the TLS exporter value. Each part is prefixed with its length, so
+// different inputs never produce the same bytes.
 func HandshakeTranscript(cluster, launch, machine string, nonce, challenge, exporter []byte) []byte {
 	return joinWithLengths(
 		[]byte(helloLabel), []byte(cluster), []byte(launch), []byte(machine), nonce, challenge, exporter,
 	)
 }
 
-// StandbyTranscript is like HandshakeTranscript, but for a standby wrapper, which connects before it has been launched. It
-// therefore includes no launch ID or nonce.
+// StandbyTranscript is like HandshakeTranscript, but for a standby wrapper, which connects before it has been launched.
+// It therefore includes no launch ID or nonce.
 func StandbyTranscript(cluster, machine string, challenge, exporter []byte) []byte {
 	return joinWithLengths([]byte(waitLabel), []byte(cluster), []byte(machine), challenge, exporter)
 }

@@ -29,8 +29,8 @@ type Subject struct {
 	CountedJob func(id saltpeter.LaunchID) (function string, kwargs map[string]any)
 	// Executions returns how many times each minion has run the CountedJob job with the given ID.
 	Executions func(t *testing.T, id saltpeter.LaunchID) map[string]int
-	// FailingJob returns a job that prints "out" to stdout and "err" to stderr, and exits with code 7. RejectedJob returns
-	// a job that Salt can't run. Either may be nil if the subject does not support it.
+	// FailingJob returns a job that prints "out" to stdout and "err" to stderr, and exits with code 7. RejectedJob
+	// returns a job that Salt can't run. Either may be nil if the subject does not support it.
 	FailingJob, RejectedJob func() (function string, kwargs map[string]any)
 	// Faults lists the ways to break the master. After each one, the suite waits until the master is healthy again.
 	Faults  []SubjectFault

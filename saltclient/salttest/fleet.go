@@ -201,7 +201,9 @@ var guardedCommandPattern = regexp.MustCompile(
 
 // checkMinionSideMatch simulates the target check that a minion makes against its own grains and pillar before it runs
 // p. It reports whether the check passes, and returns the result that the minion sends if it fails.
-func (f *Fleet) checkMinionSideMatch(id string, p *saltclient.Publication) (unmatchedReturn saltclient.Return, matched bool) {
+func (f *Fleet) checkMinionSideMatch(
+	id string, p *saltclient.Publication,
+) (unmatchedReturn saltclient.Return, matched bool) {
 	text, _ := p.Kwargs["cmd"].(string)
 	terms, guarded := p.Kwargs["match"].([]string)
 	if guarded {
@@ -216,7 +218,8 @@ func (f *Fleet) checkMinionSideMatch(id string, p *saltclient.Publication) (unma
 		unmatchedReturn.Stdout = found[2] + "\n"
 		unmatchedReturn.Code, _ = strconv.Atoi(found[3])
 	}
-	return unmatchedReturn, !guarded || f.matchesMinionLocalData(id, saltclient.Expression{Type: "compound", Text: terms})
+	return unmatchedReturn, !guarded ||
+		f.matchesMinionLocalData(id, saltclient.Expression{Type: "compound", Text: terms})
 }
 
 // matchesMinionLocalData reports whether e matches the minion's own data.

@@ -99,7 +99,9 @@ func (w *Writer) retryBlockedIndex(ctx context.Context, index string, reporter s
 // readEventsForIndex reads up to retryBatchSize events that belong in the given index, beginning at startSeq. It also
 // returns the range [first, next) of sequence numbers that it scanned. If the feed has already dropped startSeq, first
 // is greater than startSeq.
-func (w *Writer) readEventsForIndex(index string, startSeq uint64) (events []sinks.Record, first, next uint64, err error) {
+func (w *Writer) readEventsForIndex(
+	index string, startSeq uint64,
+) (events []sinks.Record, first, next uint64, err error) {
 	next = startSeq
 	err = w.Feed.Records(startSeq, func(r sinks.Record) bool {
 		next = max(next, r.Seq+1)

@@ -1,5 +1,5 @@
-// Package retention computes how the nodes' disks limit the stored output ([OutputLimitInputs]), and announces deletions before
-// they happen ([DeletionWarner]). Package fsm does the deleting. This package starts no goroutines.
+// Package retention computes how the nodes' disks limit the stored output ([OutputLimitInputs]), and announces
+// deletions before they happen ([DeletionWarner]). Package fsm does the deleting. This package starts no goroutines.
 package retention
 
 import (

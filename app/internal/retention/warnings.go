@@ -14,8 +14,8 @@ import (
 // maxEstimateAge is how long a deletion estimate is cached. Computing one reads some runs of every job.
 const maxEstimateAge = time.Minute
 
-// DeletionWarner warns that history is about to be deleted, or is already being deleted because a disk is too full. The zero
-// value is ready to use.
+// DeletionWarner warns that history is about to be deleted, or is already being deleted because a disk is too full. The
+// zero value is ready to use.
 type DeletionWarner struct {
 	mu          sync.Mutex // guards the fields below
 	estimate    api.Deletion

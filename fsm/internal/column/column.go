@@ -223,8 +223,8 @@ func (c *Column) At(i int) uint64 {
 	return c.at(i)
 }
 
-// CopyTo copies numbers from the column into dst, beginning at position start. It is several times faster than calling At
-// for each.
+// CopyTo copies numbers from the column into dst, beginning at position start. It is several times faster than calling
+// At for each.
 func (c *Column) CopyTo(dst []uint64, start int) {
 	i := 0
 	base := c.base
@@ -269,8 +269,8 @@ func (c *Column) CountValues(n int, yield func(value uint64, count int)) {
 	}
 }
 
-// FindValues calls yield with the position of each number that is in a given set, in order. The set is a bit mask: bit v of
-// valueMask selects the value v. n is the length of the column.
+// FindValues calls yield with the position of each number that is in a given set, in order. The set is a bit mask: bit
+// v of valueMask selects the value v. n is the length of the column.
 //
 // If only outliers can match, the other numbers are not read.
 func (c *Column) FindValues(n int, valueMask uint64, yield func(position int)) {

@@ -162,7 +162,8 @@ func (s *scenarioStep) execute(t *testing.T, backend WrapperBackend, req saltpet
 	case resp[0].Refused != "":
 		return "refused"
 	}
-	return fmt.Sprintf("next %d", resp[0].Next) + textIfTrue(", started", resp[0].Started) + textIfTrue(", done", resp[0].Done)
+	return fmt.Sprintf("next %d", resp[0].Next) + textIfTrue(", started", resp[0].Started) + textIfTrue(", done",
+		resp[0].Done)
 }
 
 func textIfTrue(text string, condition bool) string {

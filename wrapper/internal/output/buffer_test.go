@@ -106,7 +106,8 @@ func TestOutputAccountsForEveryByte(t *testing.T) {
 				seq = buf.NextSeq()
 				ackSeq = buf.FirstUnackedSeq() + uint64(rnd.IntN(int(seq-buf.FirstUnackedSeq())+1))
 				frame, nextSeq, err := buf.ReadFrame(buf.FirstUnackedSeq())
-				if seq > buf.FirstUnackedSeq() && (err != nil || nextSeq <= buf.FirstUnackedSeq() || frame.Seq != buf.FirstUnackedSeq()) {
+				if seq > buf.FirstUnackedSeq() &&
+					(err != nil || nextSeq <= buf.FirstUnackedSeq() || frame.Seq != buf.FirstUnackedSeq()) {
 					t.Fatalf("number %d: %+v, %v", buf.FirstUnackedSeq(), frame, err)
 				}
 				if rnd.IntN(2) == 0 {

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TimeSinceBoot returns CLOCK_BOOTTIME, the time since boot including any suspend. The wrapper uses this clock to limit the
-// time between asking for permission and executing the command.
+// TimeSinceBoot returns CLOCK_BOOTTIME, the time since boot including any suspend. The wrapper uses this clock to limit
+// the time between asking for permission and executing the command.
 func TimeSinceBoot() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
@@ -94,8 +94,8 @@ func IsAlive(pid int, startTime uint64) bool {
 	return startTime == 0 || stat.StartTime == startTime
 }
 
-// ProcessGroupsInSession returns the IDs of the live process groups in a process session. A group that contains only zombies is
-// not live.
+// ProcessGroupsInSession returns the IDs of the live process groups in a process session. A group that contains only
+// zombies is not live.
 func ProcessGroupsInSession(session int) []int {
 	dir, err := os.Open("/proc")
 	if err != nil {

@@ -15,8 +15,9 @@ import (
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
-// JournalEntry is the journal's record of a command that may be running. It has enough information to find the command after
-// its wrapper has died. It omits the wrapper's secret, so that a reader of the journal can't impersonate the wrapper.
+// JournalEntry is the journal's record of a command that may be running. It has enough information to find the command
+// after its wrapper has died. It omits the wrapper's secret, so that a reader of the journal can't impersonate the
+// wrapper.
 type JournalEntry struct {
 	Run     string `json:"run"`
 	RunNum  uint64 `json:"run_num"`

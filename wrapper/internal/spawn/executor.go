@@ -99,8 +99,8 @@ func (s *base64Strings) UnmarshalJSON(b []byte) error {
 
 // LocalExecutor is the Executor that runs commands as processes on this machine.
 type LocalExecutor struct {
-	// ChildCommand is the path and argv of a program that calls ChildProcessMain. It is used when a command can't be suspended
-	// with ptrace.
+	// ChildCommand is the path and argv of a program that calls ChildProcessMain. It is used when a command can't be
+	// suspended with ptrace.
 	ChildCommand []string
 	// Env is the environment that commands inherit.
 	Env []string

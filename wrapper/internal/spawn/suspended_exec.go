@@ -18,8 +18,9 @@ import (
 // ptraceStoppedCommand controls a command that ptrace has stopped before its first instruction. The command already has
 // a PID to record in the journal, and runs as soon as the tracer detaches.
 //
-// The alternative is a copy of the wrapper that waits and then executes the command (see ChildProcessMain), which costs 3 ms of
-// CPU time. That is used only if the kernel forbids tracing, or if the command's directory can't be entered right away.
+// The alternative is a copy of the wrapper that waits and then executes the command (see ChildProcessMain), which costs
+// 3 ms of CPU time. That is used only if the kernel forbids tracing, or if the command's directory can't be entered
+// right away.
 type ptraceStoppedCommand struct {
 	deadline chan time.Duration // receives the deadline of Exec; if closed instead, the command never runs
 	done     chan error

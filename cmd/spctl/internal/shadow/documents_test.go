@@ -31,7 +31,9 @@ func TestReadDocuments(t *testing.T) {
 		_, _ = io.WriteString(w, response)
 	}))
 	defer server.Close()
-	records, err := ReadFromSearchServer(t.Context(), SearchServer{Address: server.URL, Index: "old", Client: server.Client()},
+	records, err := ReadFromSearchServer(t.Context(), SearchServer{
+		Address: server.URL, Index: "old", Client: server.Client(),
+	},
 		noon.Add(-time.Hour))
 	if err != nil {
 		t.Fatal(err)

@@ -1,6 +1,6 @@
 // Package shadow compares the ticks (scheduled start times) that a cluster recorded in shadow mode with the runs that
-// the Python Saltpeter started. [ReadLogs] and [ReadFromSearchServer] load the Python Saltpeter's [RunLog] from its job logs
-// or from a search server, and [Compare] returns a [Result] for one job. The package starts no goroutines.
+// the Python Saltpeter started. [ReadLogs] and [ReadFromSearchServer] load the Python Saltpeter's [RunLog] from its job
+// logs or from a search server, and [Compare] returns a [Result] for one job. The package starts no goroutines.
 package shadow
 
 import (

@@ -100,7 +100,9 @@ func TestCompare(t *testing.T) {
 			due: []ScheduledStart{{noon.Unix(), OwnerCluster}}, entries: "0:0.1 start", findings: "0 by both",
 		},
 		"taken over": {
-			due: append(ticksEveryMinute(1), ScheduledStart{noon.Unix() + 60, OwnerCluster}), entries: "0:0.1 start", made: 1,
+			due:     append(ticksEveryMinute(1), ScheduledStart{noon.Unix() + 60, OwnerCluster}),
+			entries: "0:0.1 start",
+			made:    1,
 		},
 		"it has stopped": {
 			due: ticksEveryMinute(9), entries: "0:0.1 start", made: 1, unknown: 5, findings: "1 missed++",
