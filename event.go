@@ -127,6 +127,9 @@ type Event struct {
 	// Success is "yes" or "no" in a run-finished event, depending on whether the job counts as successful after the
 	// run. It is empty in events that an older version of the state machine's rules created.
 	Success string `cbor:"23,keyasint,omitempty"`
+	// Window is the maintenance window or pause that the event sets or ends. It is nil in events that an older version
+	// of the state machine's rules created.
+	Window *Window `cbor:"24,keyasint,omitempty"`
 }
 
 // AlertKind identifies the problem that an [Alert] is about.

@@ -160,9 +160,11 @@ type Run struct {
 	Ignored int `cbor:"35,keyasint,omitempty"`
 	// Text explains why the run ended without targets. If the job tolerates failed machines, Text explains the run's
 	// outcome.
-	Text         string `cbor:"20,keyasint,omitempty"`
-	KilledBy     string `cbor:"21,keyasint,omitempty"` // empty if the run was not killed
-	KilledMillis int64  `cbor:"22,keyasint,omitempty"`
+	Text string `cbor:"20,keyasint,omitempty"`
+	// EndReason explains why the run was killed or ended without targets, if its state alone is ambiguous.
+	EndReason    EndReason `cbor:"41,keyasint,omitempty"`
+	KilledBy     string    `cbor:"21,keyasint,omitempty"` // empty if the run was not killed
+	KilledMillis int64     `cbor:"22,keyasint,omitempty"`
 	// Backs counts the targets whose wrapper reconnected after the leader had assumed their result. While the count is
 	// positive, the run is still active for overlap checks.
 	Backs int `cbor:"23,keyasint,omitempty"`
@@ -293,11 +295,17 @@ type Skip struct {
 	// Detail describes the cause. For an overlap it names the active run, and possibly a machine on which that run is
 	// active. Otherwise it may describe the maintenance window or pause.
 	Detail string
+	// BlockingRun is the ID of the active run that caused an overlap. Older records lack it, so use [Skip.Blocker].
+	BlockingRun string `cbor:"-"`
 }
 
 // Blocker returns the ID of the earlier run that was still active and so caused the skip. It applies to skips with the
 // reason [SkipOverlap].
 func (s *Skip) Blocker() string {
+	if s.BlockingRun != "" {
+		return s.BlockingRun
+	}
+	// Records from before fsm.Rules5 have only the text "ID[ on MACHINE][ goes on; ...]".
 	run, _, _ := strings.Cut(s.Detail, " goes on")
 	if i := strings.LastIndex(run, " on "); i >= 0 {
 		run = run[:i]

@@ -217,4 +217,6 @@ type Target struct {
 	LeftOut uint64
 	// Text explains the state, for example with a launcher error, the reason for a rejection, or a wrapper's warning.
 	Text string
+	// EndReason explains why the target ended, if its state alone is ambiguous.
+	EndReason EndReason
 }

@@ -134,6 +134,8 @@ type Skip struct {
 	Last   Time   `json:"last"`
 	Count  uint64 `json:"count"`
 	Detail string `json:"detail,omitempty"`
+	// BlockingRun is the ID of the earlier run that was still active. It is set only for the reason "overlap".
+	BlockingRun string `json:"blocking_run,omitempty"`
 }
 
 // HasText reports whether a name matches a search text. The text may be a substring of the name or a wildcard pattern.

@@ -10,6 +10,8 @@ type RunDetail struct {
 	// WaitsFor describes the other run or the resources that the run's machines are waiting for. It is empty if they
 	// are not blocked.
 	WaitsFor string `json:"waits_for,omitempty"`
+	// BlockingRun is the ID of the other run, if WaitsFor describes a run.
+	BlockingRun string `json:"blocking_run,omitempty"`
 	// Command is the command that the run executes.
 	Command string `json:"command"`
 	// Active is the number of other runs of the job that would block a new run now.
@@ -51,6 +53,9 @@ type MachineGroup struct {
 	Same bool `json:"same"`
 	// Line is the last line of the first machine's output, or else the reason why the run ended there.
 	Line string `json:"line"`
+	// EndReason is "canceled", "too-late", "restored", "not-matched" or "declined". It is omitted if the state needs no
+	// explanation.
+	EndReason string `json:"end_reason,omitempty"`
 	// MinMillis and MaxMillis are the shortest and the longest duration of the command. They are 0 for unfinished
 	// machines.
 	MinMillis int64 `json:"min_ms"`

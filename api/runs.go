@@ -42,9 +42,12 @@ type Run struct {
 	Counts map[string]int `json:"counts"`
 	// Text explains why the run ended without machines. For a job that needs only some machines to succeed, it explains
 	// how the result was decided.
-	Text     string `json:"text,omitempty"`
-	KilledBy string `json:"killed_by,omitempty"`
-	Killed   Time   `json:"killed"`
+	Text string `json:"text,omitempty"`
+	// EndReason is "replaced", "canceled", "too-late", "job-changed" or "restored". It is omitted if the state needs no
+	// explanation.
+	EndReason string `json:"end_reason,omitempty"`
+	KilledBy  string `json:"killed_by,omitempty"`
+	Killed    Time   `json:"killed"`
 	// Back is the number of machines that were assumed lost but are still running the command.
 	Back int `json:"back,omitempty"`
 	// Digest identifies the version of the job definition that the run executes.

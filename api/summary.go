@@ -86,6 +86,8 @@ type RunSummary struct {
 	// WaitsFor describes the other run or the resources that the run's machines are waiting for. It is empty if they
 	// are not blocked.
 	WaitsFor string `json:"waits_for,omitempty"`
+	// BlockingRun is the ID of the other run, if WaitsFor describes a run.
+	BlockingRun string `json:"blocking_run,omitempty"`
 	// Waiting is the number of machines that are blocked as described in WaitsFor.
 	Waiting int `json:"waiting,omitempty"`
 	// Command is the beginning of the command. It is set only for runs of spctl exec.

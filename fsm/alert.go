@@ -53,10 +53,10 @@ func runFailed(r *run) bool {
 	case saltpeter.RunFailed, saltpeter.RunLaunchFailed:
 		return true
 	case saltpeter.RunKilled:
-		return r.EndReason == endReplaced
+		return r.EndReason == saltpeter.ReasonReplaced
 	case saltpeter.RunNoTargets:
 		noneMatched := int(r.Counts[saltpeter.Unmatched]) == int(r.numTargets())
-		return noneMatched && r.EndReason != endCanceled
+		return noneMatched && r.EndReason != saltpeter.ReasonCanceled
 	default:
 		return false
 	}

@@ -65,13 +65,16 @@ func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 	a.s.pruneSkips(j, a.env.Tick())
 	def := s.definitionByDigest(j.Digest).job
 	a.catchingUp[j.Name] = a.catchingUp[j.Name] || claim.Cause == saltpeter.CauseMisfire
-	if reason, detail := a.claimSkipReason(j, def, claim, lastTick); reason != 0 {
-		if reason == saltpeter.SkipOverlap && a.overlapCountsAsMissedStart(j, claim, previousTick) {
-			reason = saltpeter.SkipMissed
-			detail = fmt.Sprintf(a.s.textForActiveRules(missedThenOverlapFormat), detail)
+	if skip := a.skipForClaim(j, def, claim, lastTick); skip.Reason != 0 {
+		if skip.Reason == saltpeter.SkipOverlap && a.overlapCountsAsMissedStart(j, claim, previousTick) {
+			detail := fmt.Sprintf(a.s.textForActiveRules(missedThenOverlapFormat), skip.Detail)
+			skip = saltpeter.Skip{Reason: saltpeter.SkipMissed, Detail: detail}
 		}
-		a.recordSkip(j, saltpeter.Skip{Reason: reason, First: claim.Tick, Last: lastTick, Count: count, Detail: detail})
-		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimSkipped, Skip: reason}
+		skip.First = claim.Tick
+		skip.Last = lastTick
+		skip.Count = count
+		a.recordSkip(j, skip)
+		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimSkipped, Skip: skip.Reason}
 	}
 	r := a.newRun(j, def, claim.Tick)
 	r.Tick = claim.Tick
@@ -150,14 +153,10 @@ func sortByTick(list []tickRunPair) {
 	slices.SortFunc(list, func(a, b tickRunPair) int { return cmp.Compare(a.tick, b.tick) })
 }
 
-// claimSkipReason returns why the scheduled times from c.Tick through lastTick get no run, and a text with details. The
-// reason is 0 if a run can start.
-//
-// If a maintenance window or pause covers all those times, it overrides the reason in c.Skip, because the job would not
-// have run anyway.
-func (a *applier) claimSkipReason(
-	j *job, def *saltpeter.Job, c *saltpeter.Claim, lastTick int64,
-) (saltpeter.SkipReason, string) {
+// skipForClaim returns why the ticks from c.Tick through lastTick are skipped. The result's Reason is 0 if a run can
+// start. A maintenance window or pause that covers all the ticks takes precedence over the claim's own skip reason,
+// because the job would not have run anyway.
+func (a *applier) skipForClaim(j *job, def *saltpeter.Job, c *saltpeter.Claim, lastTick int64) saltpeter.Skip {
 	w := a.s.windows.findBlockingWindow(j.Name, j.Group, func(w *saltpeter.Window) bool {
 		if a.s.isLeaderSuppliedSkipReason(c.Skip) {
 			return w.ActiveAt(c.Tick*1000) && w.ActiveAt(lastTick*1000)
@@ -165,23 +164,29 @@ func (a *applier) claimSkipReason(
 		return windowBlocksScheduledRun(w, c.Tick, a.env.Millis)
 	})
 	switch {
-	case w != nil && w.Pause:
-		return saltpeter.SkipPaused, describeWindow(w)
 	case w != nil:
-		return saltpeter.SkipMaintenance, describeWindow(w)
+		return newWindowSkip(w)
 	case c.Skip != saltpeter.SkipMissed && a.s.isInShadowMode(j.Group):
 		// Shadow mode also takes precedence over a missing launcher.
-		return saltpeter.SkipShadow, ""
+		return saltpeter.Skip{Reason: saltpeter.SkipShadow}
 	case a.s.isLeaderSuppliedSkipReason(c.Skip):
-		return c.Skip, ""
+		return saltpeter.Skip{Reason: c.Skip}
 	}
-	if blocker := a.s.describeOverlappingRun(j, def, nil, nil, a.env.Millis); blocker != "" && !a.s.canQueue(j, def) {
-		return saltpeter.SkipOverlap, blocker
+	if blocker := a.s.findOverlapBlocker(j, def, nil, nil, a.env.Millis); blocker.runID != "" && !a.s.canQueue(j, def) {
+		return a.s.newOverlapSkip(blocker)
 	}
 	if j.ActiveRuns > 0 && a.s.rulesActive(CodeRules1) && j.ActiveRuns >= a.s.activeRunLimit(j) {
-		return saltpeter.SkipOverlap, a.s.newestActiveRunID(j)
+		return a.s.newOverlapSkip(overlapBlocker{runID: a.s.newestActiveRunID(j)})
 	}
-	return 0, ""
+	return saltpeter.Skip{}
+}
+
+// newWindowSkip returns a skip, without its times, that the maintenance window or pause w caused.
+func newWindowSkip(w *saltpeter.Window) saltpeter.Skip {
+	if w.Pause {
+		return saltpeter.Skip{Reason: saltpeter.SkipPaused, Detail: describeWindow(w)}
+	}
+	return saltpeter.Skip{Reason: saltpeter.SkipMaintenance, Detail: describeWindow(w)}
 }
 
 // isInShadowMode reports whether another scheduler still starts the group's jobs. This cluster then creates no runs for
@@ -289,6 +294,7 @@ func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 	if j.SkipSeriesOpen && j.lastSkip.Reason == skip.Reason && sameDetail {
 		j.lastSkip.Last = skip.Last
 		j.lastSkip.Detail = skip.Detail
+		j.lastSkip.BlockingRun = skip.BlockingRun
 		j.lastSkip.Count += skip.Count
 		return
 	}

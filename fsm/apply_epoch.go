@@ -17,9 +17,6 @@ import (
 // the reuse of run numbers from the lost state, which wrappers may still refer to.
 const epochRunNumberGap = 1 << 32
 
-// restoredText is the result text of a target that was ended by a restore or recovery.
-const restoredText = "restored"
-
 func (c *BeginEpoch) apply(a *applier) any {
 	s := a.s
 	if c.Epoch <= s.Epoch {
@@ -61,12 +58,14 @@ func (a *applier) resetAfterRestoreOrRecovery(reason string) (ended int) {
 func (a *applier) endRunInterruptedByRestore(r *run) (ended int) {
 	for i := range r.numTargets() {
 		if !r.targetAt(i).State.Final() {
-			a.endTarget(r, i, targetResult{state: saltpeter.Lost, text: restoredText, assumed: true})
+			a.endTarget(r, i, targetResult{
+				state: saltpeter.Lost, reason: saltpeter.ReasonRestored, text: restoredText, assumed: true,
+			})
 			ended++
 		}
 	}
 	if r.State == saltpeter.RunClaimed {
-		r.Text = restoredText
+		a.s.setRunEndReason(r, saltpeter.ReasonRestored, restoredText)
 		a.finishRun(r, saltpeter.RunLaunchFailed)
 	}
 	a.finishRunIfDone(r)

@@ -33,8 +33,8 @@ func (c *StartRun) apply(a *applier) any {
 		return newRefusal(saltpeter.CodeConflict, "not started: job %q has changed just now", req.Job).
 			withHint("try again")
 	}
-	if blocker := s.describeOverlappingRun(j, def, req.Machines, nil, a.env.Millis); blocker != "" &&
-		!s.canQueue(j, def) {
+	blocker := s.findOverlapBlocker(j, def, req.Machines, nil, a.env.Millis)
+	if blocker.runID != "" && !s.canQueue(j, def) {
 		if def.Queue != "" {
 			return newRefusal(saltpeter.CodeConflict,
 				"not started: another start is already queued, and only one can wait").
@@ -43,7 +43,7 @@ func (c *StartRun) apply(a *applier) any {
 		return newRefusal(saltpeter.CodeConflict,
 			"not started: previous run %s is still running (allow_overlap is off)",
 			blocker).
-			withHint("wait for it, or: spctl kill %s", (&saltpeter.Skip{Detail: blocker}).Blocker())
+			withHint("wait for it, or: spctl kill %s", blocker.runID)
 	}
 	return a.startManualRun(j, def, req, saltpeter.CauseManual, saltpeter.Digest{})
 }

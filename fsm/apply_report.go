@@ -206,12 +206,15 @@ func (a *applier) recordCommandNotStarted(r *run, i uint32, update *saltpeter.Up
 	if t.StartedMillis != 0 {
 		return
 	}
-	result := targetResult{state: saltpeter.NotStarted, text: update.Text, final: true}
+	result := targetResult{text: update.Text, final: true}
 	switch {
 	case update.Cause == saltpeter.EndKill:
 		result.state = saltpeter.Killed
 	case update.Cause == saltpeter.EndUnmatched && a.s.rulesActive(CodeRules2):
 		result.state = saltpeter.Unmatched
+	default:
+		result.state = saltpeter.NotStarted
+		result.reason = saltpeter.ReasonDeclined
 	}
 	a.recordConfirmedResult(r, i, result)
 }

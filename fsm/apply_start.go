@@ -108,7 +108,7 @@ func (a *applier) grantCommandStart(r *run, req *saltpeter.GrantRequest) GrantRe
 		return GrantResult{Refusal: rejectMaintenance}
 	}
 	if reason := a.s.reasonTooLateToStart(r, a.env.Millis); reason != "" {
-		a.endTarget(r, i, targetResult{state: saltpeter.NotStarted, text: reason})
+		a.endTarget(r, i, notStartedResult(saltpeter.ReasonTooLate, reason))
 		a.finishRunIfDone(r)
 		return r.targetAt(i).responseToStartRequest(req.Nonce)
 	}
@@ -130,7 +130,7 @@ func (c *RefuseLock) apply(a *applier) any {
 	i := c.Refusal.Ref.Target
 	a.flagDuplicateMachineID(r, i, &c.Refusal.Sight)
 	if r.targetAt(i).State == saltpeter.Launched {
-		a.endTarget(r, i, targetResult{state: saltpeter.NotStarted, text: c.Refusal.Text})
+		a.endTarget(r, i, notStartedResult(saltpeter.ReasonDeclined, c.Refusal.Text))
 		a.finishRunIfDone(r)
 	}
 	return Done{}

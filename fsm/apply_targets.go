@@ -131,6 +131,7 @@ func (a *applier) selectTargets(r *run) {
 			t.Code = int32(saltpeter.NotStarted.Code())
 			t.EndedMillis = a.env.Millis
 			t.Text = notMatchedText
+			a.s.setTargetEndReason(&t, saltpeter.ReasonNotMatched)
 			if a.s.isRetryOfEditedJob(r) { // the edited job no longer matches this machine
 				t.State, t.Code = saltpeter.Unmatched, 0
 			}
@@ -357,8 +358,11 @@ func (c *EndTargets) apply(a *applier) any {
 	// start_within.
 	maySkip := a.s.rulesActive(CodeRules5) && r.State == saltpeter.RunRunning
 	dropReason := ""
+	deadlinePassed := false
 	if maySkip {
 		dropReason = a.recordWaitingRunCancelReason(r)
+		deadline := a.s.startDeadlineWithSplay(r)
+		deadlinePassed = deadline != 0 && a.env.Millis >= deadline
 	}
 	for _, end := range c.Ends {
 		if end.Target >= r.numTargets() {
@@ -378,6 +382,9 @@ func (c *EndTargets) apply(a *applier) any {
 			a.skipTarget(r, end.Target, skipReason)
 		case isValidEndForSilentMachine(end.From, end.State), isUnmatched, canInferWrapperlessResult(t, end.State):
 			result := targetResult{state: end.State, text: end.Text, assumed: commandMayHaveRun(end.From)}
+			if end.From == saltpeter.Waiting && end.State == saltpeter.NotStarted && deadlinePassed {
+				result.reason = saltpeter.ReasonTooLate
+			}
 			a.endTarget(r, end.Target, result)
 		case end.State == saltpeter.Failed && a.s.canEndTargetAfterReboot(t):
 			a.endRebootedTarget(r, end.Target, end.Text)
@@ -443,6 +450,9 @@ func (c *EndRun) apply(a *applier) any {
 		if reason := a.waitingRunCancelReason(a.s.mutableJob(r.Job), r); reason != "" {
 			a.cancelWaitingTargets(r, reason)
 			return Done{}
+		}
+		if c.State == saltpeter.RunLaunchFailed {
+			r.EndReason = saltpeter.ReasonTooLate
 		}
 	}
 	r.Text = c.Text

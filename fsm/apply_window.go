@@ -40,7 +40,7 @@ func (c *SetWindow) apply(a *applier) any {
 	if !changed {
 		return SetWindowResult{Window: w}
 	}
-	a.emitEvent(saltpeter.Event{Type: saltpeter.EventWindowSet, Actor: w.Actor, Text: describeWindow(&w)})
+	a.emitWindowEvent(saltpeter.EventWindowSet, w)
 	return SetWindowResult{Window: w}
 }
 
@@ -66,10 +66,19 @@ func (c *SetWindows) apply(a *applier) any {
 		w, changed := a.s.setWindow(w)
 		result.Windows[i] = w
 		if changed {
-			a.emitEvent(saltpeter.Event{Type: saltpeter.EventWindowSet, Actor: w.Actor, Text: describeWindow(&w)})
+			a.emitWindowEvent(saltpeter.EventWindowSet, w)
 		}
 	}
 	return result
+}
+
+// emitWindowEvent emits the event that w.Actor has set or ended the maintenance window or pause w.
+func (a *applier) emitWindowEvent(eventType saltpeter.EventType, w saltpeter.Window) {
+	event := saltpeter.Event{Type: eventType, Actor: w.Actor, Text: describeWindow(&w)}
+	if a.s.rulesActive(CodeRules5) {
+		event.Window = &w
+	}
+	a.emitEvent(event)
 }
 
 // validateWindows returns nil if all maintenance windows of one SetWindows command can be set, and otherwise the reason
@@ -169,9 +178,7 @@ func (c *LiftWindow) apply(a *applier) any {
 	}
 	if anyEnded {
 		match.File, match.Actor = false, a.env.Actor
-		a.emitEvent(saltpeter.Event{
-			Type: saltpeter.EventWindowLifted, Actor: a.env.Actor, Text: describeWindow(&match),
-		})
+		a.emitWindowEvent(saltpeter.EventWindowLifted, match)
 	}
 	return result
 }

@@ -115,7 +115,7 @@ func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 	case r.KilledBy != "":
 		return "killed by " + r.KilledBy
 	case !j.Active:
-		return "the job is no longer there"
+		return a.s.textForActiveRules(jobRemovedText)
 	case a.changingEpoch:
 		return "a backup was restored"
 	}

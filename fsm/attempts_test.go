@@ -53,7 +53,7 @@ func TestRunEndsAfterJobWasEditedAndRemoved(t *testing.T) {
 	h.configure(saltpeter.DefaultSettings(), testJob("another"))
 	h.endTargets(launch, 1)
 	if got := h.run(launch.Run); got.State != saltpeter.RunFailed ||
-		got.Attempt.Dropped != "the job is no longer there" {
+		got.Attempt.Dropped != "the job was removed" {
 		t.Errorf("%s, %+v", got.State, got.Attempt)
 	}
 }

@@ -122,7 +122,7 @@ func TestRunWaitingForResourceRecordsEndReason(t *testing.T) {
 		run := h.resolveTo(h.startManually("removed", nil), "m1")
 		h.configureResource("db", "kept")
 		h.launchNext(run)
-		want := map[bool]string{false: "under maintenance", true: "the job is no longer there"}[isRules5]
+		want := map[bool]string{false: "under maintenance", true: "the job was removed"}[isRules5]
 		if r := h.run(run); r.State != saltpeter.RunNoTargets || !strings.Contains(r.Text, want) {
 			t.Errorf("the run is %s with %q, want no-targets with %q", r.State, r.Text, want)
 		}

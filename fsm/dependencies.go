@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/syscollective/saltpeter"
@@ -115,18 +116,16 @@ func (a *applier) triggerOnFailureJobs(job, runID string) {
 // triggering run. If j can't start now, a skip is recorded.
 func (a *applier) startDependentJob(j *job, parentID string) {
 	def := a.s.definitionByDigest(j.Digest).job
-	if reason, detail := a.reasonJobCannotStart(j, def, nil, nil); reason != 0 {
+	if skip := a.checkJobCanStart(j, def, nil, nil); skip.Reason != 0 {
 		now := a.env.Tick()
 		a.s.pruneSkips(j, now)
 		// Keep this skip out of the series of skipped scheduled ticks.
 		j.SkipSeriesOpen = false
-		a.recordSkip(j, saltpeter.Skip{
-			Reason: reason,
-			First:  now,
-			Last:   now,
-			Count:  1,
-			Detail: detail + "; due after " + cmp.Or(parentID, "a missed start"),
-		})
+		skip.First = now
+		skip.Last = now
+		skip.Count = 1
+		skip.Detail += "; due after " + cmp.Or(parentID, "a missed start")
+		a.recordSkip(j, skip)
 		j.SkipSeriesOpen = false
 		return
 	}
@@ -146,38 +145,33 @@ func (s *state) inheritTriggeringRun(r, original *run) {
 	}
 }
 
-// reasonJobCannotStart returns the reason why j can't start right now, and a text with details. The reason is 0 if j
-// can start.
-//
-// An empty machine list means all machines that the job matches. The overlap check disregards ignoredRun, which may be
-// nil.
-func (a *applier) reasonJobCannotStart(
-	j *job, def *saltpeter.Job, machines []string, ignoredRun *run,
-) (saltpeter.SkipReason, string) {
+// checkJobCanStart returns why j can't start right now. The result's Reason is 0 if it can. An empty machine list means
+// all machines that the job matches. ignoredRun, which may be nil, is left out of the overlap check.
+func (a *applier) checkJobCanStart(j *job, def *saltpeter.Job, machines []string, ignoredRun *run) saltpeter.Skip {
 	w := a.s.windows.findBlockingWindow(j.Name, j.Group, func(w *saltpeter.Window) bool {
 		return isWindowActive(w, a.env.Millis)
 	})
 	switch {
-	case w != nil && w.Pause:
-		return saltpeter.SkipPaused, describeWindow(w)
 	case w != nil:
-		return saltpeter.SkipMaintenance, describeWindow(w)
+		return newWindowSkip(w)
 	case a.s.isInShadowMode(j.Group):
-		return saltpeter.SkipShadow, "another scheduler starts the jobs of this group"
+		return saltpeter.Skip{Reason: saltpeter.SkipShadow, Detail: "another scheduler starts the jobs of this group"}
 	}
-	blocker := a.s.describeOverlappingRun(j, def, machines, ignoredRun, a.env.Millis)
+	blocker := a.s.findOverlapBlocker(j, def, machines, ignoredRun, a.env.Millis)
 	active := j.ActiveRuns
-	if blocker != "" && ignoredRun == nil && a.s.canQueue(j, def) {
-		return 0, ""
+	if blocker.runID != "" && ignoredRun == nil && a.s.canQueue(j, def) {
+		return saltpeter.Skip{}
 	}
 	if ignoredRun != nil {
 		active -= boolToInt(ignoredRun.isActive())
 	}
-	if blocker == "" && active >= a.s.activeRunLimit(j) {
-		blocker = a.s.newestActiveRunID(j)
+	if blocker.runID == "" && active >= a.s.activeRunLimit(j) {
+		blocker.runID = a.s.newestActiveRunID(j)
 	}
-	if blocker == "" {
-		return 0, ""
+	if blocker.runID == "" {
+		return saltpeter.Skip{}
 	}
-	return saltpeter.SkipOverlap, blocker + " goes on"
+	skip := a.s.newOverlapSkip(blocker)
+	skip.Detail = fmt.Sprintf(a.s.textForActiveRules(runActiveFormat), blocker)
+	return skip
 }

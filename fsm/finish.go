@@ -12,8 +12,14 @@ type targetResult struct {
 	code    int // the command's exit code; used only if state is Failed
 	signal  int
 	text    string
+	reason  saltpeter.EndReason
 	assumed bool
 	final   bool // the grant holder will send no further updates
+}
+
+// notStartedResult returns the result of a target on which the command will not be started.
+func notStartedResult(reason saltpeter.EndReason, text string) targetResult {
+	return targetResult{state: saltpeter.NotStarted, reason: reason, text: text}
 }
 
 // setTargetState changes the state of target i, and updates the run's counts and resource usage. The caller must have
@@ -52,6 +58,7 @@ func (a *applier) setExitCodeAndResultFlags(r *run, t *target, result targetResu
 		t.Code = int32(result.code)
 	}
 	t.Signal = uint8(result.signal)
+	a.s.setTargetEndReason(t, result.reason)
 	t.Flags &^= flagAssumed
 	// Keep flagKilling, because the grant holder may still reconnect.
 	if result.assumed {

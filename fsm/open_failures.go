@@ -91,13 +91,11 @@ func (s *state) isFullRunOfJob(r *run) bool {
 	return len(r.Machines) == 0 || retriesWholeJob || hasEnoughMachines
 }
 
-// notMatchedText is the text of a target that a user named but that the job does not match. Such a target is not a
-// failure of the job.
-const notMatchedText = "not matched by the job's targets"
-
-// isFailure reports whether the target has ended with a result that counts as a failure.
+// isFailure reports whether the target has ended with a result that counts as a failure. A machine that a user
+// named, but that the job does not match, is not a failure of the job.
 func (t *target) isFailure() bool {
-	return t.State.Final() && t.State != saltpeter.OK && !t.State.IsSkipped() && t.Text != notMatchedText
+	return t.State.Final() && t.State != saltpeter.OK && !t.State.IsSkipped() &&
+		t.endReason() != saltpeter.ReasonNotMatched
 }
 
 // updateFailuresFromTarget records or clears the job's failure on t's machine, according to t's result. It is called

@@ -107,22 +107,43 @@ func (s *state) blocksNewRunsOfJob(r *run, millis int64) bool {
 	}
 }
 
-// describeOverlappingRun returns the ID of the active run that keeps j from starting, or "" if j may start. Once the
-// cluster has upgraded to Rules3, the text may have the form "ID on machine".
-//
-// An empty machine list means all machines that the job matches. The check disregards ignoredRun, which may be nil.
-func (s *state) describeOverlappingRun(
+// overlapBlocker identifies the active run that keeps its job from starting again. runID is empty if there is none.
+type overlapBlocker struct {
+	runID   string
+	machine string // a machine on which that run is busy, if known
+}
+
+// String returns "ID" or "ID on MACHINE".
+func (b overlapBlocker) String() string {
+	if b.machine == "" {
+		return b.runID
+	}
+	return b.runID + " on " + b.machine
+}
+
+// newOverlapSkip returns a skip, without its times, that blocker caused.
+func (s *state) newOverlapSkip(blocker overlapBlocker) saltpeter.Skip {
+	skip := saltpeter.Skip{Reason: saltpeter.SkipOverlap, Detail: blocker.String()}
+	if s.rulesActive(CodeRules5) {
+		skip.BlockingRun = blocker.runID
+	}
+	return skip
+}
+
+// findOverlapBlocker returns the active run that keeps j from starting, or the zero value if j may start. An empty
+// machine list means all machines that the job matches. ignoredRun, which may be nil, never blocks.
+func (s *state) findOverlapBlocker(
 	j *job, def *saltpeter.Job, machines []string, ignoredRun *run, millis int64,
-) string {
+) overlapBlocker {
 	active := j.ActiveRuns
 	if ignoredRun != nil {
 		active -= boolToInt(ignoredRun.isActive())
 	}
 	if active == 0 || def.MayOverlap() {
-		return ""
+		return overlapBlocker{}
 	}
 	if !s.rulesActive(CodeRules3) {
-		return s.newestActiveRunID(j)
+		return overlapBlocker{runID: s.newestActiveRunID(j)}
 	}
 	var blocker *run
 	s.eachActiveRun(j.Name, func(r *run) bool {
@@ -136,7 +157,7 @@ func (s *state) describeOverlappingRun(
 		return blocker == nil
 	})
 	if blocker != nil {
-		return blocker.ID + blocker.formatBusyMachineSuffix()
+		return overlapBlocker{runID: blocker.ID, machine: blocker.onlyBusyMachine()}
 	}
 	// see endSupersededRetries
 	supersedesRetries := len(machines) == 0 && ignoredRun == nil && s.rulesActive(CodeRules5)
@@ -144,27 +165,26 @@ func (s *state) describeOverlappingRun(
 		machines = s.predictMatchedMachines(j, def)
 	}
 	busy := s.busyMachines(j.Name)
-	description := ""
+	var first overlapBlocker
 	for _, name := range machines {
 		id := busy[unique.Make(name)]
 		if id == "" || (supersedesRetries && s.runs.findByID(id).isUnstartedRetryOn(name)) {
-			return ""
+			return overlapBlocker{}
 		}
-		description = cmp.Or(description, id+" on "+name)
+		first = cmp.Or(first, overlapBlocker{runID: id, machine: name})
 	}
-	return description
+	return first
 }
 
-// formatBusyMachineSuffix returns a suffix such as " on web-1" if the run is in progress on exactly one machine.
-// Otherwise it returns "".
-func (r *run) formatBusyMachineSuffix() (suffix string) {
+// onlyBusyMachine returns the machine's name if the run is in progress on exactly one machine, or else "".
+func (r *run) onlyBusyMachine() (name string) {
 	if r.Counts.Unfinished()+r.Backs == 1 {
 		r.eachBusyMachine(func(machine unique.Handle[string]) bool {
-			suffix = " on " + machine.Value()
+			name = machine.Value()
 			return false
 		})
 	}
-	return suffix
+	return name
 }
 
 // predictMatchedMachines returns the machines that j will probably match, or nil if that can't be predicted. If the job
@@ -207,7 +227,7 @@ func (a *applier) enforceStopAfterFailures(r *run) {
 		failed, total, def.StopAfter)
 	for ; r.launchCursor < r.numTargets(); r.launchCursor++ {
 		if r.targetAt(r.launchCursor).State == saltpeter.Waiting {
-			a.endTarget(r, r.launchCursor, targetResult{state: saltpeter.NotStarted, text: reason})
+			a.endTarget(r, r.launchCursor, notStartedResult(saltpeter.ReasonCanceled, reason))
 		}
 	}
 }

@@ -13,14 +13,6 @@ import (
 // queued run is an ordinary run in state RunClaimed: it has a scheduled time and can be killed. The run that it waits
 // for is not stored, but derived from the active runs. Each job has at most one queued run.
 
-// runEndReason explains why a run ended, in the cases where its state alone is ambiguous.
-type runEndReason uint8
-
-const (
-	endReplaced runEndReason = iota + 1 // killed by the run that replaces it; counts as a failure
-	endCanceled                         // canceled while it waited; does not count as a failure
-)
-
 // canQueue reports whether a new run of j may wait for the job's active runs instead of being skipped. The job must be
 // configured to queue, and must not have a queued run already.
 func (s *state) canQueue(j *job, def *saltpeter.Job) bool {
@@ -117,7 +109,7 @@ func (a *applier) refreshQueuedRunDefinition(j *job, r *run) bool {
 		return false
 	}
 	if reason := a.s.describeParameterMismatch(j, r); reason != "" {
-		r.Text = reason
+		a.s.setRunEndReason(r, saltpeter.ReasonJobChanged, reason)
 		a.finishRun(r, saltpeter.RunLaunchFailed)
 		return false
 	}
@@ -149,7 +141,7 @@ func (s *state) describeParameterMismatch(j *job, r *run) string {
 // job does not cancel a manual run.
 func (a *applier) waitingRunCancelReason(j *job, r *run) string {
 	if !j.Active {
-		return "the job is no longer there"
+		return a.s.textForActiveRules(jobRemovedText)
 	}
 	isManual := r.Cause == saltpeter.CauseManual || r.Cause == saltpeter.CauseRerun
 	w := a.s.windows.findBlockingWindow(j.Name, j.Group, func(w *saltpeter.Window) bool {

@@ -57,7 +57,8 @@ func (a *applier) killCommandsBeingReplaced(r *run) bool {
 	}
 	if deadline := a.s.startDeadline(r); deadline != 0 && a.env.Millis >= deadline &&
 		len(a.s.earlierOverlappingRuns(r)) > 0 {
-		r.Text = a.s.describeMissedStartDeadline(r) // don't kill earlier commands for a run that is too late to start
+		// Don't kill earlier commands for a run that is too late to start.
+		a.s.setRunEndReason(r, saltpeter.ReasonTooLate, a.s.describeMissedStartDeadline(r))
 		a.finishRun(r, saltpeter.RunLaunchFailed)
 		return false
 	}
@@ -122,7 +123,7 @@ func (a *applier) killReplacedTargets(earlier *run, indexes []uint32, replacemen
 	if survivors == 0 && earlier.KilledBy == "" && !earlier.State.Final() { // a finished run keeps its outcome
 		earlier.KilledBy = actor
 		earlier.KilledMillis = a.env.Millis
-		earlier.EndReason = endReplaced
+		earlier.EndReason = saltpeter.ReasonReplaced
 		a.emitRunEvent(earlier, saltpeter.Event{Type: saltpeter.EventRunKilled, Actor: actor})
 	}
 	a.killTargets(earlier, indexes, actor)

@@ -125,13 +125,13 @@ func (a *applier) endRunsOfRemovedResources() {
 // Launched targets are not affected.
 func (a *applier) cancelWaitingTargets(r *run, reason string) {
 	if r.State == saltpeter.RunClaimed {
-		r.Text, r.EndReason = reason, endCanceled
+		r.Text, r.EndReason = reason, saltpeter.ReasonCanceled
 		a.finishRun(r, saltpeter.RunNoTargets)
 		return
 	}
 	for i := range r.numTargets() {
 		if r.targetAt(i).State == saltpeter.Waiting {
-			a.endTarget(r, i, targetResult{state: saltpeter.NotStarted, text: reason})
+			a.endTarget(r, i, notStartedResult(saltpeter.ReasonCanceled, reason))
 		}
 	}
 	a.finishRunIfDone(r)

@@ -177,7 +177,7 @@ func (s *state) partitionMachinesForRetry(r *run, retryLost bool) (machines []st
 func (a *applier) startRetry(r *run) {
 	j := a.s.mutableJob(r.Job)
 	if j == nil || !j.Active {
-		a.cancelRetry(r, "the job is no longer there")
+		a.cancelRetry(r, a.s.textForActiveRules(jobRemovedText))
 		return
 	}
 	def := a.s.definitionByDigest(j.Digest).job
@@ -227,12 +227,12 @@ func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines
 	if reason := a.s.describeParameterMismatch(j, r); reason != "" {
 		return reason
 	}
-	skipReason, detail := a.reasonJobCannotStart(j, def, machines, r)
+	skip := a.checkJobCanStart(j, def, machines, r)
 	switch {
 	case r.retryNumber() >= def.Retry.Times:
 		return a.s.textForActiveRules(noRetriesLeftText)
-	case skipReason != 0:
-		return detail
+	case skip.Reason != 0:
+		return skip.Detail
 	case len(machines) == 0 && r.State == saltpeter.RunFailed:
 		return a.s.textForActiveRules(noMachineToRetryText)
 	case a.s.namedMachines+len(machines) > a.s.maxInMemoryTargets():
@@ -320,7 +320,7 @@ func (a *applier) endSupersededRetries(newer *run, machines []string) {
 		for _, machine := range machines {
 			if r.isUnstartedRetryOn(machine) {
 				i, _ := r.findMachine(machine)
-				a.endTarget(r, i, targetResult{state: saltpeter.NotStarted, text: supersededRetryMessage(newer)})
+				a.endTarget(r, i, notStartedResult(saltpeter.ReasonCanceled, supersededRetryMessage(newer)))
 			}
 		}
 		a.finishRunIfDone(r)

@@ -25,7 +25,8 @@ type Rules3 struct{}
 type Rules4 struct{}
 
 // Rules5 is the command that activates the state machine's fifth set of behavior changes. These fix how job keys such
-// as "uses", "after" and "parameters" work in combination.
+// as "uses", "after" and "parameters" work in combination, record end reasons, and reword some stored
+// messages.
 type Rules5 struct{}
 
 // AllRules returns the commands that activate each set of behavior changes, from Rules1 to the newest.

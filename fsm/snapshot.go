@@ -132,7 +132,7 @@ func (s *snapshot) writeRecords(w *snapshotWriter) {
 	w.writeRecord(kindHead, newSnapshotHeaderRecord(s.state, s.outputManifest, s.feedManifest))
 	s.state.definitions.Scan(func(_ string, d *jobDefinition) bool { return w.writeRecord(kindDefinition, d.encoded) })
 	s.state.jobs.Scan(func(_ string, j *job) bool {
-		return w.writeRecord(kindJob, &jobRecord{*j, j.skipHistory(), s.state.openFailuresOf(j.Name)})
+		return w.writeRecord(kindJob, s.state.newJobRecord(j))
 	})
 	w.writeRuns(s.state)
 	s.state.startKeys.Scan(func(_ string, k idempotencyRecord) bool { return w.writeRecord(kindStartKey, k) })

@@ -142,6 +142,9 @@ func (l *snapshotLoader) loadJobRecord(body []byte) error {
 	}
 	j := record.job
 	j.gen = l.s.gen
+	for i := range record.Skips {
+		record.Skips[i].BlockingRun = record.BlockingRuns[i]
+	}
 	if n := len(record.Skips); n > 0 {
 		j.skips = record.Skips[:n-1]
 		j.lastSkip = record.Skips[n-1]

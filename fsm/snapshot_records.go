@@ -54,6 +54,19 @@ type jobRecord struct {
 	job
 	Skips        []saltpeter.Skip `cbor:"13,keyasint,omitempty"`
 	OpenFailures []openFailure    `cbor:"19,keyasint,omitempty"`
+	// BlockingRuns maps an index in Skips to that skip's BlockingRun, for which the encoding of a skip has no room.
+	BlockingRuns map[int]string `cbor:"21,keyasint,omitempty"`
+}
+
+func (s *state) newJobRecord(j *job) *jobRecord {
+	record := &jobRecord{job: *j, Skips: j.skipHistory(), OpenFailures: s.openFailuresOf(j.Name)}
+	record.BlockingRuns = map[int]string{}
+	for i, skip := range record.Skips {
+		if skip.BlockingRun != "" {
+			record.BlockingRuns[i] = skip.BlockingRun
+		}
+	}
+	return record
 }
 
 type runRecord struct {

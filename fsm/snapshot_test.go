@@ -377,7 +377,7 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 	h.store.state.PackDraft = partialOutputPack{Key: 1, OutputSize: 1, NextPart: 1, Bytes: 1}
 	r.Parameters = map[string]string{"A": "1"}
 	r.OnFailureStarted = true
-	r.EndReason = endReplaced
+	r.EndReason = saltpeter.ReasonReplaced
 	j.SucceededDeps = []string{"a"}
 	h.store.state.DelayedLimits = delayedRetentionLimits{retentionLimits{1, 1, 1, 1, true, 1}, 1}
 	h.store.state.DiskLimit = DiskLimit{Bytes: 1, Node: "n", Allows: 1, LowerTo: 1, SinceMillis: 1}
@@ -443,8 +443,9 @@ func TestSnapshotFormatIsStable(t *testing.T) {
 // Every field of every record type must have a nonzero value somewhere in the snapshot of a fully populated state.
 func TestSnapshotWritesEveryField(t *testing.T) {
 	h := newHarnessWithAllFields(t)
-	// This field is newer than testdata/snapshot-rich.snap, so it is only set here.
+	// These fields are newer than testdata/snapshot-rich.snap, so they are only set here.
 	h.store.state.mutableRun(4).OutputNotRestored = true
+	h.store.state.mutableJob("a").lastSkip.BlockingRun = "a_1"
 	reader := &snapshotReader{r: bufio.NewReader(bytes.NewReader(snapshotBytes(t, h.store))), sum: sha256.New()}
 	reader.readBytes(len(snapshotMagic) + 1)
 	isSet := make(map[string]bool)

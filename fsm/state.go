@@ -194,8 +194,7 @@ type run struct {
 	// For a run with packed output, it includes the whole pack.
 	OutputOverhead uint64 `cbor:"37,keyasint,omitempty"`
 	// DownAtStart counts the machines that were known to be unreachable before the first launch.
-	DownAtStart int          `cbor:"39,keyasint,omitempty"`
-	EndReason   runEndReason `cbor:"41,keyasint,omitempty"`
+	DownAtStart int `cbor:"39,keyasint,omitempty"`
 	// OnFailureStarted is true once this run has started the jobs that depend on its failure.
 	OnFailureStarted bool `cbor:"42,keyasint,omitempty"`
 	// PackedBytes is how many of storedBytes are in the run's output pack, or 0 if it has no pack.
@@ -255,7 +254,8 @@ type targetStatus struct {
 // hostInfo is what a wrapper reported about the host that runs its command. Equal values are interned to save memory.
 type hostInfo struct{ bootID, host, version string }
 
-type targetFlags uint8
+// targetFlags holds a target's flags in its low byte, and its end reason in its high byte (see endReasonShift).
+type targetFlags uint16
 
 const (
 	// flagAssumed means that the result is assumed rather than confirmed.

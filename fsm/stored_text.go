@@ -10,6 +10,7 @@ var (
 		"there was no leader at the scheduled time, and then %s was still running",
 	}
 	machineBusyFormat = rulesVersionedText{"%s still goes on here", "%s is still running on this machine"}
+	runActiveFormat   = rulesVersionedText{"%s goes on", "%s is still running"}
 	retryLimitFormat  = rulesVersionedText{"its job is tried again %s at most", "the retry limit is reached (%s)"}
 
 	noRetriesLeftText    = rulesVersionedText{"the job is not tried again any more", "no retries are left"}
@@ -25,6 +26,7 @@ var (
 		"no machine matched by its own data",
 		"no machine's own grains or pillar match the targets",
 	}
+	jobRemovedText  = rulesVersionedText{"the job is no longer there", "the job was removed"}
 	lateSuccessText = rulesVersionedText{"it is ok after all", "a late result made the run succeed"}
 	nodeRemovedText = rulesVersionedText{"no member any more", "removed from the cluster"}
 )

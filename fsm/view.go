@@ -359,6 +359,7 @@ func (r *run) exportTarget(i uint32) saltpeter.Target {
 		Code:          int(t.Code),
 		Signal:        int(t.Signal),
 		Text:          t.Text,
+		EndReason:     t.endReason(),
 		Presumed:      t.hasFlag(flagAssumed),
 		Replaced:      t.hasFlag(flagReplaced),
 		Back:          t.hasFlag(flagReconnected),

@@ -21,6 +21,7 @@ type masterInfo struct {
 	health      Health
 	expires     time.Time
 	refreshDone chan struct{} // closed when the current refresh finishes; nil if none is running
+	noDataCache bool          // the master is known to have minion_data_cache off
 	loaded      bool          // at least one refresh has finished
 }
 
@@ -104,6 +105,9 @@ func (a *API) fetchMasterInfo(ctx context.Context, perms []string) (health Healt
 		}
 		hasDataCache := true
 		noteFailure(callRunner("config.get", "minion_data_cache", &hasDataCache), "minion_data_cache unknown")
+		a.mu.Lock()
+		a.info.noDataCache = !hasDataCache
+		a.mu.Unlock()
 		if !hasDataCache {
 			notes = append(notes, noDataCacheNote)
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
-	"strings"
 	"sync"
 )
 
@@ -104,7 +103,7 @@ func (a *API) Standings(ctx context.Context, minions []string) (map[string]KeySt
 // request fails or minion_data_cache is off.
 func (a *API) minionsWithoutGrains(ctx context.Context, accepted []string) (ids []string) {
 	a.mu.Lock()
-	hasDataCache := !strings.Contains(a.info.health.Notes, noDataCacheNote)
+	hasDataCache := !a.info.noDataCache
 	a.mu.Unlock()
 	if len(accepted) == 0 || !hasDataCache {
 		return nil

@@ -52,7 +52,7 @@ func (s *Scheduler) ApplyConfigBeforeLead(
 // endRunsOfDeletedJobs cancels the work that has not started yet, such as later batches, in every run whose job was
 // deleted. Commands that are already running may finish.
 func endRunsOfDeletedJobs(ctx context.Context, state ReplicatedState, exists func(job string) bool) (err error) {
-	const reason = "the job was deleted while no node led"
+	const reason = "the job was deleted while there was no leader"
 	view := state.View()
 	view.Unfinished(func(run *saltpeter.Run) bool {
 		if exists(run.Job) || run.Cause == saltpeter.CauseExec {

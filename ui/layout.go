@@ -107,11 +107,10 @@ func (p *page) FailedMachinesText(r *api.RunSummary) string {
 // FailedOnText describes how many machines of a run failed, such as "on 2 of 5 machines". It begins with "on", so that
 // it can follow a verb.
 func (p *page) FailedOnText(r *api.RunSummary) string {
-	text := p.FailedMachinesText(r)
-	if text == "" || strings.HasPrefix(text, "on ") {
-		return text
+	if r != nil && r.Machines > 1 && r.Failed != r.Machines {
+		return "on " + p.FailedMachinesText(r)
 	}
-	return "on " + text
+	return p.FailedMachinesText(r)
 }
 
 // lastNight returns the period from 18:00 yesterday to 08:00 today. Before 08:00, the period has not ended yet.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"html"
 	"html/template"
-	"strings"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -37,14 +36,11 @@ func buildResourcesPage(_ context.Context, p *page) (string, any, error) {
 // HasResources reports whether any resources are configured. Other pages mention resources only in that case.
 func (p *page) HasResources() bool { return len(p.state.View.Settings().Resources) > 0 }
 
-// waitsForRunPrefix starts the WaitsFor text of a run that waits for another run. The other run's ID follows it.
-const waitsForRunPrefix = "the end of "
-
 // WaitText describes what a run is waiting for. If some machines are already running, it includes the number of waiting
 // machines.
 func (p *page) WaitText(r *api.RunSummary) template.HTML {
-	if run, ok := strings.CutPrefix(r.WaitsFor, waitsForRunPrefix); ok {
-		link := `<a href="/ui/runs/` + html.EscapeString(pathEscape(run)) + `">its last run</a>`
+	if r.BlockingRun != "" {
+		link := `<a href="/ui/runs/` + html.EscapeString(pathEscape(r.BlockingRun)) + `">its last run</a>`
 		return template.HTML("waits for the end of " + link) //nolint:gosec // escaped above
 	}
 	phrase := "waits"

@@ -9,7 +9,6 @@ import (
 	"html/template"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -183,7 +182,7 @@ func (r *runData) headline() string {
 		return "No machine matched"
 	case run.State == "launch-failed":
 		return "It could not be started"
-	case r.IsOnlyWaiting() && r.BlockingRun() != "":
+	case r.IsOnlyWaiting() && r.Detail.BlockingRun != "":
 		return "Waiting for the previous run to end"
 	case r.IsOnlyWaiting():
 		return "Waiting for " + r.Detail.WaitsFor
@@ -218,15 +217,6 @@ func (r *runData) headline() string {
 // IsOnlyWaiting reports whether all unfinished machines are waiting for another run or for a resource.
 func (r *runData) IsOnlyWaiting() bool {
 	return r.Detail.WaitsFor != "" && r.Unfinished == r.Detail.Run.Counts["waiting"]
-}
-
-// BlockingRun returns the ID of the run that this run is waiting for, or "" if there is none.
-func (r *runData) BlockingRun() string {
-	id, found := strings.CutPrefix(r.Detail.WaitsFor, waitsForRunPrefix)
-	if !found {
-		return ""
-	}
-	return id
 }
 
 // IsExec reports whether the run is a single command from spctl exec, which belongs to no job.

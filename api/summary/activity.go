@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -152,7 +151,7 @@ func (c *userActionCollector) addStartActions() {
 // are ordered by start and an old run may have been killed just now.
 func (c *userActionCollector) addKillActions() {
 	c.walkRuns(RunQuery{base: saltpeter.RunFilter{Killed: true}}, func(r *saltpeter.Run) bool {
-		if !strings.HasPrefix(r.KilledBy, saltpeter.KilledByNextStart) {
+		if r.EndReason != saltpeter.ReasonReplaced {
 			c.add(newUserActionOnRun(r, api.ActionKill, "killed", r.KilledBy, r.KilledMillis), r.Group)
 		}
 		return true
@@ -197,7 +196,7 @@ func (c *userActionCollector) addMaintenanceActions(events []saltpeter.Event, ev
 		}
 	}
 	for _, e := range events {
-		w, ok := parseMaintenanceEvent(&e)
+		w, ok := windowOfEvent(&e)
 		if !ok {
 			continue
 		}

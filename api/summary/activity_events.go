@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -94,24 +92,4 @@ func (c *cachedEventRange) read(feed Feed, begin, end uint64) error {
 		}
 		return true
 	})
-}
-
-// parseMaintenanceEvent reconstructs a maintenance window or pause from the text of its event, such as `pause of job
-// "backup" by mira (a reason)`. It returns false for other events.
-func parseMaintenanceEvent(e *saltpeter.Event) (w saltpeter.Window, ok bool) {
-	if e.Type != saltpeter.EventWindowSet && e.Type != saltpeter.EventWindowLifted {
-		return w, false
-	}
-	kind, rest, _ := strings.Cut(e.Text, " of ")
-	scope, rest, _ := strings.Cut(rest, " ")
-	w.Pause = kind == "pause"
-	w.Actor = e.Actor
-	if quoted, err := strconv.QuotedPrefix(rest); err == nil {
-		w.Name, _ = strconv.Unquote(quoted) // QuotedPrefix has validated the syntax
-		rest = rest[len(quoted):]
-	}
-	rest = strings.TrimPrefix(strings.TrimSpace(rest), "by "+e.Actor)
-	w.Reason = strings.TrimSuffix(strings.TrimPrefix(strings.TrimSpace(rest), "("), ")")
-	w.Scope, ok = saltpeter.ParseScope(scope)
-	return w, ok
 }

@@ -17,6 +17,7 @@ func (s *Summarizer) summarizeRun(r *saltpeter.Run, usual time.Duration) api.Run
 		out.WaitsFor = s.View.WaitsFor(r.Num)
 	}
 	if out.WaitsFor != "" {
+		out.BlockingRun = s.blockingRunID(r)
 		out.Waiting = int(r.Counts[saltpeter.Waiting])
 	}
 	if r.Cause == saltpeter.CauseExec {
@@ -26,8 +27,20 @@ func (s *Summarizer) summarizeRun(r *saltpeter.Run, usual time.Duration) api.Run
 	return out
 }
 
-// pseudoJobForAdHocCommands returns a placeholder job under which job lists show the runs of "spctl exec". It returns
-// nil if there are no such runs, or if a real job has the placeholder's name.
+// blockingRunID returns the ID of the earlier run that r is queued behind, or "" if there is none.
+func (s *Summarizer) blockingRunID(r *saltpeter.Run) string {
+	view, ok := s.View.(queueView)
+	if !ok {
+		return ""
+	}
+	if blocker := view.Held(r.Num); blocker != nil {
+		return blocker.ID
+	}
+	return ""
+}
+
+// pseudoJobForAdHocCommands returns a pseudo-job that represents the runs of spctl exec in job lists. It returns nil if spctl exec
+// has no stored runs, or if a configured job has the pseudo-job's name.
 func (s *Summarizer) pseudoJobForAdHocCommands() *jobWithHistory {
 	if _, exists := s.View.Job(saltpeter.ExecJob); exists {
 		return nil

@@ -112,6 +112,7 @@ func RunOf(r *saltpeter.Run) api.Run {
 		Subset:            r.Machines,
 		Counts:            counts,
 		Text:              r.Text,
+		EndReason:         runEndReason(r).String(),
 		KilledBy:          r.KilledBy,
 		Killed:            api.Time(r.KilledMillis),
 		Back:              r.Backs,

@@ -65,6 +65,12 @@ type View interface {
 	Tokens() []saltpeter.Token
 }
 
+// queueView is an optional extension of [View] for runs that are queued behind other runs.
+type queueView interface {
+	// Held returns the earlier run that the given run is waiting for, or nil if it is not waiting.
+	Held(run uint64) *saltpeter.Run
+}
+
 // Node provides read access to the local node.
 type Node interface {
 	// Read returns the replicated state. If stale is true, it returns the node's local state and never fails. Otherwise

@@ -40,7 +40,7 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 	if err != nil {
 		return api.RunDetail{}, err
 	}
-	out := api.RunDetail{Run: RunOf(r), WaitsFor: s.View.WaitsFor(r.Num)}
+	out := api.RunDetail{Run: RunOf(r), WaitsFor: s.View.WaitsFor(r.Num), BlockingRun: s.blockingRunID(r)}
 	if j, ok := s.View.Job(r.Job); ok {
 		out.Job = true
 		if !j.Job.MayOverlap() {
@@ -193,12 +193,13 @@ func (g *machineGrouper) addTarget(t *saltpeter.Target) *api.MachineGroup {
 	group := g.groups[key]
 	if group == nil {
 		group = &api.MachineGroup{
-			State:    t.State.String(),
-			Code:     t.Code,
-			Signal:   t.Signal,
-			Presumed: t.Presumed,
-			Same:     key.outputRead,
-			Line:     g.lastLines.lastLine(t),
+			State:     t.State.String(),
+			Code:      t.Code,
+			Signal:    t.Signal,
+			Presumed:  t.Presumed,
+			Same:      key.outputRead,
+			Line:      g.lastLines.lastLine(t),
+			EndReason: t.EndReason.String(),
 		}
 		g.groups[key] = group
 		g.order = append(g.order, key)

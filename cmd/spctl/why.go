@@ -156,10 +156,10 @@ func findDayOff(
 // findBlockingRun returns the earlier run that caused a start to be skipped, because it was still in progress. It
 // returns nil if there is none, or if that run is no longer in the history.
 func findBlockingRun(ctx context.Context, cl *client.Client, diag *jobDiagnosis) (*api.RunDetail, error) {
-	if diag.Skip == nil || diag.Skip.Reason != saltpeter.SkipOverlap.String() || diag.Skip.Detail == "" {
+	if diag.Skip == nil || diag.Skip.BlockingRun == "" {
 		return nil, nil
 	}
-	id := (&saltpeter.Skip{Detail: diag.Skip.Detail}).Blocker()
+	id := diag.Skip.BlockingRun
 	if diag.Run != nil && diag.Run.Run.ID == id {
 		return diag.Run, nil
 	}
@@ -311,15 +311,16 @@ func (c *cli) describeSkip(diag *jobDiagnosis) []string {
 	if skip.Reason == saltpeter.SkipMaintenance.String() {
 		start = "once maintenance is over, start it with: spctl start "
 	}
-	return append(lines, advice, start+shellQuote(skip.Job)+" --follow")
+	if advice != "" {
+		lines = append(lines, advice)
+	}
+	return append(lines, start+shellQuote(skip.Job)+" --follow")
 }
 
 // isTargetingProblem reports whether a run failed to get any machines, and checking the job's targets might show why.
 func isTargetingProblem(r *api.Run) bool {
-	for _, otherReason := range []string{"maintenance", "pause", "parameters have changed", "no longer there"} {
-		if strings.Contains(r.Text, otherReason) {
-			return false
-		}
+	if r.EndReason != "" || r.Counts[saltpeter.InMaintenance.String()] > 0 {
+		return false
 	}
 	return r.State == saltpeter.RunNoTargets.String() || r.State == saltpeter.RunLaunchFailed.String()
 }
@@ -348,20 +349,13 @@ func (c *cli) runSummaryLine(r *api.Run) string {
 	return joinNonEmpty("; ", line, c.retryLine(r))
 }
 
-// isStartErrorFromWrapper reports whether line is the machine's own explanation of why the command did not start. In
-// that case, the connection to the machine is not the problem.
-func isStartErrorFromWrapper(line string) bool {
-	phrases := []string{"(start_within)", "secret ", "set limit", "limits for"}
-	return slices.ContainsFunc(phrases, func(phrase string) bool { return strings.Contains(line, phrase) })
-}
-
 func (c *cli) describeRun(detail *api.RunDetail) []string {
 	r := &detail.Run
 	lines := []string{c.runSummaryLine(r)}
 	failedCount := 0
 	hasOutput := false
 	silentMachine := ""
-	waitedTooLong := strings.Contains(r.Text, "(start_within)")
+	waitedTooLong := r.EndReason == saltpeter.ReasonTooLate.String()
 	if detail.WaitsFor != "" {
 		lines = append(lines, "it waits for "+detail.WaitsFor)
 	}
@@ -382,11 +376,11 @@ func (c *cli) describeRun(detail *api.RunDetail) []string {
 		lines = append(lines, joinNonEmpty(" — ", text, group.Line))
 		if s, ok := saltpeter.ParseTargetState(group.State); ok && s.Final() && !s.IsSkipped() {
 			failedCount += group.Count
-			waitedTooLong = waitedTooLong || strings.Contains(group.Line, "(start_within)")
-			if s == saltpeter.Unreachable || (s == saltpeter.NotStarted && !isStartErrorFromWrapper(group.Line)) {
-				silentMachine = cmp.Or(silentMachine, group.Machines[0])
-			} else {
+			waitedTooLong = waitedTooLong || group.EndReason == saltpeter.ReasonTooLate.String()
+			if s != saltpeter.Unreachable && s != saltpeter.NotStarted {
 				hasOutput = true
+			} else if group.EndReason == "" {
+				silentMachine = cmp.Or(silentMachine, group.Machines[0])
 			}
 		}
 	}

@@ -96,7 +96,7 @@ func (w *world) checkQueuedStarts(view *fsm.View) {
 				w.history.countEvent("needless")
 				blocked := strings.HasPrefix(run.Text, "maintenance") || strings.HasPrefix(run.Text, "pause") ||
 					(j.queue == saltpeter.QueueReplace && strings.HasSuffix(run.Text, "is under maintenance"))
-				jobRemoved := configEdited && strings.Contains(run.Text, "no longer there")
+				jobRemoved := configEdited && run.EndReason == saltpeter.ReasonCanceled
 				if !blocked && !jobRemoved {
 					w.history.failf("wait", "%s was not started: %s", run.ID, run.Text)
 				}

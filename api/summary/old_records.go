@@ -1,0 +1,42 @@
+package summary
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// Runs and events from before the cluster's upgrade to fsm.Rules5 hold some facts only as text for users. The functions
+// in this file recover those facts. No other code may parse such a text.
+
+// runEndReason returns why r ended, or 0 if no reason is known.
+func runEndReason(r *saltpeter.Run) saltpeter.EndReason {
+	if r.EndReason == 0 && strings.HasSuffix(r.Text, "(start_within)") {
+		return saltpeter.ReasonTooLate
+	}
+	return r.EndReason
+}
+
+// windowOfEvent returns the maintenance window or pause that e sets or ends. It returns false for other events.
+func windowOfEvent(e *saltpeter.Event) (w saltpeter.Window, ok bool) {
+	if e.Type != saltpeter.EventWindowSet && e.Type != saltpeter.EventWindowLifted {
+		return w, false
+	}
+	if e.Window != nil {
+		return *e.Window, true
+	}
+	// The text has the form `pause of job "backup" by mira (a reason)`.
+	kind, rest, _ := strings.Cut(e.Text, " of ")
+	scope, rest, _ := strings.Cut(rest, " ")
+	w.Pause = kind == "pause"
+	w.Actor = e.Actor
+	if quoted, err := strconv.QuotedPrefix(rest); err == nil {
+		w.Name, _ = strconv.Unquote(quoted) // QuotedPrefix has validated the syntax
+		rest = rest[len(quoted):]
+	}
+	rest = strings.TrimPrefix(strings.TrimSpace(rest), "by "+e.Actor)
+	w.Reason = strings.TrimSuffix(strings.TrimPrefix(strings.TrimSpace(rest), "("), ")")
+	w.Scope, ok = saltpeter.ParseScope(scope)
+	return w, ok
+}

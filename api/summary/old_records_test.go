@@ -1,0 +1,36 @@
+package summary
+
+import (
+	"testing"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/fsm"
+)
+
+// The summaries find this interface by a type assertion, which would fail silently.
+var _ queueView = (*fsm.View)(nil)
+
+func TestWindowOfEvent(t *testing.T) {
+	want := saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "backup", Pause: true, Actor: "mira", Reason: "disk (b)"}
+	for name, e := range map[string]saltpeter.Event{
+		"old record": {Actor: "mira", Text: `pause of job "backup" by mira (disk (b))`},
+		"new record": {Actor: "mira", Text: "any wording", Window: &want},
+	} {
+		e.Type = saltpeter.EventWindowSet
+		if got, ok := windowOfEvent(&e); !ok || got != want {
+			t.Errorf("%s: got %+v, want %+v", name, got, want)
+		}
+	}
+}
+
+func TestRunEndReason(t *testing.T) {
+	for want, r := range map[string]saltpeter.Run{
+		"too-late": {Text: "its turn did not come within 1m (start_within)"},
+		"canceled": {Text: "maintenance (start_within)", EndReason: saltpeter.ReasonCanceled},
+		"":         {Text: "no machine matched"},
+	} {
+		if got := RunOf(&r).EndReason; got != want {
+			t.Errorf("%q: got %q, want %q", r.Text, got, want)
+		}
+	}
+}

@@ -1,0 +1,59 @@
+package fsm
+
+import (
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// The texts of targets that ended with ReasonRestored and ReasonNotMatched. They must not change, because records from
+// before the Rules5 upgrade are recognized by them.
+const (
+	restoredText   = "restored"
+	notMatchedText = "not matched by the job's targets"
+)
+
+// endReasonShift is the position of the end reason in a target's flags. The reason takes the high byte.
+const endReasonShift = 8
+
+// setTargetEndReason records why t ended, and replaces any earlier reason. It does nothing before the Rules5 upgrade.
+func (s *state) setTargetEndReason(t *target, reason saltpeter.EndReason) {
+	if s.rulesActive(CodeRules5) {
+		t.Flags = t.Flags&(1<<endReasonShift-1) | targetFlags(reason)<<endReasonShift
+	}
+}
+
+// setRunEndReason records why r ends without targets, and the explanation for users. Before the Rules5 upgrade, it
+// records only the explanation.
+func (s *state) setRunEndReason(r *run, reason saltpeter.EndReason, text string) {
+	r.Text = text
+	if s.rulesActive(CodeRules5) {
+		r.EndReason = reason
+	}
+}
+
+// endReason returns why the target ended, or 0 if no reason is known.
+func (t *target) endReason() saltpeter.EndReason {
+	if reason := saltpeter.EndReason(t.Flags >> endReasonShift); reason != 0 {
+		return reason
+	}
+	return t.endReasonBeforeRules5()
+}
+
+// endReasonBeforeRules5 infers the end reason of a target that ended before reasons were recorded.
+func (t *target) endReasonBeforeRules5() saltpeter.EndReason {
+	switch {
+	case t.Text == restoredText:
+		return saltpeter.ReasonRestored
+	case t.Text == notMatchedText:
+		return saltpeter.ReasonNotMatched
+	case t.State != saltpeter.NotStarted:
+		return 0
+	case t.hasFlag(flagDone):
+		return saltpeter.ReasonDeclined
+	case strings.HasSuffix(t.Text, "(start_within)"):
+		return saltpeter.ReasonTooLate
+	default:
+		return 0
+	}
+}

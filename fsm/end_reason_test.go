@@ -1,0 +1,109 @@
+package fsm
+
+import (
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/outlog"
+)
+
+// reloadedView returns a view of the harness's state after a round trip through a snapshot.
+func (h *harness) reloadedView(t *testing.T) *View {
+	t.Helper()
+	return storeFromSnapshot(t, outlog.NewCrashFS(1), "/d", snapshotBytes(t, h.store)).View()
+}
+
+func TestTargetEndReason(t *testing.T) {
+	late := saltpeter.TargetEnd{From: saltpeter.Waiting, State: saltpeter.NotStarted, Text: "within 1m (start_within)"}
+	for want, endTarget := range map[saltpeter.EndReason]func(h *harness) (run uint64){
+		saltpeter.ReasonNotMatched: func(h *harness) uint64 {
+			return h.startOn([]string{"m1"}, "m2")
+		},
+		saltpeter.ReasonTooLate: func(h *harness) uint64 {
+			run := h.startOn(nil, "m1")
+			h.now += time.Hour.Milliseconds()
+			h.applyAsLeader(&EndTargets{Run: run, Ends: []saltpeter.TargetEnd{late}})
+			return run
+		},
+		saltpeter.ReasonRestored: func(h *harness) uint64 {
+			run := h.startOn(nil, "m1")
+			h.apply(&BeginEpoch{Epoch: h.store.state.Epoch + 1})
+			return run
+		},
+		saltpeter.ReasonDeclined: func(h *harness) uint64 {
+			launch := h.launchNext(h.startOn(nil, "m1"))
+			h.requestGrant(launch, 0, 1)
+			h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: "no such user"})
+			return launch.Run
+		},
+	} {
+		t.Run(want.String(), func(t *testing.T) {
+			forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
+				j := testJob("j")
+				j.StartWithin = time.Minute
+				h.configure(saltpeter.DefaultSettings(), j)
+				run := endTarget(h)
+				got, _ := h.reloadedView(t).FindTarget(run, "m1")
+				if got.EndReason != want {
+					t.Errorf("target %+v, want reason %q", got, want)
+				}
+				r, _ := h.store.state.runs.Get(run)
+				if isStored := r.targetAt(got.Ref.Target).Flags>>endReasonShift != 0; isStored != isRules5 {
+					t.Errorf("reason is stored: %t, want %t", isStored, isRules5)
+				}
+			})
+		})
+	}
+}
+
+func TestLateResultClearsEndReason(t *testing.T) {
+	h := newHarness(t)
+	h.apply(&Rules5{})
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	launch := h.launchNext(h.startOn(nil, "m1"))
+	h.requestGrant(launch, 0, 1)
+	h.apply(&BeginEpoch{Epoch: h.store.state.Epoch + 1})
+	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
+	if got := h.target(targetRef(launch, 0)); got.State != saltpeter.OK || got.EndReason != 0 {
+		t.Errorf("got %+v, want ok without a reason", got)
+	}
+}
+
+func TestQueuedRunEndsTooLate(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
+		j := testJob("j")
+		j.Queue = saltpeter.QueueWait
+		h.configure(saltpeter.DefaultSettings(), j)
+		h.launchNext(h.startOn(nil, "m1"))
+		queued := h.startOn(nil, "m1")
+		h.applyAsLeader(&EndRun{Run: queued, State: saltpeter.RunLaunchFailed})
+		if got, _ := h.reloadedView(t).Run(queued); (got.EndReason == saltpeter.ReasonTooLate) != isRules5 {
+			t.Errorf("reason is %q", got.EndReason)
+		}
+	})
+}
+
+func TestSkipRecordsBlockingRun(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
+		h.configure(saltpeter.DefaultSettings(), testJob("j"))
+		active, _ := h.launchRun("j", t0+1, "m1")
+		h.now = (t0 + 2) * 1000
+		h.claim("j", t0+2)
+		skip := h.reloadedView(t).Skips("j")[0]
+		if skip.Blocker() != active.ID || (skip.BlockingRun != "") != isRules5 {
+			t.Errorf("got %+v, want the blocker %s", skip, active.ID)
+		}
+	})
+}
+
+func TestWindowEventHoldsWindow(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
+		mustAccept(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m1"}}))
+		events := h.events()
+		w := events[len(events)-1].Window
+		if (w != nil) != isRules5 || (w != nil && w.Name != "m1") {
+			t.Errorf("the event's window is %+v", w)
+		}
+	})
+}
