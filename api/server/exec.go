@@ -17,8 +17,8 @@ const (
 	defaultExecTimeout = time.Hour
 )
 
-// startAdHocCommand starts a run of an ad hoc command.
-func (c *apiCall) startAdHocCommand(body api.ExecBody) error {
+// startExecCommand starts a run of an ad hoc command.
+func (c *apiCall) startExecCommand(body api.ExecBody) error {
 	if strings.TrimSpace(body.Command) == "" || len(body.Targets) == 0 {
 		return saltpeter.Errorf(saltpeter.CodeInvalid, "command or targets is missing").
 			WithHint("give both a command and its targets")

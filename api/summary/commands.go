@@ -39,9 +39,9 @@ func (s *Summarizer) blockingRunID(r *saltpeter.Run) string {
 	return ""
 }
 
-// pseudoJobForAdHocCommands returns a pseudo-job that represents the runs of spctl exec in job lists. It returns nil if spctl exec
-// has no stored runs, or if a configured job has the pseudo-job's name.
-func (s *Summarizer) pseudoJobForAdHocCommands() *jobWithHistory {
+// execPseudoJob returns a pseudo-job that represents the runs of spctl exec in job lists. It returns nil if
+// spctl exec has no stored runs, or if a configured job has the pseudo-job's name.
+func (s *Summarizer) execPseudoJob() *jobWithHistory {
 	if _, exists := s.View.Job(saltpeter.ExecJob); exists {
 		return nil
 	}
@@ -59,11 +59,11 @@ func (s *Summarizer) pseudoJobForAdHocCommands() *jobWithHistory {
 }
 
 // HasExecRuns reports whether the history contains a run of spctl exec.
-func (s *Summarizer) HasExecRuns() bool { return s.pseudoJobForAdHocCommands() != nil }
+func (s *Summarizer) HasExecRuns() bool { return s.execPseudoJob() != nil }
 
 // RecentExecRuns returns the 50 newest runs of ad hoc commands, which users start with "spctl exec".
 func (s *Summarizer) RecentExecRuns(ctx context.Context) []api.JobStart {
-	j := s.pseudoJobForAdHocCommands()
+	j := s.execPseudoJob()
 	if j == nil {
 		return nil
 	}

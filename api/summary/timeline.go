@@ -49,7 +49,7 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 		return out, err
 	}
 	matchesQuery := s.newJobMatcher(ctx, filter.Query)
-	if j := s.pseudoJobForAdHocCommands(); j != nil && (filter.Group == "" || filter.Group == j.Job.Group) {
+	if j := s.execPseudoJob(); j != nil && (filter.Group == "" || filter.Group == j.Job.Group) {
 		jobs = append(jobs, j)
 	}
 	jobs = slices.DeleteFunc(jobs, func(j *jobWithHistory) bool { return !matchesQuery(j) })

@@ -6,7 +6,7 @@ import "errors"
 // work again once no other segment is missing. It ignores a segment that the store does not list with the same
 // generation (compaction count).
 //
-// DiscardLost is called from a replicated command, so all nodes end up with the same segment list.
+// DiscardLostSegments is called from a replicated command, so all nodes end up with the same segment list.
 //
 // Deletion markers in the lost segments are lost too. The frames that they deleted reappear in the index, but no caller
 // reads or counts those frames.
