@@ -19,7 +19,6 @@ const (
 	idleSaveDelay    = time.Second     // between the last event and the cursor save
 	problemInterval  = time.Minute     // between reports of the same problem
 	minRetryDelay    = time.Second
-	maxRetryDelay    = time.Minute
 	maxReadEvents    = 2000 // events per delivery
 	maxReadScanned   = 50_000
 	maxReadBytes     = 4 << 20 // stored bytes of the events in one delivery

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"crypto/tls"
 	"errors"
-	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -68,162 +66,6 @@ func (s *session) handleMessage(ctx context.Context, msg *wire.Message) error {
 		return err
 	}
 	return handler(ctx, msg)
-}
-
-// handleHello verifies the start token and the machine's identity, and then asks the leader for the runs of the launch.
-// A wrapper that was told to retry may send its hello again, with the same launch, machine and nonce.
-func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
-	if s.runsSent || s.helloRejected || s.standby != nil {
-		return newProtocolViolation("second hello")
-	}
-	wrapper, err := parseHello(msg)
-	if err != nil {
-		return err
-	}
-	if s.wrapper != nil && !s.wrapper.matches(wrapper) {
-		return newProtocolViolation("hello changed")
-	}
-	if err := s.verifyToken(ctx, wrapper.info.Launch, msg.Token); err != nil {
-		if errors.Is(err, ErrTokenUnchecked) {
-			return s.sendRetry(0, "the token can't be checked here yet")
-		}
-		s.gateway.logRateLimited(slog.LevelInfo, msg.Machine, "start token refused",
-			"launch", msg.Launch, "machine", msg.Machine, "err", err)
-		return s.rejectHello("token refused")
-	}
-	transcript := func(exporter []byte) []byte {
-		return wire.HandshakeTranscript(s.gateway.cfg.Cluster, msg.Launch, msg.Machine, msg.Nonce,
-			s.challenge[:], exporter)
-	}
-	if ok, err := s.verifyIdentity(ctx, msg, transcript); err != nil || !ok {
-		return err
-	}
-	if s.wrapper == nil {
-		if !s.gateway.reserveMachineSessionSlot(wrapper.info.Machine) {
-			return errTooManySessions
-		}
-		s.wrapper = wrapper
-		s.markAuthenticated()
-	}
-	return s.fetchAndSendLaunchRuns(ctx)
-}
-
-func (s *session) verifyToken(ctx context.Context, launch saltpeter.LaunchID, token string) error {
-	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
-	defer cancel()
-	return s.gateway.cfg.Tokens.Verify(ctx, launch, token)
-}
-
-// parseHello validates a hello message and returns the identity that the wrapper claims in it.
-func parseHello(msg *wire.Message) (*wrapperIdentity, error) {
-	if msg.Version != wire.Version {
-		return nil, newProtocolViolation("unsupported protocol version")
-	}
-	info := parseWrapperInfo(msg)
-	if info == nil || len(msg.Nonce) != len(saltpeter.Nonce{}) {
-		return nil, newMalformedMessageError("hello without launch, machine or nonce")
-	}
-	if len(msg.Token) > maxTokenLen || len(msg.Text) > maxTextLen {
-		return nil, newMalformedMessageError("hello is too long")
-	}
-	info.Remark = msg.Text
-	return &wrapperIdentity{info: *info, nonce: saltpeter.Nonce(msg.Nonce)}, nil
-}
-
-// parseWrapperInfo extracts the fields that hello and resume messages share. It returns nil if they are invalid.
-func parseWrapperInfo(msg *wire.Message) *saltpeter.WrapperInfo {
-	launch, err := saltpeter.ParseLaunchID(msg.Launch)
-	if err != nil || msg.Machine == "" ||
-		max(len(msg.Machine), len(msg.BootID), len(msg.Host), len(msg.Build)) > maxNameLen {
-		return nil
-	}
-	return &saltpeter.WrapperInfo{
-		Launch: launch, Machine: msg.Machine, BootID: msg.BootID, Host: msg.Host, Version: msg.Build,
-	}
-}
-
-// verifyIdentity checks the machine's proof of identity. If it returns false and no error, the wrapper has already been
-// rejected or told to try another node. Another attempt requires a new connection, which limits lookups of an
-// unavailable key to one per connection.
-func (s *session) verifyIdentity(
-	ctx context.Context, msg *wire.Message, transcript func(exporter []byte) []byte,
-) (ok bool, err error) {
-	exporter, err := s.tlsKeyingMaterial()
-	if err != nil {
-		return false, newProtocolViolation("connection can't be bound to a proof")
-	}
-	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
-	defer cancel()
-	err = s.gateway.cfg.Identity.Verify(ctx, msg.Machine, msg.Proof, transcript(exporter))
-	switch {
-	case err == nil:
-		return true, nil
-	case errors.Is(err, ErrIdentityRefused):
-		s.gateway.logRateLimited(slog.LevelWarn, msg.Machine, "machine's proof refused",
-			"machine", msg.Machine, "launch", msg.Launch, "err", err)
-		return false, s.rejectHello("identity refused")
-	}
-	s.gateway.logRateLimited(slog.LevelWarn, msg.Machine, "can't get the machine's key",
-		"machine", msg.Machine, "err", err)
-	s.helloRejected = true
-	return false, s.send(&wire.Message{
-		Type: wire.TypeRefused, Text: "identity can't be checked here: try another node",
-	})
-}
-
-// tlsKeyingMaterial returns the exported keying material that binds an identity proof to this TLS connection, or nil
-// without TLS.
-func (s *session) tlsKeyingMaterial() ([]byte, error) {
-	tlsConn, ok := s.conn.(*tls.Conn)
-	if !ok {
-		return nil, nil
-	}
-	state := tlsConn.ConnectionState()
-	return state.ExportKeyingMaterial(wire.ExporterLabel, nil, 32)
-}
-
-// fetchAndSendLaunchRuns asks the leader which job runs the wrapper was launched for, and sends the list to the
-// wrapper.
-func (s *session) fetchAndSendLaunchRuns(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
-	defer cancel()
-	runs, err := s.gateway.cfg.Leader.Hello(ctx, s.wrapper.info)
-	switch {
-	case err != nil && saltpeter.CodeOf(err) == saltpeter.CodeNotFound:
-		return s.rejectHello("no such launch")
-	case err != nil:
-		s.gateway.log.Debug("hello not answered", "launch", s.wrapper.info.Launch.String(), "err", err)
-		return s.sendRetry(0, "no answer from the leader")
-	case len(runs) > s.gateway.limits.Runs:
-		return newProtocolViolation("too many runs in one launch")
-	}
-	s.runsSent = true
-	for i := range runs {
-		if _, err := s.findOrAddTarget(i, runs[i].Ref); err != nil {
-			return err
-		}
-	}
-	return s.send(&wire.Message{Type: wire.TypeRuns, Runs: toRunEntries(runs)})
-}
-
-func toRunEntries(runs []saltpeter.LaunchedRun) []wire.RunAssignment {
-	entries := make([]wire.RunAssignment, len(runs))
-	for i := range runs {
-		r := &runs[i]
-		entries[i] = wire.RunAssignment{
-			RunNum:        r.Ref.Run,
-			Target:        r.Ref.Target,
-			Run:           r.Run,
-			Job:           r.Job,
-			Lockfile:      r.Lockfile,
-			AllowOverlap:  r.AllowOverlap,
-			State:         r.State.String(),
-			HeartbeatMS:   r.Heartbeat.Milliseconds(),
-			StartWindowMS: r.StartWindow.Milliseconds(),
-			AfterMS:       r.After.Milliseconds(),
-		}
-	}
-	return entries
 }
 
 // findOrAddTarget returns the session's state for a target, creating it if necessary. Messages on this session refer to
@@ -490,15 +332,4 @@ func (s *session) sendFinalRunRejection(target *sessionTargetState, text string)
 	defer s.mu.Unlock()
 	target.rejectedAt = time.Now()
 	return s.sendLocked(&wire.Message{Type: wire.TypeRefused, Run: target.ordinal, Final: true, Text: text})
-}
-
-// rejectHello sends a final rejection of a wrapper's opening (hello) message.
-//
-// The connection stays open, subject to the limits for unauthenticated peers. The wrapper may still need it to resume a
-// run that it started on an earlier connection. Resuming requires only the wrapper's secret, not a token or identity
-// proof.
-func (s *session) rejectHello(text string) error {
-	s.gateway.metrics.requests.WithLabelValues("turned down").Inc()
-	s.helloRejected = true
-	return s.send(&wire.Message{Type: wire.TypeRefused, Final: true, Text: text})
 }

@@ -113,7 +113,8 @@ func convertMessageTo[T any](v any) (out T, err error) {
 			return out, err
 		}
 	}
-	return out, cbor.Unmarshal(payload, &out)
+	err = cbor.Unmarshal(payload, &out)
+	return out, err
 }
 
 // NewNodeHandler adapts a typed function to a Handler. Errors from f are returned unchanged.

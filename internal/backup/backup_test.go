@@ -75,9 +75,6 @@ func TestRoundTrip(t *testing.T) {
 	if totals.Frames != 6 || totals.Output != 200_000 || totals.Record != 300_000 || len(totals.SHA256) != 64 {
 		t.Fatalf("%+v", totals)
 	}
-	if d, err := ReadMetadata(bytes.NewReader(newSampleBackup(t))); err != nil || d != exampleMetadata {
-		t.Fatal(d, err)
-	}
 }
 
 // Read must detect a flipped bit or a truncation at any position.

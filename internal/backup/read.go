@@ -28,12 +28,6 @@ func Read(src io.Reader, visit func(PartKind, []byte) error) (Metadata, Totals, 
 	return about, totals, nil
 }
 
-// ReadMetadata reads only the Metadata at the start of a backup. It does not verify the rest of the file.
-func ReadMetadata(src io.Reader) (Metadata, error) {
-	r := &reader{src: bufio.NewReader(src), checksum: sha256.New()}
-	return r.readMetadata()
-}
-
 // readMetadata reads the header and the Metadata at the start of a backup.
 func (r *reader) readMetadata() (about Metadata, err error) {
 	if err := r.readHeader(); err != nil {

@@ -1,0 +1,390 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/index"
+	"github.com/syscollective/saltpeter/app/backup"
+	"github.com/syscollective/saltpeter/app/commit"
+	"github.com/syscollective/saltpeter/app/doctor"
+	"github.com/syscollective/saltpeter/app/files"
+	"github.com/syscollective/saltpeter/app/health"
+	"github.com/syscollective/saltpeter/app/ingest"
+	"github.com/syscollective/saltpeter/app/member"
+	"github.com/syscollective/saltpeter/app/output"
+	"github.com/syscollective/saltpeter/app/peer"
+	"github.com/syscollective/saltpeter/app/salt"
+	"github.com/syscollective/saltpeter/app/waiting"
+	"github.com/syscollective/saltpeter/cluster"
+	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/dnscache"
+	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/spill"
+	"github.com/syscollective/saltpeter/scheduler"
+)
+
+// open creates the node's components in dependency order. If a component needs one that is created later, it gets a
+// callback that looks up the dependency at the time of use.
+func (a *App) open() error {
+	if err := a.openDataDir(); err != nil {
+		return err
+	}
+	startup := a.newStartupServer()
+	defer startup.stop()
+	a.files = files.Open(&a.opts.Node, a.membership.IsStandalone(), a.log.With("component", "config"),
+		func(percent int) { startup.percentRead.Store(int32(percent)) })
+	a.listenAddrs = config.ListenAddresses(a.opts.Node, a.files.StartSettings())
+	startup.switchAddresses(a.listenAddrs, a.files.StartSettings())
+	if err := a.listenAddrs.Check(a.membership.IsStandalone()); err != nil {
+		return err
+	}
+	a.createStateMachine()
+	if err := a.openCluster(); err != nil {
+		return err
+	}
+	if err := a.createPeerComponents(); err != nil {
+		return err
+	}
+	a.createLeaderComponents()
+	a.createRequestComponents()
+	return a.openPorts()
+}
+
+// openDataDir prepares the data directory, and loads the node's identity and the cluster's keys.
+func (a *App) openDataDir() error {
+	nodeCfg := &a.opts.Node
+	err := makePathsAbsolute(
+		&nodeCfg.DataDir, &nodeCfg.LocalState, &nodeCfg.KeyFile, &nodeCfg.Socket, &nodeCfg.LogDir, &nodeCfg.ConfigDir,
+	)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(nodeCfg.DataDir, 0o700); err != nil {
+		return fmt.Errorf("make data directory: %w", err)
+	}
+	a.diskGuard = health.NewDiskGuard(nodeCfg.DataDir, a.opts.Seams.Room, a.log)
+	if err := errors.Join(backup.RemoveTempFiles(nodeCfg.DataDir), a.diskGuard.ReleaseReserve()); err != nil {
+		return fmt.Errorf("tidy data directory: %w", err)
+	}
+	a.dnsCache = dnscache.Open(filepath.Join(nodeCfg.DataDir, "names.json"), a.lookupHost)
+	a.membership, err = member.Open(member.Options{
+		Node:      nodeCfg,
+		NodeID:    a.opts.NodeID,
+		ClusterID: a.opts.ClusterID,
+		Static:    len(a.opts.Peers) > 0,
+		TryPort:   a.checkPeerPortAvailable,
+		Lookup:    a.dnsCache.Addresses,
+		Log:       a.log,
+	})
+	if err != nil {
+		return err
+	}
+	if a.keyring, err = a.membership.LoadKeys(); err != nil {
+		return err
+	}
+	if a.keyring.Exposed {
+		a.log.Warn(
+			"the key file was readable by others and is now mode 0600: rotate the key if someone may have read it")
+	}
+	return nil
+}
+
+// lookupHost resolves a host name without the node's DNS cache.
+func (a *App) lookupHost(ctx context.Context, host string) ([]string, error) {
+	if lookup := a.opts.Seams.Lookup; lookup != nil {
+		return lookup(ctx, host)
+	}
+	return net.DefaultResolver.LookupHost(ctx, host)
+}
+
+// createStateMachine creates the replicated state, which stays empty until Raft fills it.
+func (a *App) createStateMachine() {
+	nodeCfg := &a.opts.Node
+	hooks := &a.opts.Seams
+	a.changes = commit.NewChanges()
+	a.changedRuns = index.NewChangeTracker()
+	segmentFS := hooks.FS
+	if segmentFS == nil {
+		segmentFS = outlog.OS()
+	}
+	logOpts := outlog.Options{
+		Origin:          a.membership.NodeID,
+		PeersHaveCopies: a.membership.Standing == member.Clustered || len(a.opts.Peers) > 1,
+	}
+	fsmOpts := fsm.Options{
+		FS:      segmentFS,
+		Dir:     filepath.Join(nodeCfg.DataDir, "segments"),
+		Changed: a.recordStateChange,
+		Output:  logOpts,
+		Feed:    logOpts,
+	}
+	if hooks.FS == nil {
+		var err error
+		if fsmOpts.Shelf, err = spill.Open(filepath.Join(nodeCfg.DataDir, "history.tmp")); err != nil {
+			a.log.Warn("the history stays in memory: can't create a file in the data directory", "error", err)
+		} else {
+			// Loading the history must not fill the disk. Otherwise the node would exit again before it could restore
+			// its disk reserve.
+			fsmOpts.Shelf.FreeSpace = a.diskGuard.Available
+		}
+	}
+	a.registry.MustRegister(newHistoryFileGauge(fsmOpts.Shelf))
+	if hooks.Machine != nil {
+		hooks.Machine(&fsmOpts)
+	}
+	a.state = fsm.New(fsmOpts)
+	a.compactor = output.NewCompactor(a.state, a.diskGuard.LowOnSpace)
+	a.roster = commit.Roster{ID: a.membership.NodeID, Name: nodeCfg.Name, State: a.state}
+	a.registry.MustRegister(stateCollector{a.state, a.files.Problems, &a.claimStats, a.wallClock})
+}
+
+// openCluster opens the node's Raft storage, its port for other nodes, and gossip.
+func (a *App) openCluster() (err error) {
+	nodeCfg := &a.opts.Node
+	hooks := &a.opts.Seams
+	a.opts.Timings.Slow = cmp.Or(a.opts.Timings.Slow, nodeCfg.RaftMultiplier)
+	a.diskGuard.LimitRaftLog(&a.opts.Timings)
+	var raftFSM raft.FSM = a.state
+	if hooks.FSM != nil {
+		raftFSM = hooks.FSM(a.state)
+	}
+	cfg := cluster.Config{
+		ID:          a.membership.NodeID,
+		Name:        nodeCfg.Name,
+		ClusterID:   a.membership.ClusterID,
+		Dir:         filepath.Join(nodeCfg.DataDir, "raft"),
+		Memory:      hooks.Memory,
+		FSM:         raftFSM,
+		Advertise:   a.membership.NodeID,
+		Peers:       a.opts.Peers,
+		Timings:     a.opts.Timings,
+		Lead:        a.leadTerm,
+		Handler:     a.handleLeaderRequest,
+		PeerHandler: a.handlers.ServeNode,
+		SnapshotDue: a.compactor.SnapshotDue,
+		Elsewhere: func() []string {
+			return a.membership.AlternateAddresses(a.gossip)
+		},
+		Met:  a.membership.RecordDuplicateCluster,
+		Idle: a.membership.Standing == member.Undecided,
+		Vet: func(ctx context.Context, req cluster.JoinRequest) (string, error) {
+			return a.admitter.ValidateJoin(ctx, req)
+		},
+		LogOf: func(id string) uint64 {
+			return max(a.roster.Lookup(id).Log, a.healthReports.LastApplied(id))
+		},
+		NameOf:     a.roster.NameOf,
+		Program:    commit.EncodeVersionInfo(),
+		Logger:     a.log,
+		Registerer: a.registry,
+	}
+	if err := a.openNodePort(&cfg); err != nil {
+		return err
+	}
+	if hooks.Cluster != nil {
+		hooks.Cluster(&cfg)
+	}
+	if a.node, err = cluster.Open(cfg); err != nil {
+		return err
+	}
+	if err := a.membership.Attach(a.node); err != nil {
+		return err
+	}
+	switch {
+	case hooks.Gossip != nil:
+		a.gossip = hooks.Gossip
+	case hooks.Listen != nil:
+		a.gossip = member.NoGossip{}
+	default:
+		a.gossip = a.membership.OpenGossip(a.keyring.GossipKeys(), a.listenAddrs.Gossip, a.files.Digest, a.wallClock)
+	}
+	return nil
+}
+
+// createPeerComponents creates the components that talk to other nodes and fetch the data that this node is missing.
+func (a *App) createPeerComponents() error {
+	nodeCfg := &a.opts.Node
+	a.peers = peer.NewClient(a.node, a.membership.CheckWorking)
+	a.healthReports = health.NewReports(a.peers, a.node, a.wallClock)
+	a.segments = output.NewSegments(a.state, a.peers, a.roster, a.log).WithSpaceLimit(a.diskGuard.Available)
+	a.scanner = output.NewScanner(a.state)
+	a.outputs = output.NewStore(a.state, a.peers, a.changes)
+	a.launchKeys = &ingest.LaunchKeys{
+		Keyring: a.keyring,
+		Path:    member.KeyPath(nodeCfg),
+		Cluster: a.membership.ClusterID,
+		State:   a.state,
+		Barrier: ingest.SharedBarrier(a.waitForBarrier),
+		Wall:    a.wallClock,
+		Log:     a.log,
+	}
+	a.gateways = &ingest.Gateways{Roster: a.roster, Members: a.node.Members}
+	localMaster, err := a.findLocalSaltMaster()
+	if err != nil {
+		return err
+	}
+	a.announcer = &member.Announcer{Roster: a.roster, Peers: a.peers, Log: a.log, Facts: func() member.NodeInfo {
+		return member.NodeInfo{
+			Gateway: a.gateways.Own, Files: a.files.Digest(), Over: a.files.BaseDigest(), Salt: localMaster != nil,
+		}
+	}}
+	a.salt = salt.New(salt.Options{
+		Node:      nodeCfg,
+		ClusterID: a.membership.ClusterID,
+		Own:       localMaster,
+		State:     a.state,
+		Changed:   a.changes.Next,
+		Cluster:   a.node,
+		Peers:     a.peers,
+		Term:      a.leaderTerm.Load,
+		URLs:      a.gateways.URLsForJob,
+		Secrets:   a.launchKeys.Secrets,
+		PlayedKey: a.launchKeys.LocalMachineKey,
+		Wall:      a.wallClock,
+		Log:       a.log,
+		Metrics:   a.registry,
+	})
+	a.localStandbys = waiting.NewLocalRegistry(waiting.LocalRegistryOptions{
+		Node:   a.membership.NodeID,
+		Wanted: func() bool { return a.state.View().Settings().AllowsStandby() },
+		Log:    a.log.With("component", "waiting"),
+		Tell: func(ctx context.Context, update waiting.Update) (waiting.UpdateResponse, error) {
+			return peer.AskLeader[waiting.UpdateResponse](ctx, a.peers, peer.UpdateStandbys, update)
+		},
+	})
+	return nil
+}
+
+// createLeaderComponents creates the components that are active while this node is the leader.
+func (a *App) createLeaderComponents() {
+	hooks := &a.opts.Seams
+	var proposer Proposer = a.node
+	if hooks.Proposer != nil {
+		proposer = hooks.Proposer(a.node)
+	}
+	a.committer = &commit.Committer{
+		Roster: a.roster, Members: a.node, Proposer: proposer, Wall: a.wallClock, Claimed: a.claimStats.Record,
+	}
+	a.voters = health.Voters{Reports: a.healthReports, Roster: a.roster}
+	a.clocks = &health.ClockSkewMonitor{Voters: a.voters, Log: a.log}
+	a.registry.MustRegister(health.Metrics{Disk: a.diskGuard, Clocks: a.clocks})
+	a.clusterStandbys = &waiting.LeaderRegistry{Ask: a.fetchStandbyWrappers, Log: a.log.With("component", "waiting"),
+		HandAt: func(ctx context.Context, node string, dispatch waiting.Dispatch) ([]uint32, error) {
+			return peer.Ask[[]uint32](ctx, a.peers, node, peer.DispatchLaunch, dispatch)
+		},
+		Came: func(machines []string) { a.scheduler.StandbysConnected(machines) },
+		Stay: func() bool { return a.salt.Problem() != "" }}
+	var waiters scheduler.StandbyWrappers = a.clusterStandbys
+	if hooks.Waiters != nil {
+		waiters = hooks.Waiters(waiters)
+	}
+	a.scheduler = scheduler.New(scheduler.Options{
+		State:    func(term uint64) scheduler.ReplicatedState { return a.committer.Leadership(term) },
+		Launcher: a.launcherFor, Waiters: waiters, Clocks: a.clocks, Wall: a.wallClock, Logger: a.log,
+	})
+	a.ingest = ingest.NewLeader(ingest.Options{
+		State:     a.state,
+		Committer: a.committer,
+		Barrier:   a.waitForBarrier,
+		Scheduler: a.scheduler,
+		Launched:  a.notifyWrapperConnected,
+		DiskShort: a.diskGuard.NearlyFull,
+	})
+	a.admitter = &member.Admitter{Membership: a.membership, Committer: a.committer, Roster: a.roster, Node: a.node,
+		KeepCopies: a.segments.CheckRemoval, Wall: a.wallClock, Log: a.log}
+}
+
+// createRequestComponents creates the components that serve user requests.
+func (a *App) createRequestComponents() {
+	a.apiBackend = apiBackend{a}
+	a.members = &member.ClusterAdmin{
+		Membership: a.membership,
+		Roster:     a.roster,
+		Peers:      a.peers,
+		Reports:    a.healthReports,
+		Gossip:     a.gossip,
+		Masters:    a.salt.Masters,
+		Wall:       a.wallClock,
+		Log:        a.log,
+	}
+	a.members.Retention = a.retentionWarnings
+	a.doctor = &doctor.Doctor{
+		ClusterID: a.membership.ClusterID,
+		State:     a.state,
+		Salt:      a.salt,
+		Peers:     a.peers,
+		URLs:      a.gateways.URLsForJob,
+		Secrets:   a.launchKeys.Secrets,
+		Waits:     a.clusterStandbys.Waits,
+		Lookup:    a.lookupHost,
+		Wall:      a.wallClock,
+		Log:       a.log,
+		Leader:    func() (string, bool) { return a.node.LeaderID(), a.leaderTerm.Load() != 0 },
+		Nodes: func(ctx context.Context) api.Cluster {
+			status, _ := a.members.Inspect(ctx)
+			return status
+		},
+	}
+	a.backups = &backup.Backups{
+		Dir:     a.opts.Node.DataDir,
+		Serves:  a.membership.IsServing(),
+		State:   a.state,
+		Roster:  a.roster,
+		Peers:   a.peers,
+		Node:    a.node,
+		Applied: a.healthReports.QueryAppliedIndexes,
+		Room:    a.healthReports.AvailableSpace,
+		OwnRoom: a.diskGuard.Available,
+		Wall:    a.wallClock,
+		Log:     a.log,
+	}
+	a.backups.FileSettings = func() saltpeter.Settings {
+		if valid := a.files.LatestValid(); valid != nil {
+			return valid.Settings
+		}
+		return *a.state.View().Settings()
+	}
+	a.handlers = a.newPeerHandlers()
+}
+
+// openPorts opens the API and wrapper ports.
+func (a *App) openPorts() (err error) {
+	if err := a.openAPI(); err != nil {
+		return err
+	}
+	if a.membership.IsServing() {
+		if a.listeners.wrapper, err = a.listenTCP("wrapper", a.listenAddrs.Wrapper); err != nil {
+			return fmt.Errorf("open wrapper port: %w", err)
+		}
+		localOnly := a.membership.IsStandalone() && a.files.StartSettings().Launcher == saltpeter.LauncherLocal
+		a.gateways.Own = ingest.GatewayURL(&a.opts.Node, a.listeners.wrapper, localOnly)
+	}
+	return a.openGateway()
+}
+
+// makePathsAbsolute makes each non-empty path absolute, in place. The paths then stay valid for processes with another
+// working directory.
+func makePathsAbsolute(paths ...*string) error {
+	for _, p := range paths {
+		if *p == "" {
+			continue
+		}
+		abs, err := filepath.Abs(*p)
+		if err != nil {
+			return fmt.Errorf("find %s: %w", *p, err)
+		}
+		*p = abs
+	}
+	return nil
+}

@@ -1,0 +1,143 @@
+package fsm
+
+import (
+	"github.com/syscollective/saltpeter"
+)
+
+func (c *LaunchBatch) apply(a *applier) any { return a.launchBatch(c.Run, c.Batch, false) }
+
+func (c *ExecuteBatch) apply(a *applier) any { return a.launchBatch(c.Run, c.Batch, true) }
+
+// launchBatch launches a run's next batch of machines. If grantNow is true, the targets also get permission to start
+// right away (see ExecuteBatch).
+func (a *applier) launchBatch(run uint64, batch int, grantNow bool) any {
+	if refusal := a.checkLeaderTerm(); refusal != nil {
+		return refusal
+	}
+	s := a.s
+	r := s.mutableRun(run)
+	switch {
+	case r == nil:
+		return rejectMissingRun(run)
+	case batch >= 0 && batch < len(r.Batches): // a repeated command
+		r.decodeTargetsInPlace()
+		return BatchLaunched{Launch: launchRequestForBatch(r, batch)}
+	case r.State != saltpeter.RunRunning:
+		return BatchLaunched{}
+	case batch != len(r.Batches) || !s.canLaunchNextBatch(r):
+		return newRefusal(saltpeter.CodeConflict, "batch %d of %s is not next", batch, r.ID)
+	}
+	a.releaseTargetsPastSplayDelay(r)
+	if batch > 0 {
+		a.enforceStopAfterFailures(r)
+	}
+	picked := a.pickNextBatchTargets(r)
+	if len(picked) == 0 {
+		allSkipped := r.Counts.Skipped() == r.Counts.Total()
+		if r.Text == "" && batch == 0 && allSkipped && s.rulesActive(CodeRules5) {
+			r.Text = "its machines came under maintenance while they waited"
+		}
+		a.finishRunIfDone(r)
+		return BatchLaunched{}
+	}
+	s.LastLaunch = max(s.LastLaunch+1, saltpeter.LaunchID(a.env.Millis*1000))
+	s.runs.byLaunch.Set(int64(s.LastLaunch), r.Num)
+	// Views share the slice, but appending is safe because the new element is beyond their length.
+	r.Batches = append(r.Batches, saltpeter.RunBatch{Launch: s.LastLaunch, Millis: a.env.Millis, Targets: picked})
+	for _, i := range picked {
+		a.setTargetState(r, i, saltpeter.Launched).Batch = int32(batch)
+		if grantNow {
+			a.grantWithoutWrapper(r, i)
+		}
+		a.emitTargetEvent(r, i, saltpeter.Event{Type: saltpeter.EventMachineStarted})
+	}
+	if r.StartedMillis == 0 {
+		r.StartedMillis = a.env.Millis
+	}
+	return BatchLaunched{Launch: launchRequestForBatch(r, batch)}
+}
+
+// grantWithoutWrapper gives target i permission to start right away. It is for commands that run without a wrapper,
+// where nothing would request that permission.
+func (a *applier) grantWithoutWrapper(r *run, i uint32) {
+	t := a.setTargetState(r, i, saltpeter.Granted)
+	nonce := saltpeter.WrapperlessNonce(r.Batches[t.Batch].Launch)
+	t.nonce = &nonce
+	t.GrantedMillis = a.env.Millis
+}
+
+// pickNextBatchTargets returns the indexes of the waiting targets to launch next. Targets without a free resource slot
+// keep waiting.
+//
+// As a side effect, it ends targets that are now under maintenance. If the whole run may no longer start, it ends all
+// waiting targets.
+func (a *applier) pickNextBatchTargets(r *run) []uint32 {
+	picked := make([]uint32, 0, max(0, min(r.BatchSize, int(r.numTargets()-r.launchCursor))))
+	slots := a.s.resourceSlotBudgetFor(r)
+	dropReason := a.recordWaitingRunCancelReason(r)
+	blocked := false // set once a target has to keep waiting; the cursor then stops advancing
+	end := r.numTargetsPastSplayDelay()
+	if dropReason != "" {
+		end = r.numTargets()
+	}
+	for i := r.launchCursor; i < end && len(picked) < r.BatchSize; i++ {
+		if t := r.targetAt(i); t.State == saltpeter.Waiting {
+			skipReason := a.targetSkipReason(t, dropReason)
+			switch {
+			case skipReason != "":
+				a.skipTarget(r, i, skipReason)
+			case slots.hasSlotFor(t.machine.Value(), len(picked)):
+				picked = append(picked, i)
+			default:
+				blocked = true
+			}
+		}
+		if !blocked {
+			r.launchCursor = i + 1
+		}
+	}
+	return picked
+}
+
+// recordWaitingRunCancelReason returns why r may no longer start, or "" if it may. It only checks runs that are still
+// waiting for their first resource slot. Once the cluster has upgraded to Rules5, it also stores the reason in r.Text.
+func (a *applier) recordWaitingRunCancelReason(r *run) string {
+	if len(a.s.resourcesOf(r)) == 0 || len(r.Batches) > 0 {
+		return ""
+	}
+	reason := a.waitingRunCancelReason(a.s.mutableJob(r.Job), r)
+	if reason != "" && a.s.rulesActive(CodeRules5) {
+		r.Text = reason // otherwise the run's text would blame machine maintenance
+	}
+	return reason
+}
+
+// targetSkipReason returns why the waiting target t must be skipped, or "" if it may start. If runCancelReason is set,
+// it returns that. Otherwise it checks whether the machine is under maintenance.
+func (a *applier) targetSkipReason(t *target, runCancelReason string) string {
+	if runCancelReason != "" {
+		return runCancelReason
+	}
+	if w := a.s.windows.activeForMachine(t.machine.Value(), a.env.Millis); w != nil {
+		return describeWindow(w)
+	}
+	return ""
+}
+
+// skipTarget ends the waiting target i without launching it, normally in the state InMaintenance.
+func (a *applier) skipTarget(r *run, i uint32, reason string) {
+	r.AllSelected = false
+	state := a.s.stateForSkippedTarget(r, r.targetAt(i).machine.Value(), saltpeter.InMaintenance)
+	a.endTarget(r, i, targetResult{state: state, text: reason})
+}
+
+func launchRequestForBatch(r *run, batch int) *saltpeter.Launch {
+	b := r.Batches[batch]
+	launch := &saltpeter.Launch{ID: b.Launch, Run: r.Num, RunID: r.ID, Job: r.Job, Targets: b.Targets,
+		Variables:  r.Variables(),
+		AllMatched: r.AllSelected && len(r.Machines) == 0 && len(b.Targets) == int(r.numTargets())}
+	for _, i := range b.Targets {
+		launch.Machines = append(launch.Machines, r.targetAt(i).machine.Value())
+	}
+	return launch
+}

@@ -1,0 +1,116 @@
+package salttest
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/saltclient"
+)
+
+// lastID is the last ID that nextLaunchID returned. Like launch IDs, these IDs are based on the clock and strictly
+// increasing.
+var lastID atomic.Int64
+
+func nextLaunchID() saltpeter.LaunchID {
+	for {
+		last := lastID.Load()
+		next := max(last+1, int64(saltpeter.LaunchIDAt(time.Now())))
+		if lastID.CompareAndSwap(last, next) {
+			return saltpeter.LaunchID(next)
+		}
+	}
+}
+
+func listExpr(ids ...string) saltclient.Expression {
+	return saltclient.Expression{Type: "list", Text: ids}
+}
+
+func globExpr(text string) saltclient.Expression {
+	return saltclient.Expression{Type: "glob", Text: []string{text}}
+}
+
+// globForMinion returns a glob that matches the minion id. It replaces commas with wildcards, because Salt 3008 treats
+// a comma as a separator between globs.
+func globForMinion(id string) saltclient.Expression {
+	return globExpr(strings.ReplaceAll(id, ",", "?"))
+}
+
+// allMinions returns the minions that the master has accepted, sorted.
+func (s *Subject) allMinions() []string {
+	out := slices.Clone(s.Up)
+	if s.Down != "" {
+		out = append(out, s.Down)
+	}
+	slices.Sort(out)
+	return out
+}
+
+func (s *Subject) timeoutContext(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), s.Timeout)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// mustPublish publishes the test job from s.CountedJob to the target e. It fails the test unless the master reports
+// exactly the wanted minions as recipients.
+func (s *Subject) mustPublish(t *testing.T, id saltpeter.LaunchID, e saltclient.Expression, want ...string) {
+	t.Helper()
+	fun, kwargs := s.CountedJob(id)
+	got, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{
+		ID: id, Target: e, Function: fun, Kwargs: kwargs, Output: outputLimit,
+	})
+	if err != nil || !equalUnordered(got, want) {
+		t.Fatalf("publish to %v: got %q, %v, want %q", e, got, err, want)
+	}
+}
+
+// waitForReturns waits until exactly the given minions have returned, and returns their results by minion.
+func (s *Subject) waitForReturns(t *testing.T, id saltpeter.LaunchID, minions ...string) map[string]saltclient.Return {
+	t.Helper()
+	ctx := s.timeoutContext(t)
+	for {
+		got, err := s.Master.Returns(ctx, id, append(s.allMinions(), "nobody"), outputLimit)
+		byMinion := make(map[string]saltclient.Return)
+		for _, r := range got {
+			byMinion[r.Minion] = r
+		}
+		if err == nil && equalUnordered(slices.Collect(maps.Keys(byMinion)), minions) {
+			return byMinion
+		}
+		select {
+		case <-time.After(50 * time.Millisecond):
+		case <-ctx.Done():
+			t.Fatalf("returns of %s: got %+v, %v, want %q", id, got, err, minions)
+		}
+	}
+}
+
+// waitForExecutions waits until each of the given minions has run the job once, and no other minion has run it.
+func (s *Subject) waitForExecutions(t *testing.T, id saltpeter.LaunchID, minions ...string) {
+	t.Helper()
+	want := make(map[string]int)
+	for _, m := range minions {
+		want[m] = 1
+	}
+	deadline := time.Now().Add(s.Timeout)
+	for {
+		got := s.Executions(t, id)
+		if maps.Equal(got, want) {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("executions of %s: got %v, want one by each of %q", id, got, minions)
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+}
+
+func equalUnordered(a, b []string) bool {
+	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
+}
