@@ -136,6 +136,7 @@ type jobCacheKey struct {
 	skipped          uint64
 	lastRun, lastEnd weak.Pointer[saltpeter.Run]
 	failsOn          string
+	afterMissing     string
 	paused           *saltpeter.Window
 	pauseActive      bool // the paused window is in effect now
 	next             api.Time
@@ -147,6 +148,7 @@ func (s *Server) encodeJob(job *saltpeter.JobStatus, now time.Time, next api.Tim
 		job: job.Job, digest: job.Digest, revision: job.Revision, active: job.Active, skipped: job.Skipped,
 		lastRun: weak.Make(job.LastRun), lastEnd: weak.Make(job.LastEnd), failsOn: strings.Join(job.FailsOn, "\x00"),
 		paused: job.Paused, pauseActive: job.Paused != nil && job.Paused.ActiveAt(now.UnixMilli()), next: next,
+		afterMissing: strings.Join(job.AfterMissing, "\x00"),
 	}
 	return s.jobCache.get(job.Job.Name, key, now.Unix(), func() (any, int64) {
 		until, due := cronexpr.CompileCached(&job.Job.Schedule).NextUnix(now.Unix())

@@ -36,6 +36,7 @@ func TestJobCacheInvalidation(t *testing.T) {
 		{"its end", func() { job.LastEnd = job.LastRun }, false},
 		{"one is active", func() { job.Active++ }, false},
 		{"a skip", func() { job.Skipped++ }, false},
+		{"a prerequisite is missing", func() { job.AfterMissing = []string{"dump"} }, false},
 		{"a revision", func() { job.Revision++ }, false},
 		{"a definition", func() { c := *job.Job; c.Command = "b"; job.Job = &c }, false},
 		{"a line more in the file", func() { c := *job.Job; c.Source = "f.yaml:2"; job.Job = &c }, false},
