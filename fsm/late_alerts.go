@@ -161,7 +161,9 @@ func (v *View) LateRuns(nowMillis int64, limit int) (runs []uint64) {
 		return len(runs) < limit
 	}
 	v.s.unfinished.Scan(func(num uint64, _ struct{}) bool { return collect(num) })
-	v.s.retriesByTime.Scan(func(key timeKey[uint64]) bool { return collect(key.id) })
+	if len(runs) < limit {
+		v.s.retriesByTime.Scan(func(key timeKey[uint64]) bool { return collect(key.id) })
+	}
 	return runs
 }
 
