@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -220,7 +221,7 @@ func TestRecordPublishReschedulesCheck(t *testing.T) {
 }
 
 // An inherited batch is already watched when it is marked as direct, so a sweep may be reading it.
-func TestStartDirectRunChangesBatchUnderLock(t *testing.T) {
+func TestTrackWrapperlessLaunchChangesBatchUnderLock(t *testing.T) {
 	tracker, b := newTrackerWithBatch("a")
 	leader := &leadership{clock: newActiveTimeClock(), silence: tracker}
 	controller := &runController{leader: leader, num: 1, batches: []*watchedBatch{b}}
@@ -230,12 +231,26 @@ func TestStartDirectRunChangesBatchUnderLock(t *testing.T) {
 	leader.wrapperlessLaunches.Go(func() {
 		controller.trackWrapperlessLaunch(ctx, &saltpeter.Launch{ID: b.launch}, nil, time.Time{})
 	})
-	time.Sleep(50 * time.Millisecond) // synctest can't wait for a goroutine that is blocked on a mutex
+	waitUntilBlockedOnMutex("trackWrapperlessLaunch")
 	changedEarly := b.wrapperless
 	tracker.mu.Unlock()
 	leader.wrapperlessLaunches.Wait()
 	if changedEarly || !b.wrapperless {
 		t.Errorf("direct is %t while the tracker is locked, and %t afterwards", changedEarly, b.wrapperless)
+	}
+}
+
+// waitUntilBlockedOnMutex returns once a goroutine that is inside the named function waits for a mutex. synctest can't
+// wait for that.
+func waitUntilBlockedOnMutex(function string) {
+	buf := make([]byte, 4<<20)
+	for {
+		for stack := range strings.SplitSeq(string(buf[:runtime.Stack(buf, true)]), "\n\n") {
+			if strings.Contains(stack, "[sync.Mutex.Lock") && strings.Contains(stack, function) {
+				return
+			}
+		}
+		runtime.Gosched()
 	}
 }
 
