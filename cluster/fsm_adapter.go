@@ -56,7 +56,7 @@ type fsmAdapter struct {
 	mu             sync.Mutex // guards the fields below
 	lastAppendedAt time.Time  // when a leader appended the last applied entry
 	haltErr        error
-	applied        uint64
+	applied        uint64 // like stateIndex, but never decreases and can be read while an entry is applied
 }
 
 // applyResult is the value that fsmAdapter.Apply returns, through Raft, to the proposer.

@@ -99,7 +99,7 @@ func (r *rebootDetector) run(ctx context.Context) {
 		}
 		view := r.leader.state.View()
 		if !view.EndsRestarted() {
-			continue
+			continue // an older node could not apply the outcome
 		}
 		ends := r.findRebootedTargets(view, r.leader.clock.now())
 		for run, runEnds := range ends {
@@ -119,13 +119,15 @@ func (r *rebootDetector) run(ctx context.Context) {
 	}
 }
 
-// findRebootedTargets refreshes the set of silent targets whose machine may have rebooted. For those whose boot ID has
-// changed, it returns a Failed outcome, keyed by run number.
-func (r *rebootDetector) findRebootedTargets(view View, now time.Duration) map[uint64][]saltpeter.TargetEnd {
+// findSilentTargets returns the targets whose command may be running, but whose wrapper has gone silent. It leaves out
+// those for which a changed boot ID would prove nothing.
+func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[saltpeter.TargetRef]saltpeter.Target {
 	silent := make(map[saltpeter.TargetRef]saltpeter.Target)
 	consider := func(t saltpeter.Target) {
 		mayBeRunning := t.State == saltpeter.Granted || t.State == saltpeter.Started || t.State == saltpeter.Lost
-		if mayBeRunning && t.Won && t.BootID != "" && !t.TwoHosts && !t.Back {
+		awaitsResult := t.Won && !t.Back
+		hasReliableBootID := t.BootID != "" && !t.TwoHosts
+		if mayBeRunning && awaitsResult && hasReliableBootID {
 			silent[t.Ref] = t
 		}
 	}
@@ -150,6 +152,13 @@ func (r *rebootDetector) findRebootedTargets(view View, now time.Duration) map[u
 		})
 		return true
 	})
+	return silent
+}
+
+// findRebootedTargets refreshes the set of silent targets whose machine may have rebooted. For those whose boot ID has
+// changed, it returns a Failed outcome, keyed by run number.
+func (r *rebootDetector) findRebootedTargets(view View, now time.Duration) map[uint64][]saltpeter.TargetEnd {
+	silent := r.findSilentTargets(view, now)
 	ends := make(map[uint64][]saltpeter.TargetEnd)
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -30,21 +30,26 @@ const (
 func (r *runController) matchMachines(
 	ctx context.Context, settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job, needUp bool,
 ) ([]saltpeter.ResolvedMachine, error) {
-	if run.Tick == 0 || len(run.Machines) > 0 {
+	isScheduledOnAllMachines := run.Tick != 0 && len(run.Machines) == 0
+	if !isScheduledOnAllMachines {
 		return r.leader.resolveMachinesViaLauncher(ctx, settings, job, run.Machines, needUp)
 	}
 	matched, ok, unresponsive := r.leader.prefetcher.cachedTargets(job)
 	if ok && (!needUp || r.allHaveStandbyWrapper(settings, job, matched)) {
 		return dedupeResolvedMachines(matched, false), nil
 	}
-	if last := r.fallbackMachinesFromLastRun(settings, run, job); unresponsive && len(last) > 0 {
-		r.leader.log.Debug("the launcher is silent: targets are those of the last run",
-			"run", run.ID, "machines", len(last))
-		return last, nil
+	if unresponsive {
+		if last := r.fallbackMachinesFromLastRun(settings, run, job); len(last) > 0 {
+			r.leader.log.Debug("the launcher is silent: targets are those of the last run",
+				"run", run.ID, "machines", len(last))
+			return last, nil
+		}
 	}
 	matched, err := r.leader.resolveMachinesViaLauncher(ctx, settings, job, nil, needUp)
-	if last := r.fallbackMachinesFromLastRun(settings, run, job); err != nil && !isPermanentError(err) &&
-		len(last) > 0 {
+	if err == nil || isPermanentError(err) {
+		return matched, err
+	}
+	if last := r.fallbackMachinesFromLastRun(settings, run, job); len(last) > 0 {
 		r.leader.log.Warn("targets can't be matched: using those of the last run",
 			"run", run.ID, "machines", len(last), "err", err)
 		return last, nil

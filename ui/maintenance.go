@@ -50,29 +50,55 @@ func buildMaintenancePage(ctx context.Context, p *page) (string, any, error) {
 // summarizeMaintenance returns a headline and a subheading that describe the active maintenance windows and paused
 // jobs.
 func (p *page) summarizeMaintenance(active []api.WindowDetail) (headline, subheading string) {
-	var broadest *api.WindowDetail
-	counts := map[string]int{}
-	for i, w := range active {
+	const restAsPlanned = "Everything else starts as planned."
+	broadest := broadestWindow(active)
+	others := describeWindowCounts(active, broadest)
+	if broadest == nil && others == "" {
+		return "Everything starts as planned", "No maintenance is active, and no job is paused."
+	}
+	if broadest == nil {
+		return capitalize(others), restAsPlanned
+	}
+	headline = capitalize(p.WindowScope(broadest.Window)) + " is in maintenance"
+	if broadest.Until != 0 {
+		headline += " until " + formatTime(broadest.Until.Time().In(p.zone), p.now)
+	}
+	var sentences []string
+	if others != "" {
+		sentences = append(sentences, "Also, "+others+".")
+	}
+	if broadest.Scope != "all" {
+		sentences = append(sentences, restAsPlanned)
+	}
+	return headline, strings.Join(sentences, " ")
+}
+
+// broadestWindow returns the maintenance window with the widest scope, or nil if the list has only pauses.
+func broadestWindow(windows []api.WindowDetail) (broadest *api.WindowDetail) {
+	for i, w := range windows {
 		if w.Pause {
-			counts["pause"]++
 			continue
 		}
-		counts[w.Scope]++
 		broadestIsNarrow := broadest != nil && broadest.Scope != "all" && broadest.Scope != "group"
 		if broadest == nil || w.Scope == "all" || (w.Scope == "group" && broadestIsNarrow) {
-			broadest = &active[i]
+			broadest = &windows[i]
 		}
 	}
-	others := []string{}
-	if broadest == nil {
-		headline = "Everything starts as planned"
-	} else {
-		headline = capitalize(p.WindowScope(broadest.Window)) + " is in maintenance"
-		if broadest.Until != 0 {
-			headline += " until " + formatTime(broadest.Until.Time().In(p.zone), p.now)
+	return broadest
+}
+
+// describeWindowCounts returns a text such as "2 machines are in maintenance and 1 job is paused", or "" if there is
+// nothing to count. It does not count the window except, which may be nil.
+func describeWindowCounts(windows []api.WindowDetail, except *api.WindowDetail) string {
+	counts := map[string]int{}
+	for i, w := range windows {
+		if w.Pause {
+			counts["pause"]++
+		} else if &windows[i] != except {
+			counts[w.Scope]++
 		}
-		counts[broadest.Scope]--
 	}
+	var phrases []string
 	for _, kind := range []struct{ scope, singular, plural string }{
 		{"group", "group is in maintenance", "groups are in maintenance"},
 		{"machine", "machine is in maintenance", "machines are in maintenance"},
@@ -80,23 +106,10 @@ func (p *page) summarizeMaintenance(active []api.WindowDetail) (headline, subhea
 		{"pause", "job is paused", "jobs are paused"},
 	} {
 		if counts[kind.scope] > 0 {
-			others = append(others, formatCount(counts[kind.scope], kind.singular, kind.plural))
+			phrases = append(phrases, formatCount(counts[kind.scope], kind.singular, kind.plural))
 		}
 	}
-	if len(others) > 0 {
-		subheading = "Also, " + joinNames(others, len(others), 9) + "."
-		if broadest == nil {
-			headline = capitalize(joinNames(others, len(others), 9))
-			subheading = ""
-		}
-	}
-	if broadest == nil || broadest.Scope != "all" {
-		subheading = strings.TrimSpace(subheading + " Everything else starts as planned.")
-	}
-	if broadest == nil && len(others) == 0 {
-		subheading = "No maintenance is active, and no job is paused."
-	}
-	return headline, subheading
+	return joinNames(phrases, len(phrases), len(phrases))
 }
 
 // previewMaintenance reads the maintenance window being edited from the URL's query, and computes which machines and
