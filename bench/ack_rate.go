@@ -83,7 +83,7 @@ func (b *bench) compareAckLatency(nodeFleet, bareFleet *rig.Proc) error {
 	nodeP99 := medianOf(rounds[1], p99)
 	bareP99 := medianOf(rounds[0], p99)
 	b.table.add(row{
-		label: fmt.Sprintf("5 words a second of each session (%.0f/s): from word to ack, p99",
+		label: fmt.Sprintf("5 chunks per second per session (%.0f/s): ack latency, p99",
 			float64(rounds[1][0].Chunks)/ackRoundDuration.Seconds()),
 		value:        formatDuration(nodeP99),
 		baseline:     formatDuration(bareP99),
@@ -120,7 +120,7 @@ func (b *bench) compareAckRate(system systemUnderTest, nodeFleet, bareFleet *rig
 	nodeRate := median(nodeRates)
 	bareRate := median(bareRates)
 	b.table.add(row{
-		label:        "acked words per second, median of 3",
+		label:        "acked chunks per second, median of 3",
 		value:        formatRate(nodeRate),
 		baseline:     formatRate(bareRate),
 		ratio:        nodeRate / bareRate,
@@ -128,10 +128,10 @@ func (b *bench) compareAckRate(system systemUnderTest, nodeFleet, bareFleet *rig
 		withinBudget: nodeRate >= bareRate/2,
 	})
 	b.table.add(row{
-		label: "  from word to ack, p50", value: formatDuration(last[1].P50), baseline: formatDuration(last[0].P50),
+		label: "  ack latency, p50", value: formatDuration(last[1].P50), baseline: formatDuration(last[0].P50),
 	})
 	b.table.add(row{
-		label: "  from word to ack, p99", value: formatDuration(last[1].P99), baseline: formatDuration(last[0].P99),
+		label: "  ack latency, p99", value: formatDuration(last[1].P99), baseline: formatDuration(last[0].P99),
 	})
 	if err := nodeFleet.Stop(); err != nil {
 		return err

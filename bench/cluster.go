@@ -59,7 +59,7 @@ func (b *bench) startCluster(
 	defer cancel()
 	// Force the initialization, because some join addresses belong to nodes that have not been started yet.
 	if _, err := api.InitClusterBeside(ctx); err != nil {
-		return nil, c.nodes[0].withLogTail(fmt.Errorf("begin the cluster: %w", err))
+		return nil, c.nodes[0].withLogTail(fmt.Errorf("create the cluster: %w", err))
 	}
 	if err := c.waitForVoters(ctx, nodeCount); err != nil {
 		return nil, err
@@ -71,7 +71,7 @@ func (b *bench) startCluster(
 func (c *benchCluster) waitForJobs(ctx context.Context, jobs int) error {
 	for _, n := range c.nodes {
 		hasJobs := func(s rig.NodeState) bool { return s.Jobs == jobs }
-		if err := n.waitForState(ctx, fmt.Sprintf("%d jobs in force", jobs), hasJobs); err != nil {
+		if err := n.waitForState(ctx, fmt.Sprintf("%d jobs to be active", jobs), hasJobs); err != nil {
 			return err
 		}
 	}
@@ -135,7 +135,7 @@ func (c *benchCluster) waitForVoters(ctx context.Context, want int) error {
 			return nil
 		}
 		if err := sleep(ctx, 20*time.Millisecond); err != nil {
-			return c.nodes[0].withLogTail(fmt.Errorf("wait for %d voters: %w, %d are", want, err, voters))
+			return c.nodes[0].withLogTail(fmt.Errorf("wait for %d voters: %w (have %d)", want, err, voters))
 		}
 	}
 }

@@ -79,16 +79,17 @@ func measureClusterJoin(ctx context.Context, b *bench) error {
 	if err != nil {
 		return err
 	}
-	b.table.add(row{label: "a fresh node votes after", value: formatDuration(timeToVote)})
-	b.table.add(row{label: "  and holds 2 GiB of output after", value: formatDuration(timeToCopy)})
+	b.table.add(row{label: "time until a new node votes", value: formatDuration(timeToVote)})
+	b.table.add(row{label: "  time until it has copied 2 GiB of output", value: formatDuration(timeToCopy)})
 	b.table.add(row{
-		label:        fmt.Sprintf("  of %d outputs read on it meanwhile, not equal by sha256", len(want)),
+		label:        fmt.Sprintf("  sha256 mismatches in %d outputs read from it meanwhile", len(want)),
 		value:        fmt.Sprint(mismatchesDuring),
 		budget:       "0",
 		withinBudget: mismatchesDuring == 0,
 	})
 	b.table.add(row{
-		label: "  and afterwards", value: fmt.Sprint(mismatchesAfter), budget: "0", withinBudget: mismatchesAfter == 0,
+		label: "  sha256 mismatches afterwards",
+		value: fmt.Sprint(mismatchesAfter), budget: "0", withinBudget: mismatchesAfter == 0,
 	})
 	p99 := percentile(duringJoin.CommitDelays, 99)
 	baselineP99 := percentile(baseline.CommitDelays, 99)
@@ -200,7 +201,7 @@ func (n *benchNode) waitForSegments(ctx context.Context, leader *benchNode) erro
 			return nil
 		}
 		if err := sleep(ctx, 500*time.Millisecond); err != nil {
-			return n.withLogTail(fmt.Errorf("wait for %d bytes of output, %d are there: %w", want, got, err))
+			return n.withLogTail(fmt.Errorf("wait for %d bytes of output (have %d): %w", want, got, err))
 		}
 	}
 }

@@ -73,7 +73,7 @@ func measureClusterRuns(ctx context.Context, b *bench) error {
 	if err != nil {
 		return err
 	}
-	b.table.add(row{label: "runs not ended when it was over", value: fmt.Sprint(unfinished)})
+	b.table.add(row{label: "runs unfinished at the end", value: fmt.Sprint(unfinished)})
 	// Kill the nodes, because runs that are still in progress no longer matter.
 	var errs []error
 	for _, n := range c.nodes {
@@ -114,14 +114,14 @@ func (b *bench) addClusterRunRows(filling timeSlice, slices []timeSlice, sliceDu
 		withinBudget: last.p99Lateness < 250*time.Millisecond,
 	})
 	b.table.add(row{
-		label:        "  beside the second slice",
+		label:        "  compared with the second slice",
 		value:        formatDuration(last.p99Lateness),
 		baseline:     formatDuration(second.p99Lateness),
 		ratio:        float64(last.p99Lateness) / float64(second.p99Lateness),
 		budget:       "≤ 1.3 ×",
 		withinBudget: float64(last.p99Lateness) <= 1.3*float64(second.p99Lateness),
 	})
-	b.table.add(row{label: "  of all slices", value: formatLateness(slices)})
+	b.table.add(row{label: "  in each slice", value: formatLateness(slices)})
 	b.table.add(row{
 		label:    "  cores of the three nodes",
 		value:    fmt.Sprintf("%.2f", last.cores),

@@ -42,7 +42,7 @@ func measureCron(ctx context.Context, b *bench) error {
 		}
 	}
 	if len(names) == 0 {
-		return fmt.Errorf("no figures in:\n%s", out)
+		return fmt.Errorf("no benchmark results in:\n%s", out)
 	}
 	for _, name := range names {
 		b.table.add(row{label: name, value: fmt.Sprintf("%.0f ns, %s allocations", fastest[name], allocations[name]),

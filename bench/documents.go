@@ -69,7 +69,7 @@ func measureDocuments(ctx context.Context, b *bench) error {
 		return err
 	}
 	b.table.add(row{
-		label:        "events that wait for the server when it is over",
+		label:        "events still queued for the server at the end",
 		value:        fmt.Sprint(state.Behind),
 		baseline:     fmt.Sprintf("%d in a second", documentsPerRun*offered),
 		budget:       "≤ 5 s",
@@ -80,7 +80,7 @@ func measureDocuments(ctx context.Context, b *bench) error {
 		if err := receiver.Call("got", nil, &documents); err != nil {
 			return err
 		}
-		b.table.add(row{label: "documents that it got", value: fmt.Sprint(documents)})
+		b.table.add(row{label: "documents received", value: fmt.Sprint(documents)})
 	}
 	// Kill the node, because runs that are still in progress no longer matter.
 	return errors.Join(n.Kill(), n.log.Close())
@@ -129,7 +129,7 @@ func (b *bench) addDocumentRows(offered int, without, with []timeSlice) {
 		withinBudget: lateness <= max(latenessWithout*13/10, latenessWithout+10*time.Millisecond),
 	})
 	b.table.add(row{
-		label: "  of all slices, without / with", value: formatLateness(without), baseline: formatLateness(with),
+		label: "  in each slice, without / with", value: formatLateness(without), baseline: formatLateness(with),
 	})
 	b.table.add(row{
 		label:    "  cores of the node",

@@ -92,7 +92,7 @@ func (b *bench) addFailoverRows(results map[string][]time.Duration, badTicksTota
 		}
 	}
 	b.table.add(row{
-		label:        "ticks lost or doubled in " + elapsed.Round(time.Second).String(),
+		label:        "ticks lost or duplicated in " + elapsed.Round(time.Second).String(),
 		value:        strconv.Itoa(badTicksTotal),
 		budget:       "0",
 		withinBudget: badTicksTotal == 0,
@@ -273,7 +273,8 @@ func readTrials(path string) (map[string][]time.Duration, error) {
 		kind, ns, _ := strings.Cut(lines.Text(), " ")
 		n, err := strconv.ParseInt(ns, 10, 64)
 		if err != nil || (kind != trialStopped && kind != trialKilled) {
-			return nil, fmt.Errorf("%s: %q is no trial (stopped or killed, then nanoseconds)", path, lines.Text())
+			return nil, fmt.Errorf("%s: %q is not a valid trial (expected stopped or killed, then nanoseconds)",
+				path, lines.Text())
 		}
 		results[kind] = append(results[kind], time.Duration(n))
 	}

@@ -53,7 +53,7 @@ func measureFailures(ctx context.Context, b *bench) error {
 		}
 	}
 	if time.Now().After(firstTick) {
-		return errors.New("the nodes took longer to start than the jobs have time")
+		return errors.New("the nodes were not ready before the first job was due")
 	}
 	if err := sleep(ctx, time.Until(firstTick.Add(failuresWarmupRuns*time.Minute/failuresPerMinute))); err != nil {
 		return err
@@ -80,9 +80,9 @@ func measureFailures(ctx context.Context, b *bench) error {
 	slices.Sort(notifyingCPU)
 	median := ratios[len(ratios)/2]
 	b.table.add(row{
-		label:        "CPU of a minute with 5,000 failing runs, median of the pairs",
+		label:        "CPU per minute with 5,000 failing runs, median of the pairs",
 		value:        formatDuration(notifyingCPU[len(notifyingCPU)/2]),
-		baseline:     formatDuration(silentCPU[len(silentCPU)/2]) + " (nobody is told)",
+		baseline:     formatDuration(silentCPU[len(silentCPU)/2]) + " (no notifications)",
 		ratio:        median,
 		budget:       "≤ 1.1 ×",
 		withinBudget: median <= 1.1,
@@ -149,7 +149,7 @@ func (b *bench) checkNotifications(ctx context.Context, nodes []*benchNode, rece
 		}
 	}
 	b.table.add(row{
-		label:        "failures that were told",
+		label:        "failures notified",
 		value:        fmt.Sprint(notified),
 		baseline:     fmt.Sprint(runs),
 		withinBudget: notified == int64(runs),

@@ -73,14 +73,14 @@ func measureFlood(ctx context.Context, b *bench) error {
 		withinBudget: logBytes < 5e6,
 	})
 	b.table.add(row{
-		label:        "  rate after the first half of the limit, at most",
+		label:        "  peak rate after half of the limit",
 		value:        formatKiB(peakRate) + "/s",
 		budget:       "≤ 64 KiB/s + ¼",
 		withinBudget: peakRate <= 1.25*floodThrottledRate,
 	})
 	complete := out.State == "ok" && out.Stored+out.Truncated == floodGiB<<30
 	b.table.add(row{
-		label:        "  stored and left out together",
+		label:        "  stored plus dropped",
 		value:        fmt.Sprintf("%d bytes, %s", out.Stored+out.Truncated, out.State),
 		budget:       "all",
 		withinBudget: complete,

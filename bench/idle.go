@@ -27,7 +27,7 @@ func measureIdle(ctx context.Context, b *bench) error {
 		return err
 	}
 	b.table.add(row{
-		label:        "10,000 idle jobs, of a core",
+		label:        "10,000 idle jobs, share of one core",
 		value:        fmt.Sprintf("%.2f %%", manyJobsLoad*100),
 		baseline:     fmt.Sprintf("%.2f %% (one job)", oneJobLoad*100),
 		ratio:        manyJobsLoad / oneJobLoad,
@@ -75,7 +75,7 @@ func measureClusterIdle(ctx context.Context, b *bench) error {
 	}
 	load := (cpuAfter - cpuBefore).Hours() / hours
 	b.table.add(row{
-		label:        "three idle nodes, 1,000 jobs, of a core",
+		label:        "three idle nodes, 1,000 jobs, share of one core",
 		value:        fmt.Sprintf("%.2f %%", load*100),
 		budget:       "< 3 %",
 		withinBudget: load < 0.03,

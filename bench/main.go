@@ -51,37 +51,38 @@ type measurement struct {
 func allMeasurements() []measurement {
 	return []measurement{
 		{"ticks", "1,000 and 10,000 jobs due in one second", 6 * time.Minute, measureTicks},
-		{"idle", "10,000 jobs of which none is due", 3 * time.Minute, measureIdle},
+		{"idle", "10,000 idle jobs", 3 * time.Minute, measureIdle},
 		{"cluster-idle",
-			"three nodes with 1,000 jobs of which none is due; with -dir on a loop device also what they write",
+			"three nodes with 1,000 idle jobs; also measures disk writes if -dir is on a loop device",
 			4 * time.Minute, measureClusterIdle},
 		{"sessions", "10,000 TLS sessions that won a claim and sent 64 KiB each", 12 * time.Minute, measureSessions},
-		{"record", "1,000,000 targets in the record", 15 * time.Minute, measureLargeState},
+		{"record", "1,000,000 targets in the replicated state", 15 * time.Minute, measureLargeState},
 		{"history", "a month of history: 35 million results, a million runs", 20 * time.Minute, measureHistory},
-		{"search", "a word in 2 GiB of output", 15 * time.Minute, measureSearch},
+		{"search", "search 2 GiB of output for a word", 15 * time.Minute, measureSearch},
 		{"outlog", "restart with 2 GiB of output", 15 * time.Minute, measureOutlog},
 		{"wrapper", "start, memory and size of sp_wrapper", 3 * time.Minute, measureWrapper},
 		{"run-cost", "CPU of a run on its machine", 5 * time.Minute, measureRunCost},
 		{"cron", "the next tick of a schedule", 3 * time.Minute, measureCron},
 		{"flood", "a job that writes 10 GB", 5 * time.Minute, measureFlood},
-		{"push", "claims while 200 wrappers push output as fast as they may", 5 * time.Minute, measurePush},
+		{"push", "claims while 200 wrappers send output at full speed", 5 * time.Minute, measurePush},
 		{"runs", "runs per second through one node", 15 * time.Minute, measureRuns},
-		{"waiting", "a job each second on 4,000 machines where wrappers wait", 5 * time.Minute, measureStandby},
-		{"documents", "claims while every run is written to a search server, and without", 5 * time.Minute,
+		{"waiting", "one run per second on 4,000 machines with standby wrappers", 5 * time.Minute, measureStandby},
+		{"documents", "claims with and without writing every run to a search server", 5 * time.Minute,
 			measureDocuments},
-		{"failures", "5,000 failing runs in a minute, with people who are told and without", 12 * time.Minute,
+		{"failures", "5,000 failing runs in a minute, with and without notifications", 12 * time.Minute,
 			measureFailures},
 		{"cluster-runs", "runs per second through three nodes", 20 * time.Minute, measureClusterRuns},
 		{"cluster-push", "the same as push, on three nodes", 6 * time.Minute, measureClusterPush},
-		{"cluster-words", "acked words per second through three nodes beside a bare prototype of three",
+		{"cluster-words", "acked output chunks per second on three nodes vs. a bare prototype",
 			8 * time.Minute, measureClusterAckRate},
-		{"cluster-pages", "pages of 50 jobs of 5,000 on a follower, stale and strong", 5 * time.Minute,
+		{"cluster-pages", "list 5,000 jobs, 50 per page, on a follower: stale and strong reads", 5 * time.Minute,
 			measureClusterPages},
-		{"cluster-join", "a fresh node joins with 2 GiB of output while 200 runs a second go on", 15 * time.Minute,
+		{"cluster-join", "a new node joins and copies 2 GiB of output, at 200 runs per second", 15 * time.Minute,
 			measureClusterJoin},
-		{"failover", "no leader after a stop, first start after a kill", 3 * time.Hour, measureFailover},
-		{"reads", "write on one node, read on another, under leaders' deaths", time.Hour, measureReads},
-		{"words", "acked words per second beside a bare prototype", 8 * time.Minute, measureAckRate},
+		{"failover", "time without a leader after a stop; time to the first start after a kill", 3 * time.Hour,
+			measureFailover},
+		{"reads", "write on one node, read on another, while leaders are killed", time.Hour, measureReads},
+		{"words", "acked output chunks per second vs. a bare prototype", 8 * time.Minute, measureAckRate},
 	}
 }
 
@@ -101,17 +102,17 @@ func run(args []string) int {
 	b := &bench{table: newTable(os.Stdout)}
 	fs := flag.NewFlagSet("bench", flag.ContinueOnError)
 	strict := fs.Bool("strict", false, "exit with 1 if a budget is exceeded")
-	baseDir := fs.String("dir", "", "where data goes: a disk as in production (default: the temporary directory)")
+	baseDir := fs.String("dir", "", "data directory; use a production-like disk (default: the temporary directory)")
 	fs.StringVar(&b.wrapperPath, "wrapper", "bin/sp_wrapper", "the wrapper's binary")
 	fs.StringVar(&b.profileDir, "profile", "", "write CPU profiles of the nodes into this directory")
 	fs.BoolVar(&b.longRun, "long", false, "run \"runs\" and \"cluster-runs\" for ten minutes")
 	fs.IntVar(&b.count, "n", 0,
-		"trials of \"failover\" (20 of each kind), pairs of \"reads\" (100,000), jobs of \"cluster-runs\" that are "+
-			"due in each second (1,000), pairs of \"failures\" (5)")
+		"number of trials for \"failover\" (20 of each kind), write/read pairs for \"reads\" (100,000), "+
+			"jobs due per second for \"cluster-runs\" (1,000), or pairs for \"failures\" (5)")
 	fs.StringVar(&b.searchAddr, "search", "",
 		"address of a search server for \"documents\" (make search-up), with 200 runs a second")
 	fs.StringVar(&b.trialsFile, "trials", "bin/failover.trials",
-		"file to which \"failover\" adds each trial; what is in it counts")
+		"file that \"failover\" appends each trial to; trials already in it are included")
 	fs.Usage = func() { printUsage(fs) }
 	err := fs.Parse(args)
 	if errors.Is(err, flag.ErrHelp) {
@@ -159,7 +160,7 @@ func selectMeasurements(names []string) ([]measurement, error) {
 	for _, name := range names {
 		i := slices.IndexFunc(all, func(m measurement) bool { return m.name == name })
 		if i < 0 {
-			return nil, fmt.Errorf("no measurement is called %q; -h lists them", name)
+			return nil, fmt.Errorf("unknown measurement %q; -h lists them", name)
 		}
 		selected = append(selected, all[i])
 	}

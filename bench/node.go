@@ -80,7 +80,7 @@ func (b *bench) startNode(
 	}
 	ctx, cancel := context.WithTimeout(ctx, configLoadTimeout)
 	defer cancel()
-	return n, n.waitForState(ctx, "the jobs to be in force",
+	return n, n.waitForState(ctx, "the jobs to be active",
 		func(s rig.NodeState) bool { return s.Serving && s.Jobs == jobs })
 }
 

@@ -92,7 +92,7 @@ func (b *bench) runPush(ctx context.Context, system systemUnderTest) error {
 		label: "output of 200 wrappers", value: formatMiB(float64(stats.Bytes)/pushDuration.Seconds()) + "/s",
 	})
 	b.table.add(row{
-		label: "  from word to ack, p50 / p99", value: formatDuration(stats.P50) + " / " + formatDuration(stats.P99),
+		label: "  ack latency, p50 / p99", value: formatDuration(stats.P50) + " / " + formatDuration(stats.P99),
 	})
 	p99 := percentile(duringPush.CommitDelays, 99)
 	baselineP99 := percentile(baseline.CommitDelays, 99)
@@ -112,7 +112,7 @@ func (b *bench) runPush(ctx context.Context, system systemUnderTest) error {
 	})
 	want := int(time.Since(start).Seconds()-1) * pushJobs
 	b.table.add(row{
-		label:        "  claimed of those due",
+		label:        "  claimed / due",
 		value:        fmt.Sprint(duringPush.Runs),
 		budget:       fmt.Sprintf("≥ %d", want),
 		withinBudget: duringPush.Runs >= want,

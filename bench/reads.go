@@ -71,13 +71,13 @@ func measureReads(ctx context.Context, b *bench) error {
 		return killErr
 	}
 	b.table.add(row{
-		label: "pairs of a write and a read elsewhere",
+		label: "writes read back on another node",
 		value: fmt.Sprintf("%d of %d", checker.completed.Load(), checker.wantPairs),
 	})
 	b.table.add(row{label: "  per second", value: formatRate(float64(checker.completed.Load()) / elapsed.Seconds())})
 	b.table.add(row{label: "  leaders killed meanwhile", value: fmt.Sprint(kills)})
-	b.table.add(row{label: "  writes without an answer, made again", value: fmt.Sprint(checker.retriedWrites.Load())})
-	b.table.add(row{label: "  reads without an answer, asked again", value: fmt.Sprint(checker.retriedReads.Load())})
+	b.table.add(row{label: "  unanswered writes, retried", value: fmt.Sprint(checker.retriedWrites.Load())})
+	b.table.add(row{label: "  unanswered reads, retried", value: fmt.Sprint(checker.retriedReads.Load())})
 	b.table.add(row{
 		label:        "stale reads",
 		value:        fmt.Sprint(checker.stale.Load()),

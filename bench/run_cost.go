@@ -37,8 +37,8 @@ func measureRunCost(ctx context.Context, b *bench) error {
 		return err
 	}
 	for _, mode := range []struct{ description, setting string }{
-		{"handed to a wrapper that waits", "waiting_wrappers: true"},
-		{"with a wrapper started for it", "waiting_wrappers: false"},
+		{"with a standby wrapper", "waiting_wrappers: true"},
+		{"with a new wrapper", "waiting_wrappers: false"},
 	} {
 		cost, err := b.cpuPerRun(ctx, wrapper, mode.setting)
 		if err != nil {
@@ -46,7 +46,7 @@ func measureRunCost(ctx context.Context, b *bench) error {
 		}
 		overhead := cost - commandCPU
 		b.table.add(row{
-			label:        "CPU of a run beside its command, " + mode.description,
+			label:        "CPU overhead per run, " + mode.description,
 			value:        formatDuration(overhead),
 			baseline:     formatDuration(commandCPU) + " (the command, sh -c true)",
 			budget:       "≤ 6 ms",

@@ -64,7 +64,7 @@ func measureRuns(ctx context.Context, b *bench) error {
 			withinBudget: last.p99Lateness < 250*time.Millisecond,
 		})
 		b.table.add(row{
-			label:        "  rate, last slice beside the second",
+			label:        "  rate, last slice vs. second",
 			value:        formatRate(last.runsPerSecond),
 			baseline:     formatRate(second.runsPerSecond),
 			ratio:        last.runsPerSecond / second.runsPerSecond,
@@ -72,15 +72,15 @@ func measureRuns(ctx context.Context, b *bench) error {
 			withinBudget: last.runsPerSecond >= 0.9*second.runsPerSecond,
 		})
 		b.table.add(row{
-			label:    "  cores of the node, last beside second",
+			label:    "  cores used, last slice vs. second",
 			value:    fmt.Sprintf("%.2f", last.cores),
 			baseline: fmt.Sprintf("%.2f", second.cores),
 			ratio:    last.cores / second.cores,
 		})
 		b.table.add(row{
-			label: "  runs per second and core of the node", value: formatRate(last.runsPerSecond / last.cores),
+			label: "  runs per second per core", value: formatRate(last.runsPerSecond / last.cores),
 		})
-		b.table.add(row{label: "  runs not ended when it was over", value: fmt.Sprint(unfinished)})
+		b.table.add(row{label: "  runs unfinished at the end", value: fmt.Sprint(unfinished)})
 	}
 	return nil
 }

@@ -60,7 +60,7 @@ func measureSessions(ctx context.Context, b *bench) error {
 		withinBudget: node.acceptCPU <= time.Millisecond,
 	})
 	t.add(row{
-		label:    "TLS accept + start claim, all cores, clients beside",
+		label:    "TLS accept + start claim, all cores, clients on the same host",
 		value:    formatRate(node.acceptsPerSecond),
 		baseline: formatRate(bare.acceptsPerSecond),
 	})

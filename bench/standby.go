@@ -33,7 +33,7 @@ func measureStandby(ctx context.Context, b *bench) error {
 		return n.withLogTail(err)
 	}
 	if time.Now().After(firstTick) {
-		return errors.New("the wrappers were not there in time")
+		return errors.New("the wrappers did not connect in time")
 	}
 	idle, err := n.Usage(true)
 	if err != nil {
@@ -75,20 +75,20 @@ func measureStandby(ctx context.Context, b *bench) error {
 		withinBudget: stats.Starts == want,
 	})
 	b.table.add(row{
-		label:        "  doubled / brought by the launcher",
+		label:        "  duplicated / started by the launcher",
 		value:        fmt.Sprintf("%d / %d", stats.Duplicates, fallbackLaunches),
-		budget:       "0 doubled",
+		budget:       "0 duplicated",
 		withinBudget: stats.Duplicates == 0,
 	})
 	b.table.add(row{
-		label: "  from the second to the grant: p50 / p99 / last",
+		label: "  from scheduled time to grant: p50 / p99 / max",
 		value: formatDuration(stats.P50) + " / " + formatDuration(stats.P99) + " / " + formatDuration(stats.Max),
 	})
 	b.table.add(row{
 		label: "  cores of the node", value: fmt.Sprintf("%.2f", (after.CPU-before.CPU).Seconds()/standbySeconds),
 	})
 	b.table.add(row{
-		label: "  memory of the node: all wait / at the end",
+		label: "  node memory: all wrappers idle / at the end",
 		value: formatMiB(float64(idle.AnonRSS)) + " / " + formatMiB(float64(after.AnonRSS)),
 	})
 	if stats.Failed > 0 {

@@ -66,7 +66,7 @@ func (b *bench) addMemoryRows(when string, u rig.Usage) {
 	b.table.add(row{
 		label: "RSS " + when, value: formatMiB(float64(u.RSS)), budget: "< 300 MiB", withinBudget: u.RSS < 300<<20,
 	})
-	b.table.add(row{label: "  anonymous, the rest being the mapped log", value: formatMiB(float64(u.AnonRSS))})
+	b.table.add(row{label: "  anonymous (the rest is the mapped log)", value: formatMiB(float64(u.AnonRSS))})
 	b.table.add(row{label: "  heap in use", value: formatMiB(float64(u.HeapInUse))})
 }
 
@@ -135,7 +135,7 @@ func (n *benchNode) restart(ctx context.Context, isRestored func(rig.NodeState) 
 	if err := n.start(ctx); err != nil {
 		return 0, err
 	}
-	err := n.waitForState(ctx, "the record to be back",
+	err := n.waitForState(ctx, "the state to be reloaded",
 		func(s rig.NodeState) bool { return s.Serving && isRestored(s) })
 	return time.Since(start), err
 }

@@ -34,7 +34,7 @@ func measureTicks(ctx context.Context, b *bench) error {
 		}
 		label := fmt.Sprintf("%d ticks in a second", scenario.jobs)
 		if want := scenario.jobs * ticksRounds; claims.Runs != want {
-			return fmt.Errorf("%d ticks were claimed, %d skipped, %d else, of %d",
+			return fmt.Errorf("%d ticks were claimed, %d skipped, %d other; expected %d claimed",
 				claims.Runs, claims.Skips, claims.Others, want)
 		}
 		earliest := percentile(claims.ProposalDelays, 0)
@@ -88,7 +88,7 @@ func (b *bench) collectTickClaims(ctx context.Context, jobs int) (claims rig.Cla
 		return claims, err
 	}
 	if time.Now().After(firstTick.Add(-time.Second)) {
-		return claims, fmt.Errorf("%d jobs were in force too late", jobs)
+		return claims, fmt.Errorf("%d jobs became active too late", jobs)
 	}
 	stopProfile := n.startProfile(fmt.Sprintf("ticks-%d", jobs))
 	endAt := firstTick.Add(ticksRoundInterval*(ticksRounds-1) + 5*time.Second)

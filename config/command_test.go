@@ -76,8 +76,8 @@ func TestCommandWarnsAboutLegacyVariables(t *testing.T) {
 }
 
 func TestCommandWarnsAboutHiddenPipeFailure(t *testing.T) {
-	const want = "warning: the run is ok even if pg_dump fails: only the exit code of the pipe's last command counts " +
-		"(run the pipe with bash -o pipefail -c '…')"
+	const want = "warning: the run succeeds even if pg_dump fails: only the exit code of the pipe's last command " +
+		"counts (run the pipe with bash -o pipefail -c '…')"
 	r := loadYAML("j: {schedule: never, targets: a, command: pg_dump a | gzip}\n")
 	if got := problemsAtPath(r, "j.command"); got != want {
 		t.Errorf("got %q", got)

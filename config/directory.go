@@ -26,7 +26,7 @@ func ReadDir(dir string) ([]File, []saltpeter.Problem) {
 	if err != nil {
 		hint := "the active configuration stays"
 		if errors.Is(err, syscall.ENOTDIR) { // the user passed a file instead of a directory
-			hint = "name the directory: its files are read together"
+			hint = "pass the directory instead: all its files are read together"
 		}
 		return nil, []saltpeter.Problem{
 			{

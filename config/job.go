@@ -132,7 +132,7 @@ func (r jobReader) checkShellCommand(f yamlField) {
 	}
 	if failure, hidden := script.FindHiddenFailure(r.job.Command); hidden {
 		r.warnNonRegressionf(f.pos(), r.keyPath(f.name), "run the pipe with "+failure.SuggestedCommand(),
-			"the run is ok even if %s fails: only the exit code of the pipe's last command counts", failure.Program)
+			"the run succeeds even if %s fails: only the exit code of the pipe's last command counts", failure.Program)
 	}
 	if found := htmlEntityPattern.FindString(r.job.Command); found != "" {
 		r.warn(f, "write the character itself", "contains %s, which is an HTML entity", found)

@@ -54,7 +54,7 @@ func (c *parseCache) load(files []File, readProblems []saltpeter.Problem) *Resul
 		failure.Message = fmt.Sprintf("internal error while reading the file: %v", panicValue)
 	case <-time.After(loadTimeout):
 		guard.abandoned.Store(true)
-		failure.Message = "reading the configuration was stopped in this file after " +
+		failure.Message = "loading the configuration timed out in this file after " +
 			units.FormatDuration(loadTimeout)
 	}
 	// Discard the cache, because the failed load may have modified cached files or may still be doing so.

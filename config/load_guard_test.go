@@ -39,7 +39,7 @@ func TestLoadTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		defer close(release)
-		const want = "b.yaml: error: reading the configuration was stopped in this file after 2m"
+		const want = "b.yaml: error: loading the configuration timed out in this file after 2m"
 		assertLoadFailsAndRecovers(t, func() { <-release }, want)
 	})
 }

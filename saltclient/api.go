@@ -173,7 +173,7 @@ func (a *API) Ping(ctx context.Context, ping Ping, answered func(minion string))
 		}
 		if len(resp.Minions) == 0 {
 			if matched, err := a.Resolve(ctx, target); err != nil || len(matched.Minions) > 0 {
-				return fmt.Errorf("%w: salt-api named no minion for a ping", ErrOutcomeUnknown)
+				return fmt.Errorf("%w: salt-api returned no minions for a ping", ErrOutcomeUnknown)
 			}
 			continue
 		}

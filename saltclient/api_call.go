@@ -170,7 +170,7 @@ func (a *API) post(ctx context.Context, path, token string, body, result any, un
 func decodeResponseBody(body []byte, result any, unknownOutcomeErr error) error {
 	var envelope struct{ Return []json.RawMessage }
 	if err := json.Unmarshal(body, &envelope); err != nil || len(envelope.Return) != 1 {
-		return fmt.Errorf("%w: the answer is not salt-api's", unknownOutcomeErr)
+		return fmt.Errorf("%w: the response is not from salt-api", unknownOutcomeErr)
 	}
 	return decodeSaltResult(envelope.Return[0], result, unknownOutcomeErr)
 }

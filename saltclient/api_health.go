@@ -34,7 +34,7 @@ const masterInfoPendingNote = "version, zmq_filtering and accepted keys are not 
 func (a *API) Health(ctx context.Context) (Health, error) {
 	start := time.Now()
 	if _, err := a.publish(ctx, &Publication{Target: noMinionTarget, Function: "test.ping"}, ""); err != nil {
-		return Health{}, fmt.Errorf("publish to nobody: %w", err)
+		return Health{}, fmt.Errorf("test publish: %w", err)
 	}
 	elapsed := time.Since(start)
 	health := a.cachedMasterInfo(ctx)
@@ -94,7 +94,7 @@ func (a *API) fetchMasterInfo(ctx context.Context, perms []string) (health Healt
 	}
 	var keys struct{ Minions []string }
 	err := a.callWheel(ctx, "key.list_all", map[string]any{}, a.opts.Limit, &keys)
-	noteFailure(err, "accepted keys can't be counted: no right to wheel key.list_all, or no answer")
+	noteFailure(err, "accepted keys can't be counted: no permission for wheel key.list_all, or no answer")
 	health.Minions = len(keys.Minions)
 	// A denied call exposes the login's secrets on the master's event bus, so only make calls that are certainly
 	// allowed. Users should not grant config.get and salt.cmd just to see a version, because both are very powerful.

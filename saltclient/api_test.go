@@ -298,8 +298,8 @@ func TestAPIPublishErrorClasses(t *testing.T) {
 			known, ErrOutcomeUnknown, "Oops: why",
 		},
 		"list":           {handlers{respondWith(200, `{"return":[["a"]]}`)}, known, ErrOutcomeUnknown, "array"},
-		"no element":     {handlers{respondWith(200, `{"return":[]}`)}, known, ErrOutcomeUnknown, "not salt-api's"},
-		"another server": {handlers{respondWith(200, `<html>hello`)}, known, ErrOutcomeUnknown, "not salt-api's"},
+		"no element":     {handlers{respondWith(200, `{"return":[]}`)}, known, ErrOutcomeUnknown, "not from salt-api"},
+		"another server": {handlers{respondWith(200, `<html>hello`)}, known, ErrOutcomeUnknown, "not from salt-api"},
 		"not there":      {handlers{errorPage(404, "The path '/' was not found.")}, known, ErrUnreachable, "404"},
 		"too big":        {handlers{errorPage(413, "too big")}, known, ErrUnreachable, "413"},
 		"disabled": {

@@ -42,7 +42,7 @@ func (b *Bridge) Resolve(ctx context.Context, e Expression) (MatchResult, error)
 func (e Expression) validate() error {
 	allowsMultiple := e.Type == "list" || e.Type == "compound"
 	if len(e.Text) == 0 || (len(e.Text) > 1 && !allowsMultiple) {
-		return fmt.Errorf("%w: target_type %s with %d texts", ErrExpression, e.Type, len(e.Text))
+		return fmt.Errorf("%w: target_type %s can't have %d expressions", ErrExpression, e.Type, len(e.Text))
 	}
 	return nil
 }

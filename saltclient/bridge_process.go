@@ -226,7 +226,7 @@ func (p *bridgeProcess) readResponses(stdout io.Reader, onReady func()) {
 	for lines.Scan() {
 		var line bridgeMessage
 		if err := json.Unmarshal(bytes.TrimSpace(lines.Bytes()), &line); err != nil {
-			p.bridge.saltLog.logLine(p.bridge.opts.Name, "not a line of the bridge: "+lines.Text())
+			p.bridge.saltLog.logLine(p.bridge.opts.Name, "unexpected output from the bridge: "+lines.Text())
 			continue
 		}
 		if len(line.Error) > maxLogLineBytes { // the text is copied into errors and logs
@@ -329,7 +329,7 @@ func (p *bridgeProcess) checkForHang(now time.Time) error {
 			continue
 		}
 		if call.overdue {
-			return fmt.Errorf("hangs: no answer %s after a call's deadline", pastDeadline.Round(time.Millisecond))
+			return fmt.Errorf("stuck: no answer %s after a call's deadline", pastDeadline.Round(time.Millisecond))
 		}
 		call.overdue = true
 	}
@@ -365,7 +365,7 @@ func (p *bridgeProcess) call(
 	defer p.mu.Unlock()
 	if call.writtenAt.IsZero() { // removing the call ensures that it is never written
 		delete(p.pending, call.id)
-		return bridgeMessage{}, fmt.Errorf("%w: the bridge reads no requests: %w", ErrUnreachable, ctx.Err())
+		return bridgeMessage{}, fmt.Errorf("%w: the bridge is not reading requests: %w", ErrUnreachable, ctx.Err())
 	}
 	call.onPart = nil
 	return bridgeMessage{Error: "no answer in time", Class: errorClassTimeout}, nil
@@ -394,7 +394,7 @@ func (p *bridgeProcess) enqueue(call *bridgeCall, fields map[string]any) error {
 		p.pending[call.id] = call
 		return nil
 	default:
-		return fmt.Errorf("%w: %d requests wait for the bridge", ErrUnreachable, maxQueuedRequests)
+		return fmt.Errorf("%w: %d requests are waiting for the bridge", ErrUnreachable, maxQueuedRequests)
 	}
 }
 

@@ -34,7 +34,7 @@ func fanOutToConnections[T any](
 	ctx context.Context, connections []*masterConnection, grace time.Duration,
 	call func(context.Context, *masterConnection) (T, error),
 ) []masterReply[T] {
-	lateErr := fmt.Errorf("no answer %s after another master's", grace)
+	lateErr := fmt.Errorf("no answer within %s of another master's answer", grace)
 	ctx, cancel := context.WithCancelCause(ctx)
 	replies := make(chan masterReply[T], len(connections))
 	var wg sync.WaitGroup

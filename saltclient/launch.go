@@ -217,7 +217,7 @@ func validateWrapperPath(text string) error {
 	case !utf8.ValidString(text) || strings.ContainsFunc(text, unicode.IsControl):
 		return errors.New("has a control character, or is not UTF-8")
 	case strings.Contains(text, "{{") || strings.Contains(text, "{%") || strings.Contains(text, "{#"):
-		return errors.New("has {{, {% or {#, which a minion would take for a template")
+		return errors.New("has {{, {% or {#, which a minion would treat as a template")
 	}
 	return nil
 }

@@ -67,7 +67,7 @@ func (m *Masters) findUpMachines(
 	}
 	// A machine that had no time to reply must not count as down.
 	if deadline, ok := ctx.Deadline(); ok && !time.Now().Before(deadline) {
-		return nil, fmt.Errorf("ask who is up: %w", context.DeadlineExceeded)
+		return nil, fmt.Errorf("ping minions: %w", context.DeadlineExceeded)
 	}
 	up := stringSet(answered)
 	reachable := found.minionsOnWorkingMasters()

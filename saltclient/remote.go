@@ -125,7 +125,7 @@ func (r *Remote) Resolve(ctx context.Context, e Expression) (MatchResult, error)
 func (r *Remote) Publish(ctx context.Context, p *Publication) ([]string, error) {
 	term := r.Term()
 	if term == 0 {
-		return nil, fmt.Errorf("%w: this node does not lead any more", ErrUnreachable)
+		return nil, fmt.Errorf("%w: this node is no longer the leader", ErrUnreachable)
 	}
 	req := &remoteRequest{Kind: kindPublish, Term: term, Publish: p}
 	if !p.Deadline.IsZero() {
@@ -260,7 +260,7 @@ func (req *remoteRequest) execute(
 		}
 		if deadline := req.Publish.Deadline; !deadline.IsZero() {
 			if time.Now().After(deadline.Add(maxClockSkew)) {
-				return fmt.Errorf("%w: refused: it was to be published until %s", ErrUnreachable, deadline)
+				return fmt.Errorf("%w: refused: the publish deadline %s has passed", ErrUnreachable, deadline)
 			}
 			req.Publish.Deadline = time.Now().Add(req.Deadline - time.Since(clockOrigin))
 		}
@@ -279,7 +279,7 @@ func (req *remoteRequest) execute(
 		resp.Returns, resp.More = pageOfReturns(returns, req.Offset)
 	case kindKey:
 		if len(req.Minions) != 1 {
-			return fmt.Errorf("%w: a key of %d minions", ErrNoKey, len(req.Minions))
+			return fmt.Errorf("%w: the key request names %d minions instead of one", ErrNoKey, len(req.Minions))
 		}
 		resp.Key, err = master.Key(ctx, req.Minions[0])
 	case kindHealth:

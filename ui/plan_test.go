@@ -56,7 +56,7 @@ func TestTonightPageShowsPlan(t *testing.T) {
 		`dump</a> <small>still running`)
 	assertPageContains(t, h, "/ui/tonight?date=2026-11-24", "2 jobs start from Tue 18:00 to Wed 12:00",
 		"skipped: maintenance", "new disks")
-	assertPageContains(t, h, "/ui/tonight?date=2026-11-01", "That time is over", "/ui/timeline?date=2026-11-01")
+	assertPageContains(t, h, "/ui/tonight?date=2026-11-01", "That time has passed", "/ui/timeline?date=2026-11-01")
 	assertPageContains(t, h, "/ui/timeline?date=2026-11-24", "3 jobs start from Tue 00:00 to Wed 00:00")
 	assertOmits(t, assertPageContains(t, h, "/ui/jobs/index", "Tue 02:10"), "Wed 02:10")
 	assertPageContains(t, h, "/ui/maintenance", "Active and planned", "new disks")

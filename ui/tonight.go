@@ -87,7 +87,7 @@ func (p *page) buildUpcomingRunsPage(
 	}
 	switch {
 	case !to.After(p.now):
-		data.Headline = "That time is over"
+		data.Headline = "That time has passed"
 		data.Date = from.Format(time.DateOnly)
 	case data.Jobs == 0:
 		data.Headline = "No job" + inGroupPhrase(p.Group) + " starts " + periodText

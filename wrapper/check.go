@@ -25,7 +25,7 @@ import (
 const checkDialTimeout = 6 * time.Second
 
 // errCheckFailed is returned by runCheckSubcommand after it has printed the problems that it found.
-var errCheckFailed = errors.New("a wrapper can't work here")
+var errCheckFailed = errors.New("the wrapper can't run on this machine")
 
 // runCheckSubcommand implements `sp_wrapper check`, which tests whether a wrapper could work on this machine. It starts
 // no command and needs no token, because a gateway counts as reachable as soon as it sends its challenge.

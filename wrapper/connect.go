@@ -443,7 +443,7 @@ func (s *Session) dropLink(l *gatewayLink, reason string) {
 	if l == nil {
 		return
 	}
-	s.log.Info("connection given up", "url", l.url, "why", reason)
+	s.log.Info("dropping the connection", "url", l.url, "why", reason)
 	if l.cancel != nil {
 		l.cancel()
 	}

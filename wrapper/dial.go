@@ -111,7 +111,7 @@ func validateChallenge(msg *wire.Message, cluster string) error {
 	case !slices.Contains(msg.Versions, wire.Version):
 		return fmt.Errorf("gateway speaks versions %v, not %d", msg.Versions, wire.Version)
 	case msg.Cluster != cluster:
-		return fmt.Errorf("gateway is of cluster %q, not %q", msg.Cluster, cluster)
+		return fmt.Errorf("gateway belongs to cluster %q, not %q", msg.Cluster, cluster)
 	}
 	return nil
 }
@@ -134,7 +134,7 @@ func dialBackoff(attempt int) time.Duration {
 // requireLeaderContact returns an error unless the node that sent a challenge has had recent contact with the leader.
 func requireLeaderContact(msg *wire.Message) error {
 	if age := timeSinceLeaderContact(msg); age < 0 || age > unhealthyAfter {
-		return fmt.Errorf("gateway last heard the leader %v ago, like the one in use", age)
+		return fmt.Errorf("gateway is no better than the current one: last contact with the leader %v ago", age)
 	}
 	return nil
 }

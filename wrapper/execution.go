@@ -235,7 +235,7 @@ func (e *commandRunner) startCommand(ctx context.Context, proc Process) sessionE
 }
 
 // errStartHung reports that the child hung before it could execute the command, and had to be killed.
-var errStartHung = errors.New("its directory or shell can't be reached: their file system doesn't answer")
+var errStartHung = errors.New("the file system with its working directory or shell is not responding")
 
 // awaitExec waits for the result of Process.Exec on the done channel. It kills the child process if the exec hangs, for
 // example on a dead file system.

@@ -20,7 +20,7 @@ var silentLogLevels = map[string]bool{"off": true, "none": true, "quiet": true}
 const logWriteTimeout = time.Second
 
 // errLogWriteTimeout reports that a write to a job log did not finish in time.
-var errLogWriteTimeout = errors.New("the file system doesn't answer")
+var errLogWriteTimeout = errors.New("the file system is not responding")
 
 // jobLogWriter writes the job logs of a session, with a timeout. After a write times out, all further writes fail until
 // the hung write has finished.
@@ -139,7 +139,7 @@ func (s *Session) moveOutputToJobLog(run *localRun) {
 			s.log.Warn("output is lost", "run", run.entry.Run, "err", err)
 		}
 		if err := run.log.writeOutput(frame); err != nil {
-			s.log.Warn("output of a run that the cluster does not know is lost", "run", run.entry.Run, "err", err)
+			s.log.Warn("failed to write output to the job log", "run", run.entry.Run, "err", err)
 		}
 		run.output.Ack(nextSeq)
 	}
@@ -149,6 +149,6 @@ func (s *Session) moveOutputToJobLog(run *localRun) {
 func (s *Session) finishJobLog(run *localRun) {
 	s.moveOutputToJobLog(run)
 	if err := run.log.writeOutputEndMarker(); err != nil {
-		s.log.Warn("end of output is not in the log", "run", run.entry.Run, "err", err)
+		s.log.Warn("failed to write the end marker to the job log", "run", run.entry.Run, "err", err)
 	}
 }

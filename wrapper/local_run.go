@@ -238,7 +238,7 @@ func (s *Session) handleRunTimers(run *localRun) {
 			s.wakeNoLaterThan(deadline)
 			return
 		}
-		s.stopReportingRun(run, "no node took its last update for 30 days")
+		s.stopReportingRun(run, "no node accepted its last update for 30 days")
 	}
 }
 
@@ -405,8 +405,8 @@ func describeTermination(ev sessionEvent, timeout time.Duration) (text string) {
 	if !ev.outputHeldOpen {
 		return text
 	}
-	return fmt.Sprintf("%s; the command itself had ended with code %d, but what it started held its output open: "+
-		"redirect that (my-daemon >/dev/null 2>&1 &), or set wait_for_children: false",
+	return fmt.Sprintf("%s; the command itself had ended with code %d, but a child process kept its output open: "+
+		"redirect it (my-daemon >/dev/null 2>&1 &), or set wait_for_children: false",
 		cmp.Or(text, "Job terminated by user request"), ev.code)
 }
 

@@ -95,8 +95,8 @@ func parseWaitArgs(args []string) (*Options, error) {
 	f := newOptionFlags(modeWait)
 	f.opts.Waits = true
 	f.opts.Window = time.Minute
-	f.StringVar(&f.opts.Place, "place", "", "whose launches are taken")
-	f.DurationVar(&f.opts.Spread, "spread", 0, "dial within this time")
+	f.StringVar(&f.opts.Place, "place", "", "identifies the launches that this wrapper accepts")
+	f.DurationVar(&f.opts.Spread, "spread", 0, "connect after a random delay of up to this long")
 	f.StringVar(&f.opts.programPath, "program", "", "path of this program")
 	f.IntVar(&f.opts.readyFD, "ready", 0, "descriptor to notify once it is waiting")
 	opts, err := f.parseOptions(args, (*Options).validateWaitOptions)
@@ -104,7 +104,7 @@ func parseWaitArgs(args []string) (*Options, error) {
 		return nil, err
 	}
 	if opts.Prove == nil {
-		return nil, fmt.Errorf("--identity: %s proves nothing before a launch (allowed: %s, %s)",
+		return nil, fmt.Errorf("--identity: %s can't authenticate a standby wrapper (allowed: %s, %s)",
 			identityToken, identitySalt, identityFile)
 	}
 	// Make the paths absolute, because they are used again from another working directory.
@@ -239,7 +239,7 @@ func parseURLs(list string) ([]string, error) {
 		urls = append(urls, u.String())
 	}
 	if len(urls) > maxGatewayURLs {
-		return nil, fmt.Errorf("--urls: %d of them (at most %d)", len(urls), maxGatewayURLs)
+		return nil, fmt.Errorf("--urls: %d addresses (at most %d)", len(urls), maxGatewayURLs)
 	}
 	return urls, nil
 }

@@ -136,7 +136,7 @@ func (s *Session) onRefused(l *gatewayLink, msg *wire.Message) {
 		// The command was granted but never executed. Decline it explicitly, because otherwise the cluster can only
 		// assume a result from the wrapper's silence.
 		attached.acceptsUpdates = true
-		s.reportCommandNotStarted(run, "refused when asked again: "+msg.Text, codeNotStarted, "")
+		s.reportCommandNotStarted(run, "refused when the start was requested again: "+msg.Text, codeNotStarted, "")
 	case len(run.requestTimes) > 1:
 		s.checkForLostStartGrant(run)
 	default:

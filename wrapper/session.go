@@ -355,7 +355,7 @@ func (s *Session) describeOrphanedCommands() string {
 	if len(descriptions) == 0 {
 		return ""
 	}
-	return "command may still run: " + strings.Join(descriptions, ", ")
+	return "command may still be running: " + strings.Join(descriptions, ", ")
 }
 
 // helloMessage returns the message that opens a connection when the wrapper still wants to start a command. Its type is
@@ -383,7 +383,7 @@ func (s *Session) addIdentityProof(msg *wire.Message, transcript []byte) {
 	var err error
 	if msg.Proof, err = s.opts.Prove(transcript); err != nil {
 		// The message is sent anyway, so that the gateway rejects it and shows the problem.
-		s.log.Error("identity can't be proved", "err", err)
+		s.log.Error("failed to sign the identity proof", "err", err)
 	}
 }
 

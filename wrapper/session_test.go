@@ -985,7 +985,7 @@ func TestHelloMessage(t *testing.T) {
 				Link: &fakeLink{}, challenge: &wire.Message{Challenge: []byte("c")},
 			})
 		}()
-		if msg.Proof != nil || msg.Text != "command may still run: old_1 (PID 9)" || msg.Token != "token" ||
+		if msg.Proof != nil || msg.Text != "command may still be running: old_1 (PID 9)" || msg.Token != "token" ||
 			len(msg.Nonce) != 32 {
 			t.Errorf("hello %+v", msg)
 		}

@@ -123,7 +123,7 @@ func (s *Session) onLaunchMessage(l *gatewayLink, msg *wire.Message) {
 	// The wrappers that run under the minion's new name handle its launches.
 	if newName := s.minionNameIfRenamed(); newName != "" {
 		if !standby.draining {
-			s.stopAcceptingLaunches("the minion is called " + newName + " now")
+			s.stopAcceptingLaunches("the minion was renamed to " + newName)
 		}
 		return
 	}
@@ -248,7 +248,7 @@ func (s *Session) maybeStartSuccessor(ctx context.Context) {
 func (s *Session) reasonToStartSuccessor() string {
 	standby := s.standby
 	if standby.runCount >= maxStandbyRuns {
-		return "it has taken many runs"
+		return "the run limit was reached"
 	}
 	for _, run := range s.runs {
 		if run.phase != phaseRunning {
@@ -256,7 +256,7 @@ func (s *Session) reasonToStartSuccessor() string {
 		}
 		longAt := run.startedAt.Add(longCommandThreshold)
 		if !s.now.Before(longAt) {
-			return "a command runs for long"
+			return "a command has been running for a long time"
 		}
 		s.wakeNoLaterThan(longAt)
 	}
@@ -283,11 +283,11 @@ func (s *Session) onSuccessorStartResult(err error) {
 	}
 	switch {
 	case err == nil:
-		s.stopAcceptingLaunches("another wrapper waits in this one's place")
+		s.stopAcceptingLaunches("a new standby wrapper has taken over")
 	case errors.Is(err, ErrNoSuccessor):
 		s.stopAcceptingLaunches(err.Error())
 	default:
-		s.log.Warn("no other wrapper came", "err", err)
+		s.log.Warn("failed to start a new standby wrapper", "err", err)
 	}
 }
 

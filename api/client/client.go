@@ -384,7 +384,7 @@ func (c *Client) explainError(ctx context.Context, err error) error {
 		return cause
 	}
 	if errors.Is(err, fs.ErrPermission) {
-		return saltpeter.Errorf(saltpeter.CodeForbidden, "may not open the socket: %w", err).
+		return saltpeter.Errorf(saltpeter.CodeForbidden, "no permission to open the socket: %w", err).
 			WithHint("run as root or as a member of the group saltpeter")
 	}
 	if certErr, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {

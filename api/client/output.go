@@ -45,7 +45,7 @@ func (c *Client) Output(ctx context.Context, run, machine string, offset int64, 
 		return n > 0, done, err
 	})
 	if errors.Is(err, errStreamBroken) {
-		return saltpeter.Errorf(saltpeter.CodeUnavailable, "the output of %s broke off at byte %d: %w",
+		return saltpeter.Errorf(saltpeter.CodeUnavailable, "the output of %s was interrupted at byte %d: %w",
 			machine, offset, err)
 	}
 	return err
@@ -140,7 +140,7 @@ func (c *Client) retryStream(
 }
 
 // errStreamBroken means that a stream ended prematurely.
-var errStreamBroken = errors.New("the connection broke off")
+var errStreamBroken = errors.New("the connection was interrupted")
 
 func isResumableStreamError(err error) bool {
 	return errors.Is(err, errStreamBroken) || saltpeter.CodeOf(err) == saltpeter.CodeUnavailable ||

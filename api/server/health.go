@@ -51,7 +51,7 @@ func (c *apiCall) readyz() error {
 func (c *apiCall) serveIsLeaderProbe() error {
 	node := c.srv.cfg.Node.Status(c.r.Context())
 	if node.Leader == "" || node.Leader != node.Name || node.Role != "leader" {
-		return c.respondHealth([]string{"this node does not lead"})
+		return c.respondHealth([]string{"this node is not the leader"})
 	}
 	return c.respondHealth(nil)
 }

@@ -355,7 +355,7 @@ func TestHealthChecks(t *testing.T) {
 			"not ok: 900 entries behind\n"},
 		{"follows", func(s *summary.NodeStatus) { s.Role, s.Leader = "follower", "sp-2" }, "/leader", 503, "not ok\n"},
 		{"follows, and says so", func(s *summary.NodeStatus) { s.Role, s.Leader = "follower", "sp-2" },
-			"/leader?verbose", 503, "not ok: this node does not lead\n"},
+			"/leader?verbose", 503, "not ok: this node is not the leader\n"},
 		{"behind", func(s *summary.NodeStatus) { s.Commit, s.Applied = 2000, 999 }, "/readyz?verbose", 503,
 			"not ok: 1001 entries are not applied yet (max_lag 1000)\n"},
 		{"as far behind as may be", func(s *summary.NodeStatus) { s.Commit, s.Applied = 2000, 1000 }, "/readyz",

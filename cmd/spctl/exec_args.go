@@ -96,7 +96,7 @@ func parseExecTargets(typeFlag, text string) (string, []string, error) {
 	hasCommas := strings.Contains(characterClass.ReplaceAllString(text, ""), ",") // web-[1,2] is a glob
 	if typeFlag == "" && hasCommas {
 		if saltpeter.IsPattern(text) || strings.ContainsAny(text, "@:") {
-			return "", nil, usageErrorf("a list takes only names of machines: %q", text).
+			return "", nil, usageErrorf("a list can contain only machine names: %q", text).
 				WithHint("for several patterns, write: --type compound 'web-* or db-*'")
 		}
 		if strings.HasSuffix(text, ",") {

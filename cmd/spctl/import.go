@@ -87,13 +87,13 @@ func (c *cli) importCrontabCommand() *cobra.Command {
 	}
 	flags := cmd.Flags()
 	im.addToFlagSet(flags, "crontabs", "this directory, one file per crontab")
-	flags.StringVar(&im.Zone, "timezone", "", "time zone of the crontabs (their machine's)")
+	flags.StringVar(&im.Zone, "timezone", "", "time zone of the crontabs (default: their machine's)")
 	flags.StringVar(&im.User, "user", "", "user for crontabs that have no user column")
-	flags.BoolVar(&im.System, "system", false, "the lines name a user, as in /etc/crontab")
-	flags.BoolVar(&im.Personal, "personal", false, "the lines name no user, as in crontab -l")
+	flags.BoolVar(&im.System, "system", false, "the crontabs have a user column, like /etc/crontab")
+	flags.BoolVar(&im.Personal, "personal", false, "the crontabs have no user column, like crontab -l")
 	flags.StringVar(&im.Cron, "cron", "",
 		"which cron the crontabs are for: debian (also Ubuntu) or cronie (Red Hat, SUSE, Arch); "+
-			"by default their machine's")
+			"by default, the one on their machine")
 	cmd.MarkFlagsMutuallyExclusive("system", "personal")
 	return cmd
 }
@@ -121,11 +121,11 @@ func (im *crontabImportOptions) readSources(cmd *cobra.Command, args []string) (
 	}
 	host, err := os.Hostname()
 	if err != nil {
-		return nil, fmt.Errorf("find this host's name: %w", err)
+		return nil, fmt.Errorf("get the hostname: %w", err)
 	}
 	text, err := bounded.Output(exec.CommandContext(cmd.Context(), "/bin/sh", "-c", describeHostScript), maxImportBytes)
 	if err != nil {
-		return nil, fmt.Errorf("look at this host's cron: %w", err)
+		return nil, fmt.Errorf("inspect this host's cron: %w", err)
 	}
 	local, err := im.parseHostReport(host, string(text))
 	if err != nil {
@@ -177,7 +177,7 @@ func readCrontabs(machine, path string) ([]crontab.Source, error) {
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("look at %s: %w", path, err)
+		return nil, fmt.Errorf("access %s: %w", path, err)
 	}
 	var sources []crontab.Source
 	for _, p := range paths {
@@ -243,7 +243,7 @@ func (c *cli) writeImportedJobs(dir string, jobs []crontab.Job) error {
 		}
 		if _, err := os.Lstat(path); err == nil {
 			return saltpeter.Errorf(saltpeter.CodeConflict, "%s already exists: nothing was written", path).
-				WithHint("move it away, or write into another directory")
+				WithHint("move the file, or choose another directory")
 		}
 		texts[path] = text
 	}
@@ -290,7 +290,7 @@ func (c *cli) reportCrontabImport(sources []crontab.Source, jobs []crontab.Job, 
 		}
 	}
 	if withoutUser > 0 {
-		c.stderr("%s no user is named for %s: the jobs run as root unless you give --user\n",
+		c.stderr("%s no user is set for %s: the jobs run as root unless you pass --user\n",
 			c.colorize(yellow, "note:"), units.FormatCount(withoutUser, "job"))
 	}
 	if slices.ContainsFunc(sources, func(s crontab.Source) bool { return s.Host == nil }) && len(jobs) > 0 {

@@ -100,7 +100,7 @@ func (f *importFlags) runSalt(ctx context.Context, result any, args ...string) (
 		return "", saltpeter.Errorf(saltpeter.CodeUnavailable, "ask Salt: %v: %.300s",
 			err, strings.TrimSpace(stderr.String())).
 			WithHint("--minions needs the salt command, so run it on a Salt master; " +
-				"or fetch the files yourself and name them instead")
+				"or fetch the files yourself and pass them as arguments")
 	}
 	_ = json.Unmarshal(out, result) // invalid JSON leaves result empty, and the caller then reports the output
 	return strings.TrimSpace(string(out) + stderr.String()), nil

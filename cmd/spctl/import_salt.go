@@ -104,7 +104,7 @@ func (c *cli) importSalt(im *saltImportOptions, sources []saltschedule.Source) e
 		}
 	}
 	if onAllMachines > 0 {
-		c.stderr("%s %s on all machines, since the file doesn't say which minions have it: write TARGETS=FILE, "+
+		c.stderr("%s %s will run on all machines, because the file names no minions: write TARGETS=FILE, "+
 			"or use --minions\n", c.colorize(yellow, "note:"), units.FormatCount(onAllMachines, "job"))
 	}
 	if im.zone == "" && len(jobs) > 0 {
@@ -112,7 +112,7 @@ func (c *cli) importSalt(im *saltImportOptions, sources []saltschedule.Source) e
 			c.colorize(yellow, "note:"))
 	}
 	if withSplay > 0 {
-		c.stderr("%s each minion counted intervals from its own start; splay keeps them apart for %s\n",
+		c.stderr("%s Salt timed intervals from each minion's startup; splay now spreads the starts of %s\n",
 			c.colorize(yellow, "note:"), units.FormatCount(withSplay, "job"))
 	}
 	c.stderr("%s; %s left out\n", units.FormatCount(len(jobs), "job"), fmt.Sprint(omitted))

@@ -24,7 +24,7 @@ func TestImportCrontab(t *testing.T) {
 		t.Errorf("code %d, output:\n%s", code, out)
 	}
 	for _, want := range []string{
-		"left out: web-1:" + crontabPath + ":3: @reboot", "no mail is sent", "1 job from 2 crontabs; 2 lines left out",
+		"left out: web-1:" + crontabPath + ":3: @reboot", "no longer mailed", "1 job from 2 crontabs; 2 lines left out",
 	} {
 		if !strings.Contains(errs, want) {
 			t.Errorf("%q is missing in:\n%s", want, errs)
@@ -72,7 +72,7 @@ func TestImportCrontabDirectory(t *testing.T) {
 		code, out, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "--cron", cron, dir)
 		if code != 0 || strings.Count(out, "command: ") != want ||
 			strings.Contains(errs, "sweep.off: Debian's cron ignores") != (want == 1) ||
-			!strings.Contains(errs, "old: is a directory") {
+			!strings.Contains(errs, "old: is a subdirectory") {
 			t.Errorf("%s: code %d, %s%s", cron, code, out, errs)
 		}
 	}
@@ -121,7 +121,7 @@ echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1},'
 	}
 	for _, want := range []string{
 		"off: is disabled", "web-2: has no schedule",
-		"the schedules of 2 minions, which did not answer: web-3, web-4\n", "splay keeps them apart for 1 job",
+		"the schedules of 2 minions, which did not answer: web-3, web-4\n", "splay now spreads the starts of 1 job",
 		"1 job; 2 left out",
 	} {
 		if !strings.Contains(errs, want) {
@@ -142,7 +142,7 @@ echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1},'
 		t.Errorf("what was written is not a configuration: %s", r)
 	}
 	code, _, errs = runSpctl(t.Context(), nil, "", nil, "import", "salt", pillar)
-	if code != 0 || !strings.Contains(errs, "1 job on all machines") {
+	if code != 0 || !strings.Contains(errs, "1 job will run on all machines") {
 		t.Errorf("without targets: code %d: %s", code, errs)
 	}
 }
@@ -161,7 +161,7 @@ func TestImportSaltpeter(t *testing.T) {
 		", command: x, hard_timeout: 60}\nbad: {"+times+", command: x, timeout: soon}\n")
 	code, out, errs := runSpctl(t.Context(), apitest.New(), "", nil, "import", "saltpeter", dir)
 	for _, want := range []string{
-		"same  as before\n  old.yaml:1:76: warning: same.command: the run is ok even if x fails",
+		"same  as before\n  old.yaml:1:76: warning: same.command: the run succeeds even if x fails",
 		"2026-11-24 03:00:00, 2026-11-25 03:00:00", "other.one  different\n  old.yaml:2", "bad  refused\n  old.yaml:3",
 		"3 jobs: 1 as before, 1 different, 1 refused",
 	} {

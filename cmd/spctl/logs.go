@@ -59,7 +59,7 @@ func (c *cli) logsCommand() *cobra.Command {
 	}
 	c.addMachineFlag(cmd, &machines)
 	cmd.Flags().BoolVarP(&f.follow, "follow", "f", false,
-		"follow until the run finishes, or the machines given with -m do")
+		"follow until the run finishes (with -m, until those machines finish)")
 	cmd.Flags().BoolVar(&f.raw, "raw", false, "the exact bytes of one machine")
 	cmd.Flags().BoolVar(&f.failed, "failed", false, "only machines that failed")
 	cmd.Flags().IntVar(&f.tail, "tail", -1, "only this many lines from the end of each machine's output")

@@ -29,7 +29,7 @@ func (c *cli) configReloadCommand() *cobra.Command {
 		}),
 	}
 	cmd.Flags().BoolVar(&force, "force", false,
-		"even if the files were active before: reverts a change that a node that is down still has")
+		"activate the files even if they were active before; reverts a change still on a node that is down")
 	return cmd
 }
 

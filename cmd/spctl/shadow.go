@@ -36,8 +36,8 @@ func (c *cli) shadowReportCommand() *cobra.Command {
 	opts := shadowReportOptions{}
 	cmd := &cobra.Command{
 		Use:   "report --old-logs DIR",
-		Short: "Show which starts the Python Saltpeter missed, made twice or made late",
-		Long: "Show which starts the Python Saltpeter missed, made twice or made late while this cluster ran as its " +
+		Short: "Show which starts the Python Saltpeter missed, duplicated or delayed",
+		Long: "Show which starts the Python Saltpeter missed, duplicated or delayed while this cluster ran as its " +
 			"shadow (shadow: true in saltpeter_config) and recorded each scheduled time.\n\n" +
 			"The Python program's starts are read from its job logs (copies work too), or from its documents in " +
 			"Elasticsearch or OpenSearch. If the URL has a user, put the password in SPCTL_SEARCH_PASSWORD.",
@@ -190,7 +190,7 @@ func (c *cli) showShadowComparison(comparison *shadowComparison) {
 	if skipped > 0 {
 		line += fmt.Sprintf(" and skipped %d because the previous run was still running", skipped)
 	}
-	c.stdoutUnlessQuiet("%s.\n%d missed, %d late, %d made twice\n",
+	c.stdoutUnlessQuiet("%s.\n%d missed, %d late, %d duplicated\n",
 		line, counts[shadow.Missed], counts[shadow.Late], counts[shadow.Duplicate])
 	c.showShadowFindings(comparison)
 	if n := counts[shadow.StartedByBoth]; n > 0 {

@@ -124,7 +124,8 @@ func targetSummary(t *api.JobTargets) string {
 		parts = append(parts, fmt.Sprintf("%d under maintenance", maintenance))
 	}
 	if t.NumberOfTargets > 0 {
-		parts = append(parts, fmt.Sprintf("a run takes %d that are up and free (number_of_targets)", t.NumberOfTargets))
+		parts = append(parts,
+			fmt.Sprintf("each run picks %d that are up and idle (number_of_targets)", t.NumberOfTargets))
 	}
 	if t.Batch != "" {
 		parts = append(parts, fmt.Sprintf("%s at a time (batch_size)", t.Batch))

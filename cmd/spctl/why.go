@@ -255,7 +255,8 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 		lines = append(lines, "it is waiting for "+missing)
 	}
 	if diag.Failed != nil {
-		lines = append(append(lines, "it has failed on "+joinFirstNames(j.FailsOn)+", and not succeeded there since:"),
+		lines = append(
+			append(lines, "it has failed on "+joinFirstNames(j.FailsOn)+" and has not succeeded there since:"),
 			c.describeRun(diag.Failed)...)
 	}
 	for _, line := range lines {

@@ -79,7 +79,7 @@ func TestOpenFailureShownAfterSuccessElsewhere(t *testing.T) {
 	for command, want := range map[string]string{
 		"jobs":      "ok 1/1, failed on web2",
 		"jobs show": "Fails on   web2",
-		"why":       "it has failed on web2, and not succeeded there since:\nrun " + failed.ID,
+		"why":       "it has failed on web2 and has not succeeded there since:\nrun " + failed.ID,
 	} {
 		code, out, errs := runSpctl(t.Context(), n, addr, nil, append(strings.Fields(command), "sync")...)
 		if code != 0 || !strings.Contains(out, want) {

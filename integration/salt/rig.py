@@ -28,17 +28,17 @@ from procs import ProcessManager, become_subreaper, is_alive, read_stat, reap_ch
 HELP = """\
 Runs Salt on this host: masters, each with a salt-api, and minions as ordinary processes on loopback addresses.
 
-  rig.py up [--version 3007] [--masters 2] [--minions 6] ...    start what isn't running; prints what there is as JSON
+  rig.py up [--version 3007] [--masters 2] [--minions 6] ...    start anything not running; print the rig as JSON
   rig.py status | down | start NAME... | stop NAME... | kill NAME... | pause NAME... | resume NAME...
-  rig.py hold ...         the same for a test: up in a directory of its own, then commands as lines on stdin, one answer
-                          each ("ok" or "error: ..."); at the end of stdin everything is stopped and deleted
-  rig.py install VERSION  only make the virtual environment; prints its path
-  rig.py sweep            end and delete what holders left that were killed
+  rig.py hold ...         for tests: run "up" in a temporary directory, then read one command per line from stdin and
+                          answer "ok" or "error: ..."; stop and delete everything when stdin closes
+  rig.py install VERSION  only create the virtual environment, and print its path
+  rig.py sweep            stop and delete rigs whose "hold" process was killed
 
-Names: m1 and m1-api, m2 ..., mn01 ... (--ids gives minions other ids than their names). \
-All masters have one key and accept
+Names: m1 and m1-api, m2 ..., mn01 ... (--ids overrides the minions' ids). \
+All masters share one key and accept
 all minions; every minion is connected to every master. \
-State lies below one short directory, as paths of unix sockets must.
+The state directory needs a short path because it holds Unix sockets.
 """
 
 API_USER = "sp"
@@ -162,7 +162,7 @@ class Rig:
     def configure(self) -> None:
         """Writes the configuration of every daemon, the pillar, and the salt-api user file."""
         if len(str(self.root)) > 60:
-            raise RigError(f"{self.root} is too long a name: the path of a unix socket has at most 107 characters")
+            raise RigError(f"{self.root} is too long: a Unix socket path can have at most 107 characters")
         (self.root / "users.txt").write_text(f"{API_USER}:{API_PASSWORD}\n")
         pillar_dir = self.root / "pillar"
         for directory in (pillar_dir, self.states_dir / "_modules"):
@@ -333,7 +333,7 @@ class Rig:
                 raise self._not_ready_error(f"{master}: {result.stderr.strip()[-500:]}")
             while self.params["api"] and not _accepts_connections(self.address(master), API_PORT):
                 if time.monotonic() > deadline:
-                    raise self._not_ready_error(f"{master}-api takes no connection")
+                    raise self._not_ready_error(f"{master}-api does not accept connections")
                 time.sleep(0.1)
 
     def _not_ready_error(self, reason: str) -> RigError:
@@ -399,7 +399,7 @@ class Rig:
         if unknown:
             raise RigError(f"unknown name {', '.join(unknown)}; there are {', '.join(known)}")
         if not names:
-            raise RigError("which? " + ", ".join(known))
+            raise RigError("name one or more of: " + ", ".join(known))
         match command:
             case "start":
                 self.start(names)
@@ -499,7 +499,7 @@ def remove_abandoned_rigs() -> None:
                 continue
         except (OSError, ValueError):
             continue
-        log("a holder was killed; ending what it left in", pid_file.parent)
+        log("a hold process was killed; cleaning up", pid_file.parent)
         Rig(pid_file.parent, {}).down()
         shutil.rmtree(pid_file.parent, ignore_errors=True)
 
@@ -510,17 +510,17 @@ def parse_args() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=HELP, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("command", choices=commands)
     parser.add_argument("names", nargs="*", help="parts of the rig: m1, m1-api, mn01 ...; install: a version")
-    parser.add_argument("--dir", type=Path, default=default_dir, help="state (default %(default)s)")
-    parser.add_argument("--version", help=f"{', '.join(PINNED_VERSIONS)} or a full one (default 3007)")
-    parser.add_argument("--masters", type=int, help="default 2")
-    parser.add_argument("--minions", type=int, help="default 6")
+    parser.add_argument("--dir", type=Path, default=default_dir, help="state directory (default %(default)s)")
+    parser.add_argument("--version", help=f"{', '.join(PINNED_VERSIONS)} or a full version number (default 3007)")
+    parser.add_argument("--masters", type=int, help="number of masters (default 2)")
+    parser.add_argument("--minions", type=int, help="number of minions (default 6)")
     parser.add_argument("--ids", type=json.loads, help="JSON list of the first minions' ids")
     parser.add_argument("--api", action=argparse.BooleanOptionalAction,
-                        help="salt-api beside each master (default yes)")
-    parser.add_argument("--states", help="the masters' file_roots, with _modules below it (default below --dir)")
-    parser.add_argument("--subnet", help="first three numbers of the masters' addresses (default: one that is free)")
-    parser.add_argument("--master-opts", type=json.loads, help="JSON object laid over every master's configuration")
-    parser.add_argument("--minion-opts", type=json.loads, help="JSON object laid over every minion's configuration")
+                        help="run a salt-api for each master (default yes)")
+    parser.add_argument("--states", help="the masters' file_roots, containing _modules (default: inside --dir)")
+    parser.add_argument("--subnet", help="first three octets of the masters' addresses (default: a free subnet)")
+    parser.add_argument("--master-opts", type=json.loads, help="JSON object merged into every master's configuration")
+    parser.add_argument("--minion-opts", type=json.loads, help="JSON object merged into every minion's configuration")
     parser.add_argument("--timeout", type=float, default=300, help="seconds to wait for all minions (default 300)")
     return parser.parse_args()
 

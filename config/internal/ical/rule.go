@@ -90,7 +90,7 @@ func parseRecurrenceRule(text string, t eventTiming) (*recurrenceRule, error) {
 		return nil, fmt.Errorf("%.100s", err.Error()) // truncated, because the error may quote a long value
 	}
 	if opts.Freq > rrule.DAILY {
-		return nil, errors.New("repeats by hours, minutes or seconds, which whole days can't")
+		return nil, errors.New("repeats by hours, minutes or seconds, but only whole days are supported")
 	}
 	if err := r.setFilters(opts); err != nil {
 		return nil, err

@@ -86,7 +86,7 @@ func execCommand(params execParams, bootTime func() time.Duration, status io.Wri
 		return err
 	}
 	if _, err := io.WriteString(status, statusReady); err != nil {
-		return fmt.Errorf("tell that it is ready: %w", err)
+		return fmt.Errorf("signal readiness: %w", err)
 	}
 	if bootTime() > params.Deadline {
 		return ErrTooLate

@@ -341,7 +341,7 @@ func (p *localProcess) Exec(deadline time.Duration) error {
 	case ready:
 		return nil
 	}
-	return errors.Join(errors.New("child died before it became the command"), writeErr, err)
+	return errors.Join(errors.New("child process died before executing the command"), writeErr, err)
 }
 
 // Read implements Process.
@@ -354,7 +354,7 @@ func (p *localProcess) StopReading() { _ = p.out.SetReadDeadline(time.Unix(1, 0)
 func (p *localProcess) ReadRest(b []byte) (int, error) {
 	raw, err := p.out.SyscallConn()
 	if err != nil {
-		return 0, fmt.Errorf("read rest: %w", err)
+		return 0, fmt.Errorf("read remaining output: %w", err)
 	}
 	_ = p.out.SetReadDeadline(time.Time{})
 	var n int

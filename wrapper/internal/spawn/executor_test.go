@@ -220,7 +220,7 @@ func TestExecInterpretsChildStatus(t *testing.T) {
 		{"ready, and then too late", `\0too late`, ErrTooLate.Error()},
 		{"ready, and then refused by the kernel", `\0execute: denied`, "execute: denied"},
 		{"no directory", "change directory", "change directory"},
-		{"nothing", "", "child died before it became the command"},
+		{"nothing", "", "child process died before executing the command"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			executor := &LocalExecutor{

@@ -34,7 +34,7 @@ const workDirStatTimeout = time.Second
 // startSuspended starts a command and stops it before its first instruction.
 func (e *LocalExecutor) startSuspended(params execParams) (*localProcess, error) {
 	if !isResponsiveDir(params.Dirs[0]) {
-		return nil, errors.New("its directory does not answer")
+		return nil, errors.New("the working directory is not responding")
 	}
 	devNull, err := os.Open(os.DevNull)
 	if err != nil {
@@ -123,7 +123,7 @@ func (p *localProcess) runTracer(params execParams, attr *os.ProcAttr, started c
 		p.suspended.done <- ErrTooLate
 	default:
 		if err := unix.PtraceDetach(proc.Pid); err != nil {
-			p.suspended.done <- fmt.Errorf("let the command run: %w", err)
+			p.suspended.done <- fmt.Errorf("resume the command: %w", err)
 			return
 		}
 		p.suspended.done <- nil
@@ -151,15 +151,15 @@ func (p *localProcess) awaitPtraceStop(oomScore string) error {
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("wait for the command's stop: %w", err)
+			return fmt.Errorf("wait for the command to be suspended: %w", err)
 		}
 		break
 	}
 	if !status.Stopped() {
-		return errors.New("the command is not held")
+		return errors.New("the command was not suspended")
 	}
 	if err := unix.PtraceSetOptions(p.proc.Pid, unix.PTRACE_O_EXITKILL); err != nil {
-		return fmt.Errorf("hold the command: %w", err)
+		return fmt.Errorf("suspend the command: %w", err)
 	}
 	if oomScore != "" {
 		// A wrong OOM score must not prevent the run.

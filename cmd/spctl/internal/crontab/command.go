@@ -23,9 +23,9 @@ func (r *crontabParser) convertCommand(e *cronEntry, text string) bool {
 			"never worked under cron: a %% without a backslash ends the command, and the shell was given %q", command)
 		return false
 	case err != nil:
-		r.addNote(e.line, false, "the shell can't read this command: %v", err)
+		r.addNote(e.line, false, "the shell can't parse this command: %v", err)
 	case hasTemplatePlaceholder(parsed):
-		r.addNote(e.line, true, "a template's placeholder was not filled in")
+		r.addNote(e.line, true, "a template placeholder was not filled in")
 		return false
 	}
 	e.originalCommand = command
@@ -49,7 +49,7 @@ func (r *crontabParser) convertCommand(e *cronEntry, text string) bool {
 	}
 	if failure, hidden := script.FindHiddenFailure(e.command); hidden {
 		r.addNote(e.line, false,
-			"the job is ok even if %s fails: only the exit code of the pipe's last command counts; "+
+			"the job succeeds even if %s fails: only the exit code of the pipe's last command counts; "+
 				"run the pipe with %s", failure.Program, failure.SuggestedCommand())
 	}
 	return true

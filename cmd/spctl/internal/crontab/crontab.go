@@ -125,7 +125,7 @@ func Convert(sources []Source, opts Options) (jobs []Job, notes []Note) {
 // adds one note with the reason, unless the file had no jobs.
 func (r *crontabParser) parseFile() {
 	if r.src.IsDir {
-		r.addNote(0, true, "is a directory: name it to import what is in it")
+		r.addNote(0, true, "is a subdirectory: pass it as an argument to import its files")
 		return
 	}
 	r.parseLines()
@@ -168,7 +168,7 @@ func (r *crontabParser) parseLines() {
 				r.addNote(i+1, true, "has no final newline, so cron ignores it")
 				continue
 			}
-			r.addNote(i+1, false, "has no final newline, so cron ignored it: it is a job now")
+			r.addNote(i+1, false, "has no final newline, so cron ignored it; it was imported anyway")
 		}
 		r.readEntry(i+1, body)
 		r.comment = nil
@@ -204,7 +204,7 @@ func (r *crontabParser) readEntry(line int, body string) {
 	}
 	if strings.Contains(body[:len(body)-len(rest)], "~") {
 		r.addNote(line, false,
-			"has a random time (~): it is always %s now; splay spreads the starts of several machines", sched.expr)
+			"has a random time (~), now fixed at %s; use splay to spread starts across machines", sched.expr)
 	}
 	e := cronEntry{
 		source:   r.src,
@@ -244,7 +244,7 @@ func (r *crontabParser) readEntry(line int, body string) {
 // name }}. Otherwise it returns "".
 func unfilledPlaceholderHint(body string) string {
 	if strings.Contains(body, "{{") || strings.Contains(body, "{%") || strings.Contains(body, "<%") {
-		return ": a template's placeholder was not filled in"
+		return ": a template placeholder was not filled in"
 	}
 	return ""
 }
@@ -277,9 +277,9 @@ func (r *crontabParser) cutCommandFlags(line int, rest string) (command string, 
 		r.addNote(line, true, "never worked: Debian's cron treats -%s as the command", letters)
 		return "", false
 	case strings.Contains(letters, "n"):
-		r.addNote(line, false, "-%s is left out: it keeps cron from mailing after a success", letters)
+		r.addNote(line, false, "-%s is dropped: it only stops cron from sending mail after a success", letters)
 	default:
-		r.addNote(line, false, "-%s is left out: a job never runs twice at once, and every run is recorded", letters)
+		r.addNote(line, false, "-%s is dropped: a job never runs twice at once, and every run is recorded", letters)
 	}
 	return rest, true
 }

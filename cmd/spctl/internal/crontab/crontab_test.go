@@ -97,14 +97,14 @@ func TestConvertSkipsInvalidLines(t *testing.T) {
 	for _, tc := range []struct{ line, want string }{
 		{"5/15 * * * * /x", `bad minute "5/15"`},
 		{"* * * * fri-mon /x", "goes backwards"},
-		{"60 * * * * /x", "not from 0 to 59"},
-		{"*/0 * * * * /x", "above 0"},
+		{"60 * * * * /x", "not between 0 and 59"},
+		{"*/0 * * * * /x", "greater than 0"},
 		{"* * L * * /x", "bad day of month"},
 		{"* * * january * /x", "bad month"},
 		{"30~5 * * * * /x", "random value"},
 		{"5, * * * * /x", "bad minute"},
 		{"@reboot /x", "systemd unit"},
-		{"@sometimes /x", "cron does not know @sometimes"},
+		{"@sometimes /x", "cron does not support @sometimes"},
 		{"* * * * *", "fields"},
 		{"hello world", `bad minute "hello"`},
 	} {
@@ -237,14 +237,14 @@ func TestConvertSkipsFilesThatCronIgnores(t *testing.T) {
 		{"/etc/cron.d/.a", line, FileAttributes{}, "its name", "its name"},
 		{"/etc/cron.d/a", line + "# end", FileAttributes{}, "newline", ""},
 		{"/etc/crontab", line + "0 4 * * * root /y", FileAttributes{}, "newline", "ignores it"},
-		{"/etc/cron.d/a", line, FileAttributes{"mira", 0o644, 1}, "belongs to mira", "belongs to mira"},
+		{"/etc/cron.d/a", line, FileAttributes{"mira", 0o644, 1}, "owned by mira", "owned by mira"},
 		{"/etc/cron.d/a", line, FileAttributes{"root", 0o664, 1}, "write to it", "write to it"},
 		{"/etc/cron.d/a", line, FileAttributes{"root", 0o755, 1}, "", "its mode is 0755"},
 		{"/etc/cron.d/a", line, FileAttributes{"root", 0o644, 2}, "hard link", "hard link"},
 		{"/var/spool/cron/crontabs/john.doe", "0 3 * * * /x\n", FileAttributes{"john.doe", 0o600, 1}, "", ""},
-		{"/var/spool/cron/crontabs/mira", "0 3 * * * /x\n", FileAttributes{"mira", 0o644, 1}, "not 0600", ""},
-		{"/var/spool/cron/crontabs/mira", "0 3 * * * /x\n", FileAttributes{"kim", 0o600, 1}, "belongs to kim",
-			"belongs to kim"},
+		{"/var/spool/cron/crontabs/mira", "0 3 * * * /x\n", FileAttributes{"mira", 0o644, 1}, "instead of 0600", ""},
+		{"/var/spool/cron/crontabs/mira", "0 3 * * * /x\n", FileAttributes{"kim", 0o600, 1}, "owned by kim",
+			"owned by kim"},
 	} {
 		for cron, want := range map[string]string{Debian: tc.debian, Cronie: tc.cronie} {
 			src := Source{Name: "tab", Path: tc.path, InCronDir: true, Text: []byte(tc.text), Host: &Host{Cron: cron}}
@@ -280,11 +280,11 @@ func TestConvertCronTZ(t *testing.T) {
 		opts             Options
 		zone, want       string
 	}{
-		{"/etc/cron.d/a", "", Debian, Options{}, "Europe/Zurich", "as they did"},
+		{"/etc/cron.d/a", "", Debian, Options{}, "Europe/Zurich", "still run in Europe/Zurich"},
 		{"/etc/cron.d/a", "", Cronie, Options{}, "America/New_York", ""},
 		{"/tmp/a", "", Debian, Options{Guess: Debian}, "America/New_York", "(if this crontab is from Debian"},
 		{"/tmp/a", "", Debian, Options{Guess: Debian, Zone: "Europe/Bern"}, "Europe/Bern",
-			"as they did (if this crontab is from Red Hat"},
+			" (if this crontab is from Red Hat"},
 		{"/etc/cron.d/a", "", Cronie, Options{Zone: "Europe/Bern"}, "America/New_York", ""},
 		{"/tmp/a", "", "", Options{Guess: Cronie}, "America/New_York", "(if this crontab is from Debian"},
 		{"/tmp/a", "", Debian, Options{Cron: Cronie}, "America/New_York", ""},

@@ -48,7 +48,7 @@ func pamNotes(entries []cronEntry) (notes []Note) {
 	if len(variables) > 0 {
 		notes = append(notes, Note{
 			Text: "cron also gave its jobs the variables in /etc/environment and /etc/default/locale" +
-				formatNamesInParens(variables) + ": add those that a job needs to its env",
+				formatNamesInParens(variables) + ": add the ones a job needs to its env",
 		})
 	}
 	if len(users) > 0 {

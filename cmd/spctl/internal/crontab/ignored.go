@@ -70,11 +70,11 @@ func (r *crontabParser) insecureFileReason() string {
 	}
 	switch {
 	case attrs.Owner != "root" && attrs.Owner != owner:
-		return fmt.Sprintf("it belongs to %s, and not to %s", attrs.Owner, owner)
+		return fmt.Sprintf("it is owned by %s instead of %s", attrs.Owner, owner)
 	case attrs.Links > 1:
 		return "it has more than one hard link"
 	case r.flavor == Debian && !r.hasUserColumn && attrs.Mode != 0o600:
-		return fmt.Sprintf("its mode is %04o, and not 0600", attrs.Mode)
+		return fmt.Sprintf("its mode is %04o instead of 0600", attrs.Mode)
 	case attrs.Mode&0o022 != 0:
 		return fmt.Sprintf("users other than its owner can write to it (mode %04o)", attrs.Mode)
 	case r.flavor == Cronie && attrs.Mode&0o7533 != 0o400:

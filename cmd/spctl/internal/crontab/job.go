@@ -44,7 +44,7 @@ func mergeEntries(entries []cronEntry, reservedNames []string) (jobs []Job, note
 				notes = append(notes, Note{
 					Source: e.source.Name,
 					Line:   e.line,
-					Text:   "says the same as " + j.Origins[0] + ": it is one job now",
+					Text:   "is identical to " + j.Origins[0] + "; merged into one job",
 				})
 				continue
 			}

@@ -62,9 +62,9 @@ func cutSchedule(body string) (s schedule, rest string, err error) {
 		text, ok := macros[word]
 		switch {
 		case word == "@reboot":
-			return s, "", errors.New("@reboot is not carried over: use a systemd unit to run a command at boot")
+			return s, "", errors.New("@reboot is not imported: use a systemd unit to run a command at boot")
 		case !ok:
-			return s, "", fmt.Errorf("cron does not know %s", word)
+			return s, "", fmt.Errorf("cron does not support %s", word)
 		}
 		return schedule{expr: text}, rest, nil
 	}
@@ -150,7 +150,7 @@ func (f timeFieldSpec) parseValueSet(field string) (set uint64, err error) {
 		}
 		if hasStep {
 			if stepSize, err = strconv.Atoi(step); err != nil || stepSize < 1 || !isRange {
-				return 0, fmt.Errorf("the step in %q needs a range before it, and a number above 0", item)
+				return 0, fmt.Errorf("the step in %q must follow a range and be greater than 0", item)
 			}
 		}
 		if from > to {
@@ -169,7 +169,7 @@ func (f timeFieldSpec) parseValue(text string) (int, error) {
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < f.low || n > f.high || text[0] == '+' {
-		return 0, fmt.Errorf("%q is not from %d to %d", text, f.low, f.high)
+		return 0, fmt.Errorf("%q is not between %d and %d", text, f.low, f.high)
 	}
 	return n, nil
 }

@@ -65,7 +65,7 @@ func (r *crontabParser) detectUserColumn(lines []string) bool {
 			majority = "all"
 		}
 		r.addNote(0, false,
-			"some lines seem to name a user and others don't: read as if %s did; use --system or --personal to choose",
+			"some lines seem to name a user and others don't: assuming %s do; use --system or --personal to choose",
 			majority)
 	}
 	return withUser > withoutUser

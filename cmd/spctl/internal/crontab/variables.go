@@ -49,22 +49,22 @@ func (r *crontabParser) setVariable(line int, name, value string) {
 	case "MAILTO":
 		if value != "" && !slices.Contains(r.reportedMailTo, value) {
 			r.reportedMailTo = append(r.reportedMailTo, value)
-			r.addNote(line, false, "no mail is sent any more (MAILTO=%s): spctl logs JOB shows a job's output", value)
+			r.addNote(line, false, "output is no longer mailed (MAILTO=%s): read it with spctl logs JOB", value)
 		}
 	case "MAILFROM", "CONTENT_TYPE", "CONTENT_TRANSFER_ENCODING":
-		r.addNote(line, false, "%s is left out: it only affects cron's mail", name)
+		r.addNote(line, false, "%s is dropped: it only affects cron's mail", name)
 	case "LOGNAME", "USER":
-		r.addNote(line, false, "%s is left out: it always names the user that runs the job", name)
+		r.addNote(line, false, "%s is dropped: it is always set to the user that runs the job", name)
 	case "RANDOM_DELAY":
 		r.addNote(line, false,
-			"the random delay of up to %s minutes is not carried over: splay: %sm spreads the starts", value, value)
+			"the random delay of up to %s minutes is not imported; add splay: %sm to spread the starts", value, value)
 	default:
 		isDefined := func(other string) bool {
 			return slices.ContainsFunc(r.env, func(v Variable) bool { return v.Name == other })
 		}
 		if found, _ := script.FindUnexpandedShellSyntax(name, value, isDefined); found != "" {
 			r.addNote(line, false,
-				"%s contains %s: cron expands nothing here, and neither does Saltpeter; write the value out",
+				"%s contains %s: neither cron nor Saltpeter expands it; write the full value",
 				name, found)
 		}
 		r.env = slices.DeleteFunc(r.env, func(v Variable) bool { return v.Name == name })
@@ -79,7 +79,7 @@ func (r *crontabParser) setVariable(line int, name, value string) {
 func (r *crontabParser) setZone(line int, value string) {
 	if r.flavor == Debian && (r.flavorCertain || r.opts.Zone != "") {
 		r.addNote(line, false,
-			"CRON_TZ=%s is left out: Debian's cron ignores it, and the jobs below run in %s, as they did%s",
+			"CRON_TZ=%s is dropped: Debian's cron ignores it, so the jobs below still run in %s%s",
 			value, cmp.Or(r.zone, "UTC"), r.cronFlavorHint())
 		return
 	}

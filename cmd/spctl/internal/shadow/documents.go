@@ -98,7 +98,7 @@ func (s *SearchServer) request(ctx context.Context, method, path string, body an
 	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(s.Address, "/")+path,
 		bytes.NewReader(reqBody))
 	if err != nil {
-		return nil, errors.New("the address can't be used") // omit err, which may contain the password
+		return nil, errors.New("invalid search server address") // omit err, which may contain the password
 	}
 	req.Header.Set("Content-Type", "application/json")
 	resp, err := s.Client.Do(req)
@@ -114,7 +114,7 @@ func (s *SearchServer) request(ctx context.Context, method, path string, body an
 		return nil, fmt.Errorf("%s: %w", req.URL.Host, bounded.ShortenError(err))
 	}
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s answers %d: %.300s", req.URL.Host, resp.StatusCode, respBody)
+		return nil, fmt.Errorf("%s returned HTTP %d: %.300s", req.URL.Host, resp.StatusCode, respBody)
 	}
 	page := new(searchPage)
 	if err := json.Unmarshal(respBody, page); err != nil {

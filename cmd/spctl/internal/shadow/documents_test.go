@@ -49,7 +49,7 @@ func TestReadDocuments(t *testing.T) {
 	_, err = ReadFromSearchServer(t.Context(), SearchServer{
 		Address: strings.Replace(server.URL, "://", "://user:secret@", 1), Index: "refuse", Client: server.Client(),
 	}, noon)
-	if err == nil || !strings.Contains(err.Error(), "answers 403") || strings.Contains(err.Error(), "secret") {
+	if err == nil || !strings.Contains(err.Error(), "HTTP 403") || strings.Contains(err.Error(), "secret") {
 		t.Error(err)
 	}
 }

@@ -25,7 +25,7 @@ const maxEntryLength = 64 << 10
 func ReadLogs(dir string, since time.Time) (*RunLog, error) {
 	paths, err := filepath.Glob(filepath.Join(escapeGlob(dir), "*.log*"))
 	if err != nil {
-		return nil, fmt.Errorf("look at %s: %w", dir, err)
+		return nil, fmt.Errorf("access %s: %w", dir, err)
 	}
 	records := &RunLog{}
 	found := false
