@@ -116,7 +116,7 @@ func CheckGroups(groups []string) error {
 	for _, group := range groups {
 		// Group names in the configuration files follow the same rule as job names.
 		if err := CheckJobName(group); err != nil {
-			return fmt.Errorf("%q can't name a group", group)
+			return fmt.Errorf("%q is not a valid group name", group)
 		}
 	}
 	return nil
@@ -136,7 +136,7 @@ func CheckTokenName(name string) error {
 		return !isLetter && !isDigit && !strings.ContainsRune("._-@", c)
 	})
 	if name == "" || len(name) > MaxTokenName || hasInvalidChar {
-		return fmt.Errorf("%q can't name a token (letters, digits, . _ - @, at most %d)", name, MaxTokenName)
+		return fmt.Errorf("%q is not a valid token name (letters, digits, . _ - @, at most %d)", name, MaxTokenName)
 	}
 	return nil
 }

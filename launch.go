@@ -59,7 +59,9 @@ type Launch struct {
 // UnreachedError reports that a launch reached only some of its machines. It maps each unreached machine to the reason.
 type UnreachedError map[string]string
 
-func (u UnreachedError) Error() string { return fmt.Sprintf("%d machines are not reached", len(u)) }
+func (u UnreachedError) Error() string {
+	return fmt.Sprintf("%d machines could not be reached", len(u))
+}
 
 // UnstartedError reports that some machines of a launch can't start a wrapper. Retrying on those machines would not
 // help.

@@ -140,7 +140,7 @@ func TestLeaderStaysIfNoMajorityAgreesOnTime(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		faults := strings.Join(leader.apiBackend.Status(tc.t.Context()).Faults, "; ")
 		if strings.Contains(faults, "leads on") ||
-			!strings.Contains(faults, "nothing starts: no majority of the nodes agrees on the time: set their clocks") {
+			!strings.Contains(faults, "is paused: no majority of the nodes agrees on the time: set their clocks") {
 			t.Errorf("faults while nothing is claimed: %s", faults)
 		}
 		tc.setClockOffset(leader.membership.NodeID, 0)

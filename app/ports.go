@@ -237,7 +237,7 @@ func (a *App) checkPeerPortAvailable() error {
 	ln, err := a.listenTCP("node", a.listenAddrs.Node)
 	if err != nil {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "can't open the node port: %w", err).
-			WithHint("give --bind or --node-port")
+			WithHint("set --bind or --node-port")
 	}
 	return ln.Close()
 }
@@ -283,7 +283,7 @@ func listenUnixSocket(path string, groupID int) (net.Listener, error) {
 	}
 	if c, err := net.DialTimeout("unix", path, time.Second); err == nil {
 		_ = c.Close()
-		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "another node serves the socket %s", path).
+		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "another node is listening on the socket %s", path).
 			WithHint("start this node with a different --socket")
 	}
 	if info, err := os.Lstat(path); err == nil && info.Mode()&fs.ModeSocket == 0 {

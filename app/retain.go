@@ -74,7 +74,7 @@ func (r *retentionProposer) logNewWarnings() {
 	warnings := r.app.retentionWarnings()
 	for _, w := range warnings {
 		if !slices.ContainsFunc(r.loggedWarnings, func(old saltpeter.Alert) bool { return old.Name == w.Name }) {
-			r.app.log.Warn("history is deleted early", "why", w.Text)
+			r.app.log.Warn("history is being deleted early", "why", w.Text)
 		}
 	}
 	r.loggedWarnings = warnings

@@ -76,7 +76,7 @@ func (a *App) runUntilClosed(ctx context.Context) error {
 		case err := <-done:
 			return err
 		case <-time.After(shutdownTimeout):
-			return fmt.Errorf("%w; parts of the node still hang %v later", err, shutdownTimeout)
+			return fmt.Errorf("%w; parts of the node had not stopped after %v", err, shutdownTimeout)
 		}
 	}
 }

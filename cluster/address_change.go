@@ -107,7 +107,7 @@ func (n *Node) isOwnAddressConfirmed() bool {
 // blockRaftIfAddressChanged blocks Raft traffic at startup if this node is at a new address that is not confirmed yet.
 func (n *Node) blockRaftIfAddressChanged() {
 	if !n.isOwnAddressConfirmed() {
-		n.addrState.setRaftBlockedReason(n.describeAddressChange("the others are being asked"))
+		n.addrState.setRaftBlockedReason(n.describeAddressChange("checking with the other nodes"))
 	}
 }
 

@@ -246,7 +246,7 @@ func (n *Node) handleMembershipQuery(ctx context.Context, req JoinRequest) JoinR
 	}
 	if outdated && resp.Outcome != Copied {
 		resp.Outcome = Outdated
-		resp.Reason = fmt.Sprintf("its log ends at entry %d, and %s knows that it had entry %d",
+		resp.Reason = fmt.Sprintf("its log ends at entry %d, but according to %s it previously had entry %d",
 			req.LastIndex, n.cfg.Name, knownIndex)
 		resp.At = n.findDuplicateNodeAddr(ctx, req)
 	}

@@ -419,7 +419,7 @@ func TestOutdatedDetectsOlderCopy(t *testing.T) {
 		if reason := outdated("a"); reason != "" {
 			t.Errorf("one that has all it had: %s", reason)
 		}
-		if reason := outdated("b"); !strings.Contains(reason, "it had entry 1048576") {
+		if reason := outdated("b"); !strings.Contains(reason, "it previously had entry 1048576") {
 			t.Errorf("one that had more: %q", reason)
 		}
 		tc.crash("c")

@@ -159,7 +159,7 @@ func (n *Node) handleFrame(ctx context.Context, f *frame) ([]byte, error) {
 		return binary.BigEndian.AppendUint64(payload, n.raft.LastIndex()), nil
 	case framePeerCall:
 		if n.cfg.PeerHandler == nil {
-			return nil, &remoteHandlerError{Text: fmt.Sprintf("no handler for questions of kind %d", f.kind)}
+			return nil, &remoteHandlerError{Text: fmt.Sprintf("no handler for peer requests of kind %d", f.kind)}
 		}
 		return n.cfg.PeerHandler(ctx, f.kind, f.payload)
 	case frameJoin:

@@ -42,7 +42,7 @@ func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Jo
 			"%s at %s runs with the same data directory: one of the two is a copy. Stop it, and empty its directory",
 			n.displayName(req.ID), resp.At)
 	case !reachedAtNewAddr:
-		resp.Reason = fmt.Sprintf("%s does not reach it at %s", n.cfg.Name, req.Addr)
+		resp.Reason = fmt.Sprintf("%s can't reach it at %s", n.cfg.Name, req.Addr)
 	case req.Settle:
 		resp.Place = AddressConfirmed
 		n.acceptMemberAddressChange(req, resp)

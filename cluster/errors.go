@@ -36,7 +36,7 @@ func (e *NotLeaderError) Error() string {
 	if e.LeaderID == "" {
 		return "not the leader, no leader is known"
 	}
-	return fmt.Sprintf("not the leader, %s at %s is", e.LeaderID, e.LeaderAddr)
+	return fmt.Sprintf("not the leader, the leader is %s at %s", e.LeaderID, e.LeaderAddr)
 }
 
 // Is makes errors.Is(err, ErrNotLeader) true.

@@ -83,13 +83,13 @@ func (n *Node) serveAsLeader(ctx context.Context, term uint64) error {
 	if err == nil {
 		err = errors.New("stopped unexpectedly")
 	}
-	return fmt.Errorf("leader's work: %w", err)
+	return fmt.Errorf("leader tasks: %w", err)
 }
 
 // transferLeadershipOrFail transfers leadership after the leader's work has stopped unexpectedly. If the transfer does
 // not succeed, the node is marked as failed, because a leader that does no work is worse than no leader.
 func (n *Node) transferLeadershipOrFail(ctx context.Context, cause error) {
-	n.log.Error("leader's work ended, transferring leadership", "err", cause)
+	n.log.Error("leader tasks stopped, transferring leadership", "err", cause)
 	if err := n.TransferLeadership(ctx); err != nil && !errors.Is(err, ErrNotLeader) && ctx.Err() == nil {
 		n.fail(fmt.Errorf("%w; transfer leadership: %w", cause, err))
 	}

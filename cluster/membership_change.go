@@ -42,7 +42,7 @@ func (n *Node) lockMembership(ctx context.Context) (unlock func(), err error) {
 func (n *Node) HoldMembers(ctx context.Context, f func(members []Member) error) error {
 	unlock, err := n.lockMembership(ctx)
 	if err != nil {
-		return fmt.Errorf("hold members: %w", err)
+		return fmt.Errorf("lock membership: %w", err)
 	}
 	defer unlock()
 	return f(n.Members())
@@ -66,7 +66,7 @@ func (n *Node) reconcileMembersLoop(ctx context.Context) {
 	for {
 		for _, m := range n.Members() {
 			if err := n.reconcileMember(ctx, m); err != nil && ctx.Err() == nil {
-				n.log.Debug("member not settled", "node", m.ID, "err", err)
+				n.log.Debug("failed to reconcile member", "node", m.ID, "err", err)
 			}
 		}
 		select {

@@ -40,16 +40,16 @@ func newMetrics(contact *leaderContactTracker) *metrics {
 		registry: registry,
 		entries: factory.NewCounterVec(opts("entries_total", "Log entries proposed here, by outcome."),
 			[]string{"outcome"}),
-		commands: factory.NewCounter(opts("commands_total", "Commands committed that were proposed here.")),
+		commands: factory.NewCounter(opts("commands_total", "Committed commands proposed by this node.")),
 		bytes: factory.NewCounter(
-			opts("entry_bytes_total", "Bytes of the entries committed that were proposed here.")),
+			opts("entry_bytes_total", "Bytes of committed entries proposed by this node.")),
 		commitLatency: factory.NewHistogram(prometheus.HistogramOpts{
 			Name:    "saltpeter_cluster_commit_seconds",
-			Help:    "From an entry's proposal to its application.",
+			Help:    "Time from proposing an entry to applying it.",
 			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 14),
 		}),
 		leading: factory.NewGauge(prometheus.GaugeOpts{
-			Name: "saltpeter_cluster_leading", Help: "1 while the leader's work runs here.",
+			Name: "saltpeter_cluster_leading", Help: "1 while this node runs the leader's tasks.",
 		}),
 		calls: factory.NewCounterVec(opts("calls_total", "Requests to the leader sent from here, by outcome."),
 			[]string{"outcome"}),

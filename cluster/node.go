@@ -339,7 +339,7 @@ func (n *Node) markRunning(ctx context.Context) error {
 	default:
 	}
 	if n.runDone != nil {
-		return errors.New("run node: it ran already")
+		return errors.New("run node: already started once")
 	}
 	n.runCtx = ctx
 	n.runDone = make(chan struct{})
@@ -380,8 +380,8 @@ func (n *Node) waitWithShutdownTimeout(wait func()) bool {
 	case <-done:
 		return true
 	case <-time.After(timeout):
-		n.fail(fmt.Errorf("%w: goroutines still run %v after the node's end", ErrStalled, timeout))
-		n.log.Error("goroutines still run", "dur", timeout)
+		n.fail(fmt.Errorf("%w: goroutines still running %v after the node stopped", ErrStalled, timeout))
+		n.log.Error("goroutines still running", "dur", timeout)
 		return false
 	}
 }

@@ -31,7 +31,7 @@ const (
 
 // errNotRunning is the error for Raft's dials between Open and Run. It keeps Raft from requesting votes before the node
 // is running.
-var errNotRunning = errors.New("the node does not run yet")
+var errNotRunning = errors.New("the node is not running yet")
 
 // errConnRejected is wrapped by the errors that explain why an incoming connection was rejected.
 var errConnRejected = errors.New("connection refused")

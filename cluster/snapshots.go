@@ -89,7 +89,7 @@ func (u *gaplessSnapshotStore) verify() error {
 		return nil
 	}
 	damaged = append(damaged,
-		fmt.Errorf("the log begins at entry %d and no snapshot in the data directory reaches it", u.first))
+		fmt.Errorf("the log begins at entry %d and no local snapshot covers the earlier entries", u.first))
 	return fmt.Errorf("%w: %w", ErrStore, errors.Join(damaged...))
 }
 

@@ -88,10 +88,10 @@ func (n *Node) watchdog(ctx context.Context) error {
 		commits.update(isLeader && pending && committed == lastCommitted && !progressing)
 		lastCommitted = committed
 		counters := map[string]stallCounter{
-			"the disk":            disk,
-			"a call of the store": store,
-			"applying an entry":   apply,
-			"a commit":            commits,
+			"the disk":          disk,
+			"a log store call":  store,
+			"applying an entry": apply,
+			"a commit":          commits,
 		}
 		stalled := false
 		for subject, ticks := range counters {

@@ -303,7 +303,7 @@ func TestScheduleWarnsIfNeverDue(t *testing.T) {
 func TestLocalLauncherRejectsUnsupportedTargets(t *testing.T) {
 	for keys, want := range map[string]string{
 		"targets: 'G@os:Debian', target_type: compound": "a.yaml:1:74: error: j.target_type: " +
-			"the local launcher can't match target_type compound (it knows glob, list, pcre",
+			"the local launcher can't match target_type compound (it supports glob, list, pcre",
 		"targets: 'os:Debian', target_type: grain": "a.yaml:1:72: error: j.target_type: " +
 			"the local launcher can't match target_type grain",
 		"targets: 'm[', target_type: pcre": "a.yaml:1:47: error: j.targets: the local launcher can't " +

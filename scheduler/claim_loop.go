@@ -257,7 +257,7 @@ func (c *tickClaimLoop) rewindFutureHighWaterMarks(ctx context.Context, now time
 	}
 	c.leader.log.Warn("high-water marks are in the future, resetting them", "latest", c.latestMark, "now", now.Unix())
 	if err := c.leader.state.PullMarks(ctx, now.Unix()); err != nil {
-		return fmt.Errorf("pull back marks: %w", err)
+		return fmt.Errorf("reset high-water marks: %w", err)
 	}
 	c.syncJobs()
 	return nil

@@ -125,15 +125,15 @@ func (c *clockMonitor) checkSkew(ctx context.Context, check *clockJumpRecoverySt
 	switch {
 	case err != nil:
 		check.skewedSince = time.Time{}
-		c.reportSchedulingPaused(check, "the clock jumped, and nothing starts: "+err.Error())
+		c.reportSchedulingPaused(check, "the clock jumped, so scheduling is paused: "+err.Error())
 		return false, nil //nolint:nilerr // without agreement the leader stays, and says so
 	case alone:
-		c.reportSchedulingPaused(check, "this node is alone and waits until its clock is steady")
+		c.reportSchedulingPaused(check, "this is the only node: waiting for its clock to stabilize")
 		return time.Since(check.lastJump) >= clockSettleDelay, nil
 	case offset.Abs() <= maxSkewAfterJump:
 		return true, nil
 	}
-	c.reportSchedulingPaused(check, fmt.Sprintf("wall clock is %s apart from that of a majority", offset))
+	c.reportSchedulingPaused(check, fmt.Sprintf("wall clock differs from the majority of nodes by %s", offset))
 	if check.skewedSince.IsZero() {
 		check.skewedSince = time.Now()
 	}
@@ -157,7 +157,7 @@ func (c *clockMonitor) reportSchedulingPaused(check *clockJumpRecoveryState, rea
 	c.alarm.Store(&reason)
 	if check.lastLogged.IsZero() || time.Since(check.lastLogged) >= alarmLogInterval {
 		check.lastLogged = time.Now()
-		c.log.Error("nothing is claimed", "err", reason)
+		c.log.Error("scheduling is paused", "err", reason)
 	}
 }
 

@@ -104,7 +104,7 @@ func (r *rebootDetector) run(ctx context.Context) {
 		ends := r.findRebootedTargets(view, r.leader.clock.now())
 		for run, runEnds := range ends {
 			if err := r.leader.state.EndTargets(ctx, run, runEnds); err != nil && ctx.Err() == nil {
-				r.leader.log.Warn("can't record yet that a command ended when its machine restarted",
+				r.leader.log.Warn("can't yet record that a machine restart ended a command",
 					"run", run, "err", err)
 			}
 		}
@@ -238,7 +238,7 @@ func (r *rebootDetector) probeBootIDs(ctx context.Context, view View, targets []
 			callCtx, cancel := context.WithTimeout(ctx, settings.StartWindow/3)
 			err := launcher.Publish(callCtx, launch, job, settings.StartWindow)
 			cancel()
-			r.leader.log.Debug("machines with a silent wrapper are asked whether they were restarted",
+			r.leader.log.Debug("checking whether machines with a silent wrapper have restarted",
 				"run", launch.RunID, "machines", len(launch.Machines), "err", err)
 		}
 	}

@@ -40,7 +40,7 @@ func (r *runController) matchMachines(
 	}
 	if unresponsive {
 		if last := r.fallbackMachinesFromLastRun(settings, run, job); len(last) > 0 {
-			r.leader.log.Debug("the launcher is silent: targets are those of the last run",
+			r.leader.log.Debug("the launcher is not responding: using the last run's targets",
 				"run", run.ID, "machines", len(last))
 			return last, nil
 		}
@@ -50,7 +50,7 @@ func (r *runController) matchMachines(
 		return matched, err
 	}
 	if last := r.fallbackMachinesFromLastRun(settings, run, job); len(last) > 0 {
-		r.leader.log.Warn("targets can't be matched: using those of the last run",
+		r.leader.log.Warn("targets can't be matched: using the last run's targets",
 			"run", run.ID, "machines", len(last), "err", err)
 		return last, nil
 	}

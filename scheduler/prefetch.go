@@ -232,7 +232,7 @@ func (p *targetPrefetcher) resolveTargets(
 		entry.failingSince = now
 	}
 	if err != nil {
-		p.leader.log.Debug("match targets before they are due", "job", job.Name, "err", err)
+		p.leader.log.Debug("failed to prefetch targets", "job", job.Name, "err", err)
 		return nil, false
 	}
 	entry.machines = matched

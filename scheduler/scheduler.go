@@ -161,7 +161,7 @@ type Options struct {
 // Errors returned by this package.
 var (
 	// ErrNotLeading means that this node is not the leader, or lost leadership before the request completed.
-	ErrNotLeading = &saltpeter.Error{Code: saltpeter.CodeNoLeader, Message: "this node does not lead"}
+	ErrNotLeading = &saltpeter.Error{Code: saltpeter.CodeNoLeader, Message: "this node is not the leader"}
 	// ErrClockSkew means that the leadership ended because this node's wall clock kept disagreeing with a majority of
 	// nodes.
 	ErrClockSkew = errors.New("wall clock keeps disagreeing with the majority of nodes")

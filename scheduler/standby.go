@@ -71,7 +71,7 @@ func (p *launchPublisher) deliverToMachines(ctx context.Context) {
 		return
 	}
 	if late := p.keepTargetsAwaitingWrapper(dispatched); late != nil {
-		p.controller.leader.log.Debug("waiting wrappers did not ask",
+		p.controller.leader.log.Debug("waiting wrappers did not request their start in time",
 			"run", p.launch.RunID, "machines", len(late.Machines))
 		p.publishWithRetry(ctx, late)
 	}

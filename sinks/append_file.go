@@ -8,7 +8,7 @@ import (
 )
 
 // errDirUnwritable means that no file can be created in the log directory.
-var errDirUnwritable = errors.New("log directory can't be written to")
+var errDirUnwritable = errors.New("log directory is not writable")
 
 // bufferedLogFile is a log file that buffers appended records. It stays open while one batch of events is written.
 type bufferedLogFile struct {
@@ -118,7 +118,7 @@ func (a *bufferedLogFile) reopenIfRotated() error {
 		a.size = size
 		return a.batch.updateCheckpoint(a)
 	case err != nil && !isNotExist(err):
-		return fmt.Errorf("look at log: %w", err)
+		return fmt.Errorf("stat log: %w", err)
 	}
 	if err := a.sync(); err != nil {
 		return err

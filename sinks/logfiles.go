@@ -96,7 +96,7 @@ func (l *LogFiles) Run(ctx context.Context) error {
 		}
 		switch {
 		case err != nil:
-			l.warnThrottled("job logs are behind: trying again", "err", err)
+			l.warnThrottled("writing job logs failed, will retry", "err", err)
 			waitForWakeOrTimeout(ctx, nil, l.opts.Retry)
 		case !more:
 			waitForWakeOrTimeout(ctx, nil, l.pauseAfterBatch(time.Since(start)))
@@ -104,7 +104,7 @@ func (l *LogFiles) Run(ctx context.Context) error {
 		}
 	}
 	if err := l.saveCursorOnShutdown(); err != nil {
-		l.log.Warn("job log cursor not saved: the last records are written again at the next start", "err", err)
+		l.log.Warn("failed to save the job log cursor: the last records will be repeated after a restart", "err", err)
 	}
 	return nil
 }

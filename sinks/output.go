@@ -77,7 +77,7 @@ func (r *Renderer) writeReadError(readErr error, hasOutput bool) error {
 	}
 	text := "output can't be read: " + ApplyCarriageReturns(readErr.Error())
 	if errors.Is(readErr, ErrOutputGone) {
-		text = "output is gone: the limits of the history have dropped this run"
+		text = "output is gone: this run was deleted to stay within the history limits"
 	}
 	if hasOutput {
 		return r.write([]byte(noteInBrackets(text, "")))

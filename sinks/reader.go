@@ -301,7 +301,7 @@ func (r *Reader) replicateCursor(ctx context.Context) {
 	r.saved = r.cursorForNextLeader()
 	r.savedAt = time.Now()
 	if err := r.Marks.Move(ctx, r.saved); err != nil && ctx.Err() == nil {
-		r.Log.Debug("save how far events were brought", "reader", r.Name, "err", err)
+		r.Log.Debug("failed to save the delivery cursor", "reader", r.Name, "err", err)
 	}
 }
 

@@ -162,9 +162,9 @@ func TestResultRecordOutput(t *testing.T) {
 			"m\n[1 bytes left out]\n\n[2 bytes left out]\nid"},
 		{"gap after a long beginning", long + "tail", []saltpeter.Gap{{Offset: int64(len(long)), Bytes: 9}}, nil,
 			long + "\n[9 bytes left out]\ntail"},
-		{"gone", "", nil, ErrOutputGone, "[output is gone: the limits of the history have dropped this run]"},
+		{"gone", "", nil, ErrOutputGone, "[output is gone: this run was deleted to stay within the history limits]"},
 		{"gone meanwhile", "ab\rcd", nil, ErrOutputGone,
-			"cd\n[output is gone: the limits of the history have dropped this run]\n"},
+			"cd\n[output is gone: this run was deleted to stay within the history limits]\n"},
 		{"unreadable", "ab\n", nil, errors.New("bad disk"), "ab\n\n[output can't be read: bad disk]\n"},
 	}
 	for _, tt := range tests {

@@ -34,7 +34,7 @@ const (
 	maxReportBackoff = 200 * time.Millisecond
 )
 
-var errResponseMismatch = errors.New("answers don't fit the reports")
+var errResponseMismatch = errors.New("responses don't match the reports")
 
 // updateBatcher combines the updates of all sessions into batches, and sends each batch to the leader in one Report
 // call. At any time, a target is either waiting in the queue or part of one call, never both.

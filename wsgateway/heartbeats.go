@@ -47,7 +47,7 @@ func (h *heartbeatForwarder) run(ctx context.Context) {
 		case <-ticker.C:
 		}
 		if err := h.flush(ctx); err != nil && ctx.Err() == nil {
-			h.log.Debug("heartbeats not taken", "err", err)
+			h.log.Debug("failed to report heartbeats", "err", err)
 		}
 	}
 }

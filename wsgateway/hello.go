@@ -132,7 +132,7 @@ func (s *session) fetchAndSendLaunchRuns(ctx context.Context) error {
 	case err != nil && saltpeter.CodeOf(err) == saltpeter.CodeNotFound:
 		return s.rejectHello("no such launch")
 	case err != nil:
-		s.gateway.log.Debug("hello not answered", "launch", s.wrapper.info.Launch.String(), "err", err)
+		s.gateway.log.Debug("no leader response to hello", "launch", s.wrapper.info.Launch.String(), "err", err)
 		return s.sendRetry(0, "no answer from the leader")
 	case len(runs) > s.gateway.limits.Runs:
 		return newProtocolViolation("too many runs in one launch")

@@ -49,7 +49,7 @@ func (h *legacyWrapperHandler) serve(ctx context.Context, w http.ResponseWriter,
 	case h.connSlots <- struct{}{}:
 		defer func() { <-h.connSlots }()
 	default:
-		http.Error(w, "too many wrappers of the Python program", http.StatusServiceUnavailable)
+		http.Error(w, "too many connections from Python Saltpeter wrappers", http.StatusServiceUnavailable)
 		return
 	}
 	// The origin check is skipped because this handler neither reveals nor changes anything.

@@ -158,7 +158,8 @@ func (s *session) requestStartGrant(
 		err = errGrantWithoutSpec
 	}
 	if err != nil {
-		s.gateway.log.Debug("start not answered", "run", target.ref.Run, "target", target.ref.Target, "err", err)
+		s.gateway.log.Debug("no leader response to start",
+			"run", target.ref.Run, "target", target.ref.Target, "err", err)
 		return s.sendRetry(msg.Run, "no answer from the leader")
 	}
 	if resp.After > 0 {
@@ -218,7 +219,8 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 	defer cancel()
 	resp, err := s.gateway.cfg.Leader.Resume(ctx, saltpeter.ResumeRequest{Ref: target.ref, Nonce: nonce})
 	if err != nil {
-		s.gateway.log.Debug("resume not answered", "run", target.ref.Run, "target", target.ref.Target, "err", err)
+		s.gateway.log.Debug("no leader response to resume",
+			"run", target.ref.Run, "target", target.ref.Target, "err", err)
 		// The peer may be the grant holder, so allow it enough time to repeat the request.
 		if err := s.resetAuthDeadline(); err != nil {
 			return err
@@ -313,7 +315,8 @@ func (s *session) handleJobLockConflict(ctx context.Context, msg *wire.Message) 
 	defer cancel()
 	err = s.gateway.cfg.Leader.Lock(ctx, saltpeter.LockRefusal{Sight: wrapper.info, Ref: target.ref, Text: msg.Text})
 	if err != nil {
-		s.gateway.log.Debug("lock not answered", "run", target.ref.Run, "target", target.ref.Target, "err", err)
+		s.gateway.log.Debug("no leader response to lock",
+			"run", target.ref.Run, "target", target.ref.Target, "err", err)
 		return s.sendRetry(msg.Run, "no answer from the leader")
 	}
 	return s.send(&wire.Message{Type: wire.TypeAck, Run: msg.Run, Ended: true})

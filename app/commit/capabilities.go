@@ -19,7 +19,7 @@ import (
 
 // ErrTooOld is wrapped by the error for a command that some member's version does not support yet. Callers can fall
 // back to an older command if there is one, or try again after the upgrade.
-var ErrTooOld = errors.New("a member's program is too old")
+var ErrTooOld = errors.New("a member's version is too old")
 
 // VersionInfo describes the version and capabilities of a node's binary.
 type VersionInfo struct {

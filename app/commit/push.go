@@ -68,7 +68,7 @@ func NewFinishPushHandler(s *scheduler.Scheduler) func(context.Context, FinishPu
 // finishPush commits the last part of an uploaded configuration, on behalf of the user who uploaded it.
 func (l *Leadership) finishPush(ctx context.Context, req *FinishPushRequest, now time.Time) error {
 	if req.Part == nil {
-		return errors.New("a push without its last part")
+		return errors.New("the push is missing its last part")
 	}
 	env := l.committer.actorEnvelope(req.By)
 	env.Term, env.Millis = l.term, now.UnixMilli()

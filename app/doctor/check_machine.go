@@ -184,7 +184,7 @@ func (c *machineChecker) checkWrapperRan() bool {
 	switch {
 	case m.SelfCheckErr != nil:
 		c.addFinding(api.LevelFail, "wrapper", "see the findings for the masters",
-			"it could not be asked about its wrapper: %s", health.OneLine(m.SelfCheckErr))
+			"failed to check its wrapper: %s", health.OneLine(m.SelfCheckErr))
 	case m.Reply == nil:
 		c.addFinding(api.LevelFail, "wrapper",
 			"a busy minion answers late: try again, or see /var/log/salt/minion there",
@@ -199,7 +199,7 @@ func (c *machineChecker) checkWrapperRan() bool {
 		c.addFinding(api.LevelFail, "wrapper", "remove it there, then: "+c.installHint(), "%s on %s is a directory",
 			c.wrapperPath, m.ID)
 	case m.Reply.Code == saltclient.ExitUnusable && strings.Contains(m.Reply.Stderr, saltclient.MsgNotExecutable):
-		c.addFinding(api.LevelFail, "wrapper", c.installHint(), "%s on %s has no mode that lets it be executed",
+		c.addFinding(api.LevelFail, "wrapper", c.installHint(), "%s on %s has no execute permission",
 			c.wrapperPath, m.ID)
 	case m.Reply.Code == saltclient.ExitUnusable:
 		c.addFinding(api.LevelFail, "wrapper",
@@ -233,9 +233,11 @@ func (c *machineChecker) checkWrapperVersion(report *wire.CheckReport) bool {
 	switch {
 	case report.Protocol != wire.Version:
 		c.addFinding(api.LevelFail, "wrapper", "upgrade both to the same release: "+c.installHint(),
-			"sp_wrapper %s speaks protocol version %d, the nodes %d", report.Version, report.Protocol, wire.Version)
+			"sp_wrapper %s uses protocol version %d, but the nodes use %d",
+			report.Version, report.Protocol, wire.Version)
 	case strings.TrimPrefix(report.Version, "v") != nodeVersion:
-		c.addFinding(api.LevelWarn, "wrapper", "finish the upgrade: "+c.installHint(), "sp_wrapper is %s, the node %s",
+		c.addFinding(api.LevelWarn, "wrapper", "finish the upgrade: "+c.installHint(),
+			"sp_wrapper is version %s, but the node is %s",
 			report.Version, nodeVersion)
 	default:
 		c.addFinding(api.LevelOK, "wrapper", "", "sp_wrapper %s at %s",
@@ -335,7 +337,7 @@ func (c *machineChecker) checkGateways(dialed []wire.DialCheckResult) {
 	}
 	for i := range dialed {
 		if d := &dialed[i]; d.Result != wire.DialOK {
-			c.addFinding(level, "gateway", dialHints[d.Result], "%s does not reach %s: %s after %d ms (%s)",
+			c.addFinding(level, "gateway", dialHints[d.Result], "%s can't reach %s: %s after %d ms (%s)",
 				c.machine.ID, d.URL, d.Result, d.Millis, oneLineExcerpt(d.Detail))
 		}
 	}

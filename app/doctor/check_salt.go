@@ -37,7 +37,7 @@ func (f *findings) checkMasters(states []saltclient.MasterState) {
 		f.Add(api.LevelFail, "launcher", "",
 			"start a node on a Salt master, set salt_api in saltpeter_config, "+
 				"or set launcher: local there to simulate the machines on this host",
-			"no node runs on a Salt master and no endpoint is given: nothing can be started")
+			"no node runs on a Salt master and no salt-api endpoint is configured: nothing can be started")
 		return
 	}
 	anyMasterWorks := slices.ContainsFunc(states, func(s saltclient.MasterState) bool { return s.Err == nil })
@@ -64,7 +64,7 @@ func (f *findings) checkMasters(states []saltclient.MasterState) {
 		}
 		if errors.Is(states[i].Err, saltclient.ErrDenied) {
 			hint = "the node must run as the master's user, or its API user needs the rights that spctl help salt " +
-				"names, and netapi_enable_clients must name local_async, runner and wheel"
+				"lists, and netapi_enable_clients must include local_async, runner and wheel"
 		}
 		f.Add(level, "master", "", hint, "%s", health.OneLine(states[i].Err))
 	}
@@ -101,7 +101,7 @@ func (f *findings) checkMasterHealth(name string, h *saltclient.Health) {
 	// If the keys could not be counted, Notes explains that instead.
 	if h.Minions == 0 && h.Notes == "" {
 		f.Add(api.LevelWarn, "master", "", "accept the minions' keys: salt-key -L, salt-key -a MINION",
-			"%s has accepted no key", name)
+			"%s has no accepted keys", name)
 	}
 	if h.Notes != "" {
 		f.Add(api.LevelWarn, "master", "", "", "%s: %s", name, h.Notes)
@@ -171,7 +171,7 @@ func (f *findings) checkGatewayURLs(
 		}
 		if usesSalt && slices.ContainsFunc(addrs, isLoopbackOrUnspecified) {
 			f.Add(api.LevelWarn, "gateway", "",
-				"give the nodes addresses that machines reach: --advertise, or default_saltpeter_server_host in "+
+				"give the nodes addresses that machines can reach: --advertise, or default_saltpeter_server_host in "+
 					"saltpeter_config",
 				"wrappers are sent to %s, which other hosts can't reach", rawURL)
 		}

@@ -176,7 +176,7 @@ func TestDiagnoseMachines(t *testing.T) {
 				"fail wrapper: /usr/local/bin/sp_wrapper on folder is a directory: remove it there, then: "+
 					"salt 'folder' state.apply")
 			assertHasPrefixes(t, checkLines(&h, "mode"),
-				"fail wrapper: /usr/local/bin/sp_wrapper on mode has no mode that lets it be executed: "+
+				"fail wrapper: /usr/local/bin/sp_wrapper on mode has no execute permission: "+
 					"salt 'mode' state.apply")
 			assertHasPrefixes(t, checkLines(&h, "anew"),
 				"fail key: minion anew does not answer, and a new key of that id is denied on n-a, n-b, "+
@@ -209,11 +209,11 @@ func TestDiagnoseMachines(t *testing.T) {
 			assertHasPrefixes(t, checkLines(&h, "state"),
 				"fail state: the wrapper can't write its state to /s: read-only file system")
 			assertHasPrefixes(t, checkLines(&h, "cutoff"),
-				"fail gateway: cutoff does not reach wss://a: timeout after 6000 ms",
-				"fail gateway: cutoff does not reach wss://b: pin-mismatch")
-			assertHasPrefixes(t, checkLines(&h, "half"), "warn gateway: half does not reach wss://b: refused")
+				"fail gateway: cutoff can't reach wss://a: timeout after 6000 ms",
+				"fail gateway: cutoff can't reach wss://b: pin-mismatch")
+			assertHasPrefixes(t, checkLines(&h, "half"), "warn gateway: half can't reach wss://b: refused")
 			assertHasPrefixes(t, checkLines(&h, "clock"), "warn clock: the clock of clock is -1m30s off",
-				"warn wrapper: sp_wrapper is 0.0.1")
+				"warn wrapper: sp_wrapper is version 0.0.1")
 			if text := fmt.Sprint(h); strings.Contains(text, "canary") {
 				t.Errorf("it shows a minion's environment: %s", text)
 			}
@@ -344,7 +344,7 @@ func TestDiagnoseWithoutMaster(t *testing.T) {
 			t.Fatalf("%+v, %v", h, err)
 		}
 		assertHasPrefixes(t, checkLines(&h, ""),
-			"fail launcher: no node runs on a Salt master and no endpoint is given")
+			"fail launcher: no node runs on a Salt master and no salt-api endpoint is configured")
 	})
 }
 

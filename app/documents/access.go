@@ -56,7 +56,7 @@ func newHTTPClient(access *saltpeter.SearchAccess) (*http.Client, error) {
 // checkProxyResponse returns an error that names the proxy if the proxy rejected a CONNECT request.
 func checkProxyResponse(_ context.Context, proxyURL *url.URL, _ *http.Request, resp *http.Response) error {
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("the proxy %s answers %.100s", proxyURL.Host, resp.Status)
+		return fmt.Errorf("the proxy %s returned %.100s", proxyURL.Host, resp.Status)
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ func TestHTTPClientUsesProxy(t *testing.T) {
 	for address, want := range map[string]string{
 		"http://chat.invalid:8099/x": "http://chat.invalid:8099/x for Basic c3A6aHVudGVyMg==",
 		"https://chat.invalid/x": "the proxy " + strings.TrimPrefix(fakeProxy.URL, "http://") +
-			" answers 403 Forbidden",
+			" returned 403 Forbidden",
 	} {
 		var text []byte
 		resp, err := client.Get(address)

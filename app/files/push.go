@@ -219,7 +219,7 @@ func newOutdatedFilesError(view *fsm.View, baseRevision uint64, changes *api.Con
 		})
 	}
 	reverted := api.ConfigChanges{Changed: changedSince(changes.Changed), Removed: changedSince(changes.Removed)}
-	hint := fmt.Sprintf("update them, or replace revision %d with them as they are: --from %[1]d", active.Number)
+	hint := fmt.Sprintf("update the files, or use them unchanged to replace revision %d: --from %[1]d", active.Number)
 	if !reverted.Empty() {
 		hint = fmt.Sprintf("they would undo the changes since revision %d: %s\n%s",
 			baseRevision, reverted.String(), hint)

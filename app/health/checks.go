@@ -121,7 +121,7 @@ func CheckCluster(status *api.Cluster, reports map[string]HostReport, duplicates
 		if leader == nil {
 			f.Add(api.LevelOK, "member", m.Name, "", "answers")
 		} else {
-			f.Add(api.LevelOK, "member", m.Name, "", "answers, is caught up, and agrees with the leader")
+			f.Add(api.LevelOK, "member", m.Name, "", "is reachable, caught up, and consistent with the leader")
 		}
 	}
 	if status.ConfigSource == api.SourcePushed {
@@ -177,7 +177,7 @@ func (f *Findings) checkMember(m, leader *api.ClusterMember) {
 		return
 	}
 	if m.Version != "" && leader.Version != "" && m.Version != leader.Version {
-		f.Add(api.LevelWarn, "version", m.Name, "finish the upgrade", "runs %s, the leader %s",
+		f.Add(api.LevelWarn, "version", m.Name, "finish the upgrade", "runs %s, but the leader runs %s",
 			m.Version, leader.Version)
 	}
 }
@@ -229,7 +229,7 @@ func (f *Findings) checkTimeZones(node, nodeZones, leaderZones string) {
 	if leaderZones != "" && nodeZones != leaderZones {
 		f.Add(api.LevelWarn, "zones", node,
 			"finish the upgrade: jobs in a zone whose rules changed run at other times while this node is the leader",
-			"uses the time zone data of %s, the leader that of %s", cmp.Or(nodeZones, "its host"), leaderZones)
+			"uses time zone data from %s, but the leader's is from %s", cmp.Or(nodeZones, "its host"), leaderZones)
 	}
 }
 

@@ -78,9 +78,9 @@ func TestCheckCluster(t *testing.T) {
 		}, api.LevelFail, "certificate/n2/API: expired"},
 		"other zones": {func(_ *api.Cluster, r map[string]HostReport) { r["n2"] = HostReport{Zones: "2024a"} },
 			api.LevelWarn,
-			"zones/n2/of 2024a, the leader that of 2025c"},
+			"zones/n2/from 2024a, but the leader's is from 2025c"},
 		"host's zones": {func(_ *api.Cluster, r map[string]HostReport) { r["n3"] = HostReport{} }, api.LevelWarn,
-			"zones/n3/of its host"},
+			"zones/n3/from its host"},
 		"faults": {func(_ *api.Cluster, r map[string]HostReport) {
 			r["n1"] = HostReport{Faults: []string{"store failed"}}
 		}, api.LevelFail, "node/n1/store failed"},

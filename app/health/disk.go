@@ -240,7 +240,7 @@ func (g *DiskGuard) createReserveFile(size int64) {
 	}
 	err = unix.Fallocate(int(f.Fd()), 0, 0, size)
 	if err = errors.Join(err, f.Close()); err != nil {
-		g.log.Debug("no reserve on this file system", "err", err)
+		g.log.Debug("can't reserve disk space on this file system", "err", err)
 		// The file prevents further attempts, which is right only if the file system can never allocate space.
 		if !errors.Is(err, errors.ErrUnsupported) {
 			_ = os.Remove(g.reserveFilePath())

@@ -69,7 +69,7 @@ func (k *LaunchKeys) Secrets(id saltpeter.LaunchID) (token, pin string, err erro
 	token, caPin, ok := k.Keyring.LaunchCredentials(key, view.Epoch(), k.Cluster, id.String())
 	if !ok {
 		return "", "", saltpeter.Errorf(saltpeter.CodeConfig,
-			"launch %s was made under the key %s, which %s does not list", id, key, k.Path)
+			"launch %s was created with key %s, which %s does not list", id, key, k.Path)
 	}
 	return token, caPin.String(), nil
 }

@@ -152,7 +152,7 @@ func (l *Leader) lookupGrantDecision(
 ) (outcome fsm.GrantResult, decided bool, err error) {
 	target, _ := l.options.State.View().Target(ref)
 	if l.options.Scheduler.Doubts(ref) && target.Nonce != nonce {
-		return fsm.GrantResult{Refusal: "another wrapper was granted this start, and is silent"}, true, nil
+		return fsm.GrantResult{Refusal: "another wrapper was granted this start and is not responding"}, true, nil
 	}
 	_, decided = l.options.State.View().DecidedGrant(ref, info, nonce)
 	if !decided {

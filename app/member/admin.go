@@ -18,7 +18,7 @@ func (o *ClusterAdmin) Init(ctx context.Context, by saltpeter.Actor, force bool)
 	if err != nil {
 		return api.ClusterBegun{}, err
 	}
-	o.Log.Info("cluster begun", "cluster", id, "actor", by.Name)
+	o.Log.Info("cluster initialized", "cluster", id, "actor", by.Name)
 	out := api.ClusterBegun{ID: id, Node: o.Roster.Name}
 	if addr, err := o.Membership.opts.Node.AdvertiseNode(stubDNSLookup); err == nil {
 		out.Address = addr

@@ -69,7 +69,7 @@ func (a *Admitter) ForgetFormerMembers(ctx context.Context, env fsm.Envelope) er
 		return nil
 	})
 	if errors.Is(err, commit.ErrTooOld) {
-		a.Log.Debug("records of nodes that are no members stay", "err", err)
+		a.Log.Debug("can't remove the records of former members yet", "err", err)
 		return nil
 	}
 	return err
@@ -146,7 +146,7 @@ func (a *Admitter) Remove(ctx context.Context, req AdminRequest) (AdminResponse,
 	out := AdminResponse{ID: m.ID, Name: name, Term: a.Node.Status().Term}
 	// If this fails, the leader's housekeeping tries again.
 	if err := a.ForgetFormerMembers(ctx, a.Committer.LeaderEnvelope(out.Term)); err != nil {
-		a.Log.Debug("removed node not forgotten yet", "node", name, "err", err)
+		a.Log.Debug("failed to delete the removed node's record, will retry", "node", name, "err", err)
 	}
 	for _, m := range a.Node.Members() {
 		if m.Voter {

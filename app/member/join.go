@@ -35,7 +35,7 @@ func (m *Membership) joinUntilAdmitted(ctx context.Context) error {
 			_, err := m.saveClusterIDAndRestart(verdict.ClusterID, false)
 			// The node has just entered another cluster and is already restarting.
 			if saltpeter.CodeOf(err) == saltpeter.CodeConflict {
-				m.opts.Log.Warn("admission could not be applied", "err", err)
+				m.opts.Log.Warn("admitted, but this node has already joined another cluster", "err", err)
 				return nil
 			}
 			return err
@@ -59,7 +59,7 @@ func (m *Membership) joinUntilAdmitted(ctx context.Context) error {
 // restartWithNewID gives this node a new ID and restarts it. This separates cloned hosts, which all have the same ID.
 // It applies only to a node that is not a member yet, so no data is tied to the old ID.
 func (m *Membership) restartWithNewID(reason string) error {
-	m.opts.Log.Warn("this node takes a new id", "reason", reason)
+	m.opts.Log.Warn("assigning a new id to this node", "reason", reason)
 	return m.restartWithUpdatedIdentity(func(id *nodeIdentity) error {
 		if id.ClusterID == "" {
 			id.NodeID = uuid.New()

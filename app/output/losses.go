@@ -99,7 +99,7 @@ func (l *LossTracker) AbandonLost(ctx context.Context, leader Leadership) error 
 		}
 		_, err := leader.Propose(ctx, cluster.Normal, cmd)
 		if errors.Is(err, commit.ErrTooOld) {
-			s.log.Debug("lost segments are not given up yet", "err", err)
+			s.log.Debug("can't mark segments as lost until all nodes are upgraded", "err", err)
 			continue
 		}
 		if err != nil {

@@ -104,7 +104,7 @@ func (r *Reader) fetchChunk(off int64, size int) (outputChunk, error) {
 	}
 	return outputChunk{}, &saltpeter.Error{
 		Code:    saltpeter.CodeNoLeader,
-		Message: "this node has not fetched the output yet, and no other answers",
+		Message: "this node has not fetched the output yet, and no other node answers",
 		Err:     errors.Join(errs...),
 		Hint:    "try again, or ask another node",
 	}

@@ -116,7 +116,7 @@ func Ask[Resp any](ctx context.Context, c *Client, id string, kind Kind, req any
 	defer cancel()
 	payload, err := cbor.Marshal(req)
 	if err != nil {
-		return resp, fmt.Errorf("encode question: %w", err)
+		return resp, fmt.Errorf("encode request: %w", err)
 	}
 	b, err := c.cluster.Ask(ctx, id, kind.priority, kind.Number, payload)
 	if err != nil {

@@ -53,7 +53,7 @@ func (h *Handlers) ServeNode(ctx context.Context, number byte, payload []byte) (
 }
 
 func unknownKindError(number byte) error {
-	return fmt.Errorf("request of kind %d, which this version does not know", number)
+	return fmt.Errorf("this version does not support requests of kind %d", number)
 }
 
 // leaderResponse is the leader's response to a request. It holds either a body or a user-facing error.

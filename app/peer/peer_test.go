@@ -103,7 +103,7 @@ func TestAskLeaderResponses(t *testing.T) {
 			t.Errorf("link %t: another error came as %v", remote, err)
 		}
 		if _, err := AskLeader[int](t.Context(), c, Report, 1); err == nil ||
-			!strings.Contains(err.Error(), "does not know") {
+			!strings.Contains(err.Error(), "does not support") {
 			t.Errorf("link %t: a kind that nobody answers: %v", remote, err)
 		}
 	}

@@ -112,7 +112,7 @@ func (c *Connections) Run(ctx context.Context) error {
 
 // These are the message and hint that users see when the settings select Salt but no master is available.
 const (
-	NoMaster     = "no Salt connection: no node runs on a Salt master and no endpoint is given"
+	NoMaster     = "no Salt connection: no node runs on a Salt master and no salt-api endpoint is configured"
 	NoMasterHint = "start a node on a Salt master, set salt_api in saltpeter_config, " +
 		"or set launcher: local in saltpeter_config to simulate the machines on this host"
 )

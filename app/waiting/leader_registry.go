@@ -280,7 +280,7 @@ func (r *LeaderRegistry) dispatchToNode(ctx context.Context, node string, dispat
 	if err == nil {
 		return missed
 	}
-	r.Log.Debug("launch was not handed over", "node", node, "err", err)
+	r.Log.Debug("failed to forward launch to node", "node", node, "err", err)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.removeNode(node)

@@ -71,7 +71,7 @@ func runMain() int {
 			"Other uses, each with --help:\n"+
 			"  saltpeter demo      try it: three nodes with sample jobs on this host\n"+
 			"  saltpeter recover   make this stopped node the only member of its cluster, "+
-			"after most are permanently lost\n", fs.FlagUsages())
+			"after the majority is permanently lost\n", fs.FlagUsages())
 	}
 	if code, ok := parseFlags(fs, os.Args[1:]); !ok {
 		return code

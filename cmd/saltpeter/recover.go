@@ -18,7 +18,7 @@ import (
 func runRecover(args []string) int {
 	fs := pflag.NewFlagSet("saltpeter recover", pflag.ContinueOnError)
 	config.AddFlags(fs)
-	assumeYes := fs.BoolP("yes", "y", false, "do not ask")
+	assumeYes := fs.BoolP("yes", "y", false, "do not ask for confirmation")
 	dryRun := fs.Bool("dry-run", false, "show what would be done, change nothing")
 	fs.Usage = func() {
 		printStdout(
@@ -49,7 +49,7 @@ func recoverWithConfirmation(node config.Node, assumeYes, dryRun bool) error {
 		printStdout("This node is already recovered: start it.\n")
 		return nil
 	}
-	printStdout("Cluster %s as node %s knows it: %d members, log up to index %d (term %d).\n",
+	printStdout("Cluster %s, according to node %s: %d members, log up to index %d (term %d).\n",
 		info.ClusterID, info.NodeID, len(info.Members), info.LastIndex, info.LastTerm)
 	for _, m := range info.Members {
 		status := "lost: it must never start again with its old data directory"
@@ -58,7 +58,7 @@ func recoverWithConfirmation(node config.Node, assumeYes, dryRun bool) error {
 		}
 		printStdout("  %s  %s  %s\n", m.ID, m.Addr, status)
 	}
-	printStdout("Everything in this node's log is kept, even entries that no majority had. " +
+	printStdout("Everything in this node's log is kept, even entries never confirmed by a majority. " +
 		"Entries that only the others had are LOST.\n" +
 		"At its next start a new epoch begins: unfinished runs end as 253 (restored), " +
 		"earlier scheduled times are not caught up,\n" +
@@ -84,7 +84,7 @@ func recoverWithConfirmation(node config.Node, assumeYes, dryRun bool) error {
 func confirmClusterID(id string) error {
 	if _, err := unix.IoctlGetTermios(int(os.Stdin.Fd()), unix.TCGETS); err != nil {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "this needs confirmation").
-			WithHint("there is no terminal to ask on: give -y")
+			WithHint("no terminal to prompt on: use -y")
 	}
 	printStdout("Type the cluster's UUID to continue: ")
 	line, err := bufio.NewReader(os.Stdin).ReadString('\n')

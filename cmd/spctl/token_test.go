@@ -80,7 +80,7 @@ func TestTokenCommands(t *testing.T) {
 		{port, admin.Secret, []string{"start", "backup_databases", "-o", "json"}, 0, `"actor":"boss"`, ""},
 		{port, admin.Secret, []string{"token"}, 0, "ci", ""},
 		{socket, "", []string{"token", "create", "ci", "--role", "viewer"}, 5, "", `token "ci" already exists`},
-		{socket, "", []string{"token", "create", "c i", "--role", "viewer"}, 2, "", `"c i" can't name a token`},
+		{socket, "", []string{"token", "create", "c i", "--role", "viewer"}, 2, "", `"c i" is not a valid token name`},
 		{socket, "", []string{"token", "create", "x"}, 2, "", `--role "" is not a role: use viewer, operator or admin`},
 		{socket, "", []string{"token", "create", "x", "--role", "root"}, 2, "", `--role "root" is not a role`},
 		{socket, "", []string{"token", "create", "x", "--role", "admin", "--expires", "never"}, 2, "",

@@ -227,7 +227,7 @@ func (ch *chain) drainAndCheck(ctx context.Context) ([]rig.Violation, error) {
 func (ch *chain) isExpectedLogError(v rig.Violation) bool {
 	clocksSkewed := !ch.history.ClockSkewEnd().IsZero()
 	outputLost := ch.history.HasLostOutput()
-	isAboutClock := strings.Contains(v.Text, "nothing is claimed") ||
+	isAboutClock := strings.Contains(v.Text, "scheduling is paused") ||
 		strings.Contains(v.Text, "marks are in the future")
 	isAboutOutput := strings.Contains(v.Text, "marked output segments as lost")
 	return (clocksSkewed && isAboutClock) || (outputLost && isAboutOutput)

@@ -87,7 +87,7 @@ func TestDemoSecondInterrupt(t *testing.T) {
 	d.waitUntilReady()
 	d.mustRunPrinted("spctl start long")
 	d.interrupt()
-	d.waitForMessage("ending runs")
+	d.waitForMessage("stopping runs")
 	d.interrupt()
 	d.assertExitCode(130)
 	d.assertCleanedUp()

@@ -48,7 +48,7 @@ func TestDoctorDiagnosesCommonProblems(t *testing.T) {
 	env.assertFindings(findings, "m5", "warn data: its grains and pillar are not cached on ",
 		"salt 'm5' saltutil.refresh_pillar")
 	env.assertFindings(findings, "ghost", "fail key: no master has accepted a key of minion ghost: is the id right?")
-	env.assertFindings(findings, "", "which other hosts can't reach: give the nodes addresses that machines reach")
+	env.assertFindings(findings, "", "which other hosts can't reach: give the nodes addresses that machines can reach")
 	fleetFindings := env.runDoctor("--all")
 	for _, id := range []string{"m1", "m2", "m3", "m5"} {
 		if fleetFindings[id] != findings[id] {
@@ -87,11 +87,11 @@ func (e *testEnv) checkBrokenWrappers() {
 	applyHint := "salt 'm1' state.apply saltpeter.wrapper"
 	for name, want := range map[string][]string{
 		"missing": {"sp_wrapper is missing (exit 127)", applyHint},
-		"mode":    {"has no mode that lets it be executed", applyHint},
+		"mode":    {"has no execute permission", applyHint},
 		"folder":  {"is a directory: remove it there, then: " + applyHint},
 		"foreign": {"can't be executed (exit 126): it is for another architecture", applyHint},
 		"older":   {"can't check itself (exit 2)", applyHint},
-		"port":    {"does not reach wss://127.28.28.28:8889/v1/wrapper: timeout", "firewall"},
+		"port":    {"can't reach wss://127.28.28.28:8889/v1/wrapper: timeout", "firewall"},
 	} {
 		jobs := map[string]map[string]any{}
 		for i := range 3 { // so that most jobs use this wrapper

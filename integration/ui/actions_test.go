@@ -98,7 +98,7 @@ func TestRetryAndNotificationPages(t *testing.T) {
 	page.waitForText("main", "Not all notifications arrive")
 	page.click("main a[href='/ui/notifications']")
 	page.waitForText("h1", "1 of 2 channels is failing")
-	page.waitForText("#c-chat", "answers 502: the chat <b>is away")
+	page.waitForText("#c-chat", "returned HTTP 502: the chat <b>is away")
 	page.waitForText("#told", "Waiting for chat")
 	page.tabTo("#c-ops button")
 	page.pressKeys("\r")

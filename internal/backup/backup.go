@@ -33,7 +33,7 @@ var (
 	// ErrDamaged is wrapped by every error about a truncated or modified file.
 	ErrDamaged = errors.New("the backup is damaged")
 	// ErrNotBackup means that the file is not a Saltpeter backup.
-	ErrNotBackup = errors.New("not a backup of saltpeter")
+	ErrNotBackup = errors.New("not a Saltpeter backup")
 	// ErrNewerFormat means that the file's format is newer than this version supports.
 	ErrNewerFormat = errors.New("the backup's format is newer than this program")
 )

@@ -70,7 +70,7 @@ func (r *reader) readHeader() error {
 	case header[len(magic)] == 0:
 		return fmt.Errorf("%w: format version 0", ErrDamaged)
 	case header[len(magic)] > formatVersion:
-		return fmt.Errorf("%w: version %d, known is %d", ErrNewerFormat, header[len(magic)], formatVersion)
+		return fmt.Errorf("%w: version %d (supported: %d)", ErrNewerFormat, header[len(magic)], formatVersion)
 	}
 	r.checksum.Write(header)
 	return nil
@@ -166,7 +166,7 @@ func (r *reader) verifyTrailer(counted, declared Totals) (Totals, error) {
 		return declared, fmt.Errorf("%w: the checksum is wrong", ErrDamaged)
 	}
 	if _, err := r.src.ReadByte(); !errors.Is(err, io.EOF) {
-		return declared, fmt.Errorf("%w: there are bytes after its end", ErrDamaged)
+		return declared, fmt.Errorf("%w: it has trailing data", ErrDamaged)
 	}
 	declared.SHA256 = hex.EncodeToString(want)
 	return declared, nil

@@ -64,7 +64,7 @@ func ParseCalendars(text string) (*Calendars, error) {
 		if end >= 0 && rest[end] == '(' {
 			inner, after, closed := strings.Cut(rest[end+1:], ")")
 			if !closed || (after != "" && after[0] != ',') {
-				return nil, fmt.Errorf("%q has an open bracket", truncateText(rest))
+				return nil, fmt.Errorf("%q has an unclosed bracket", truncateText(rest))
 			}
 			if err := d.addList(rest[:end], inner); err != nil {
 				return nil, err

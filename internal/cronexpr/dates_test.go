@@ -129,9 +129,9 @@ func TestParseRejectsBadEveryAndExcept(t *testing.T) {
 		"31 apr":                 "not a valid date",
 		"5th mon may":            "not a valid date",
 		"1 janx":                 "not a valid date",
-		"a(1 jan":                "open bracket",
+		"a(1 jan":                "unclosed bracket",
 		"1969-01-01":             "not between",
-		"a(b)c":                  "open bracket",
+		"a(b)c":                  "unclosed bracket",
 	} {
 		if _, _, err := Parse("0 3 * * *", Options{Except: text}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("except %q: %v, want %q", text, err, want)

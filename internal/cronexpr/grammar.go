@@ -177,8 +177,8 @@ func (p *fieldParser) parseRangeWithStep(text string, offset int) (fieldItem, bo
 		return fieldItem{}, false
 	case hasStep && it.lo+it.step > p.max:
 		p.addError(offset, text,
-			fmt.Sprintf("the step leads beyond the field's maximum %d after the first value", p.max),
-			fmt.Sprintf("write %q for the value that is left", strconv.Itoa(it.lo)))
+			fmt.Sprintf("only the first value matches: the next step exceeds the field's maximum %d", p.max),
+			fmt.Sprintf("write %q to match only that value", strconv.Itoa(it.lo)))
 		return fieldItem{}, false
 	}
 	return it, true
@@ -315,7 +315,7 @@ func (p *fieldParser) checkRange(n int, text string, offset int) bool {
 	if n >= p.min && n <= p.max {
 		return true
 	}
-	p.addError(offset, text, fmt.Sprintf("the value must lie in %d-%d", p.min, p.max), p.outOfRangeHint(n))
+	p.addError(offset, text, fmt.Sprintf("the value must be in the range %d-%d", p.min, p.max), p.outOfRangeHint(n))
 	return false
 }
 

@@ -48,7 +48,7 @@ func (p *fieldParser) explainBadValue(lower string) (msg, hint string) {
 	case strings.Contains(lower, "#"):
 		return "n#k is for dow only", `write it in dow, such as "5#2" for the second Friday`
 	}
-	return "this is not a value of the field",
+	return "this value is not valid in this field",
 		fmt.Sprintf("write a whole decimal number from %d to %d%s", p.min, p.max, p.allowedNamesHint())
 }
 

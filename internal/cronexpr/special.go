@@ -86,7 +86,7 @@ func (p *fieldParser) parseSpecialDayOfWeek(lower, text string, offset int) (fie
 		p.addError(offset, text, "L needs a weekday, or a range of them, in dow", dowHint)
 		return fieldItem{}, false
 	case hasLeadingL && strings.ContainsAny(lower[1:], "abcdefghijklmnopqrstuvwxyz"):
-		p.addError(offset, text, "days after the L are numbers", dowHint)
+		p.addError(offset, text, "weekdays after L must be numbers", dowHint)
 		return fieldItem{}, false
 	}
 	it, isRange, ok := p.parseValueOrRange(body, bodyOffset)
@@ -95,7 +95,7 @@ func (p *fieldParser) parseSpecialDayOfWeek(lower, text string, offset int) (fie
 		return fieldItem{}, false
 	}
 	if isRange && !hasLeadingL {
-		p.addError(offset, text, "a range of last weekdays begins with the L",
+		p.addError(offset, text, "in a range of last weekdays, L must come first",
 			fmt.Sprintf("write %q", "L"+formatRange(it.lo, it.hi)))
 		return fieldItem{}, false
 	}

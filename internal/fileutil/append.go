@@ -11,7 +11,7 @@ import (
 
 // ErrUntrustedLink is wrapped by the error for a hard link or an untrusted symbolic link. Another user may have created
 // such a link to redirect writes to a different file.
-var ErrUntrustedLink = errors.New("a second name of another file, or a link that others could have made")
+var ErrUntrustedLink = errors.New("refusing to open a hard link or untrusted symlink")
 
 // OpenAppend opens a file for appending, with optional extra flags such as os.O_CREATE. As in most programs, the
 // process's umask decides who may read a new file. isSymlink reports whether path is a symbolic link.

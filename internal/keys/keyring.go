@@ -120,7 +120,7 @@ func (a certAuthority) issueLeafCert(template *x509.Certificate) ([][]byte, ed25
 	}
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 120))
 	if err != nil {
-		return nil, nil, fmt.Errorf("draw serial number: %w", err)
+		return nil, nil, fmt.Errorf("generate serial number: %w", err)
 	}
 	template.SerialNumber = serial
 	template.NotBefore = notBefore

@@ -25,7 +25,7 @@ const (
 var ErrPeer = errors.New("certificate refused")
 
 // ErrOtherKey means that a peer's certificate does not derive from any key in this keyring. It wraps ErrPeer.
-var ErrOtherKey = fmt.Errorf("%w: not from a key that is listed here", ErrPeer)
+var ErrOtherKey = fmt.Errorf("%w: not issued under any key in this node's key file", ErrPeer)
 
 // NodeTLS provides a node's configuration for mutual TLS with other nodes. The node presents a certificate with its ID.
 // A peer's certificate must come from the cluster's node CA and have the server role. The caller must still check that

@@ -37,7 +37,7 @@ func Machines(simulatedMachines []string, targetType string, targets []string) (
 	default:
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid,
 			"the local launcher can't match target_type %s", targetType).
-			WithHint("it knows %s; the others need Salt", strings.Join(TargetTypes, ", "))
+			WithHint("it supports %s; other types need Salt", strings.Join(TargetTypes, ", "))
 	}
 }
 

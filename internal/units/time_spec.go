@@ -88,7 +88,7 @@ func dateAsUTCMidnight(t time.Time) time.Time {
 func wallTimeInZone(wall time.Time, zone *time.Location) (time.Time, error) {
 	at := time.Date(wall.Year(), wall.Month(), wall.Day(), wall.Hour(), wall.Minute(), wall.Second(), 0, zone)
 	if at.Hour() != wall.Hour() || at.Minute() != wall.Minute() {
-		return at, fmt.Errorf("clocks in %s never show %s: they are put forward then",
+		return at, fmt.Errorf("time zone %s skips %s: the clocks go forward at that time",
 			zone, wall.Format("2006-01-02 15:04"))
 	}
 	return at, nil

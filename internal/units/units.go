@@ -14,7 +14,7 @@ import (
 const MaxDuration = 10 * 366 * 24 * time.Hour
 
 // DurationHint explains to users how to write a duration.
-const DurationHint = `write seconds as a number, or such as 90s, 5m, 2h, 1d`
+const DurationHint = `use a number of seconds, or a duration such as 90s, 5m, 2h, 1d`
 
 // ParseDuration parses seconds ("90", "0.5") or numbers with units ("1h30m", "2d", "1 hour", "500ms").
 func ParseDuration(text string) (time.Duration, error) {
@@ -70,9 +70,9 @@ func unitSeconds(word string) (scale float64, ok bool) {
 func secondsToDuration(s float64) (time.Duration, error) {
 	switch {
 	case math.IsNaN(s) || s < 0:
-		return 0, fmt.Errorf("a duration is not negative")
+		return 0, fmt.Errorf("a duration can't be negative")
 	case s > MaxDuration.Seconds():
-		return 0, fmt.Errorf("a duration of more than 10 years")
+		return 0, fmt.Errorf("a duration can't exceed 10 years")
 	}
 	return time.Duration(math.Round(s*1e3)) * time.Millisecond, nil
 }
@@ -93,7 +93,7 @@ func cutNumberWithUnit(s string) (number, unit, rest string) {
 }
 
 // SizeHint explains to users how to write a size.
-const SizeHint = `write bytes as a number, or such as 64KiB, 1MiB, 2GiB`
+const SizeHint = `use a number of bytes, or a size such as 64KiB, 1MiB, 2GiB`
 
 var sizeUnits = map[string]float64{
 	"":    1,
@@ -122,7 +122,7 @@ func ParseSize(text string) (int64, error) {
 	}
 	value *= scale
 	if value > 1<<50 {
-		return 0, fmt.Errorf("a size of more than 1 PiB")
+		return 0, fmt.Errorf("a size can't exceed 1 PiB")
 	}
 	return int64(math.Round(value)), nil
 }

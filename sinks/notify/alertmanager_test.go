@@ -177,7 +177,7 @@ func TestHeartbeatsRetryFailedRequest(t *testing.T) {
 	}
 	status := h.Keep(t.Context(), reporter)
 	if status.Oldest != 5 || status.Again == 0 || len(calls) != 1 || !strings.HasPrefix(status.Problem, "a\t") ||
-		!strings.Contains(status.Problem, " answers 502") {
+		!strings.Contains(status.Problem, " returned HTTP 502") {
 		t.Errorf("after a failure: %+v, %v", status, calls)
 	}
 	fail = false
@@ -228,7 +228,7 @@ func TestHeartbeatsDetectRejectionInBody(t *testing.T) {
 			t.Fatal(err)
 		}
 		if want != "" {
-			want = "backup\t" + host + " answers: " + want
+			want = "backup\t" + host + " responded: " + want
 		}
 		if status := h.Keep(t.Context(), sinks.StatusReporter{}); status.Problem != want {
 			t.Errorf("%q: %q, want %q", text, status.Problem, want)

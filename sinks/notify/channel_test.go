@@ -104,7 +104,7 @@ spctl why 'back up'`
 		title  string
 	}{
 		{alertEvent(2, saltpeter.AlertFailed, true), "back up is ok again, after 1h30m"},
-		{alertEvent(2, saltpeter.AlertLate, false), "back up is not done 1h30m after its time, 00:00 UTC"},
+		{alertEvent(2, saltpeter.AlertLate, false), "back up has not finished 1h30m after it was due at 00:00 UTC"},
 		{alertEvent(2, saltpeter.AlertMissed, false), "back up was not started at 00:00 UTC, and 3 times after that"},
 	} {
 		if m := c.compose([]sinks.Record{test.record}); m.Title != test.title {

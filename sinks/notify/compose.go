@@ -120,7 +120,7 @@ func (c *Composer) shortenMessage(m *Message, form int) *Message {
 			Since:   formatTimestamp(now),
 			Kind:    kindRejected,
 			Title:   "Saltpeter could not deliver a message here",
-			Reason:  "The receiver refuses it. See what happened:",
+			Reason:  "The receiver rejected it. For details, run:",
 			Link:    c.Page("", ""),
 			Command: "spctl notify",
 		}})
@@ -271,7 +271,7 @@ func (c *Change) fillFromLateRunEvent(e *saltpeter.Event) {
 		return
 	}
 	overdue := units.FormatRoundedDuration(time.UnixMilli(e.Millis).Sub(due))
-	c.Title = fmt.Sprintf("%s is not done %s after its time, %s", e.Job, overdue, formatTimeOfDay(due.Unix()))
+	c.Title = fmt.Sprintf("%s has not finished %s after it was due at %s", e.Job, overdue, formatTimeOfDay(due.Unix()))
 }
 
 // clusterAlertTexts holds, for each kind of cluster alert, the command that shows more details and the title to use
@@ -281,8 +281,8 @@ var clusterAlertTexts = map[saltpeter.AlertKind]struct{ command, resolvedTitle s
 	saltpeter.AlertSalt:        {"spctl doctor", "A Salt master works again"},
 	saltpeter.AlertConfig:      {"spctl config check", "The configuration files no longer have errors"},
 	saltpeter.AlertCertificate: {"spctl cluster health", "The API certificate is fine again"},
-	saltpeter.AlertHistory:     {"spctl status", "This warning about deleted history has ended: "},
-	saltpeter.AlertMaintenance: {"spctl maintenance", "Ended or given an end time: the maintenance of "},
+	saltpeter.AlertHistory:     {"spctl status", "History deletion warning cleared: "},
+	saltpeter.AlertMaintenance: {"spctl maintenance", "Maintenance has ended or now has an end time: "},
 }
 
 func (c *Change) fillFromClusterAlertEvent(e *saltpeter.Event) {

@@ -152,7 +152,7 @@ var countFormats = []struct {
 }{
 	{saltpeter.AlertFailed, "1 job failed", "%d jobs failed"},
 	{saltpeter.AlertMissed, "1 job was not started", "%d jobs were not started"},
-	{saltpeter.AlertLate, "1 job is not done in time", "%d jobs are not done in time"},
+	{saltpeter.AlertLate, "1 job did not finish in time", "%d jobs did not finish in time"},
 }
 
 // summaryTitle returns one title for several changes. Only the latest change of each job or cluster alert counts.

@@ -39,7 +39,7 @@ type Webhook struct {
 func (w *Webhook) Send(ctx context.Context, m *Message) error {
 	body, err := w.encodeBody(m)
 	if err != nil {
-		return fmt.Errorf("make the body: %w", err)
+		return fmt.Errorf("build the request body: %w", err)
 	}
 	address, err := w.Address()
 	if err != nil {
@@ -123,7 +123,7 @@ func doRequest(client *http.Client, req *http.Request) error {
 }
 
 // errInvalidAddress omits the URL, because it may be a secret.
-var errInvalidAddress = errors.New("the address can't be used")
+var errInvalidAddress = errors.New("invalid URL")
 
 // redactTransportError converts the error of an HTTP client into a short error that contains no secrets.
 func redactTransportError(r *http.Request, err error) error {
@@ -159,7 +159,7 @@ func checkResponse(req *http.Request, resp *http.Response, body []byte) error {
 	switch resp.StatusCode / 100 {
 	case 2:
 		if reason := rejectionReasonInBody(body, excerpt); reason != "" {
-			return &RejectionError{Err: fmt.Errorf("%s answers: %s", host, reason), Content: true}
+			return &RejectionError{Err: fmt.Errorf("%s responded: %s", host, reason), Content: true}
 		}
 		return nil
 	case 3:
@@ -167,10 +167,10 @@ func checkResponse(req *http.Request, resp *http.Response, body []byte) error {
 		if location, err := resp.Location(); err == nil {
 			to = "to " + plain.SingleLine(location.Host, maxLineBytes)
 		}
-		return fmt.Errorf("%s answers %d and redirects %s: redirects are not followed; use the final address",
+		return fmt.Errorf("%s returned HTTP %d and redirects %s: redirects are not followed; use the final address",
 			host, resp.StatusCode, to)
 	}
-	rejection := &RejectionError{Err: fmt.Errorf("%s answers %d: %s", host, resp.StatusCode, excerpt)}
+	rejection := &RejectionError{Err: fmt.Errorf("%s returned HTTP %d: %s", host, resp.StatusCode, excerpt)}
 	contentStatuses := []int{http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity}
 	rejection.Content = slices.Contains(contentStatuses, resp.StatusCode)
 	if seconds, err := strconv.Atoi(resp.Header.Get("Retry-After")); err == nil && seconds > 0 {

@@ -89,9 +89,9 @@ func TestWebhookErrorResponses(t *testing.T) {
 	m := newTestComposer("x").compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
 	for path, want := range map[string]string{
 		"/moved":  "redirects are not followed",
-		"/busy":   "answers 429: slow down",
-		"/large":  "answers 413: xxx",
-		"/broken": "answers 500: sorry",
+		"/busy":   "returned HTTP 429: slow down",
+		"/large":  "returned HTTP 413: xxx",
+		"/broken": "returned HTTP 500: sorry",
 		"/drop":   "does not answer: EOF",
 		"/secret": "",
 	} {

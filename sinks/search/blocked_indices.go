@@ -48,7 +48,7 @@ func (w *Writer) Keep(ctx context.Context, reporter sinks.StatusReporter) (statu
 	if len(w.blockedIndices) > 0 && time.Since(w.lastBlockedRetry) >= blockedRetryInterval {
 		for _, index := range slices.Sorted(maps.Keys(w.blockedIndices)) {
 			if err := w.retryBlockedIndex(ctx, index, reporter); err != nil && ctx.Err() == nil {
-				w.Log.Warn("read events again", "index", index, "err", err)
+				w.Log.Warn("failed to resend events to a blocked index", "index", index, "err", err)
 			}
 		}
 		w.lastBlockedRetry = time.Now()
@@ -81,7 +81,7 @@ func (w *Writer) retryBlockedIndex(ctx context.Context, index string, reporter s
 			if first != from {
 				w.Log.Warn("documents were dropped before their index accepted them: feed_total was too small",
 					"index", index)
-				reporter.Refused(from, index+": its documents waited until feed_total dropped them")
+				reporter.Refused(from, index+": feed_total was reached, so its pending documents were dropped")
 			}
 		}
 		storedBefore := w.storedCount

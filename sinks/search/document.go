@@ -108,7 +108,7 @@ func (b *limitedOutputBuffer) Write(p []byte) (int, error) {
 
 func (b *limitedOutputBuffer) text() string {
 	if b.truncated {
-		return b.String() + "\n[cut: a document holds 16 MiB]\n"
+		return b.String() + "\n[truncated: documents are limited to 16 MiB]\n"
 	}
 	return b.String()
 }
@@ -167,6 +167,6 @@ func (item *bulkItem) halveOutput() (bool, error) {
 	if len(item.doc.Output) < 1<<10 {
 		return false, nil
 	}
-	item.doc.Output = item.doc.Output[:len(item.doc.Output)/2] + "\n[cut: the search server takes no larger document]\n"
+	item.doc.Output = item.doc.Output[:len(item.doc.Output)/2] + "\n[truncated: too large for the search server]\n"
 	return true, item.encode()
 }

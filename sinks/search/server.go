@@ -73,13 +73,13 @@ func (s *Server) sendBulk(ctx context.Context, batch []*bulkItem) ([]bulkItemRes
 	case status == http.StatusRequestEntityTooLarge:
 		return nil, errTooLarge
 	case status != http.StatusOK:
-		return nil, fmt.Errorf("the server answers %d: %s",
+		return nil, fmt.Errorf("the server returned HTTP %d: %s",
 			status, plain.SingleLine(errorReason(response), maxReasonBytes))
 	}
 	var decoded struct{ Items []map[string]bulkItemResult }
 	if err := json.Unmarshal(response, &decoded); err != nil || len(decoded.Items) != len(batch) {
 		excerpt := plain.SingleLine(string(response[:min(len(response), maxErrorResponseBytes)]), maxReasonBytes)
-		return nil, fmt.Errorf("the server's answer does not match the %d documents sent: %s", len(batch), excerpt)
+		return nil, fmt.Errorf("the server's response does not match the %d documents sent: %s", len(batch), excerpt)
 	}
 	results := make([]bulkItemResult, len(batch))
 	for i := range decoded.Items {
@@ -122,7 +122,7 @@ func (s *Server) requestOneAddress(
 	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(address, "/")+path, bytes.NewReader(body))
 	if err != nil {
 		// Omit the URL, because it may contain a password.
-		return 0, nil, errors.New("the address can't be used")
+		return 0, nil, errors.New("invalid URL")
 	}
 	req.Header.Set("Content-Type", contentType)
 	if err := s.Authorize(req); err != nil {
@@ -202,7 +202,7 @@ func (r *bulkItemResult) outcome() bulkItemOutcome {
 
 func (r *bulkItemResult) reason() string {
 	if r.Error == nil {
-		return fmt.Sprintf("the server answers %d", r.Status)
+		return fmt.Sprintf("the server returned HTTP %d", r.Status)
 	}
 	return plain.SingleLine(r.Error.Type+": "+r.Error.Reason, maxReasonBytes)
 }

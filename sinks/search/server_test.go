@@ -10,7 +10,7 @@ func TestSendBulkLimitsResponseSize(t *testing.T) {
 	for want, response := range map[string]struct{ status, size int }{
 		"too large (limit 32 MiB)": {http.StatusOK, maxResponseBytes + 1},
 		"does not match":           {http.StatusOK, 1 << 20},
-		"answers 502: x x":         {http.StatusBadGateway, 1 << 20},
+		"returned HTTP 502: x x":   {http.StatusBadGateway, 1 << 20},
 	} {
 		fake := &fakeServer{intercept: func(string, int) (int, string) {
 			return response.status, strings.Repeat("x\n", (response.size+1)/2)

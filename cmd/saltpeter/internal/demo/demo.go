@@ -59,7 +59,7 @@ type demo struct {
 }
 
 // errForcedShutdown means that another interrupt cut the graceful shutdown short.
-var errForcedShutdown = errors.New("ended at once")
+var errForcedShutdown = errors.New("shutdown was forced")
 
 // Run starts the nodes, prints commands to try, and waits for Ctrl-C. It then kills the runs and stops the nodes. A
 // second Ctrl-C kills everything immediately. Run returns the exit code for the process.
@@ -124,7 +124,7 @@ func runUntilInterrupt(interrupts <-chan os.Signal, f func(context.Context) erro
 func (d *demo) prepare() error {
 	executable, err := os.Executable()
 	if err != nil {
-		return fmt.Errorf("find the own program: %w", err)
+		return fmt.Errorf("find the saltpeter executable: %w", err)
 	}
 	d.binDir = filepath.Dir(executable)
 	wrapper, err := findWrapper(d.binDir)
@@ -132,7 +132,7 @@ func (d *demo) prepare() error {
 		return err
 	}
 	if d.dir, err = os.MkdirTemp("", "saltpeter-demo."); err != nil {
-		return fmt.Errorf("make the demo's directory: %w", err)
+		return fmt.Errorf("create the demo directory: %w", err)
 	}
 	var addrs []client.Addr
 	for i := 1; i <= nodeCount; i++ {
@@ -206,7 +206,7 @@ func (d *demo) startCluster(ctx context.Context) error {
 			_ = cmd.Wait() // the user may kill the node on purpose
 		}()
 	}
-	if err := d.waitFor(ctx, "the nodes do not open their sockets", func() bool {
+	if err := d.waitFor(ctx, "timed out waiting for the nodes to open their sockets", func() bool {
 		for i := 1; i <= nodeCount; i++ {
 			if _, err := os.Stat(d.path("n%d.sock", i)); err != nil {
 				return false
@@ -217,13 +217,13 @@ func (d *demo) startCluster(ctx context.Context) error {
 		return err
 	}
 	if _, err := d.client.First().InitCluster(ctx); err != nil {
-		return fmt.Errorf("begin the cluster: %w", err)
+		return fmt.Errorf("initialize the cluster: %w", err)
 	}
 	d.initialized = true
 	if err := d.waitFor(ctx, "the cluster is not healthy", func() bool { return d.isReady(ctx) }); err != nil {
 		return err
 	}
-	_, err := d.client.MaintenanceOn(ctx, "job", "backup", client.Span{Reason: "a disk is exchanged"})
+	_, err := d.client.MaintenanceOn(ctx, "job", "backup", client.Span{Reason: "replacing a disk"})
 	return err
 }
 

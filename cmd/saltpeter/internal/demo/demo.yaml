@@ -1,4 +1,4 @@
-# Sample jobs of the demo. This host plays the machines local-1, local-2 and local-3.
+# Sample jobs of the demo. This host simulates the machines local-1, local-2 and local-3.
 saltpeter_config:
   launcher: local
   auth: none # anyone on this host may start and kill jobs: for demos only
@@ -9,18 +9,18 @@ hello: # every 10 s on every machine
   command: 'echo "hello from $SP_MACHINE_ID, run $SP_JOB_INSTANCE"'
   timeout: 5m
 
-chatty: # much output in little time, on one machine
+chatty: # a burst of output on one machine
   schedule: '30 * * * * *'
   targets: 'local-*'
   number_of_targets: 1
   command: 'seq 1 20000'
 
-failing: # ends with a code of its own
+failing: # fails with exit code 28
   schedule: '15 * * * * *'
   targets: local-2
   command: 'echo "disk full" >&2; exit 28'
 
-slow: # hangs for a while on one machine, and is ended there by its timeout
+slow: # hangs on one machine until the timeout kills it
   schedule: '0 * * * * *'
   targets: '*'
   command: 'echo "copying"; [ "$SP_MACHINE_ID" != local-3 ] || sleep 300; echo "done"'
@@ -31,7 +31,7 @@ backup: # under maintenance: it is due every 20 s and does not start
   targets: local-1
   command: 'echo "saved"'
 
-long: # something to follow and to kill, started by hand
+long: # start it manually, then follow or kill it
   schedule: never
   targets: local-1,local-3
   target_type: list

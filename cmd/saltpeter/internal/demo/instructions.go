@@ -21,23 +21,23 @@ func (d *demo) printInstructions() {
 	}
 	fmt.Fprintf(d.out, `
 Saltpeter runs on three nodes. Open %[1]s/ in a browser. API: %[1]s/api/v1/status and the same on %[8]s.2 and %[8]s.3.
-n%[2]d leads: kill that one (process %[3]d). Logs: %[4]s/n?.log, jobs: %[4]s/config/demo.yaml, job logs: %[4]s/log?/
+The leader is n%[2]d (process %[3]d). Logs: %[4]s/n?.log, jobs: %[4]s/config/demo.yaml, job logs: %[4]s/log?/
 
 In another terminal:
   export SPCTL_ADDR=%[5]s PATH=%[6]s:$PATH
-  spctl status                       # one screen
-  spctl cluster status               # who leads, who is alive
+  spctl status                       # overview
+  spctl cluster status               # the leader and the state of each node
   spctl start hello --follow         # start a job and watch it
-  spctl runs                         # what ran
+  spctl runs                         # recent runs
   spctl start long                   # five minutes on two machines
-  spctl logs long -f                 # its output while it comes, also while you do this:
-  kill -9 %[3]d%[7]s # the leader dies; within two seconds another leads, and commands go on
-  %[4]s/start %[2]d &            # and is back
-  spctl cluster transfer-leader      # without a death
+  spctl logs long -f                 # follow its output, even during the next step:
+  kill -9 %[3]d%[7]s # kill the leader: another takes over within two seconds, and jobs keep running
+  %[4]s/start %[2]d &            # start that node again
+  spctl cluster transfer-leader      # change the leader without killing it
   spctl kill $(spctl runs long --state running -o json | grep -o 'long_[0-9]*' | head -1)
   spctl maintenance on --all --for 2m --reason "trying it"
   spctl maintenance off --all
-  spctl config reload                # after you have put a file with jobs of your own into %[4]s/config
+  spctl config reload                # after adding your own job file to %[4]s/config
 
 Ctrl-C here kills the runs, then the nodes.
 `, urls[0], leader, d.processes[leader].Process.Pid, d.dir, strings.Join(urls, ","), d.binDir,

@@ -20,7 +20,7 @@ import (
 // example if most nodes are down, so the caller must call killAllProcesses afterward.
 func (d *demo) shutdown(ctx context.Context) {
 	if d.initialized {
-		fmt.Fprint(d.out, "\nending runs … (Ctrl-C again ends everything at once)\n")
+		fmt.Fprint(d.out, "\nstopping runs … (press Ctrl-C again to stop immediately)\n")
 		d.killRuns(ctx)
 	}
 	for _, pid := range d.nodePIDs() {
@@ -39,7 +39,7 @@ func (d *demo) killRuns(ctx context.Context) {
 	maintenanceCtx, cancelMaintenance := context.WithTimeout(ctx, 5*time.Second)
 	defer cancelMaintenance()
 	// Prevent new runs from starting while the current ones are killed.
-	if _, err := d.client.MaintenanceOn(maintenanceCtx, "all", "", client.Span{Reason: "the demo ends"}); err != nil {
+	if _, err := d.client.MaintenanceOn(maintenanceCtx, "all", "", client.Span{Reason: "demo shutdown"}); err != nil {
 		return
 	}
 	runs, err := d.client.Runs(ctx, url.Values{"state": {"running"}}, 1000)
