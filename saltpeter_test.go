@@ -14,23 +14,23 @@ import (
 func TestLaunchIDFormatsAsSaltJID(t *testing.T) {
 	at := time.Date(2026, 11, 23, 13, 47, 30, 123456000, time.UTC)
 	if got := LaunchIDAt(at).String(); got != "20261123134730123456" {
-		t.Fatalf("got %s", got)
+		t.Fatalf("launch ID = %s, want 20261123134730123456", got)
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		id := LaunchID(rapid.Int64Range(0, 4_000_000_000_000_000).Draw(t, "micros"))
 		parsed, err := ParseLaunchID(id.String())
 		if err != nil || parsed != id {
-			t.Fatalf("%d became %s became %d, %v", id, id, parsed, err)
+			t.Fatalf("ID %d formats as %s and parses as %d, %v, want the same ID", id, id, parsed, err)
 		}
 		if next := (id + 1).String(); next <= id.String() {
-			t.Fatalf("%s does not lie after %s", next, id)
+			t.Fatalf("%s does not sort after %s", next, id)
 		}
 	})
 	for _, bad := range []string{
 		"", "2026112313473012345", "20261323134730123456", "2026112313473012345x", "202611231347301234567",
 	} {
 		if _, err := ParseLaunchID(bad); err == nil {
-			t.Errorf("%q was taken", bad)
+			t.Errorf("ParseLaunchID(%q) succeeded, want an error", bad)
 		}
 	}
 }
@@ -52,12 +52,12 @@ func TestBatchOf(t *testing.T) {
 func TestCheckJobName(t *testing.T) {
 	for _, good := range []string{"a", "backup db/1", "größe", strings.Repeat("x", 128)} {
 		if err := CheckJobName(good); err != nil {
-			t.Errorf("%q: %v", good, err)
+			t.Errorf("CheckJobName(%q) = %v, want nil", good, err)
 		}
 	}
 	for _, bad := range []string{"", "a\nb", "\x00", "\xff", strings.Repeat("x", 129), "a\u0085"} {
 		if CheckJobName(bad) == nil {
-			t.Errorf("%q was taken", bad)
+			t.Errorf("CheckJobName(%q) = nil, want an error", bad)
 		}
 	}
 }
@@ -65,20 +65,20 @@ func TestCheckJobName(t *testing.T) {
 func TestStateNamesRoundTrip(t *testing.T) {
 	for _, s := range TargetStates() {
 		if got, ok := ParseTargetState(s.String()); !ok || got != s {
-			t.Errorf("target state %d: %s is read as %d", s, s, got)
+			t.Errorf("target state %d: %s parses as %d, want the same state", s, s, got)
 		}
 		if s.Final() != (len(s.Successors()) == 0) {
-			t.Errorf("%s: final and still has states that follow", s)
+			t.Errorf("%s: want Final() to be true exactly when there are no successors", s)
 		}
 	}
 	for s := RunClaimed; s <= RunNoTargets; s++ {
 		if got, ok := ParseRunState(s.String()); !ok || got != s {
-			t.Errorf("run state %d: %s is read as %d", s, s, got)
+			t.Errorf("run state %d: %s parses as %d, want the same state", s, s, got)
 		}
 	}
 	for s := ScopeAll; s <= ScopeMachine; s++ {
 		if got, ok := ParseScope(s.String()); !ok || got != s {
-			t.Errorf("scope %d: %s is read as %d", s, s, got)
+			t.Errorf("scope %d: %s parses as %d, want the same scope", s, s, got)
 		}
 	}
 }
@@ -87,29 +87,29 @@ func TestWindowEndsWhenExpiredOrCanceled(t *testing.T) {
 	w := Window{FromMillis: 10, UntilMillis: 20}
 	for at, want := range map[int64]bool{9: false, 10: true, 19: true, 20: false} {
 		if w.ActiveAt(at) != want {
-			t.Errorf("at %d: active %v", at, !want)
+			t.Errorf("ActiveAt(%d) = %v, want the opposite", at, !want)
 		}
 	}
 	w.OffMillis = 15
 	if w.ActiveAt(15) || !w.ActiveAt(14) {
-		t.Error("lifted at 15, but active then or not before")
+		t.Error("window canceled at 15: want it active at 14 and inactive at 15")
 	}
 	w.OffMillis = 30
 	if w.End() != 20 {
-		t.Errorf("lifted after its end: end %d", w.End())
+		t.Errorf("End() = %d for a window canceled after it expired, want 20", w.End())
 	}
 }
 
 func TestErrorfWrapsCause(t *testing.T) {
 	err := error(Errorf(CodeNotFound, "read thing: %w", io.EOF).WithHint("look %s", "there"))
 	if !errors.Is(err, io.EOF) || CodeOf(err) != CodeNotFound || err.Error() != "read thing: EOF" {
-		t.Fatalf("%v, code %s", err, CodeOf(err))
+		t.Fatalf("err = %v with code %s, want a wrapped io.EOF with CodeNotFound", err, CodeOf(err))
 	}
 	if e, ok := errors.AsType[*Error](err); !ok || e.Hint != "look there" {
-		t.Fatalf("%+v", e)
+		t.Fatalf("error = %+v, want an *Error with the hint", e)
 	}
 	if CodeOf(io.EOF) != CodeInternal {
-		t.Fatal("a plain error has a code")
+		t.Fatal("the code of a plain error is not CodeInternal")
 	}
 }
 
@@ -124,11 +124,11 @@ func TestDigestIgnoresJobSource(t *testing.T) {
 		t.Fatal(err)
 	}
 	if DigestOf(encodedA) != DigestOf(encodedB) {
-		t.Fatal("a line more at the top of a file makes another definition")
+		t.Fatal("the digest depends on the job's position in its source file")
 	}
 	decoded, err := DecodeJob(encodedA)
 	if err != nil || decoded.Name != "j" {
-		t.Fatalf("%+v, %v", decoded, err)
+		t.Fatalf("decoded job = %+v, %v, want job j", decoded, err)
 	}
 }
 
@@ -137,7 +137,7 @@ func TestGrantLimitStaysBelowLostAfter(t *testing.T) {
 		time.Minute: 20 * time.Second, time.Hour: 20 * time.Second, 6 * time.Second: 2 * time.Second,
 	} {
 		if got := GrantTTL(lostAfter); got != want {
-			t.Errorf("lost after %s: got %s, want %s", lostAfter, got, want)
+			t.Errorf("GrantTTL(%s) = %s, want %s", lostAfter, got, want)
 		}
 	}
 }
@@ -152,7 +152,7 @@ func TestParseGrant(t *testing.T) {
 	} {
 		role, groups, err := ParseRoleSpec(text)
 		if got := FormatRoleSpec(role, groups); err != nil || got != want {
-			t.Errorf("%q: %s, %v", text, got, err)
+			t.Errorf("role spec %q formats as %s, %v, want its canonical form", text, got, err)
 		}
 	}
 	for _, text := range []string{
@@ -160,7 +160,7 @@ func TestParseGrant(t *testing.T) {
 		"operator:" + strings.Repeat("a", MaxJobName+1),
 	} {
 		if role, groups, err := ParseRoleSpec(text); err == nil {
-			t.Errorf("%q is taken as %s", text, FormatRoleSpec(role, groups))
+			t.Errorf("ParseRoleSpec(%q) = %s, want an error", text, FormatRoleSpec(role, groups))
 		}
 	}
 }
@@ -194,7 +194,7 @@ func TestMatchPattern(t *testing.T) {
 		}
 		for _, name := range test.mismatches {
 			if MatchPattern(test.pattern, name) {
-				t.Errorf("%q matches %q", test.pattern, name)
+				t.Errorf("%q matches %q, want no match", test.pattern, name)
 			}
 		}
 	}
@@ -208,7 +208,7 @@ func TestMatchPatternIsFastWithManyStars(t *testing.T) {
 	}
 	start := time.Now()
 	if MatchPattern(pattern+"*b", name) || time.Since(start) > 5*time.Second {
-		t.Errorf("took %s", time.Since(start))
+		t.Errorf("MatchPattern took %s, want no match within 5s", time.Since(start))
 	}
 }
 
@@ -219,11 +219,11 @@ func TestNumbersKeepsMostRecent(t *testing.T) {
 	}
 	for number, want := range map[uint64]bool{999: true, 950: true, 99: false, 9: false, 0: false, 1000: false} {
 		if n.Has(number) != want {
-			t.Errorf("%d: %t in %q", number, n.Has(number), n)
+			t.Errorf("Has(%d) = %t for %q, want the opposite", number, n.Has(number), n)
 		}
 	}
 	if RecentNumbers("").Has(0) || len(n) > maxRecentNumbersBytes {
-		t.Errorf("%d bytes", len(n))
+		t.Errorf("set has %d bytes, want at most maxRecentNumbersBytes, and no 0 in an empty set", len(n))
 	}
 }
 
@@ -233,10 +233,10 @@ func TestParseShare(t *testing.T) {
 	} {
 		got, err := ParseShare(text)
 		if err != nil || got != want {
-			t.Errorf("%q: %v, %v", text, got, err)
+			t.Errorf("ParseShare(%q) = %v, %v, want the share listed in the table", text, got, err)
 		}
 		if reparsed, err := ParseShare(got.String()); err != nil || reparsed != got {
-			t.Errorf("%q comes back as %v, %v", got, reparsed, err)
+			t.Errorf("%q parses as %v, %v, want the original share", got, reparsed, err)
 		}
 	}
 	for _, text := range []string{
@@ -244,7 +244,7 @@ func TestParseShare(t *testing.T) {
 		"99999999999999999999%",
 	} {
 		if got, err := ParseShare(text); err == nil {
-			t.Errorf("%q is taken as %v", text, got)
+			t.Errorf("ParseShare(%q) = %v, want an error", text, got)
 		}
 	}
 }
@@ -269,7 +269,7 @@ func TestShareOf(t *testing.T) {
 		{200, 1_000_000, 1_000_000, true, false},
 	} {
 		if got := test.share.CompareRatio(test.n, test.total); (got > 0) != test.above || (got < 0) != test.below {
-			t.Errorf("%d of %d against %s: %d", test.n, test.total, test.share, got)
+			t.Errorf("CompareRatio(%d, %d) of %s = %d, which has the wrong sign", test.n, test.total, test.share, got)
 		}
 	}
 }
@@ -290,14 +290,14 @@ func TestSplayDelayIsStableAndUniform(t *testing.T) {
 	if shortest < 0 || shortest > time.Second ||
 		longest >= job.Splay || longest < job.Splay-time.Second ||
 		mean < 290*time.Second || mean > 310*time.Second {
-		t.Errorf("from %s to %s, mean %s", shortest, longest, mean)
+		t.Errorf("delays range from %s to %s with mean %s, want them uniform over the splay", shortest, longest, mean)
 	}
 	for machine, want := range map[string]string{"web-0001": "1m6.491s", "db07": "2m13.221s"} {
 		if got := job.SplayDelay(machine).Round(time.Millisecond).String(); got != want {
-			t.Errorf("%s starts after %s, not %s", machine, got, want)
+			t.Errorf("SplayDelay(%s) = %s, want %s", machine, got, want)
 		}
 	}
 	if got := (&Job{Name: "backup"}).SplayDelay("db07"); got != 0 {
-		t.Errorf("without splay after %s", got)
+		t.Errorf("SplayDelay without splay = %s, want 0", got)
 	}
 }

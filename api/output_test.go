@@ -30,6 +30,6 @@ func TestStretchesShowsEachGapOnce(t *testing.T) {
 		}
 	}
 	if got := Stretches(nil, 0, nil, true); len(got) != 1 || len(got[0].Text) != 0 {
-		t.Errorf("no output: %v", got)
+		t.Errorf("Stretches(nil) = %v, want one empty stretch", got)
 	}
 }

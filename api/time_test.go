@@ -22,7 +22,7 @@ func TestTimeJSONRoundTrip(t *testing.T) {
 		var got Time
 		err := json.Unmarshal([]byte(test.in), &got)
 		if (err != nil) != (test.want == "") {
-			t.Errorf("%s: error %v", test.in, err)
+			t.Errorf("%s: error = %v, want one only for invalid input", test.in, err)
 			continue
 		}
 		if out, _ := json.Marshal(got); err == nil && string(out) != test.want {

@@ -23,7 +23,7 @@ func TestRemoveDeletesNodeRecord(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		leader := tc.leader()
 		if got := nodeRecordIDs(leader); got != "abc" {
-			t.Fatalf("records of %q", got)
+			t.Fatalf("node records = %q, want abc", got)
 		}
 		removed := "c"
 		if leader.membership.NodeID == removed {
@@ -35,7 +35,7 @@ func TestRemoveDeletesNodeRecord(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := nodeRecordIDs(leader); len(got) != 2 || leader.roster.Lookup(removed).ID != "" {
-			t.Errorf("after the removal: records of %q", got)
+			t.Errorf("node records = %q, want only the 2 remaining members", got)
 		}
 		actor := saltpeter.Actor{Name: "x"}
 		cmd := &fsm.SetNode{Node: fsm.NodeRecord{ID: "x", Name: "n-x"}}
@@ -43,11 +43,11 @@ func TestRemoveDeletesNodeRecord(t *testing.T) {
 			t.Fatal(err)
 		}
 		if leader.roster.Lookup("x").ID == "" {
-			t.Fatal("no record to be forgotten")
+			t.Fatal("the record of non-member x was not stored")
 		}
 		time.Sleep(2 * housekeepingInterval)
 		if got := nodeRecordIDs(leader); len(got) != 2 {
-			t.Errorf("later: records of %q", got)
+			t.Errorf("node records after housekeeping = %q, want 2", got)
 		}
 	})
 }
@@ -63,11 +63,11 @@ func TestTransferToStoppedNodeFails(t *testing.T) {
 		tc.stop(down)
 		_, err := leader.members.Transfer(tc.t.Context(), saltpeter.Actor{Name: "ann"}, "n-"+down)
 		if saltpeter.CodeOf(err) != saltpeter.CodeConflict || err.Error() != "n-"+down+" does not answer" {
-			t.Errorf("to one that is down: %v", err)
+			t.Errorf("transfer to a stopped node = %v, want CodeConflict naming it", err)
 		}
 		got, err := leader.members.Transfer(tc.t.Context(), saltpeter.Actor{Name: "ann"}, "")
 		if err != nil || got.To == got.From {
-			t.Errorf("to any: %+v, %v", got, err)
+			t.Errorf("transfer to any node = %+v, %v, want a new leader", got, err)
 		}
 	})
 }
@@ -83,11 +83,11 @@ func TestMemberRestoresItsNodeRecord(t *testing.T) {
 			t.Fatal(err)
 		}
 		if leader.roster.Lookup("b").ID != "" {
-			t.Fatal("the record is there still")
+			t.Fatal("the record of b was not deleted")
 		}
 		time.Sleep(5 * time.Second)
 		if got := leader.roster.Lookup("b"); got.Name != "n-b" || got.Commands != int(fsm.NewestCode) {
-			t.Errorf("%+v", got)
+			t.Errorf("record = %+v, want n-b with the newest command code", got)
 		}
 	})
 }

@@ -46,11 +46,11 @@ func TestKillSucceedsAfterLostResponse(t *testing.T) {
 			dropResponse.Store(true)
 			n, err := f.leader().apiBackend.Kill(f.t.Context(), actor, r.Num, machines)
 			if n != 1 || err != nil || dropResponse.Load() {
-				f.t.Errorf("machines %q: %d, %v", machines, n, err)
+				f.t.Errorf("Kill(%q) = %d, %v, want 1, nil after a dropped response", machines, n, err)
 			}
 			_, err = f.leader().apiBackend.Kill(f.t.Context(), actor, r.Num, machines)
 			if saltpeter.CodeOf(err) != saltpeter.CodeConflict {
-				f.t.Errorf("another kill: %v", err)
+				f.t.Errorf("another Kill = %v, want CodeConflict", err)
 			}
 		}
 	})
@@ -78,7 +78,7 @@ func TestStaleReadWithMinIndexSeesWrite(t *testing.T) {
 				for other, b := range tc.nodes {
 					got := request(b, http.MethodGet, "?consistency=stale", "", index)
 					if !strings.Contains(got.Body.String(), machine) {
-						tc.t.Fatalf("made on %s at %q, not seen on %s at %s",
+						tc.t.Fatalf("write on %s at index %q is not visible on %s at index %s",
 							name, index, other, got.Header().Get("X-Saltpeter-Index"))
 					}
 				}
@@ -97,7 +97,7 @@ func TestStatusListsMembersByName(t *testing.T) {
 			names = append(names, m.Name)
 		}
 		if got := strings.Join(names, " "); got != "x y z" {
-			t.Errorf("members: %s", got)
+			t.Errorf("members = %s, want x y z", got)
 		}
 	})
 }
@@ -109,10 +109,10 @@ func TestSourceLocatesActiveJob(t *testing.T) {
 		a := tc.leader()
 		j, ok := a.state.View().Job("j")
 		if got := a.apiBackend.Source("j", j.Digest); !ok || got != "jobs.yaml:2" {
-			t.Errorf("source %q", got)
+			t.Errorf("Source = %q, want jobs.yaml:2", got)
 		}
 		if got := a.apiBackend.Source("j", saltpeter.Digest{1}); got != "" {
-			t.Errorf("source of another definition: %q", got)
+			t.Errorf("Source of another definition = %q, want empty", got)
 		}
 	})
 }

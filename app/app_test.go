@@ -32,12 +32,12 @@ func TestNewClosesEverythingOnError(t *testing.T) {
 	_, port, _ := net.SplitHostPort(busy.Addr().String())
 	node := mustNodeConfig(t, dir, "--port", port)
 	if _, err := New(Options{Node: node}); err == nil || !strings.Contains(err.Error(), "API port") {
-		t.Fatalf("a port that is taken: %v", err)
+		t.Fatalf("New with the port in use = %v, want an API port error", err)
 	}
 	busy.Close()
 	a, err := New(Options{Node: node})
 	if err != nil {
-		t.Fatalf("after the port is free: %v", err)
+		t.Fatalf("New failed after the port was freed: %v", err)
 	}
 	if err := a.Close(); err != nil {
 		t.Fatal(err)
@@ -89,12 +89,12 @@ func TestHistoryFileRespectsFreeSpace(t *testing.T) {
 	rand.Read(data) // random, because the file system may compress
 	inHeap := history.Put(data)
 	if got, ok := gatherMetrics(t, a.registry)[metric]; !ok || got >= size {
-		t.Errorf("without room, the file has %v bytes (metric present: %t)", got, ok)
+		t.Errorf("low on space: file has %v bytes (metric present: %t), want it smaller", got, ok)
 	}
 	free.Store(diskSize)
 	onDisk := history.Put(data)
 	if got := gatherMetrics(t, a.registry)[metric]; got < size {
-		t.Errorf("with room, the file has %v bytes", got)
+		t.Errorf("with free space: file has %v bytes, want the full size", got)
 	}
 	runtime.KeepAlive(inHeap)
 	runtime.KeepAlive(onDisk)

@@ -32,7 +32,7 @@ func TestLogLevelFollowsDebugSetting(t *testing.T) {
 			node.MustApply(&fsm.ApplyConfig{ID: string(text), Last: true, Settings: text})
 			synctest.Wait()
 			if got := node.app.opts.Level.Level() == slog.LevelDebug; got != debug {
-				t.Errorf("debug: %t, the log's level is %s", debug, node.app.opts.Level)
+				t.Errorf("debug = %t but the log level is %s", debug, node.app.opts.Level)
 			}
 		}
 	})

@@ -20,7 +20,7 @@ func withTickingCluster(t *testing.T, test func(tc *testCluster)) {
 		}
 		tc.advanceTime(10*time.Second, nil)
 		if _, ok := tc.leader().state.View().Job("tick"); !ok {
-			t.Fatal("the job is not in force")
+			t.Fatal("the job is not active")
 		}
 		test(tc)
 	})
@@ -33,7 +33,7 @@ func (tc *testCluster) advanceTime(d time.Duration, onPoll func()) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		for name, a := range tc.nodes {
 			if j, ok := a.state.View().Job("tick"); ok && j.Mark > time.Now().Unix() {
-				tc.t.Fatalf("%s: tick %d is decided %d s before its time", name, j.Mark, j.Mark-time.Now().Unix())
+				tc.t.Fatalf("%s: tick %d was decided %d s early", name, j.Mark, j.Mark-time.Now().Unix())
 			}
 		}
 		if onPoll != nil {
@@ -46,7 +46,7 @@ func (tc *testCluster) advanceTime(d time.Duration, onPoll func()) {
 func (tc *testCluster) assertTicksAreCurrent() {
 	tc.t.Helper()
 	if j, _ := tc.leader().state.View().Job("tick"); time.Now().Unix()-j.Mark > 2 {
-		tc.t.Errorf("the last tick that is decided is %d s old", time.Now().Unix()-j.Mark)
+		tc.t.Errorf("the last decided tick is %d s old, want at most 2", time.Now().Unix()-j.Mark)
 	}
 }
 
@@ -68,7 +68,7 @@ func TestLeaderStepsDownAfterClockJump(t *testing.T) {
 				tc.setClockOffset(oldLeader.membership.NodeID, offset)
 				tc.advanceTime(20*time.Second, nil)
 				if current := tc.leader(); current == oldLeader {
-					t.Error("it leads still")
+					t.Error("the leader did not step down after its clock jumped")
 				}
 				tc.assertTicksAreCurrent()
 			})
@@ -88,14 +88,14 @@ func TestSkewedNodeGivesUpLeadership(t *testing.T) {
 		}
 		tc.advanceTime(20*time.Second, func() {
 			if tc.nodes[skewed].scheduler.Status().Leading {
-				t.Error("it schedules")
+				t.Error("the scheduler is leading on the skewed node")
 			}
 		})
 		if current := tc.leader(); current.membership.NodeID == skewed {
-			t.Error("it leads still")
+			t.Error("the skewed node is still the leader")
 		}
 		if got := tc.leader().node.Status().Term; got != term+2 { // one term for the skewed node, one for its successor
-			t.Errorf("term %d after %d", got, term)
+			t.Errorf("term = %d, want %d + 2", got, term)
 		}
 		tc.assertTicksAreCurrent()
 	})
@@ -111,12 +111,12 @@ func TestLeaderStepsDownIfFollowersAgreeOnTime(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		if current := tc.leader(); current == oldLeader {
-			t.Error("the odd one leads still")
+			t.Error("the leader with the skewed clock did not step down")
 		}
 		current := tc.leader()
 		time.Sleep(time.Minute)
 		if tc.leader() != current || len(current.apiBackend.Status(tc.t.Context()).Faults) > 0 {
-			t.Errorf("the two that agree are not content: %v", current.apiBackend.Status(tc.t.Context()).Faults)
+			t.Errorf("faults = %v, want none and a stable leader", current.apiBackend.Status(tc.t.Context()).Faults)
 		}
 	})
 }
@@ -133,7 +133,7 @@ func TestLeaderStaysIfNoMajorityAgreesOnTime(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		term := leader.node.Status().Term
 		if faults := leader.apiBackend.Status(tc.t.Context()).Faults; len(faults) != 1 {
-			t.Errorf("faults: %q", faults)
+			t.Errorf("faults = %q, want 1", faults)
 		}
 		// After this clock jump, the leader stops claiming ticks.
 		tc.setClockOffset(leader.membership.NodeID, -14*time.Second)
@@ -141,17 +141,17 @@ func TestLeaderStaysIfNoMajorityAgreesOnTime(t *testing.T) {
 		faults := strings.Join(leader.apiBackend.Status(tc.t.Context()).Faults, "; ")
 		if strings.Contains(faults, "leads on") ||
 			!strings.Contains(faults, "is paused: no majority of the nodes agrees on the time: set their clocks") {
-			t.Errorf("faults while nothing is claimed: %s", faults)
+			t.Errorf("faults = %s, want them to say that nothing starts", faults)
 		}
 		tc.setClockOffset(leader.membership.NodeID, 0)
 		time.Sleep(5 * time.Minute)
 		if st := leader.node.Status(); tc.leader() != leader || st.Term != term {
-			t.Errorf("leadership went round: term %d, was %d", st.Term, term)
+			t.Errorf("leadership changed: term = %d, want %d", st.Term, term)
 		}
 		tc.setClockOffset(others[1], 0)
 		time.Sleep(5 * time.Second)
 		if faults := leader.apiBackend.Status(tc.t.Context()).Faults; len(faults) != 0 {
-			t.Errorf("faults: %q", faults)
+			t.Errorf("faults = %q, want none", faults)
 		}
 	})
 }
@@ -185,20 +185,21 @@ func TestClockFarAheadDeletesNoHistory(t *testing.T) {
 			return n
 		}
 		if countRetained() != len(runNums) {
-			t.Fatalf("%d of %d runs have ended", countRetained(), len(runNums))
+			t.Fatalf("only %d of %d runs have ended", countRetained(), len(runNums))
 		}
 		oldLeader := tc.leader()
 		tc.setClockOffset(oldLeader.membership.NodeID, 40*24*time.Hour)
 		time.Sleep(20 * time.Second)
 		if tc.leader() == oldLeader || countRetained() != len(runNums) {
-			t.Errorf("after a change of leader %d of %d runs are kept", countRetained(), len(runNums))
+			t.Errorf("%d of %d runs retained, want all, under a new leader", countRetained(), len(runNums))
 		}
 		leader := tc.leader()
 		tc.stop(oldLeader.membership.NodeID)
 		tc.setClockOffset(leader.membership.NodeID, 40*24*time.Hour)
 		time.Sleep(5 * time.Minute)
 		if tc.leader() != leader || countRetained() != len(runNums) {
-			t.Errorf("under a clock that nobody agrees with %d of %d runs are kept", countRetained(), len(runNums))
+			t.Errorf("with the clock far ahead: %d of %d runs retained, want all and the same leader",
+				countRetained(), len(runNums))
 		}
 	})
 }

@@ -34,20 +34,20 @@ func TestLeaderDefersOutputWhenDiskIsFull(t *testing.T) {
 		remark := saltpeter.Update{Kind: saltpeter.UpdateRemark, Text: "said once"}
 		result := saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: next + 1}
 		if got := report(output, remark, result); !got.Later || got.Next != next || got.Done {
-			f.t.Errorf("without room: %+v", got)
+			f.t.Errorf("disk full: response = %+v, want the output and result deferred", got)
 		}
 		if got, _ := f.leader().state.View().Target(f.activeRun); got.Text != remark.Text {
-			f.t.Errorf("the remark behind the output is not taken: %q", got.Text)
+			f.t.Errorf("text = %q, want the remark sent after the deferred output", got.Text)
 		}
 		free.Store(diskSize)
 		time.Sleep(2 * time.Second)
 		if got := report(output); got.Later || got.Next != next+1 {
-			f.t.Errorf("with room: %+v", got)
+			f.t.Errorf("with free space: response = %+v, want the output accepted", got)
 		}
 		free.Store(1 << 20)
 		time.Sleep(2 * time.Second)
 		if got := report(saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: next + 1}); got.Later || !got.Done {
-			f.t.Errorf("a result without room: %+v", got)
+			f.t.Errorf("disk full: response = %+v, want the result accepted", got)
 		}
 	})
 }
@@ -77,28 +77,28 @@ func TestLeaderStepsDownWhenDiskIsFull(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		newLeader := f.leader()
 		if newLeader.membership.NodeID != others[1] {
-			f.t.Fatalf("%s leads, not %s", newLeader.membership.NodeID, others[1])
+			f.t.Fatalf("leader = %s, want %s", newLeader.membership.NodeID, others[1])
 		}
 		term := newLeader.node.Status().Term
 		f.writeOutput(f.activeRun, 1000)
 		f.report(f.activeRun, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: f.nextSeq})
 		if got, _ := newLeader.state.View().Target(f.activeRun); got.State != saltpeter.OK {
-			f.t.Errorf("its result is not in the record: %+v", got)
+			f.t.Errorf("target = %+v, want state OK", got)
 		}
 
 		free[others[1]].Store(1 << 20)
 		time.Sleep(time.Minute)
 		if st := newLeader.node.Status(); f.leader() != newLeader || st.Term != term {
-			f.t.Errorf("where nobody has room leadership goes round: term %d, was %d", st.Term, term)
+			f.t.Errorf("leadership changed with all disks full: term = %d, want %d", st.Term, term)
 		}
 		faults := newLeader.apiBackend.Status(f.t.Context()).Faults
 		if !strings.Contains(strings.Join(faults, "; "), "nearly full") {
-			f.t.Errorf("faults: %q", faults)
+			f.t.Errorf("faults = %q, want a nearly full disk", faults)
 		}
 		free[others[1]].Store(diskSize)
 		time.Sleep(5 * time.Second)
 		if faults := newLeader.apiBackend.Status(f.t.Context()).Faults; len(faults) > 0 {
-			f.t.Errorf("with room again: %q", faults)
+			f.t.Errorf("faults after freeing space = %q, want none", faults)
 		}
 	})
 }

@@ -68,11 +68,11 @@ func TestOutputTotalLimitsDiskUsage(t *testing.T) {
 		}
 		time.Sleep(housekeepingInterval)
 		if f.nodes[f.lateNode].outputs.Incomplete() {
-			f.t.Error("the node that was fed lacks output still")
+			f.t.Error("the late node is still missing output")
 		}
 		for name := range f.nodes {
 			if got := f.outputBytesOnDisk(name); got > 5*limit/2 {
-				f.t.Errorf("%s: %d bytes on disk for %d", name, got, limit)
+				f.t.Errorf("%s: %d bytes on disk, want at most 2.5 times the limit of %d", name, got, limit)
 			}
 		}
 	})
@@ -85,14 +85,14 @@ func TestRetentionFreesDiskSpaceOnIdleCluster(t *testing.T) {
 	withCustomLateNode(t, adjust, func(f *lateNodeFixture) {
 		for name := range f.nodes {
 			if got := f.outputBytesOnDisk(name); got < fixtureRuns*fixtureRunBytes/2 {
-				f.t.Fatalf("%s: %d bytes on disk", name, got)
+				f.t.Fatalf("%s: %d bytes on disk, want at least half of the output", name, got)
 			}
 		}
 		f.setOutputTotal("1MiB")
 		time.Sleep(90 * time.Second)
 		for name := range f.nodes {
 			if got := f.outputBytesOnDisk(name); got > 2*limit {
-				f.t.Errorf("%s: %d bytes are on the disk still", name, got)
+				f.t.Errorf("%s: %d bytes on disk, want at most twice the limit", name, got)
 			}
 		}
 	})

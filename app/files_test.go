@@ -29,14 +29,14 @@ func TestReload(t *testing.T) {
 			start := time.Now()
 			got, err := other.apiBackend.Reload(tc.t.Context(), saltpeter.Actor{Name: "ann"}, force)
 			if elapsed := time.Since(start); err != nil || got.Node != leader.opts.Node.Name || elapsed > time.Second {
-				t.Fatalf("%+v, %v after %s", got, err, elapsed)
+				t.Fatalf("Reload = %+v, %v after %s, want the leader's response within 1s", got, err, elapsed)
 			}
 			return got
 		}
 		const settings = "saltpeter_config: {launcher: local, auth: none}\n"
 		const job = ": {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n"
 		if got := reload(settings + "k" + job); !got.InForce || len(got.Problems) != 0 {
-			t.Errorf("good files: %+v", got)
+			t.Errorf("Reload of valid files = %+v, want active with no problems", got)
 		}
 		v, err := other.apiBackend.Read(tc.t.Context(), false)
 		if err != nil {
@@ -44,10 +44,10 @@ func TestReload(t *testing.T) {
 		}
 		if history := v.History(); len(history) != 2 || history[1].Added != 1 || history[1].Removed != 1 ||
 			v.Revision().Number != 2 {
-			t.Errorf("history %+v", history)
+			t.Errorf("history = %+v, want revision 2 to add one job and remove one", history)
 		}
 		if got := reload(settings + "k: 1\nl: 2\n"); got.InForce || len(got.Problems) != 2 {
-			t.Errorf("broken files: %+v", got)
+			t.Errorf("Reload of broken files = %+v, want inactive with 2 problems", got)
 		}
 		if err := leader.node.TransferTo(tc.t.Context(), other.membership.NodeID); err != nil {
 			t.Fatal(err)
@@ -56,15 +56,15 @@ func TestReload(t *testing.T) {
 		other = leader
 		leader = tc.leader()
 		if leader == other {
-			t.Fatal("leadership was not handed on")
+			t.Fatal("leadership was not transferred")
 		}
 		if got := reload(settings + "j" + job); got.InForce || len(got.Problems) != 1 ||
 			got.Problems[0].Level != config.LevelWarning {
-			t.Errorf("files of before: %+v", got)
+			t.Errorf("Reload of reverted files = %+v, want inactive with one warning", got)
 		}
 		force = true
 		if got := reload(settings + "j" + job); !got.InForce || len(got.Problems) != 0 {
-			t.Errorf("files of before, by force: %+v", got)
+			t.Errorf("forced Reload of reverted files = %+v, want active with no problems", got)
 		}
 	})
 }
@@ -95,7 +95,7 @@ func TestRevertedFilesActivateOnceAllNodesHaveThem(t *testing.T) {
 			t.Helper()
 			time.Sleep(10 * time.Second)
 			if _, ok := tc.leader().state.View().Job(want); !ok {
-				t.Errorf("%s: job %s is not in force", when, want)
+				t.Errorf("%s: job %s is not active", when, want)
 			}
 		}
 		check("at first", "j")
@@ -133,7 +133,7 @@ func TestConfigSurvivesLeaderCrash(t *testing.T) {
 		tc.kill(leader)
 		time.Sleep(20 * time.Second)
 		if !isActive() {
-			t.Error("the files before are in force again")
+			t.Error("the new config is no longer active after the leader crashed")
 		}
 	})
 }

@@ -28,7 +28,7 @@ func TestGossipDoesNotAffectMembership(t *testing.T) {
 		leader := tc.leader()
 		time.Sleep(2 * time.Minute)
 		if current := tc.leader(); current != leader {
-			t.Errorf("the leader was %s and is %s", leader.membership.NodeID, current.membership.NodeID)
+			t.Errorf("the leader changed from %s to %s", leader.membership.NodeID, current.membership.NodeID)
 		}
 		for name, a := range tc.nodes {
 			voters := 0
@@ -38,16 +38,16 @@ func TestGossipDoesNotAffectMembership(t *testing.T) {
 				}
 			}
 			if voters != 3 {
-				t.Errorf("%s sees %d voters", name, voters)
+				t.Errorf("%s sees %d voters, want 3", name, voters)
 			}
 			got, err := a.members.Cluster(tc.t.Context())
 			if err != nil || !got.Healthy || got.CanLose != 1 {
-				t.Fatalf("%s: %+v, %v", name, got, err)
+				t.Fatalf("%s: cluster = %+v, %v, want healthy and able to lose 1 node", name, got, err)
 			}
 			for _, m := range got.Members {
 				if m.Seen != gossip.Gone || m.State == "unreachable" || m.Version == "9" || m.Name == "liar" ||
 					m.Address == "x:1" {
-					t.Errorf("%s: %+v", name, m)
+					t.Errorf("%s: member = %+v, want gossip to change only Seen", name, m)
 				}
 			}
 		}
@@ -62,17 +62,17 @@ func TestGossipIsShownWithoutLeader(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		got, err := tc.nodes["a"].members.Cluster(tc.t.Context())
 		if err != nil || got.Healthy || got.Leader != "" || len(got.Members) != 3 {
-			t.Fatalf("%+v, %v", got, err)
+			t.Fatalf("cluster = %+v, %v, want unhealthy with 3 members and no leader", got, err)
 		}
 		for _, m := range got.Members {
 			if !m.Self &&
 				(m.State != "unreachable" || m.Seen != gossip.Gone || m.SeenAddress != "x:1" || m.Version != "9") {
-				t.Errorf("%+v", m)
+				t.Errorf("member = %+v, want unreachable with the gossiped details", m)
 			}
 		}
 		for _, m := range tc.nodes["a"].status().Members { // status does not contact other nodes
 			if m.Seen != gossip.Gone {
-				t.Errorf("status: %+v", m)
+				t.Errorf("status member = %+v, want it seen as gone", m)
 			}
 		}
 	})

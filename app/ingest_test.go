@@ -46,7 +46,7 @@ func TestOtherWrappersDoNotKeepTargetAlive(t *testing.T) {
 				}
 			}
 			if got, _ := tc.leader().state.View().Target(ref); got.State != saltpeter.Lost {
-				f.t.Errorf("a stranger that %s: a silent winner's target is %s after 80 s", name, got.State)
+				f.t.Errorf("another wrapper %s: the silent winner's target is %s after 80s, want lost", name, got.State)
 			}
 		}
 	})

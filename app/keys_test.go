@@ -17,10 +17,10 @@ func TestNewRequiresKeyFileWithJoin(t *testing.T) {
 	_, err := New(Options{Node: node})
 	if e, ok := errors.AsType[*saltpeter.Error](err); !ok || e.Code != saltpeter.CodeConfig ||
 		!strings.Contains(e.Hint, "--key-file") {
-		t.Fatalf("%v", err)
+		t.Fatalf("New = %v, want CodeConfig with a --key-file hint", err)
 	}
 	if _, err := os.Stat(dir + "/data/key"); err == nil {
-		t.Fatal("it made a key of its own, which no other node has")
+		t.Fatal("a joining node generated its own key")
 	}
 }
 
@@ -36,6 +36,6 @@ func TestNewWarnsAboutExposedKeyFile(t *testing.T) {
 	}
 	a.Close()
 	if !strings.Contains(log.String(), "the key file was readable by others and is now mode 0600") {
-		t.Errorf("log: %s", &log)
+		t.Errorf("the log has no warning about the key file's mode: %s", &log)
 	}
 }

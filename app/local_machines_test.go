@@ -34,12 +34,12 @@ func TestLocalLauncherReportsMissingWrapper(t *testing.T) {
 		got, _ := leader.state.View().FindTarget(run.Num, "local-1")
 		want := "sp_wrapper is not at /nowhere/sp_wrapper on the host of " + leader.opts.Node.Name
 		if got.State != saltpeter.NotStarted || !strings.HasPrefix(got.Text, want) {
-			t.Errorf("%v %q after 2 s, want %q", got.State, got.Text, want)
+			t.Errorf("target is %v %q after 2s, want not started with %q", got.State, got.Text, want)
 		}
 		for _, name := range nodeNames {
 			diagnosis, err := machineBackendOf(tc.nodes[name]).Diagnose(context.Background(), []string{"local-1"})
 			if err != nil || diagnosis.Healthy {
-				t.Fatalf("%s: healthy %t, %v", name, diagnosis.Healthy, err)
+				t.Fatalf("%s: healthy = %t, error %v, want false and no error", name, diagnosis.Healthy, err)
 			}
 			var failures strings.Builder
 			for _, c := range diagnosis.Checks {
@@ -72,7 +72,7 @@ func TestSimulatedMachineIsVerifiedOnEveryNode(t *testing.T) {
 		for _, host := range nodeNames {
 			_, key, ok := tc.nodes[host].launchKeys.LocalMachineKey(1, "local-1")
 			if !ok {
-				t.Fatalf("%s has no key for a machine that it plays", host)
+				t.Fatalf("%s has no key for a machine that it simulates", host)
 			}
 			for _, node := range nodeNames {
 				verify := func(machine string) error {
@@ -80,10 +80,10 @@ func TestSimulatedMachineIsVerifiedOnEveryNode(t *testing.T) {
 					return tc.nodes[node].newIdentityVerifier().Verify(t.Context(), machine, proof, transcript)
 				}
 				if err := verify("local-1"); err != nil {
-					t.Errorf("played by the host of %s, at %s: %v", host, node, err)
+					t.Errorf("proof from the host of %s was rejected by %s: %v", host, node, err)
 				}
 				if err := verify("local-2"); err == nil {
-					t.Errorf("%s takes local-1 for local-2", node)
+					t.Errorf("%s accepted the proof of local-1 for local-2", node)
 				}
 			}
 		}

@@ -40,7 +40,7 @@ func TestSegmentsMissingOnAllNodesAreGivenUp(t *testing.T) {
 		markMissing(others[0])
 		time.Sleep(time.Minute)
 		if !leader.outputs.Incomplete() || leader.state.View().NextLossRound() != 1 {
-			t.Fatal("given up although one member may have it")
+			t.Fatal("the segment was given up although one member may have it")
 		}
 		markMissing(others[1])
 		down := others[0]
@@ -48,7 +48,7 @@ func TestSegmentsMissingOnAllNodesAreGivenUp(t *testing.T) {
 		tc.stop(down)
 		time.Sleep(time.Minute)
 		if !leader.outputs.Incomplete() {
-			t.Fatal("given up although one member gives no answer")
+			t.Fatal("the segment was given up although one member did not respond")
 		}
 		tc.start(down)
 		time.Sleep(10 * time.Second)
@@ -56,11 +56,11 @@ func TestSegmentsMissingOnAllNodesAreGivenUp(t *testing.T) {
 		time.Sleep(time.Minute)
 		for name, a := range tc.nodes {
 			if a.outputs.Incomplete() || len(a.state.Output().Missing()) > 0 {
-				t.Errorf("%s waits for output still", name)
+				t.Errorf("%s is still waiting for missing output", name)
 			}
 		}
 		if got := tc.leader().state.View().NextLossRound(); got != 2 {
-			t.Errorf("the next round is %d", got)
+			t.Errorf("NextLossRound = %d, want 2", got)
 		}
 	})
 }

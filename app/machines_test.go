@@ -57,14 +57,15 @@ func TestDiagnoseOnAnyNode(t *testing.T) {
 			for _, name := range nodeNames {
 				diagnosis, err := machineBackendOf(tc.nodes[name]).Diagnose(context.Background(), []string{"ghost"})
 				if err != nil || diagnosis.Healthy {
-					t.Fatalf("%s: healthy %t, %v", name, diagnosis.Healthy, err)
+					t.Fatalf("%s: healthy = %t, error %v, want false and no error", name, diagnosis.Healthy, err)
 				}
 				seen := map[string]bool{}
 				for _, c := range diagnosis.Checks {
 					seen[c.Level+" "+c.Check+" "+c.Machine] = true
 				}
 				if !seen["fail key ghost"] || !seen["ok clock "] || !seen["ok master "] {
-					t.Errorf("%s: %+v", name, diagnosis.Checks)
+					t.Errorf("%s: checks = %+v, want ghost's key to fail and clock and master OK",
+						name, diagnosis.Checks)
 				}
 			}
 		})
@@ -92,7 +93,7 @@ func TestMastersReportsLeaderQueue(t *testing.T) {
 			for _, name := range nodeNames {
 				got := machineBackendOf(tc.nodes[name]).Masters(context.Background())
 				if len(got) != 1 || got[0].Name != "n-a" || got[0].Waiting != 2 || got[0].InFlight != 8 {
-					t.Errorf("%s: %+v", name, got)
+					t.Errorf("%s: masters = %+v, want n-a with 2 waiting and 8 in flight", name, got)
 				}
 			}
 			cancel()
@@ -111,32 +112,32 @@ func TestMatchOnAnyNode(t *testing.T) {
 				got, err := backend.Match(context.Background(), "glob", []string{"db*"}, false)
 				if err != nil || !slices.Equal(machineNames(&got), []string{"db07", "db19"}) ||
 					len(got.Machines[0].Masters) != 2 || got.Machines[0].Up != nil {
-					t.Errorf("%s: %+v, %v", name, got, err)
+					t.Errorf("%s: Match = %+v, %v, want db07 on 2 masters and db19, not pinged", name, got, err)
 				}
 				got, err = backend.Match(context.Background(), "list", []string{"ghost", "db07", "db19"}, true)
 				if err != nil || !slices.Equal(machineNames(&got), []string{"db07", "db19", "ghost"}) ||
 					got.Unknown != 1 || got.Machines[2].Known {
-					t.Fatalf("%s, a list: %+v, %v", name, got, err)
+					t.Fatalf("%s: Match of a list = %+v, %v, want db07, db19 and an unknown ghost", name, got, err)
 				}
 				if up := got.Machines; !*up[0].Up || *up[1].Up || *up[2].Up {
-					t.Errorf("%s: db07 alone is up, and it says %v %v %v", name, *up[0].Up, *up[1].Up, *up[2].Up)
+					t.Errorf("%s: up = %v %v %v, want only db07 up", name, *up[0].Up, *up[1].Up, *up[2].Up)
 				}
 				_, err = backend.Match(context.Background(), "nodegroup", []string{"none"}, false)
 				if saltpeter.CodeOf(err) != saltpeter.CodeConfig ||
 					!strings.Contains(err.Error(), "unknown nodegroup") {
-					t.Errorf("%s, unknown nodegroup: %v", name, err)
+					t.Errorf("%s: error = %v, want CodeConfig for an unknown nodegroup", name, err)
 				}
 			}
 			masters["a"].InjectFault(salttest.Fault{Err: saltclient.ErrDenied})
 			got, err := machineBackendOf(tc.nodes["c"]).Match(context.Background(), "glob", []string{"web*"}, false)
 			if err != nil || len(got.Failed) != 1 || !strings.HasPrefix(got.Failed[0], "n-a: ") ||
 				len(got.Machines) != 1 {
-				t.Errorf("one of two masters denies: %+v, %v", got, err)
+				t.Errorf("one master denies access: got %+v, %v, want n-a failed and 1 machine", got, err)
 			}
 			masters["b"].InjectFault(salttest.Fault{Err: saltclient.ErrUnreachable})
 			_, err = machineBackendOf(tc.nodes["c"]).Match(context.Background(), "glob", []string{"*"}, false)
 			if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
-				t.Errorf("no master answers: %v", err)
+				t.Errorf("Match with no working master = %v, want CodeUnavailable", err)
 			}
 		})
 }
@@ -146,7 +147,7 @@ func TestMatchWithoutMaster(t *testing.T) {
 		_, err := machineBackendOf(tc.nodes["a"]).Match(context.Background(), "glob", []string{"*"}, false)
 		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable ||
 			!strings.Contains(err.Error(), "no node runs on a Salt master") {
-			t.Errorf("%v", err)
+			t.Errorf("Match = %v, want CodeUnavailable because no node is on a master", err)
 		}
 	})
 }
@@ -171,7 +172,7 @@ func TestRunOnUnknownSimulatedMachineFails(t *testing.T) {
 		ghost, _ := leader.state.View().Target(saltpeter.TargetRef{Run: run.Num})
 		if ended.State != saltpeter.RunFailed || ghost.Machine != "ghost" || ghost.State != saltpeter.Unreachable ||
 			ghost.Code != 255 {
-			t.Errorf("%s with %+v", ended.State, ghost)
+			t.Errorf("run is %s with target %+v, want failed with ghost unreachable (255)", ended.State, ghost)
 		}
 	})
 }
@@ -183,16 +184,16 @@ func TestMatchWithLocalLauncher(t *testing.T) {
 		simulated := salt.LocalMachines(tc.leader().state.View().Settings())
 		got, err := backend.Match(context.Background(), "list", []string{simulated[0], "ghost"}, true)
 		if err != nil || got.Launcher != saltpeter.LauncherLocal || got.Unknown != 1 || len(got.Machines) != 2 {
-			t.Fatalf("%+v, %v", got, err)
+			t.Fatalf("Match = %+v, %v, want 2 local machines, 1 of them unknown", got, err)
 		}
 		for _, m := range got.Machines {
 			if want := m.Machine != "ghost"; m.Known != want || *m.Up != want {
-				t.Errorf("%+v", m)
+				t.Errorf("machine = %+v, want known and up unless it is ghost", m)
 			}
 		}
 		_, err = backend.Match(context.Background(), "grain", []string{"a:b"}, false)
 		if e, ok := errors.AsType[*saltpeter.Error](err); !ok || e.Hint == "" {
-			t.Errorf("the local launcher knows no grains: %v", err)
+			t.Errorf("Match by grain = %v, want an error with a hint", err)
 		}
 	})
 }

@@ -85,31 +85,31 @@ func TestInitOnUnadmittedNode(t *testing.T) {
 	_, node := setUpNode(t, "--join", unreachableAddr)
 	a := mustNew(t, node)
 	if a.membership.Standing != member.Waiting || a.node.Status().LastIndex != 0 {
-		t.Fatalf("%+v, %+v", a.membership, a.node.Status())
+		t.Fatalf("membership = %+v, status %+v, want waiting with an empty log", a.membership, a.node.Status())
 	}
 	if _, err := a.membership.Init(t.Context(), false); saltpeter.CodeOf(err) != saltpeter.CodeConflict ||
 		!strings.Contains(err.Error(), unreachableAddr+" does not answer") {
-		t.Fatalf("while a node to join may have a cluster: %v", err)
+		t.Fatalf("Init with an unreachable join address = %v, want CodeConflict naming it", err)
 	}
 	id, err := a.membership.Init(t.Context(), true)
 	if err != nil || len(id) != 36 {
-		t.Fatalf("%q, %v", id, err)
+		t.Fatalf("forced Init = %q, %v, want a 36-character cluster ID", id, err)
 	}
 	if second, err := a.membership.Init(t.Context(), true); err != nil || second != id {
-		t.Fatalf("once more before it begins again: %q, %v", second, err)
+		t.Fatalf("second Init before the restart = %q, %v, want the same ID", second, err)
 	}
 	if err := a.membership.Run(t.Context()); err != ErrRestart {
-		t.Fatalf("the node is not to begin again: %v", err)
+		t.Fatalf("Run = %v, want ErrRestart", err)
 	}
 	a.Close()
 	a = mustNew(t, node)
 	if membership := a.membership; membership.ClusterID != id || membership.Standing != member.Clustered ||
 		membership.IsFounder() || len(a.node.Members()) != 1 {
-		t.Fatalf("%+v, %+v", membership, a.node.Members())
+		t.Fatalf("membership = %+v, members %+v, want the sole member of the new cluster", membership, a.node.Members())
 	}
 	again, err := a.membership.Init(t.Context(), true)
 	if err != nil || again != id {
-		t.Fatalf("the second time: %q, %v", again, err)
+		t.Fatalf("Init after the restart = %q, %v, want the same ID", again, err)
 	}
 }
 
@@ -122,10 +122,10 @@ func TestInitRejectedOnNewlyAdmittedNode(t *testing.T) {
 	a.Close()
 	a = mustNew(t, node)
 	if a.membership.Standing != member.Clustered || len(a.node.Members()) != 0 {
-		t.Fatalf("%+v, %+v", a.membership, a.node.Members())
+		t.Fatalf("membership = %+v, members %+v, want clustered with no members yet", a.membership, a.node.Members())
 	}
 	if got, err := a.membership.Init(t.Context(), true); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
-		t.Fatalf("%q, %v", got, err)
+		t.Fatalf("Init = %q, %v, want CodeConflict", got, err)
 	}
 }
 
@@ -143,7 +143,7 @@ func TestNewRejectsMemberWithLostLog(t *testing.T) {
 	_, err := New(Options{Node: node})
 	if e, ok := errors.AsType[*saltpeter.Error](err); !ok || !strings.Contains(e.Message, "log of this node is gone") ||
 		!strings.Contains(e.Hint, "spctl cluster remove n") {
-		t.Fatalf("%v", err)
+		t.Fatalf("New = %v, want a lost-log error with a hint to remove the node", err)
 	}
 }
 
@@ -157,11 +157,11 @@ func TestRemovedNodeStaysRemoved(t *testing.T) {
 		t.Fatal("a removed node serves wrappers")
 	}
 	if _, err := a.membership.Init(t.Context(), true); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
-		t.Fatalf("init: %v", err)
+		t.Fatalf("Init = %v, want CodeConflict", err)
 	}
 	_, err := a.members.Leave(t.Context(), saltpeter.Actor{}, false)
 	if saltpeter.CodeOf(err) != saltpeter.CodeConflict {
-		t.Fatalf("leave: %v", err)
+		t.Fatalf("leave: error = %v, want CodeConflict", err)
 	}
 }
 
@@ -173,7 +173,7 @@ func TestUnadmittedNodeCanBecomeStandalone(t *testing.T) {
 	a := mustNew(t, mustNodeConfig(t, dir, "--bind", loopbackAddr()))
 	if a.membership.Standing != member.Standalone || a.membership.NodeID != unadmitted.membership.NodeID ||
 		a.membership.ClusterID == "" {
-		t.Fatalf("%+v", a.membership)
+		t.Fatalf("membership = %+v, want standalone with the same node ID and a cluster ID", a.membership)
 	}
 }
 
@@ -184,10 +184,10 @@ func TestStandaloneNodeMayUseClusterPorts(t *testing.T) {
 	a := mustNew(t, node)
 	if _, err := a.membership.Init(t.Context(), true); err == nil ||
 		!strings.Contains(err.Error(), "wrappers and gossip would both listen on") {
-		t.Fatalf("init: %v", err)
+		t.Fatalf("Init = %v, want a port conflict between wrappers and gossip", err)
 	}
 	if a.membership.Standing != member.Standalone {
-		t.Errorf("%+v", a.membership)
+		t.Errorf("membership = %+v, want standalone", a.membership)
 	}
 }
 
@@ -231,7 +231,7 @@ func TestInitUsesAuthSettingsFromLocalFiles(t *testing.T) {
 			a.api.Handler(server.OriginNetwork).ServeHTTP(recorder, r)
 			if body := recorder.Body.String(); recorder.Code != test.wantCode ||
 				!strings.Contains(body, test.wantBody) || strings.Contains(body, unreachableAddr) {
-				t.Errorf("%s, %q: %d %s", test.config, token, recorder.Code, body)
+				t.Errorf("%s, token %q: unexpected response %d %s", test.config, token, recorder.Code, body)
 			}
 		}
 		a.Close()
@@ -326,7 +326,7 @@ func TestNewRejectsOutdatedDataDir(t *testing.T) {
 		_, err := New(tc.nodeOptions(follower))
 		if e, ok := errors.AsType[*saltpeter.Error](err); !ok || !strings.Contains(e.Message, "an older copy") ||
 			!strings.Contains(e.Hint, "spctl cluster remove n-"+follower) {
-			t.Fatalf("%v", err)
+			t.Fatalf("New = %v, want an older-copy error with a hint to remove the node", err)
 		}
 		for _, name := range nodeNames {
 			if tc.nodes[name] == nil && name != follower {

@@ -27,7 +27,7 @@ func TestStateCollector(t *testing.T) {
 	got := gatherMetrics(t, registry)
 	end := time.Unix(int64(got["saltpeter_job_last_run_end_timestamp_seconds backup"]), 0)
 	if time.Since(end).Abs() > time.Minute {
-		t.Errorf("the run ended %s", end)
+		t.Errorf("run end time = %s, want within a minute of now", end)
 	}
 	delete(got, "saltpeter_job_last_run_end_timestamp_seconds backup")
 	want := map[string]float64{
@@ -40,11 +40,11 @@ func TestStateCollector(t *testing.T) {
 	}
 	for name, value := range want {
 		if actual, ok := got[name]; !ok || actual != value {
-			t.Errorf("%s: %v, %t", name, actual, ok)
+			t.Errorf("metric %s has the wrong value %v (present: %t)", name, actual, ok)
 		}
 	}
 	if len(got) != len(want) {
-		t.Errorf("%v", got)
+		t.Errorf("wrong number of metrics: %v", got)
 	}
 }
 
@@ -75,7 +75,7 @@ func TestDiskMetrics(t *testing.T) {
 		got := gatherMetrics(f.t, f.leader().registry)
 		free, size := got["saltpeter_disk_free_bytes"], got["saltpeter_disk_size_bytes"]
 		if free != 30<<30 || size != 100<<30 {
-			f.t.Errorf("%v of %v bytes are free", free, size)
+			f.t.Errorf("%v of %v bytes free, want 30 GiB of 100 GiB", free, size)
 		}
 	})
 }
@@ -104,7 +104,7 @@ func TestClockMetric(t *testing.T) {
 
 		tc.stop(skewed)
 		if got, ok := gatherMetrics(tc.t, tc.nodes[leader].registry)[metric]; ok {
-			tc.t.Errorf("no other node answers, but the offset is %v", got)
+			tc.t.Errorf("offset = %v, want no metric when no other node responds", got)
 		}
 	})
 }

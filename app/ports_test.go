@@ -18,7 +18,7 @@ func TestListenSocketReplacesOnlyStaleSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := listenUnixSocket(path, 0); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
-		t.Fatalf("the socket of a node that runs: %v", err)
+		t.Fatalf("listen on a socket in use = %v, want CodeConflict", err)
 	}
 	ln.(*net.UnixListener).SetUnlinkOnClose(false)
 	if err := ln.Close(); err != nil {
@@ -26,7 +26,7 @@ func TestListenSocketReplacesOnlyStaleSocket(t *testing.T) {
 	}
 	reopened, err := listenUnixSocket(path, 0)
 	if err != nil {
-		t.Fatalf("a socket that a dead node left behind: %v", err)
+		t.Fatalf("listen on a stale socket = %v, want nil", err)
 	}
 	reopened.Close()
 }
@@ -40,7 +40,7 @@ func TestListenSocketKeepsRegularFile(t *testing.T) {
 		t.Error(err)
 	}
 	if text, err := os.ReadFile(path); err != nil || string(text) != "precious" {
-		t.Errorf("the file is %q, %v", text, err)
+		t.Errorf("file content = %q, %v, want it unchanged", text, err)
 	}
 }
 
@@ -57,7 +57,7 @@ func TestStandaloneNodeOpensNoNodePort(t *testing.T) {
 	}
 	defer a.Close()
 	if len(opened) == 0 || slices.Contains(opened, "node") {
-		t.Errorf("it opens %v", opened)
+		t.Errorf("opened ports = %v, want some, but not the node port", opened)
 	}
 }
 
@@ -71,11 +71,11 @@ func TestPortChangeAppliesAfterRestart(t *testing.T) {
 				"j: {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n")
 		time.Sleep(10 * time.Second)
 		if got := leader.state.View().Settings().WrapperPort; got != 7777 {
-			t.Fatalf("the port in force is %d", got)
+			t.Fatalf("configured wrapper port = %d, want 7777", got)
 		}
 		urls := leader.gateways.URLsForJob(&saltpeter.Job{ServerHost: "lb"})
 		if !slices.Equal(urls[:3], []string{"wss://lb:8889", "wss://lb:8889", leader.gateways.Own}) {
-			t.Errorf("wrappers are told %q", urls)
+			t.Errorf("gateway URLs = %q, want the old port until a restart", urls)
 		}
 		want := "this node listens on 127.0.0.1:8888 (API) and 0.0.0.0:8889 (wrappers); " +
 			"its settings say 127.0.0.1:8888 and 0.0.0.0:7777"

@@ -42,11 +42,11 @@ func TestPushConfig(t *testing.T) {
 		}
 		if got, err := push(0, true, "j", "k"); err != nil || got.InForce || got.Revision != 1 ||
 			!slices.Equal(got.Changes.Added, []string{"k"}) {
-			t.Fatalf("a dry run: %+v, %v", got, err)
+			t.Fatalf("dry-run push = %+v, %v, want k added but revision 1 still active", got, err)
 		}
 		for range 2 { // the second push changes nothing
 			if got, err := push(1, false, "j", "k"); err != nil || !got.InForce || got.Revision != 2 {
-				t.Fatalf("%+v, %v", got, err)
+				t.Fatalf("push = %+v, %v, want revision 2 active", got, err)
 			}
 		}
 		for _, dryRun := range []bool{true, false} {
@@ -55,7 +55,7 @@ func TestPushConfig(t *testing.T) {
 			if e == nil || e.Code != saltpeter.CodeConflict ||
 				!strings.HasSuffix(e.Message, "they would add l; remove k") ||
 				!strings.Contains(e.Hint, "the changes since revision 1: remove k") {
-				t.Errorf("made from an older revision: %+v", err)
+				t.Errorf("push from an old revision = %+v, want CodeConflict listing the changes", err)
 			}
 		}
 		tc.writeJob(leader, "m")
@@ -68,25 +68,27 @@ func TestPushConfig(t *testing.T) {
 		for _, a := range tc.nodes {
 			if rev := a.state.View().Revision(); rev.Number != 2 || !rev.Pushed || rev.Actor != "ann" ||
 				!slices.Equal(activeJobs(a), []string{"j", "k"}) {
-				t.Errorf("%s: revision %d of %s with %v", a.opts.Node.Name, rev.Number, rev.Actor, activeJobs(a))
+				t.Errorf("%s: revision %d by %s with jobs %v, want 2 pushed by ann with [j k]",
+					a.opts.Node.Name, rev.Number, rev.Actor, activeJobs(a))
 			}
 		}
 		_, err := other.apiBackend.UseFiles(tc.t.Context(), ann, 1, false)
 		if saltpeter.CodeOf(err) != saltpeter.CodeConflict || !strings.HasSuffix(err.Error(), "would remove k") {
-			t.Errorf("back to the files from a revision before: %v", err)
+			t.Errorf("UseFiles from an old revision = %v, want CodeConflict about removing k", err)
 		}
 		for _, dryRun := range []bool{true, false} {
 			got, err := other.apiBackend.UseFiles(tc.t.Context(), ann, 2, dryRun)
 			if err != nil || got.InForce == dryRun || got.Changes == nil ||
 				!slices.Equal(got.Changes.Removed, []string{"k"}) ||
 				!slices.Equal(got.Others, []string{"n-" + leader}) {
-				t.Errorf("back to the files: %+v, %v", got, err)
+				t.Errorf("UseFiles = %+v, %v, want k removed, active unless a dry run", got, err)
 			}
 		}
 		history := tc.leader().state.View().History()
 		if last := history[len(history)-1]; last.Number != 3 || last.Pushed || last.By != "ann" ||
 			!slices.Equal(activeJobs(tc.leader()), []string{"j"}) {
-			t.Errorf("%+v with %v", last, activeJobs(tc.leader()))
+			t.Errorf("last revision = %+v with jobs %v, want 3 from files by ann with [j]",
+				last, activeJobs(tc.leader()))
 		}
 	})
 }
@@ -111,7 +113,7 @@ func TestPushConfigConcurrently(t *testing.T) {
 						api.ConfigPush{Files: configWithJobs(jobs...), From: from})
 					activated[i] = got.InForce
 					if err != nil && saltpeter.CodeOf(err) != saltpeter.CodeConflict {
-						t.Errorf("%s: %v", name, err)
+						t.Errorf("%s: error = %v, want nil or CodeConflict", name, err)
 					}
 				})
 			}
@@ -120,7 +122,8 @@ func TestPushConfigConcurrently(t *testing.T) {
 			if activated[0] == activated[1] || rev.Number != from+1 || len(rev.Jobs) != size ||
 				!strings.HasPrefix(rev.Jobs[0].Name, rev.Actor+"-") ||
 				!strings.HasPrefix(rev.Jobs[size-1].Name, rev.Actor+"-") {
-				t.Errorf("won: %v; revision %d of %s with %d jobs", activated, rev.Number, rev.Actor, len(rev.Jobs))
+				t.Errorf("activated = %v, revision %d by %s with %d jobs, want exactly one whole push",
+					activated, rev.Number, rev.Actor, len(rev.Jobs))
 			}
 		}
 	})

@@ -40,7 +40,7 @@ func waitFor(t *testing.T, description string, condition func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); !condition(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("not within 20 s: %s", description)
+			t.Fatalf("timed out after 20s: %s", description)
 		}
 	}
 }
@@ -83,7 +83,7 @@ func TestRecoveredNodeRejectsRequestsBeforeNewEpoch(t *testing.T) {
 	a, stop = startNode(t, opts)
 	defer stop()
 	if _, err := a.admitter.ValidateJoin(t.Context(), cluster.JoinRequest{ID: "late", Name: "late"}); err == nil {
-		t.Error("another node is let in before the epoch")
+		t.Error("a join was accepted before the new epoch")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
@@ -93,9 +93,10 @@ func TestRecoveredNodeRejectsRequestsBeforeNewEpoch(t *testing.T) {
 		Sight: wrapperInfo, Ref: ref, Nonce: saltpeter.Nonce{9}, Ask: 1,
 	})
 	if err != nil || got.Granted {
-		t.Errorf("a wrapper of the lost epoch was told %+v, %v", got, err)
+		t.Errorf("Start by a wrapper of the old epoch = %+v, %v, want no grant", got, err)
 	}
 	if newEpoch := a.state.View().Epoch(); newEpoch != epoch+1 || target(a).State != saltpeter.Lost {
-		t.Errorf("epoch %d after %d, the target is %s", newEpoch, epoch, target(a).State)
+		t.Errorf("epoch %d after %d, target %s, want the next epoch and a lost target",
+			newEpoch, epoch, target(a).State)
 	}
 }

@@ -25,7 +25,7 @@ func TestClosedNodeReturnsUnavailable(t *testing.T) {
 		_, removeErr := a.members.Remove(tc.t.Context(), actor, "n-b", true)
 		for name, err := range map[string]error{"maintenance": windowErr, "remove": removeErr} {
 			if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: error = %v, want CodeUnavailable", name, err)
 			}
 		}
 	})
@@ -45,10 +45,10 @@ func TestStartReportsUnknownOutcome(t *testing.T) {
 		a := tc.leader()
 		tc.net.Isolate(a.membership.NodeID, nodeNames...)
 		if err := start(a); saltpeter.CodeOf(err) != saltpeter.CodeTimeout {
-			t.Errorf("asked of the leader: %v", err)
+			t.Errorf("Start on an isolated leader = %v, want CodeTimeout", err)
 		}
 		if err := start(a); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
-			t.Errorf("asked when there was none: %v", err)
+			t.Errorf("Start without a leader = %v, want CodeNoLeader", err)
 		}
 	})
 }
@@ -67,7 +67,7 @@ func TestTooManyMachineNamesAreRejected(t *testing.T) {
 			_, killErr := a.apiBackend.Kill(tc.t.Context(), actor, 1, names)
 			if saltpeter.CodeOf(startErr) != saltpeter.CodeTooLarge ||
 				saltpeter.CodeOf(killErr) != saltpeter.CodeTooLarge {
-				t.Errorf("%s: start: %v; kill: %v", name, startErr, killErr)
+				t.Errorf("%s: start = %v, kill = %v, want CodeTooLarge for both", name, startErr, killErr)
 			}
 		}
 	})
@@ -103,7 +103,8 @@ func TestClientGetsNoLeaderError(t *testing.T) {
 			start := time.Now()
 			if err := request(); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader ||
 				time.Since(start) > 2*api.LeaderWait {
-				t.Errorf("%s: %v after %v", name, err, time.Since(start))
+				t.Errorf("%s: error = %v after %v, want CodeNoLeader within twice LeaderWait",
+					name, err, time.Since(start))
 			}
 		}
 	})
@@ -118,7 +119,7 @@ func TestUnadmittedNodeFailsRequestsImmediately(t *testing.T) {
 	for name, err := range map[string]error{"read": readErr, "start": startErr} {
 		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable ||
 			!strings.Contains(err.Error(), "not part of a cluster") {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: error = %v, want CodeUnavailable for a node outside a cluster", name, err)
 		}
 	}
 }

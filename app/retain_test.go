@@ -41,14 +41,15 @@ func TestFullDiskOfOneNodeDeletesNothing(t *testing.T) {
 		warnings := strings.Join(f.nodes[f.lateNode].status().Retention, "\n")
 		if missing, _ := f.missingSegments(); len(missing) == 0 ||
 			!strings.Contains(warnings, "the disk of n-"+f.lateNode) {
-			f.t.Errorf("%d segments wait for room, and the warnings are %q", len(missing), warnings)
+			f.t.Errorf("%d segments missing, warnings %q, want some and a warning about the disk",
+				len(missing), warnings)
 		}
 		fullNode.Store("")
 		time.Sleep(2 * time.Minute)
 		storedAfter := f.leader().state.View().OutputBytes()
 		if missing, _ := f.missingSegments(); storedAfter != stored || len(missing) > 0 ||
 			f.leader().status().Retention != nil {
-			f.t.Errorf("%d of %d bytes are left, %d segments are missing, and the warnings are %q",
+			f.t.Errorf("%d of %d bytes left, %d segments missing, warnings %q, want no loss or warning",
 				storedAfter, stored, len(missing), f.leader().status().Retention)
 		}
 	})

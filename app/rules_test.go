@@ -13,7 +13,7 @@ func TestNewestRulesActivateAutomatically(t *testing.T) {
 		for _, name := range nodeNames {
 			for i := 0; !tc.nodes[name].state.View().RulesActive(fsm.NewestRules().Code()); i++ {
 				if i > 100 {
-					t.Fatalf("%s: not in force", name)
+					t.Fatalf("%s: the newest rules are not active", name)
 				}
 				time.Sleep(time.Second)
 			}

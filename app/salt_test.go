@@ -170,7 +170,7 @@ func (tc *testCluster) waitUntilLeader(name string) *App {
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
-	tc.t.Fatalf("%s does not lead after 30 s", name)
+	tc.t.Fatalf("%s is not the leader after 30s", name)
 	return nil
 }
 
@@ -192,25 +192,25 @@ func TestLaunchThroughRemoteMasters(t *testing.T) {
 		}
 		for _, id := range slices.Concat(viaB, viaC) {
 			if targets := leader.state.View().LaunchedOn(id, "m1"); len(targets) != 1 {
-				t.Errorf("%s is no launch of the record", id)
+				t.Errorf("published ID %s does not match exactly one recorded launch", id)
 			}
 		}
 		if len(viaB) == 0 || len(viaC) == 0 {
-			t.Errorf("no sign came, and yet it was not published through both: %d and %d", len(viaB), len(viaC))
+			t.Errorf("published %d times through b and %d through c, want both used", len(viaB), len(viaC))
 		}
 
 		masters["b"].setDown(true)
 		time.Sleep(time.Minute)
 		if got := masters["c"].published(); len(got) == len(viaC) {
-			t.Error("nothing went through c while b was down")
+			t.Error("nothing was published through c while b was down")
 		}
 		if text := leader.salt.Problem(); text != "" {
-			t.Errorf("one of two works, and it says %q", text)
+			t.Errorf("Problem with one working master = %q, want none", text)
 		}
 		masters["c"].setDown(true)
 		time.Sleep(30 * time.Second)
 		if text := leader.salt.Problem(); !strings.Contains(text, "n-b: ") || !strings.Contains(text, "n-c: ") {
-			t.Errorf("none works, and it says %q", text)
+			t.Errorf("Problem with no working master = %q, want it to name both", text)
 		}
 	})
 }
@@ -255,11 +255,12 @@ func TestRunWithoutWrapper(t *testing.T) {
 			target, _ := v.Target(saltpeter.TargetRef{Run: num})
 			if r.State != saltpeter.RunOK || target.Stored != 3 || target.Presumed ||
 				publishCounts[target.Launch] != 1 {
-				t.Errorf("%+v: published %d times, %+v", r, publishCounts[target.Launch], target)
+				t.Errorf("run %+v published %d times, target %+v, want OK, once, with 3 bytes",
+					r, publishCounts[target.Launch], target)
 			}
 		}
 		if runs < 4 {
-			t.Errorf("%d runs", runs)
+			t.Errorf("got %d runs, want at least 4", runs)
 		}
 	})
 }
@@ -276,7 +277,7 @@ func TestSaltLaunchSettingSelectsFunction(t *testing.T) {
 			}
 			time.Sleep(2 * time.Minute)
 			if got := masters["a"].lastFunction(); got != want {
-				t.Errorf("%q: %s, want %s", settings, got, want)
+				t.Errorf("settings %q: function = %s, want %s", settings, got, want)
 			}
 		}
 	})
@@ -289,22 +290,23 @@ func TestTicksAreSkippedWithoutMaster(t *testing.T) {
 		v := tc.leader().state.View()
 		skips := v.Skips("j")
 		if len(skips) != 1 || skips[0].Reason != saltpeter.SkipNoLauncher || skips[0].Count < 2 {
-			t.Errorf("skips: %+v", skips)
+			t.Errorf("skips = %+v, want one SkipNoLauncher with a count of at least 2", skips)
 		}
 		if text := tc.leader().salt.Problem(); !strings.HasPrefix(text, "no Salt connection: ") {
-			t.Errorf("it says %q", text)
+			t.Errorf("Problem = %q, want no Salt connection", text)
 		}
 		for name, a := range tc.nodes {
 			start := time.Now()
 			_, err := a.apiBackend.Start(tc.t.Context(), saltpeter.Actor{Name: "ann"}, saltpeter.StartRequest{Job: "j"})
 			if e, ok := errors.AsType[*saltpeter.Error](err); !ok || e.Code != saltpeter.CodeConflict ||
 				e.Hint != salt.NoMasterHint || time.Since(start) > time.Second {
-				t.Errorf("start on %s after %v: %v", name, time.Since(start), err)
+				t.Errorf("Start on %s after %v: %v, want CodeConflict with NoMasterHint within 1s",
+					name, time.Since(start), err)
 			}
 			_, err = a.apiBackend.Start(tc.t.Context(), saltpeter.Actor{Name: "ann"},
 				saltpeter.StartRequest{Job: "none"})
 			if saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
-				t.Errorf("start of no job: %v", err)
+				t.Errorf("Start of an unknown job = %v, want CodeNotFound", err)
 			}
 		}
 	})
@@ -317,14 +319,14 @@ func TestKeysAreFetchedFromRemoteMaster(t *testing.T) {
 		for _, name := range []string{"a", "b", "c"} {
 			for key, err := range tc.nodes[name].salt.Client.Keys(context.Background(), "m1") {
 				if err != nil || string(key) != "key of m1" {
-					t.Errorf("%s: %q, %v", name, key, err)
+					t.Errorf("%s: key = %q, %v, want the key of m1", name, key, err)
 				}
 			}
 		}
 		masters["b"].setDown(true)
 		for _, err := range tc.nodes["c"].salt.Client.Keys(context.Background(), "m1") {
 			if !errors.Is(err, saltclient.ErrUnreachable) {
-				t.Errorf("no master works: %v", err)
+				t.Errorf("with no working master: error = %v, want ErrUnreachable", err)
 			}
 		}
 	})
@@ -344,7 +346,7 @@ func TestRemoteMasterRejectsDeposedLeader(t *testing.T) {
 		p := &saltclient.Publication{ID: 1, Target: saltclient.Expression{Type: "list", Text: []string{"m1"}}}
 		if _, err := remote.Publish(context.Background(), p); err != nil ||
 			len(masters[follower].published()) != before+1 {
-			t.Fatalf("the leader is refused: %v", err)
+			t.Fatalf("Publish by the leader = %v, want one publication", err)
 		}
 		if err := leader.node.TransferTo(context.Background(), follower); err != nil {
 			t.Fatal(err)
@@ -353,7 +355,7 @@ func TestRemoteMasterRejectsDeposedLeader(t *testing.T) {
 		before = len(masters[follower].published())
 		if _, err := remote.Publish(context.Background(), p); !errors.Is(err, saltclient.ErrUnreachable) ||
 			len(masters[follower].published()) != before {
-			t.Errorf("published for a deposed leader: %v", err)
+			t.Errorf("Publish by a deposed leader = %v, want ErrUnreachable and no publication", err)
 		}
 	})
 }
@@ -362,7 +364,7 @@ func TestRemoteMasterRejectsDeposedLeader(t *testing.T) {
 func TestMasterIsUnusedWithLocalLauncher(t *testing.T) {
 	withSaltCluster(t, []string{"a", "b", "c"}, func(tc *testCluster, masters map[string]*fakeMaster) {
 		if n := masters["a"].runCount(); n != 1 {
-			t.Fatalf("with launcher: salt the master was served %d times", n)
+			t.Fatalf("with launcher salt the master was started %d times, want 1", n)
 		}
 		for _, name := range nodeNames {
 			tc.writeJob(name, "j")
@@ -372,7 +374,7 @@ func TestMasterIsUnusedWithLocalLauncher(t *testing.T) {
 		tc.start("a")
 		time.Sleep(15 * time.Second) // wait for the node to catch up
 		if n := masters["a"].runCount(); n != 1 {
-			t.Error("a node with launcher: local serves its host's master")
+			t.Error("the master's run count changed with launcher local")
 		}
 		for _, name := range nodeNames {
 			tc.writeConfig(name,
@@ -381,7 +383,7 @@ func TestMasterIsUnusedWithLocalLauncher(t *testing.T) {
 		}
 		time.Sleep(15 * time.Second) // wait for the configuration to become active
 		if n := masters["a"].runCount(); n != 2 {
-			t.Errorf("back at launcher: salt the master was served %d times", n)
+			t.Errorf("back on launcher salt the master was started %d times, want 2", n)
 		}
 	})
 }
@@ -410,7 +412,7 @@ func TestLargeOutputThroughRemoteMaster(t *testing.T) {
 		}
 		target, _ := v.Target(saltpeter.TargetRef{Run: job.LastEnd.Num})
 		if target.State != saltpeter.OK || target.Stored != 1<<20 || target.Stored+target.LeftOut != size {
-			t.Errorf("the command returned 0; the record says %s, %d bytes, %d left out: %s",
+			t.Errorf("target is %s, %d bytes stored, %d left out (%s), want OK, 1 MiB and the rest",
 				target.State, target.Stored, target.LeftOut, target.Text)
 		}
 	})

@@ -184,13 +184,13 @@ func (f *lateNodeFixture) startRun(key string) saltpeter.TargetRef {
 			Sight: wrapperInfo, Ref: ref, Nonce: nonceOf(ref), Ask: 1,
 		})
 		if err != nil || !got.Granted {
-			f.t.Fatalf("%+v, %v", got, err)
+			f.t.Fatalf("Start = %+v, %v, want a grant", got, err)
 		}
 		f.report(ref, saltpeter.Update{Kind: saltpeter.UpdateStarted})
 		f.ackedOutput[ref] = nil
 		return ref
 	}
-	f.t.Fatalf("%s is not launched", key)
+	f.t.Fatalf("%s was not launched", key)
 	return ref
 }
 
@@ -218,7 +218,7 @@ func (f *lateNodeFixture) report(ref saltpeter.TargetRef, update saltpeter.Updat
 		{Ref: ref, Nonce: nonceOf(ref), Updates: []saltpeter.Update{update}},
 	})
 	if err != nil || got[0].Refused != "" || (update.Seq > 0 && got[0].Next != update.Seq+1) {
-		f.t.Fatalf("%+v, %v", got, err)
+		f.t.Fatalf("Report = %+v, %v, want the update accepted", got, err)
 	}
 }
 
@@ -257,12 +257,13 @@ func (f *lateNodeFixture) checkOutput(ref saltpeter.TargetRef) bool {
 	got, err := f.readOutput(ref)
 	if err != nil {
 		if saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
-			f.t.Errorf("run %d: %v", ref.Run, err)
+			f.t.Errorf("read output of run %d: %v, want nil or CodeNoLeader", ref.Run, err)
 		}
 		return false
 	}
 	if !bytes.Equal(got, want) {
-		f.t.Errorf("run %d: %d bytes, want %d, equal %v", ref.Run, len(got), len(want), bytes.HasPrefix(want, got))
+		f.t.Errorf("run %d: output of %d bytes differs from the %d acked (is a prefix: %v)",
+			ref.Run, len(got), len(want), bytes.HasPrefix(want, got))
 	}
 	return true
 }
@@ -302,10 +303,10 @@ func (f *lateNodeFixture) runLateNode(onHalfway func(missing []outlog.SegmentInf
 		}
 	}
 	if missing, _ := f.missingSegments(); len(missing) > 0 || f.nodes[f.lateNode].outputs.Incomplete() {
-		f.t.Fatalf("%s still lacks %+v", f.lateNode, missing)
+		f.t.Fatalf("%s is still missing %+v", f.lateNode, missing)
 	}
 	if maxMissing < 8 || reads < 3 {
-		f.t.Fatalf("%d segments were lacking, and %d reads made meanwhile: this shows nothing", maxMissing, reads)
+		f.t.Fatalf("test setup: %d segments missing and %d reads, want at least 8 and 3", maxMissing, reads)
 	}
 	for _, ref := range refs {
 		if !f.checkOutput(ref) {
@@ -322,7 +323,7 @@ func TestLateNodeFetchesEachChunkOnce(t *testing.T) {
 		for _, req := range f.recordedRequests() {
 			seen[req]++
 			if seen[req] > 1 {
-				f.t.Errorf("%+v was asked for %d times", req, seen[req])
+				f.t.Errorf("%+v was requested %d times, want once", req, seen[req])
 			}
 		}
 	})
@@ -343,11 +344,11 @@ func TestLateNodeSwitchesSourceAfterCrash(t *testing.T) {
 		for i, req := range f.recordedRequests() {
 			requestsByNode[req.node]++
 			if i >= requestsAtCrash && req.node == dead {
-				f.t.Errorf("the dead %s answered %+v", dead, req)
+				f.t.Errorf("crashed node %s served %+v", dead, req)
 			}
 		}
 		if len(requestsByNode) != 2 {
-			f.t.Errorf("segments are of %v", requestsByNode)
+			f.t.Errorf("requests by node = %v, want 2 source nodes", requestsByNode)
 		}
 	})
 }
@@ -372,7 +373,8 @@ func TestLateNodeRejectsCorruptSegment(t *testing.T) {
 			}
 		}
 		if len(fetchesByNode) != 2 || fetchesByNode[leader] != 1 {
-			f.t.Errorf("segment %d was fetched from %v; it is damaged on %s", corrupt.No, fetchesByNode, leader)
+			f.t.Errorf("segment %d fetches = %v, want 2 sources and one fetch from corrupt %s",
+				corrupt.No, fetchesByNode, leader)
 		}
 	})
 }
@@ -404,7 +406,8 @@ func TestLateNodeFetchesCompactedSegment(t *testing.T) {
 			f.beforeResponse = compact
 		})
 		if compacted == 0 || !checksumUnknown {
-			f.t.Fatalf("segment %d was compacted; it was lacking then: %v", compacted, checksumUnknown)
+			f.t.Fatalf("test setup: compacted segment %d, missing then = %v, want nonzero and true",
+				compacted, checksumUnknown)
 		}
 		for name, a := range f.nodes {
 			r, err := a.state.Output().Segment(compacted)
@@ -412,7 +415,7 @@ func TestLateNodeFetchesCompactedSegment(t *testing.T) {
 				f.t.Fatalf("%s: %v", name, err)
 			}
 			if r.Info.Gen != 1 || r.Info.Last != compacted+1 {
-				f.t.Errorf("%s: %+v", name, r.Info)
+				f.t.Errorf("%s: segment = %+v, want generation 1 spanning 2 segments", name, r.Info)
 			}
 			if err := r.Close(); err != nil {
 				f.t.Error(err)
@@ -442,7 +445,7 @@ func TestLateNodeResumesAfterCrash(t *testing.T) {
 		}
 		for _, req := range laterRequests {
 			if !wanted[req.segment] {
-				f.t.Errorf("%+v was asked for again", req)
+				f.t.Errorf("%+v was requested again after the restart", req)
 			}
 		}
 	})
@@ -468,11 +471,12 @@ func TestLateNodeRejectsOutputFromLaggingNode(t *testing.T) {
 			time.Sleep(50 * time.Millisecond)
 		}
 		if lateBytes, otherBytes := stored(f.lateNode), stored(other); lateBytes != 6000 || otherBytes != 1000 {
-			f.t.Fatalf("%s is not behind: %d, %d", other, otherBytes, lateBytes)
+			f.t.Fatalf("test setup: %s has %d bytes, the late node %d, want 1000 and 6000",
+				other, otherBytes, lateBytes)
 		}
 		f.net.Crash(leader)
 		if f.checkOutput(f.activeRun) {
-			f.t.Error("there was nobody who could have answered")
+			f.t.Error("the read succeeded although no reachable node has the output")
 		}
 		f.kill(leader)
 		for range 300 {
@@ -481,7 +485,7 @@ func TestLateNodeRejectsOutputFromLaggingNode(t *testing.T) {
 				return
 			}
 		}
-		f.t.Error("it can't be read though both nodes are there")
+		f.t.Error("the output can't be read although both nodes are up")
 	})
 }
 
@@ -497,7 +501,7 @@ func TestUnavailableSegmentDoesNotBlockOthers(t *testing.T) {
 		f.start(f.lateNode)
 		time.Sleep(3 * time.Minute)
 		if missing, ok := f.missingSegments(); !ok || len(missing) != 1 || missing[0].No != 3 {
-			t.Errorf("missing after three minutes: %+v", missing)
+			t.Errorf("missing after three minutes = %+v, want only segment 3", missing)
 		}
 		attempts := 0
 		for _, req := range f.recordedRequests() {
@@ -506,7 +510,7 @@ func TestUnavailableSegmentDoesNotBlockOthers(t *testing.T) {
 			}
 		}
 		if attempts > 50 {
-			t.Errorf("asked for it %d times in three minutes", attempts)
+			t.Errorf("requested the segment %d times in three minutes, want at most 50", attempts)
 		}
 	})
 }
@@ -532,13 +536,13 @@ func TestRemoveKeepsLastCopyOfOutput(t *testing.T) {
 			return err
 		}
 		if cl, err := f.nodes[f.lateNode].members.Cluster(f.t.Context()); err != nil || cl.Healthy {
-			t.Errorf("healthy while a node lacks output: %v", err)
+			t.Errorf("cluster status: error %v, want unhealthy while a node lacks output", err)
 		}
 		if err := remove(other); err != nil { // the leader also has all segments
 			t.Fatal(err)
 		}
 		if err := remove(leader); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
-			t.Fatalf("the last copy was removed: %v", err)
+			t.Fatalf("removing the node with the last copy = %v, want CodeConflict", err)
 		}
 		blockFetches.Store(false)
 		time.Sleep(time.Minute)

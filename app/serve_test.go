@@ -43,10 +43,10 @@ func TestServeReturnsWhenComponentHangs(t *testing.T) {
 		select {
 		case err := <-done:
 			if !errors.Is(err, cluster.ErrStore) {
-				t.Errorf("it ended with %v", err)
+				t.Errorf("error = %v, want ErrStore", err)
 			}
 		case <-time.After(time.Minute):
-			t.Errorf("it has not ended after %v", time.Since(start))
+			t.Errorf("the node has not stopped after %v", time.Since(start))
 		}
 		close(gossip.release)
 	})

@@ -88,11 +88,11 @@ func TestAPIAcceptsConnectionsDuringRestart(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := os.Stat(node.Socket); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the socket of a node that has ended: %v", err)
+		t.Errorf("the socket was not removed at shutdown: Stat error = %v", err)
 	}
 	if err := request(socket, http.MethodGet, "/healthz"); err == nil ||
 		!strings.Contains(err.Error(), "no such file") {
-		t.Errorf("asked after its end: %v", err)
+		t.Errorf("request after shutdown = %v, want no such file", err)
 	}
 }
 

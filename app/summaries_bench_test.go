@@ -157,7 +157,7 @@ func BenchmarkSummaries(b *testing.B) {
 	}
 	if list, err := state.Jobs(b.Context(), summary.JobFilter{}, "", len(jobs)); err != nil ||
 		len(list.Jobs) != len(jobs) {
-		b.Fatalf("%d jobs, %v", len(list.Jobs), err)
+		b.Fatalf("got %d jobs, error %v, want all jobs", len(list.Jobs), err)
 	}
 	b.Logf("all jobs for a page: %s", time.Since(start))
 	for _, path := range []string{
@@ -169,7 +169,7 @@ func BenchmarkSummaries(b *testing.B) {
 			w := httptest.NewRecorder()
 			handler.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/api/v1/"+path, nil))
 			if w.Code != http.StatusOK || !json.Valid(w.Body.Bytes()) {
-				b.Fatalf("%s: %d %s", path, w.Code, w.Body)
+				b.Fatalf("%s: got %d %s, want 200 and valid JSON", path, w.Code, w.Body)
 			}
 			return fmt.Sprintf("%s (%s of CPU)",
 				time.Since(start).Round(100*time.Microsecond), (cpuTime(b) - cpuStart).Round(100*time.Microsecond))

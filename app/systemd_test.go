@@ -46,7 +46,7 @@ func waitForMessage(t *testing.T, messages <-chan string, prefix string) {
 				return
 			}
 		case <-timeout:
-			t.Fatalf("no %s in %q", prefix, received)
+			t.Fatalf("timed out waiting for %s, received %q", prefix, received)
 		}
 	}
 }
@@ -94,7 +94,7 @@ func TestIsMakingProgress(t *testing.T) {
 		"it says that there is no leader": {cluster.Status{ContactKnown: true, ContactAge: time.Hour}, true},
 	} {
 		if got := isLeaderActiveOrUnknown(&tt.status); got != tt.want {
-			t.Errorf("%s: %v", name, got)
+			t.Errorf("%s: isLeaderActiveOrUnknown = %v, want the opposite", name, got)
 		}
 	}
 }

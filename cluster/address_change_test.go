@@ -86,7 +86,7 @@ func (tc *testCluster) waitForSilentReason(id, reason string) {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	tc.t.Fatalf("%s is silent because of %q, want %q", id, tc.nodes[id].Status().Silent, reason)
+	tc.t.Fatalf("%s: Silent = %q, want %q", id, tc.nodes[id].Status().Silent, reason)
 }
 
 // assertNeverLeader fails the test if node id becomes the leader within a minute.
@@ -94,7 +94,7 @@ func (tc *testCluster) assertNeverLeader(id string) {
 	tc.t.Helper()
 	for range 600 {
 		if st := tc.nodes[id].Status(); st.State == "leader" || st.Serving {
-			tc.t.Fatalf("%s leads in term %d", id, st.Term)
+			tc.t.Fatalf("%s unexpectedly leads or serves in term %d", id, st.Term)
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
@@ -118,7 +118,7 @@ func TestMoveAllNodesAtOnce(t *testing.T) {
 				t.Logf("a leader after %s", time.Since(start))
 				tc.waitForAddresses(to...)
 				if got := tc.waitForConvergence(); !slices.Equal(got, []string{"before", "after"}) {
-					t.Errorf("%q", got)
+					t.Errorf("lines = %q, want before and after", got)
 				}
 				tc.crash(tc.waitForLeader()) // the remaining nodes must know each other's new addresses
 				tc.mustPropose(tc.waitForLeader(), "without the first")
@@ -196,7 +196,7 @@ func TestCopiedNodeIsExcluded(t *testing.T) {
 				tc.net.Isolate("x", "a", "c")
 				tc.assertNeverLeader("copy")
 				if tc.nodes["b"].Status().State == "leader" {
-					t.Error("b leads with the copy")
+					t.Error("b became the leader with the copy's vote")
 				}
 				tc.mustPropose(tc.waitForLeader("b"), "the originals go on")
 				if copied.fsm.count("the originals go on") > 0 {
@@ -240,13 +240,13 @@ func TestCheckJoinRequestAcceptsConfirmedAddress(t *testing.T) {
 		leader := tc.nodes[tc.waitForLeader()]
 		req := JoinRequest{ID: "c", Name: "c", Addr: "x:8890", ClusterID: leader.cfg.ClusterID, LastIndex: 1}
 		if resp := leader.checkJoinRequest(req); resp.Outcome != Refused {
-			t.Errorf("before: %+v", resp)
+			t.Errorf("before the address is confirmed: got %+v, want Refused", resp)
 		}
 		if err := leader.addressBook.saveAddressOverride("c", "x:8890"); err != nil {
 			t.Fatal(err)
 		}
 		if resp := leader.checkJoinRequest(req); resp.Outcome != Admitted {
-			t.Errorf("afterwards: %+v", resp)
+			t.Errorf("after the address is confirmed: got %+v, want Admitted", resp)
 		}
 	})
 }
@@ -266,13 +266,13 @@ func TestAddressBookPersistsMoves(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := open().resolve("b", configured); got != "b:2" {
-		t.Errorf("b is at %s", got)
+		t.Errorf("address of b = %s, want b:2", got)
 	}
 	configured = "b:3"
 	if got := open().resolve("b", configured); got != "b:3" {
-		t.Errorf("after a change of the configuration b is at %s", got)
+		t.Errorf("address of b after a configuration change = %s, want b:3", got)
 	}
 	if b := open(); b.pruneExpiredOverrides() != nil || len(open().overrides) != 0 {
-		t.Errorf("moves that are over stay: %v", open().overrides)
+		t.Errorf("expired overrides were not pruned: %v", open().overrides)
 	}
 }

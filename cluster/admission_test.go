@@ -33,7 +33,7 @@ func (tc *testCluster) mustJoin(joined map[string]bool, id, via string) {
 		resp, err := tc.nodes[id].RequestJoin(ctxCanceledAfter(5*time.Second), via+":8890")
 		if err == nil && resp.Outcome == Admitted {
 			if resp.ClusterID != "test" {
-				tc.t.Errorf("%s was admitted to %q", id, resp.ClusterID)
+				tc.t.Errorf("%s was admitted to cluster %q, want test", id, resp.ClusterID)
 			}
 			tc.stop(id)
 			joined[id] = true
@@ -87,7 +87,7 @@ func TestJoinSequentially(t *testing.T) {
 		tc.waitForVoters("a", "b", "c")
 		tc.mustPropose("a", "after")
 		if got := tc.waitForConvergence(); !slices.Equal(got, []string{"before", "after"}) {
-			t.Fatalf("%q", got)
+			t.Fatalf("lines = %q, want before and after", got)
 		}
 		tc.crash("a")
 		tc.mustPropose(tc.waitForLeader("a"), "without the first")
@@ -109,7 +109,7 @@ func TestJoinConcurrently(t *testing.T) {
 		}
 		for range 4 {
 			if resp := <-done; resp.Outcome != Admitted {
-				t.Fatalf("%+v", resp)
+				t.Fatalf("join response = %+v, want Admitted", resp)
 			}
 		}
 		for _, id := range []string{"b", "c", "d", "e"} {
@@ -127,17 +127,17 @@ func TestWaitingNodeDoesNotBootstrap(t *testing.T) {
 		tc.start("c")
 		resp, err := tc.nodes["b"].RequestJoin(ctxCanceledAfter(5*time.Second), "c:8890")
 		if err != nil || resp.Outcome != RetryLater || resp.ClusterID != "" {
-			t.Fatalf("%+v, %v", resp, err)
+			t.Fatalf("join response = %+v, %v, want RetryLater and no cluster ID", resp, err)
 		}
 		time.Sleep(time.Hour)
 		for _, id := range []string{"b", "c"} {
 			if st := tc.nodes[id].Status(); len(st.Members) > 0 || st.LastIndex > 0 || st.State == "leader" {
-				t.Errorf("%+v", st)
+				t.Errorf("status = %+v, want a non-leader with no members and an empty log", st)
 			}
 		}
 		_, err = tc.nodes["b"].Propose(ctxCanceledAfter(time.Second), High, []byte("x"))
 		if !errors.Is(err, ErrNotLeader) {
-			t.Errorf("a proposal on a node that waits: %v", err)
+			t.Errorf("Propose on a waiting node = %v, want ErrNotLeader", err)
 		}
 	})
 }
@@ -161,14 +161,14 @@ func TestJoinDistinguishesWrongKeyFromNoResponse(t *testing.T) {
 		tc.waitForLeader()
 		_, err := tc.nodes["b"].RequestJoin(ctxCanceledAfter(5*time.Second), "a:8890")
 		if !errors.Is(err, keys.ErrPeer) {
-			t.Errorf("another key: %v", err)
+			t.Errorf("RequestJoin with the wrong key = %v, want ErrPeer", err)
 		}
 		_, err = tc.nodes["b"].RequestJoin(ctxCanceledAfter(5*time.Second), "nobody:8890")
 		if err == nil || errors.Is(err, keys.ErrPeer) {
-			t.Errorf("nobody there: %v", err)
+			t.Errorf("RequestJoin to an unused address = %v, want an error other than ErrPeer", err)
 		}
 		if n := len(tc.nodes["a"].Members()); n != 1 {
-			t.Errorf("%d members", n)
+			t.Errorf("got %d members, want 1", n)
 		}
 	})
 }
@@ -217,16 +217,16 @@ func TestAdmitRejectsWithReason(t *testing.T) {
 			}
 			resp, err := tc.nodes[leader].admitNode(ctxCanceledAfter(time.Second), tt.req)
 			if err != nil || resp.Outcome != tt.outcome || !strings.Contains(resp.Reason, tt.reason) {
-				t.Errorf("%s: %+v, %v", name, resp, err)
+				t.Errorf("%s: unexpected outcome or reason: %+v, %v", name, resp, err)
 			}
 		}
 		if n := len(tc.nodes[leader].Members()); n != 3 {
-			t.Fatalf("%d members after refusals", n)
+			t.Fatalf("got %d members after the refusals, want 3", n)
 		}
 		last := tests["a new one, the last try"]
 		resp, err := tc.nodes[leader].admitNode(ctxCanceledAfter(time.Second), last.req)
 		if err != nil || resp.Outcome != Admitted {
-			t.Fatalf("%+v, %v", resp, err)
+			t.Fatalf("join response = %+v, %v, want Admitted", resp, err)
 		}
 		// The new node never starts, so it is never promoted, and the cluster keeps working without it.
 		time.Sleep(time.Minute)
@@ -258,13 +258,13 @@ func TestJoinWithSnapshotOlderThanMembership(t *testing.T) {
 		tc.mustJoin(joined, "b", "a")
 		tc.waitForVoters("a", "b")
 		if !tc.nodes["b"].memory.hasSnapshot() {
-			t.Fatal("b has been given no snapshot: the test shows nothing")
+			t.Fatal("test setup: b received no snapshot")
 		}
 		if err := tc.nodes["a"].TransferLeadership(ctxCanceledAfter(5 * time.Second)); err != nil {
 			t.Fatal(err)
 		}
 		if got := tc.waitForLeader("a"); got != "b" {
-			t.Fatalf("%s leads", got)
+			t.Fatalf("leader = %s, want b", got)
 		}
 		tc.mustJoin(joined, "c", "b")
 		tc.waitForVoters("a", "b", "c")
@@ -311,11 +311,11 @@ func TestRejoinAfterAllOtherMembersReplaced(t *testing.T) {
 		c := tc.start("c")
 		time.Sleep(10 * time.Second)
 		if c.fsm.count("between") > 0 {
-			t.Fatal("c has heard of it without asking: the test shows nothing")
+			t.Fatal("test setup: c caught up without rejoining")
 		}
 		resp, err := c.RequestJoin(ctxCanceledAfter(5*time.Second), "d:8890")
 		if err != nil || resp.Outcome != Admitted {
-			t.Fatalf("%+v, %v", resp, err)
+			t.Fatalf("join response = %+v, %v, want Admitted", resp, err)
 		}
 		tc.waitForConvergence()
 		tc.waitForVoters("c", "d", "e")
@@ -340,18 +340,18 @@ func TestMembershipHintIgnoresStaleResponses(t *testing.T) {
 		for _, resp := range []JoinResponse{stale, otherCluster} {
 			n.saveLeaderMemberListHint(resp)
 			if n.acceptsPeer("z") {
-				t.Errorf("%+v was believed", resp)
+				t.Errorf("a stale or foreign member list was accepted: %+v", resp)
 			}
 		}
 		n.saveLeaderMemberListHint(current)
 		if !n.acceptsPeer("z") || n.acceptsPeer("y") {
-			t.Error("what a leader of the present says is not believed, or more than it says")
+			t.Error("after a current member list, z is rejected or unlisted y is accepted")
 		}
 		for n.fsmAdapter.appliedIndex() < current.Index {
 			tc.mustPropose(leader, "x")
 		}
 		if n.acceptsPeer("z") {
-			t.Error("the voucher holds although its own configuration is newer")
+			t.Error("the hint still applies although the local configuration is newer")
 		}
 	})
 }
@@ -374,7 +374,7 @@ func TestPortRejectsNonMember(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := conn.Read(make([]byte, 1)); err == nil {
-			t.Fatal("a node that is no member was served")
+			t.Fatal("a non-member's connection was served")
 		}
 	})
 }
@@ -399,7 +399,7 @@ func TestSingleNodeUpdatesItsAddress(t *testing.T) {
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
-		t.Fatalf("%+v", tc.nodes["a"].Members())
+		t.Fatalf("members = %+v, want the advertised address", tc.nodes["a"].Members())
 	})
 }
 
@@ -417,20 +417,20 @@ func TestOutdatedDetectsOlderCopy(t *testing.T) {
 			return reason
 		}
 		if reason := outdated("a"); reason != "" {
-			t.Errorf("one that has all it had: %s", reason)
+			t.Errorf("Outdated on an up-to-date node = %s, want no reason", reason)
 		}
 		if reason := outdated("b"); !strings.Contains(reason, "it previously had entry 1048576") {
-			t.Errorf("one that had more: %q", reason)
+			t.Errorf("Outdated on an older copy = %q, want it to name entry 1048576", reason)
 		}
 		tc.crash("c")
 		tc.net.Isolate("a", "c")
 		tc.net.Isolate("b", "c")
 		if reason := outdated("b"); reason == "" {
-			t.Error("not told without a third")
+			t.Error("the older copy was not detected with the third node down")
 		}
 		tc.stop("a")
 		if reason := outdated("b"); reason != "" {
-			t.Errorf("nobody is there: %s", reason)
+			t.Errorf("Outdated with no reachable peer = %s, want no reason", reason)
 		}
 	})
 }
@@ -448,7 +448,7 @@ func TestNoVoteRequestsBeforeRun(t *testing.T) {
 		tc.start("b")
 		time.Sleep(10 * time.Second)
 		if st := notRunning.Status(); st.State == "leader" {
-			t.Errorf("%+v", st)
+			t.Errorf("status = %+v, want no leadership before Run", st)
 		}
 	})
 }

@@ -39,7 +39,7 @@ func TestIdleLeaderReplicatesPromptly(t *testing.T) {
 				}
 			}
 			if applyTime := time.Since(start); commitTime > 5*time.Millisecond || applyTime > 3*commitTimeout {
-				t.Errorf("an entry after a pause was committed after %s and applied by all after %s",
+				t.Errorf("committed after %s, applied by all after %s, want within 5ms and 3*commitTimeout",
 					commitTime, applyTime)
 			}
 		}
@@ -62,11 +62,11 @@ func TestIdleDiskNodeDoesNotGrowLog(t *testing.T) {
 		for range idleTicksBeforeEmptyEntry {
 			time.Sleep(time.Second)
 			if age, known := n.LeaderContact(); !known || age > 2*time.Second {
-				t.Fatalf("the leader heard of itself %s ago (%t)", age, known)
+				t.Fatalf("LeaderContact on the leader = %s, %t, want at most 2s and true", age, known)
 			}
 		}
 		if grown := n.raft.LastIndex() - before; grown > 2 {
-			t.Errorf("%d entries in five minutes", grown)
+			t.Errorf("the idle log grew by %d entries, want at most 2", grown)
 		}
 	})
 }

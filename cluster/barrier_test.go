@@ -31,7 +31,7 @@ func TestBarrierSeesAckedCommandsOnEveryNode(t *testing.T) {
 			}
 		}
 		if stale == 0 {
-			t.Fatal("the slow follower was never behind: the test shows nothing")
+			t.Fatal("test setup: the slow follower was never behind")
 		}
 	})
 }
@@ -43,7 +43,7 @@ func TestBarrierFailsOnPartitionedLeader(t *testing.T) {
 		defer tc.stopAll()
 		tc.net.Isolate(oldLeader, tc.ids...)
 		if index, err := tc.nodes[oldLeader].Barrier(ctxCanceledAfter(5 * time.Second)); err == nil {
-			t.Fatalf("barrier at %d without a majority", index)
+			t.Fatalf("Barrier succeeded at index %d without a majority", index)
 		}
 		tc.mustPropose(tc.waitForLeader(oldLeader), "after")
 		tc.net.HealAll()
@@ -51,7 +51,7 @@ func TestBarrierFailsOnPartitionedLeader(t *testing.T) {
 			t.Fatal(err)
 		}
 		if tc.nodes[oldLeader].fsm.count("after") != 1 {
-			t.Fatal("a barrier after healing shows old state")
+			t.Fatal("the state is stale after a barrier on the healed node")
 		}
 	})
 }
@@ -63,7 +63,7 @@ func TestBarrierWaitsForLeader(t *testing.T) {
 		tc.crash(leader)
 		id := tc.anyFollower(leader)
 		if _, err := tc.nodes[id].Barrier(ctxCanceledAfter(10 * time.Second)); err != nil {
-			t.Fatalf("barrier while a leader is elected: %v", err)
+			t.Fatalf("Barrier during an election = %v, want nil", err)
 		}
 	})
 }
@@ -92,7 +92,7 @@ func TestBarrierBatchesConcurrentCalls(t *testing.T) {
 				}
 				group.Wait()
 				if used := tc.nodes[leader].raft.LastIndex() - before; used > 5 {
-					t.Errorf("1000 barriers took %d entries", used)
+					t.Errorf("1000 barriers used %d entries, want at most 5", used)
 				}
 			})
 		})
@@ -106,7 +106,7 @@ func TestBarrierReturnsOnCancelAndClose(t *testing.T) {
 		id := tc.anyFollower(leader)
 		tc.net.Isolate(id, tc.ids...)
 		if _, err := tc.nodes[id].Barrier(ctxCanceledAfter(time.Second)); !errors.Is(err, context.Canceled) {
-			t.Errorf("barrier of a node that is cut off: %v, want the context's end", err)
+			t.Errorf("Barrier on a partitioned node = %v, want context.Canceled", err)
 		}
 		done := make(chan error, 1)
 		n := tc.nodes[id]
@@ -114,7 +114,7 @@ func TestBarrierReturnsOnCancelAndClose(t *testing.T) {
 		synctest.Wait()
 		tc.stop(id)
 		if err := <-done; !errors.Is(err, ErrClosed) {
-			t.Errorf("barrier of a node that stops: %v, want ErrClosed", err)
+			t.Errorf("Barrier on a stopping node = %v, want ErrClosed", err)
 		}
 	})
 }
@@ -134,17 +134,17 @@ func TestBarrierAfterSnapshotInstall(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second) // snapshots are taken on the next tick
 		if !tc.nodes[leader].memory.hasSnapshot() {
-			t.Fatal("no snapshot was taken")
+			t.Fatal("the leader has no snapshot")
 		}
 		tc.start(id)
 		if _, err := tc.nodes[id].Barrier(ctxCanceledAfter(10 * time.Second)); err != nil {
 			t.Fatal(err)
 		}
 		if lines := tc.waitForConvergence(); len(lines) != 500 {
-			t.Fatalf("%d lines", len(lines))
+			t.Fatalf("got %d lines, want 500", len(lines))
 		}
 		if !tc.nodes[id].memory.hasSnapshot() {
-			t.Fatal("the follower got no snapshot: the test shows nothing")
+			t.Fatal("test setup: the follower received no snapshot")
 		}
 	})
 }

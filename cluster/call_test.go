@@ -99,13 +99,13 @@ func TestCallReachesLeaderFromAnyNode(t *testing.T) {
 				for _, id := range tc.ids {
 					resp, err := tc.nodes[id].Call(ctxCanceledAfter(5*time.Second), Normal, kindEcho, []byte("hello"))
 					if err != nil || string(resp) != leader+" hello" {
-						t.Errorf("from %s: %q, %v", id, resp, err)
+						t.Errorf("Call from %s = %q, %v, want the leader's echo", id, resp, err)
 					}
 				}
 				big := make([]byte, MaxPayload-10)
 				resp, err := tc.nodes[tc.anyFollower(leader)].Call(ctxCanceledAfter(5*time.Second), Low, kindEcho, big)
 				if err != nil || len(resp) < len(big) {
-					t.Errorf("large payload: %d bytes, %v", len(resp), err)
+					t.Errorf("large payload: got %d bytes, %v, want all of it echoed", len(resp), err)
 				}
 			})
 		})
@@ -126,13 +126,14 @@ func TestCallEncodesOnlyRemoteRequests(t *testing.T) {
 				text = leader + " itself"
 			}
 			if got, _ := resp.([]byte); err != nil || isLeader != (encoded == 0) || string(got) != text || encoded > 1 {
-				t.Errorf("from %s: %q, encoded %d times, %v", id, got, encoded, err)
+				t.Errorf("Call from %s = %q, encoded %d times, %v, want one encoding only if remote",
+					id, got, encoded, err)
 			}
 			oversized := func() ([]byte, error) { return make([]byte, MaxPayload+1), nil }
 			_, err = tc.nodes[id].Node.Call(ctxCanceledAfter(5*time.Second), Normal, kindEcho,
 				[]byte("itself"), oversized)
 			if id != leader && !errors.Is(err, ErrTooLarge) {
-				t.Errorf("from %s: too much is %v", id, err)
+				t.Errorf("oversized Call from %s = %v, want ErrTooLarge", id, err)
 			}
 		}
 	})
@@ -146,22 +147,22 @@ func TestAskReachesGivenNode(t *testing.T) {
 			for _, to := range tc.ids {
 				resp, err := tc.nodes[from].Ask(ctxCanceledAfter(5*time.Second), to, Low, kindEcho, []byte("hello"))
 				if err != nil || string(resp) != to+" hello" {
-					t.Errorf("%s asked %s: %q, %v", from, to, resp, err)
+					t.Errorf("Ask from %s to %s = %q, %v, want that node's echo", from, to, resp, err)
 				}
 			}
 			if _, err := tc.nodes[from].Ask(ctxCanceledAfter(5*time.Second), "nobody", Low, kindEcho, nil); err == nil {
-				t.Errorf("%s got an answer of nobody", from)
+				t.Errorf("Ask from %s to an unknown node succeeded", from)
 			}
 			_, err := tc.nodes[from].Ask(ctxCanceledAfter(5*time.Second), from, Low, kindEcho,
 				make([]byte, MaxPayload+1))
 			if !errors.Is(err, ErrTooLarge) {
-				t.Errorf("%s asked too much: %v", from, err)
+				t.Errorf("oversized Ask from %s = %v, want ErrTooLarge", from, err)
 			}
 			var remoteErr *remoteHandlerError
 			for _, to := range tc.ids {
 				_, err := tc.nodes[from].Ask(ctxCanceledAfter(5*time.Second), to, Low, kindFail, nil)
 				if to != from && !errors.As(err, &remoteErr) {
-					t.Errorf("%s asked %s what it can't answer: %v", from, to, err)
+					t.Errorf("failing Ask from %s to %s = %v, want a remoteHandlerError", from, to, err)
 				}
 			}
 		}
@@ -187,7 +188,7 @@ func TestCallErrorsMatchLocallyAndRemotely(t *testing.T) {
 			}
 			_, err = n.Call(ctxCanceledAfter(time.Second), Normal, kindFail, nil)
 			if err == nil || !strings.Contains(err.Error(), "no such thing") {
-				t.Errorf("%s: %v, want the handler's words", id, err)
+				t.Errorf("%s: %v, want the handler's error message", id, err)
 			}
 			_, err = n.Call(ctxCanceledAfter(time.Second), Normal, kindEcho, make([]byte, MaxPayload+1))
 			if id != leader && !errors.Is(err, ErrTooLarge) {
@@ -209,7 +210,7 @@ func TestCallWaitsForNextLeader(t *testing.T) {
 			resp, err = tc.nodes[id].Call(ctxCanceledAfter(10*time.Second), Normal, kindEcho, []byte("hello"))
 		}
 		if err != nil || strings.HasPrefix(string(resp), oldLeader) {
-			t.Fatalf("call: %q, %v", resp, err)
+			t.Fatalf("Call = %q, %v, want a response from the new leader", resp, err)
 		}
 		tc.net.Resume(oldLeader)
 	})
@@ -246,19 +247,19 @@ func TestCallOutcomesUnderLeaderChange(t *testing.T) {
 			case err == nil:
 				acked++
 				if count != 1 {
-					t.Errorf("%s was answered and is there %d times", testLine(i), count)
+					t.Errorf("%s was acked and applied %d times, want once", testLine(i), count)
 				}
 			case errors.Is(err, ErrUnknown):
 				unknowns++
 				if count > 1 {
-					t.Errorf("%s is there %d times", testLine(i), count)
+					t.Errorf("%s was applied %d times, want at most once", testLine(i), count)
 				}
 			case count != 0:
-				t.Errorf("%s failed with %v and is there", testLine(i), err)
+				t.Errorf("%s failed with %v but was applied", testLine(i), err)
 			}
 		}
 		if acked < 100 || unknowns == 0 {
-			t.Errorf("%d answered, %d unknown: the test met too little", acked, unknowns)
+			t.Errorf("test setup: %d acked, %d unknown, want at least 100 and 1", acked, unknowns)
 		}
 	})
 }
@@ -292,9 +293,9 @@ func TestCallIsNotResentOnReconnect(t *testing.T) {
 			count := tc.nodes[leader].fsm.count(testLine(i))
 			switch {
 			case count > 1:
-				t.Errorf("%s is there %d times (%v)", testLine(i), count, err)
+				t.Errorf("%s was applied %d times (error %v), want at most once", testLine(i), count, err)
 			case err == nil && count != 1:
-				t.Errorf("%s was answered and is not there", testLine(i))
+				t.Errorf("%s was acked but not applied", testLine(i))
 			case err == nil:
 				acked++
 			case errors.Is(err, ErrUnknown):
@@ -302,7 +303,7 @@ func TestCallIsNotResentOnReconnect(t *testing.T) {
 			}
 		}
 		if acked < 100 || unknowns == 0 || handlers[leader].started.Load() > int64(len(outcomes)) {
-			t.Errorf("%d answered, %d unknown, %d handled of %d",
+			t.Errorf("%d acked, %d unknown, %d handled of %d, want at least 100, 1 and no resends",
 				acked, unknowns, handlers[leader].started.Load(), len(outcomes))
 		}
 	})
@@ -323,14 +324,14 @@ func TestCallHighPriorityBypassesBlockedCalls(t *testing.T) {
 		}
 		synctest.Wait()
 		if got := handlers[leader].started.Load(); got != int64(maxOpenRequests[Low]) {
-			t.Errorf("%d requests reached the leader, the window is %d", got, maxOpenRequests[Low])
+			t.Errorf("%d requests reached the leader, want the limit of %d", got, maxOpenRequests[Low])
 		}
 		start := time.Now()
 		if _, err := n.Call(ctxCanceledAfter(time.Second), High, kindEcho, nil); err != nil {
-			t.Errorf("urgent call: %v", err)
+			t.Errorf("high-priority Call = %v, want nil", err)
 		}
 		if d := time.Since(start); d != 0 {
-			t.Errorf("urgent call took %v", d)
+			t.Errorf("high-priority Call waited %v, want 0", d)
 		}
 		close(handlers[leader].release)
 		group.Wait()
@@ -349,7 +350,7 @@ func TestCallCancellationReachesHandler(t *testing.T) {
 			}
 			synctest.Wait()
 			if handlers[leader].finished.Load() != before+1 {
-				t.Errorf("from %s: the handler still runs", id)
+				t.Errorf("from %s: the handler is still running", id)
 			}
 		}
 	})
@@ -364,7 +365,7 @@ func TestWithLeaderWaitDoesNotLimitHandler(t *testing.T) {
 		time.AfterFunc(time.Minute, func() { close(handlers[leader].release) })
 		id := tc.anyFollower(leader)
 		if resp, err := tc.nodes[id].Call(ctx, Normal, kindWait, nil); err != nil || string(resp) != "opened" {
-			t.Errorf("a request that a leader has: %q, %v", resp, err)
+			t.Errorf("Call to a slow handler = %q, %v, want opened", resp, err)
 		}
 		tc.net.Isolate(id, tc.ids...)
 		time.Sleep(10 * time.Second) // let the node notice that it has no leader
@@ -373,7 +374,8 @@ func TestWithLeaderWaitDoesNotLimitHandler(t *testing.T) {
 		_, barrierErr := tc.nodes[id].Barrier(ctx)
 		if !errors.Is(callErr, ErrNotLeader) || !errors.Is(barrierErr, ErrNotLeader) ||
 			time.Since(start) > 3*time.Second {
-			t.Errorf("without a leader: %v, %v after %v", callErr, barrierErr, time.Since(start))
+			t.Errorf("without a leader: %v, %v after %v, want ErrNotLeader for both within 3s",
+				callErr, barrierErr, time.Since(start))
 		}
 	})
 }
@@ -395,7 +397,7 @@ func TestLeadershipLossCancelsHandler(t *testing.T) {
 			t.Errorf("call: %v, want ErrUnknown", err)
 		}
 		if handlers[leader].finished.Load() != 1 {
-			t.Error("the handler still runs")
+			t.Error("the handler is still running")
 		}
 	})
 }
@@ -422,7 +424,7 @@ func TestCallToPartitionedLeaderFailsAfterElection(t *testing.T) {
 			t.Errorf("call: %v, want ErrUnknown", err)
 		}
 		if d := time.Since(start); d > time.Second {
-			t.Errorf("it took %v after the election of %s", d, next)
+			t.Errorf("Call returned %v after the election of %s, want at most 1s", d, next)
 		}
 	})
 }
@@ -444,7 +446,8 @@ func TestCallRetriesOnNewLeaderDuringDial(t *testing.T) {
 			t.Fatal(err)
 		}
 		if d := time.Since(start); d > 3*time.Second || handlers[oldLeader].started.Load() != 0 {
-			t.Fatalf("answered after %v, the old leader handled %d", d, handlers[oldLeader].started.Load())
+			t.Fatalf("Call returned after %v, old leader handled %d, want at most 3s and 0",
+				d, handlers[oldLeader].started.Load())
 		}
 	})
 }
@@ -487,7 +490,7 @@ func TestCallOnClosedNode(t *testing.T) {
 				t.Errorf("%s (leader: %v): %v, want ErrClosed", id, id == leader, err)
 			}
 			if _, err := n.Propose(t.Context(), Normal, nil); err == nil || errors.Is(err, ErrUnknown) {
-				t.Errorf("%s: propose: %v", id, err)
+				t.Errorf("%s: Propose = %v, want an error other than ErrUnknown", id, err)
 			}
 		}
 	})
@@ -500,14 +503,14 @@ func TestLeaderContact(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		for _, id := range tc.ids {
 			if age, known := tc.nodes[id].LeaderContact(); !known || age > 1100*time.Millisecond {
-				t.Errorf("%s: %v, %v with a leader", id, age, known)
+				t.Errorf("%s: LeaderContact = %v, %v, want at most 1.1s and true", id, age, known)
 			}
 		}
 		// Stepping down must not count as fresh contact on the old leader.
 		tc.net.Isolate(leader, tc.ids...)
 		time.Sleep(30 * time.Second)
 		if age, _ := tc.nodes[leader].LeaderContact(); age < 29*time.Second {
-			t.Errorf("%s, cut off for 30 s: %v", leader, age)
+			t.Errorf("%s: LeaderContact after a 30s partition = %v, want at least 29s", leader, age)
 		}
 		// Failed elections between the two remaining nodes must not count as contact either.
 		rest := tc.otherIDs(leader)
@@ -515,14 +518,14 @@ func TestLeaderContact(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		for _, id := range rest {
 			if age, _ := tc.nodes[id].LeaderContact(); age < 28*time.Second {
-				t.Errorf("%s, alone for 30 s: %v", id, age)
+				t.Errorf("%s: LeaderContact after 30s alone = %v, want at least 28s", id, age)
 			}
 		}
 		tc.net.HealAll()
 		time.Sleep(5 * time.Second)
 		for _, id := range tc.ids {
 			if age, _ := tc.nodes[id].LeaderContact(); age > 1100*time.Millisecond {
-				t.Errorf("%s, healed: %v", id, age)
+				t.Errorf("%s: LeaderContact after healing = %v, want at most 1.1s", id, age)
 			}
 		}
 	})

@@ -90,7 +90,7 @@ func TestChecksumCoversEveryEntryField(t *testing.T) {
 	checksummed := addChecksum(log)
 	var decoded raft.Log
 	if err := verifyChecksum(7, checksummed, &decoded); err != nil || !bytes.Equal(decoded.Extensions, log.Extensions) {
-		t.Fatalf("%+v, %v", decoded, err)
+		t.Fatalf("decoded entry = %+v, %v, want the original extensions", decoded, err)
 	}
 	changes := map[string]func(l *raft.Log){
 		"index":      func(l *raft.Log) { l.Index++ },
@@ -109,11 +109,11 @@ func TestChecksumCoversEveryEntryField(t *testing.T) {
 		bad.Extensions = bytes.Clone(checksummed.Extensions)
 		change(&bad)
 		if err := verifyChecksum(7, &bad, &decoded); err == nil {
-			t.Errorf("%s: the change was not noticed", name)
+			t.Errorf("%s: the change was not detected", name)
 		}
 	}
 	if err := verifyChecksum(8, checksummed, &decoded); err == nil {
-		t.Error("an entry was taken for another")
+		t.Error("an entry passed verification under the wrong index")
 	}
 }
 
@@ -122,21 +122,21 @@ func TestChecksumStoreStableValues(t *testing.T) {
 	var reportedErr error
 	s := newChecksumStore(inner, inner, func(err error) { reportedErr = err })
 	if _, err := s.Get([]byte("k")); err == nil || err.Error() != "not found" {
-		t.Fatalf("absent key: %v; Raft compares the text", err)
+		t.Fatalf("Get of an absent key = %v, want exactly \"not found\", which Raft compares", err)
 	}
 	if err := s.Set([]byte("k"), []byte("value")); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := s.Get([]byte("k")); err != nil || string(got) != "value" {
-		t.Fatalf("%q, %v", got, err)
+		t.Fatalf("Get = %q, %v, want value", got, err)
 	}
 	raw, _ := inner.Get([]byte("k"))
 	inner.Set([]byte("other"), raw)
 	if _, err := s.Get([]byte("other")); !errors.Is(err, ErrStore) || reportedErr == nil {
-		t.Fatalf("a value under another key: %v", err)
+		t.Fatalf("Get of a value copied to another key = %v, want a reported ErrStore", err)
 	}
 	if _, err := s.Get([]byte("k")); !errors.Is(err, ErrStore) {
-		t.Fatalf("a failed store answers: %v", err)
+		t.Fatalf("Get on a failed store = %v, want ErrStore", err)
 	}
 }
 
@@ -147,6 +147,6 @@ func TestChecksumStoreFailsOnPanic(t *testing.T) {
 	}
 	s := newChecksumStore(log, raft.NewInmemStore(), func(err error) { reportedErr = err })
 	if err := s.StoreLog(&raft.Log{Index: 1}); !errors.Is(err, ErrStore) || !errors.Is(reportedErr, ErrStore) {
-		t.Fatalf("StoreLog: %v, reported: %v", err, reportedErr)
+		t.Fatalf("StoreLog = %v, reported %v, want ErrStore for both", err, reportedErr)
 	}
 }

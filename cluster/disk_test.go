@@ -98,7 +98,7 @@ func TestRestartFromDisk(t *testing.T) {
 			populateDir(t, dir, 50, withShortLog, snapshots...)
 			lines := readLines(t, dir, withShortLog)
 			if len(lines) != 50 || lines[0] != testLine(0) || lines[49] != testLine(49) {
-				t.Fatalf("%d lines: %q", len(lines), lines)
+				t.Fatalf("got %d lines, want the 50 written: %q", len(lines), lines)
 			}
 		})
 	}
@@ -190,13 +190,13 @@ func TestOpenRejectsDirectoryInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, _, err := openDiskNode(t, dir, nil); !errors.Is(err, ErrStore) || !strings.Contains(err.Error(), "in use") {
-		t.Fatalf("second Open: %v", err)
+		t.Fatalf("second Open = %v, want ErrStore for a directory in use", err)
 	}
 	if err := node.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if node, _, err = openDiskNode(t, dir, nil); err != nil {
-		t.Fatalf("after Close: %v", err)
+		t.Fatalf("Open after Close = %v, want nil", err)
 	}
 	node.Close()
 }
@@ -206,7 +206,7 @@ func snapshotDirs(t *testing.T, dir string) []string {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join(dir, "snapshots", "*"))
 	if err != nil || len(found) == 0 {
-		t.Fatalf("snapshots: %v, %v", found, err)
+		t.Fatalf("snapshots = %v, %v, want at least one", found, err)
 	}
 	newest, err := newestSnapshotID(dir)
 	if err != nil {
@@ -242,16 +242,16 @@ func TestOpenRejectsSnapshotWithGapBeforeLog(t *testing.T) {
 				node, fsm, err := openDiskNode(t, dir, configure)
 				if log == "cut" {
 					if !errors.Is(err, ErrStore) {
-						t.Fatalf("log cut: Open: %v, want ErrStore", err)
+						t.Fatalf("truncated log: Open = %v, want ErrStore", err)
 					}
 					continue
 				}
 				if err != nil {
-					t.Fatalf("log kept: %v", err)
+					t.Fatalf("complete log: Open = %v, want nil", err)
 				}
 				runNode(t, node)()
 				if lines := fsm.lines(); len(lines) != 50 {
-					t.Fatalf("log kept: %d lines", len(lines))
+					t.Fatalf("complete log: got %d lines, want 50", len(lines))
 				}
 			}
 		})
@@ -277,10 +277,10 @@ func TestOpenRemovesUnfinishedSnapshots(t *testing.T) {
 		t.Fatal(err)
 	}
 	if lines := readLines(t, dir, nil); len(lines) != 10 {
-		t.Fatalf("%d lines", len(lines))
+		t.Fatalf("got %d lines, want 10", len(lines))
 	}
 	if _, err := os.Stat(leftover); !errors.Is(err, os.ErrNotExist) {
-		t.Fatalf("left behind: %v", err)
+		t.Fatalf("the unfinished snapshot was not removed: Stat error = %v", err)
 	}
 }
 
@@ -296,10 +296,10 @@ func TestOpenValidatesConfig(t *testing.T) {
 	for name, configure := range tests {
 		dir := t.TempDir()
 		if _, _, err := openDiskNode(t, dir, configure); err == nil {
-			t.Errorf("%s: Open took it", name)
+			t.Errorf("%s: Open accepted the invalid config", name)
 		}
 		if left, _ := os.ReadDir(dir); len(left) != 0 {
-			t.Errorf("%s: Open left %v", name, left)
+			t.Errorf("%s: Open left files behind: %v", name, left)
 		}
 	}
 }
@@ -349,11 +349,11 @@ func TestOpenAfterInterruptedBootstrap(t *testing.T) {
 		}
 	})
 	if !errors.Is(err, syscall.EINTR) {
-		t.Fatalf("first Open: %v", err)
+		t.Fatalf("first Open = %v, want EINTR", err)
 	}
 	populateDir(t, dir, 3, nil)
 	if lines := readLines(t, dir, nil); len(lines) != 3 {
-		t.Fatalf("%d lines", len(lines))
+		t.Fatalf("got %d lines, want 3", len(lines))
 	}
 }
 
@@ -376,16 +376,16 @@ func TestCloseReleasesDirectoryAfterFailure(t *testing.T) {
 	log.setHooks(func([]*raft.Log) error { return writeErr }, nil)
 	// Force a write, because an idle leader writes nothing.
 	if _, err := node.Barrier(ctxCanceledAfter(30 * time.Second)); err == nil {
-		t.Error("a barrier that can't be stored is passed")
+		t.Error("Barrier succeeded although the log write failed")
 	}
 	if err := <-runErr; !errors.Is(err, writeErr) {
-		t.Fatalf("Run: %v", err)
+		t.Fatalf("Run = %v, want the write error", err)
 	}
 	if err := node.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if node, _, err = openDiskNode(t, dir, nil); err != nil {
-		t.Fatalf("the next Open: %v", err)
+		t.Fatalf("Open after the failure = %v, want nil", err)
 	}
 	node.Close()
 }

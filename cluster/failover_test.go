@@ -34,7 +34,7 @@ func TestThreeNodesReplicate(t *testing.T) {
 		}
 		lines := tc.waitForConvergence()
 		if len(lines) != 50 || lines[0] != testLine(0) || lines[49] != testLine(49) {
-			t.Fatalf("lines = %q", lines)
+			t.Fatalf("lines = %q, want the 50 proposed", lines)
 		}
 	})
 }
@@ -57,7 +57,7 @@ func TestFailoverKeepsAckedCommands(t *testing.T) {
 				start := time.Now()
 				next := tc.waitForLeader(oldLeader)
 				if d := time.Since(start); d > 5*time.Second {
-					t.Errorf("failover took %v", d)
+					t.Errorf("failover lasted %v, want at most 5s", d)
 				}
 				tc.mustPropose(next, "after")
 				tc.net.Resume(oldLeader)
@@ -67,7 +67,7 @@ func TestFailoverKeepsAckedCommands(t *testing.T) {
 				}
 				lines := tc.waitForConvergence()
 				if len(lines) != 2 || lines[0] != "before" || lines[1] != "after" {
-					t.Fatalf("lines = %q", lines)
+					t.Fatalf("lines = %q, want before and after", lines)
 				}
 			})
 		})
@@ -121,14 +121,14 @@ func TestProposeErrorsOnPartitionedLeader(t *testing.T) {
 			case errors.Is(err, ErrNotLeader):
 				rejected++
 				if count != 0 {
-					t.Errorf("%s was refused and committed %d times", cmd, count)
+					t.Errorf("%s was rejected but committed %d times", cmd, count)
 				}
 			default:
-				t.Errorf("%s: %v", cmd, err)
+				t.Errorf("%s: error = %v, want ErrUnknown or ErrNotLeader", cmd, err)
 			}
 		}
 		if unknowns == 0 || rejected == 0 {
-			t.Fatalf("%d unknown, %d refused: the test met only one of the two", unknowns, rejected)
+			t.Fatalf("test setup: %d unknown, %d rejected, want some of each", unknowns, rejected)
 		}
 	})
 }
@@ -162,10 +162,10 @@ func TestProposeOnFollowerReturnsLeader(t *testing.T) {
 		_, err := tc.nodes[tc.anyFollower(leader)].Propose(t.Context(), Normal, []byte("x"))
 		var notLeader *NotLeaderError
 		if !errors.As(err, &notLeader) || !errors.Is(err, ErrNotLeader) {
-			t.Fatalf("propose on a follower: %v", err)
+			t.Fatalf("Propose on a follower = %v, want a NotLeaderError", err)
 		}
 		if notLeader.LeaderID != leader || notLeader.LeaderAddr != leader+":8890" {
-			t.Fatalf("it names %+v, want %s", notLeader, leader)
+			t.Fatalf("error = %+v, want it to name leader %s", notLeader, leader)
 		}
 	})
 }
@@ -187,12 +187,12 @@ func TestProposeCanceledInQueueIsNotAppended(t *testing.T) {
 		}
 		_, err := n.Propose(ctxCanceledAfter(time.Second), Normal, []byte("given up"))
 		if errors.Is(err, ErrUnknown) || !errors.Is(err, context.Canceled) {
-			t.Fatalf("propose: %v, want the context's error and nothing unknown", err)
+			t.Fatalf("Propose = %v, want context.Canceled and not ErrUnknown", err)
 		}
 		release()
 		tc.mustPropose("a", "later")
 		if n.fsm.count("given up") != 0 {
-			t.Fatal("a command that was given up while it waited was appended")
+			t.Fatal("a command canceled in the queue was appended")
 		}
 	})
 }

@@ -26,7 +26,7 @@ func TestWatchdogStopsLeaderWithHungDisk(t *testing.T) {
 			t.Fatalf("Run: %v, want ErrStalled", n.err)
 		}
 		if d := time.Since(start); d < 9*time.Second || d > 20*time.Second {
-			t.Errorf("it took %v", d)
+			t.Errorf("the watchdog fired after %v, want 9s to 20s", d)
 		}
 		// The hung disk may keep the process from exiting. The other nodes must elect a new leader regardless.
 		tc.mustPropose(tc.waitForLeader(oldLeader), "after")
@@ -68,7 +68,7 @@ func TestWatchdogToleratesFullQueue(t *testing.T) {
 		burst.Wait()
 		time.Sleep(time.Minute)
 		if err := n.fatalError(); err != nil {
-			t.Errorf("a healthy idle leader ended itself: %v", err)
+			t.Errorf("a healthy idle leader failed: %v", err)
 		}
 	})
 }
@@ -153,7 +153,7 @@ func TestLogStoreErrorStopsNodeAndAcks(t *testing.T) {
 			t.Fatalf("Run: %v, want ErrStore and its cause", n.err)
 		}
 		if _, err := n.Propose(ctxCanceledAfter(5*time.Second), Normal, []byte("after")); err == nil {
-			t.Error("a node that failed acked a command")
+			t.Error("a failed node acked a command")
 		}
 		if failures != 1 {
 			t.Errorf("the store was written %d times after its failure", failures-1)
@@ -250,7 +250,7 @@ func TestFlippedBitIsNotSentToFollowers(t *testing.T) {
 		lines := tc.waitForConvergence()
 		for i := range 20 {
 			if lines[i] != testLine(i) {
-				t.Fatalf("line %d = %q", i, lines[i])
+				t.Fatalf("line %d = %q, want the line as proposed", i, lines[i])
 			}
 		}
 	})
@@ -267,7 +267,7 @@ func TestApplyErrorHaltsNode(t *testing.T) {
 			t.Fatalf("Run: %v, want ErrHalted", n.err)
 		}
 		if err := n.raft.Snapshot().Error(); err == nil {
-			t.Error("a halted state was saved")
+			t.Error("a halted state machine was snapshotted")
 		}
 		tc.stop("a")
 		// The entry is still in the log, so the restarted node halts again before it serves.
@@ -292,15 +292,15 @@ func TestSnapshotDueTriggersAndRetries(t *testing.T) {
 		defer tc.stop("a")
 		time.Sleep(59 * time.Second)
 		if n.fsm.snapshotFailuresLeft() != 1 {
-			t.Error("a snapshot was taken early")
+			t.Error("a snapshot was attempted before it was due")
 		}
 		time.Sleep(3 * time.Second)
 		if n.fsm.snapshotFailuresLeft() != 0 || n.memory.hasSnapshot() {
-			t.Error("none was tried")
+			t.Error("the first snapshot was not attempted, or did not fail")
 		}
 		time.Sleep(snapshotRetryDelay)
 		if !n.memory.hasSnapshot() {
-			t.Error("it was not tried again")
+			t.Error("the failed snapshot was not retried")
 		}
 	})
 }
@@ -329,7 +329,7 @@ func TestPowerLossKeepsAckedCommands(t *testing.T) {
 		tc.stop("a")
 		for range 5 {
 			if err := <-errs; err == nil {
-				t.Error("a command was acked that was never written")
+				t.Error("a command was acked without being written")
 			}
 		}
 		tc.start("a")
@@ -340,7 +340,7 @@ func TestPowerLossKeepsAckedCommands(t *testing.T) {
 		}
 		lines := tc.nodes["a"].fsm.lines()
 		if len(lines) != 30 || lines[29] != testLine(29) {
-			t.Fatalf("%d lines", len(lines))
+			t.Fatalf("got %d lines, want the 30 acked", len(lines))
 		}
 	})
 }

@@ -26,7 +26,7 @@ func TestFrameRoundTrip(t *testing.T) {
 		}
 		if got.typ != want.typ || got.prio != want.prio || got.kind != want.kind || got.id != want.id ||
 			!bytes.Equal(got.payload, want.payload) {
-			t.Fatalf("frame %d = %+v", i, got)
+			t.Fatalf("frame %d = %+v, want it unchanged by the round trip", i, got)
 		}
 	}
 	if _, err := readFrame(r); err != io.EOF {
@@ -49,16 +49,16 @@ func TestResponseRoundTrip(t *testing.T) {
 	}
 	for name, tt := range errs {
 		if _, err := decodeResponse(encodeResponse(nil, tt.err)); !errors.Is(err, tt.want) {
-			t.Errorf("%s came back as %v", name, err)
+			t.Errorf("%s decoded as the wrong error: %v", name, err)
 		}
 	}
 	var leader *NotLeaderError
 	_, err := decodeResponse(encodeResponse(nil, &NotLeaderError{LeaderID: "n", LeaderAddr: "h:1"}))
 	if !errors.As(err, &leader) || *leader != (NotLeaderError{"n", "h:1"}) {
-		t.Errorf("the leader came back as %v", err)
+		t.Errorf("decoded error = %v, want a NotLeaderError naming n at h:1", err)
 	}
 	if _, err := decodeResponse(encodeResponse(make([]byte, MaxPayload+1), nil)); !errors.Is(err, ErrUnknown) {
-		t.Errorf("an answer too large for a frame: %v, want ErrUnknown", err)
+		t.Errorf("oversized response: error = %v, want ErrUnknown", err)
 	}
 }
 
@@ -82,7 +82,7 @@ func FuzzPreface(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		got, err := readConnectionHeader(bytes.NewReader(data))
 		if err == nil && !bytes.HasPrefix(data, got.encode()) {
-			t.Fatalf("%x came back as %x", data, got.encode())
+			t.Fatalf("%x was re-encoded as %x", data, got.encode())
 		}
 	})
 }
@@ -94,7 +94,7 @@ func FuzzDecodeResponse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		body, err := decodeResponse(data)
 		if err == nil && (len(data) == 0 || data[0] != statusOK || !bytes.Equal(body, data[1:])) {
-			t.Fatalf("%x was taken for the answer %x", data, body)
+			t.Fatalf("%x was wrongly decoded as the successful response %x", data, body)
 		}
 	})
 }

@@ -50,7 +50,7 @@ func TestRaftLoggerSuppressesRepeats(t *testing.T) {
 		}
 		lines := strings.Split(strings.TrimSpace(out.String()), "\n")
 		if len(lines) != 3 || !strings.Contains(lines[1], "repeated=19") {
-			t.Fatalf("25 s of a message every 0.5 s:\n%s", out.String())
+			t.Fatalf("log:\n%s\nwant 3 lines, the second with repeated=19", out.String())
 		}
 	})
 }

@@ -68,10 +68,10 @@ func TestLeadStopsOnLeadershipLoss(t *testing.T) {
 		running := recorders[oldLeader].running
 		recorders[oldLeader].mu.Unlock()
 		if running != 0 {
-			t.Fatal("the old leader's work still runs")
+			t.Fatal("the old leader's work is still running")
 		}
 		if a, b := recorders[oldLeader].recordedTerms(), recorders[next].recordedTerms(); b[0] <= a[0] {
-			t.Fatalf("terms %v, then %v", a, b)
+			t.Fatalf("terms = %v, then %v, want the new leader's to be later", a, b)
 		}
 	})
 }
@@ -115,10 +115,11 @@ func TestLeadRestartsAfterCoalescedSignals(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		terms := recorders[oldLeader].recordedTerms()
 		if len(terms) != 2 || terms[1] <= terms[0] || recorders[oldLeader].overlap {
-			t.Fatalf("terms %v, overlap %v, want a second stint in a later term", terms, recorders[oldLeader].overlap)
+			t.Fatalf("terms %v, overlap %v, want a second run in a later term, no overlap",
+				terms, recorders[oldLeader].overlap)
 		}
 		if tc.waitForLeader() != oldLeader {
-			t.Fatal("the regained leadership is not served")
+			t.Fatal("the old leader is not serving after regaining leadership")
 		}
 	})
 }
@@ -159,7 +160,7 @@ func TestLeadErrorStopsSingleNode(t *testing.T) {
 		n := tc.start("a")
 		<-n.done
 		if !errors.Is(n.err, cause) || !errors.Is(n.err, ErrNoSuccessor) {
-			t.Fatalf("Run: %v, want the cause and that nobody can take over", n.err)
+			t.Fatalf("Run = %v, want the cause and ErrNoSuccessor", n.err)
 		}
 		tc.stop("a")
 	})
@@ -177,7 +178,7 @@ func TestGracefulStopTransfersLeadership(t *testing.T) {
 		next := tc.waitForLeader()
 		tc.mustPropose(next, "after")
 		if d := time.Since(start); d > 100*time.Millisecond {
-			t.Fatalf("without a leader for %v", d)
+			t.Fatalf("no leader for %v, want at most 100ms", d)
 		}
 	})
 }
@@ -192,7 +193,7 @@ func TestTransferChoosesReachableFollower(t *testing.T) {
 			t.Fatal(err)
 		}
 		if next := tc.waitForLeader(oldLeader); next == partitioned {
-			t.Fatalf("leadership went to %s, which was cut off", partitioned)
+			t.Fatalf("leadership was transferred to partitioned node %s", partitioned)
 		}
 	})
 }

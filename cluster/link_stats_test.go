@@ -41,12 +41,12 @@ func TestLeaderStabilityOnSlowLinks(t *testing.T) {
 					}
 				}
 				if stable := maxElections <= before; stable != tt.wantStable {
-					t.Errorf("%d leaders after %d", maxElections, before)
+					t.Errorf("elections = %d, previously %d: unexpected leader stability", maxElections, before)
 				}
 				if tt.wantStable {
 					tc.mustPropose(tc.waitForLeader(), "works")
 					if (maxRTT - tt.rtt).Abs() > tt.rtt/5 {
-						t.Errorf("a round trip of %s is taken for %s", tt.rtt, maxRTT)
+						t.Errorf("round trip of %s measured as %s, want within a fifth of it", tt.rtt, maxRTT)
 					}
 				}
 			})

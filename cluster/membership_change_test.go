@@ -30,7 +30,7 @@ func TestCanLose(t *testing.T) {
 			alive[string(id)] = true
 		}
 		if got := FailureTolerance(tt.members, alive); got != tt.want {
-			t.Errorf("%s: %d, want %d", name, got, tt.want)
+			t.Errorf("%s: FailureTolerance = %d, want %d", name, got, tt.want)
 		}
 	}
 }
@@ -44,15 +44,15 @@ func TestRemoveFollower(t *testing.T) {
 		var refusedErr *RefusedError
 		err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), removed, false)
 		if !errors.As(err, &refusedErr) || refusedErr.Hint == "" {
-			t.Fatalf("without force: %v", err)
+			t.Fatalf("Remove without force = %v, want a RefusedError with a hint", err)
 		}
 		err = tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), "nobody", true)
 		if !errors.As(err, &refusedErr) {
-			t.Fatalf("nobody: %v", err)
+			t.Fatalf("Remove of an unknown node = %v, want a RefusedError", err)
 		}
 		err = tc.nodes[removed].Remove(ctxCanceledAfter(5*time.Second), leader, true)
 		if !errors.Is(err, ErrNotLeader) {
-			t.Fatalf("on a follower: %v", err)
+			t.Fatalf("Remove on a follower = %v, want ErrNotLeader", err)
 		}
 		if err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), removed, true); err != nil {
 			t.Fatal(err)
@@ -61,7 +61,7 @@ func TestRemoveFollower(t *testing.T) {
 		tc.mustPropose(leader, "without it")
 		v, err := tc.nodes[removed].RequestJoin(ctxCanceledAfter(5*time.Second), other+":8890")
 		if err != nil || v.Outcome != Removed {
-			t.Fatalf("the removed node asks: %+v, %v", v, err)
+			t.Fatalf("RequestJoin by the removed node = %+v, %v, want Removed", v, err)
 		}
 	})
 }
@@ -72,7 +72,7 @@ func TestRemoveLeaderTransfersFirst(t *testing.T) {
 		defer tc.stopAll()
 		err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), leader, true)
 		if !errors.Is(err, ErrNotLeader) {
-			t.Fatalf("%v", err)
+			t.Fatalf("Remove of the leader = %v, want ErrNotLeader", err)
 		}
 		next := tc.waitForLeader(leader)
 		if err := tc.nodes[next].Remove(ctxCanceledAfter(5*time.Second), leader, true); err != nil {
@@ -91,10 +91,10 @@ func TestRemoveKeepsMajority(t *testing.T) {
 		tc.crash(dead)
 		var refusedErr *RefusedError
 		if err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), alive, true); !errors.As(err, &refusedErr) {
-			t.Fatalf("one of the last two: %v", err)
+			t.Fatalf("Remove of the only live follower = %v, want a RefusedError", err)
 		}
 		if err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), leader, true); !errors.As(err, &refusedErr) {
-			t.Fatalf("the leader, one of the last two: %v", err)
+			t.Fatalf("Remove of the leader, one of two live nodes = %v, want a RefusedError", err)
 		}
 		// Removing the dead node needs no force, because it does not reduce the failure tolerance.
 		if err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), dead, false); err != nil {
@@ -104,7 +104,7 @@ func TestRemoveKeepsMajority(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), leader, true); !errors.As(err, &refusedErr) {
-			t.Fatalf("the last: %v", err)
+			t.Fatalf("Remove of the last member = %v, want a RefusedError", err)
 		}
 		tc.mustPropose(leader, "alone")
 	})
@@ -122,14 +122,14 @@ func TestTransferToGivenNode(t *testing.T) {
 			// The transfer takes no time on the fake clock, so let the previous leader notice it.
 			time.Sleep(10 * time.Millisecond)
 			if got := tc.waitForLeader(leader); got != to {
-				t.Fatalf("%s leads, not %s", got, to)
+				t.Fatalf("leader = %s, want %s", got, to)
 			}
 			leader = to
 		}
 		dead := tc.otherIDs(leader)[0]
 		tc.crash(dead)
 		if err := tc.nodes[leader].TransferTo(ctxCanceledAfter(5*time.Second), dead); !errors.Is(err, ErrNoSuccessor) {
-			t.Fatalf("to a dead node: %v", err)
+			t.Fatalf("TransferTo a dead node = %v, want ErrNoSuccessor", err)
 		}
 		tc.mustPropose(leader, "still leads")
 	})
@@ -147,7 +147,7 @@ func TestTransferToLaggingFollower(t *testing.T) {
 		tc.mustPropose(leader, "what it lacks")
 		err := tc.nodes[leader].TransferTo(ctxCanceledAfter(5*time.Second), lagging)
 		if !errors.Is(err, ErrNoSuccessor) {
-			t.Fatalf("to one that lags behind: %v", err)
+			t.Fatalf("transfer to a lagging follower = %v, want ErrNoSuccessor", err)
 		}
 		tc.mustPropose(leader, "still leads")
 	})
@@ -167,7 +167,7 @@ func TestRemoveLeaderWithoutSuccessor(t *testing.T) {
 		synctest.Wait()
 		err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), leader, true)
 		if !errors.Is(err, ErrNoSuccessor) {
-			t.Fatalf("remove the leader: %v", err)
+			t.Fatalf("Remove of the leader = %v, want ErrNoSuccessor", err)
 		}
 	})
 }
@@ -192,15 +192,15 @@ func TestTransferToRestartedFollower(t *testing.T) {
 				break
 			}
 			if !errors.Is(err, ErrNoSuccessor) {
-				t.Fatalf("after %d refusals: %v", rejections, err)
+				t.Fatalf("after %d rejections: error = %v, want ErrNoSuccessor", rejections, err)
 			}
 			rejections++
 			if rejections > 1000 {
-				t.Fatal("it never catches up")
+				t.Fatal("the restarted follower never caught up")
 			}
 		}
 		if got := tc.waitForLeader(leader); got != restarted {
-			t.Fatalf("%s leads, not %s", got, restarted)
+			t.Fatalf("leader = %s, want %s", got, restarted)
 		}
 		t.Logf("refused %d times, until it was up to date", rejections)
 	})

@@ -201,18 +201,18 @@ func (h *history) verify(t *testing.T, lines []string) {
 	}
 	for _, cmd := range h.acked {
 		if count[cmd] != 1 {
-			t.Errorf("%q was acked and is there %d times", cmd, count[cmd])
+			t.Errorf("%q was acked and applied %d times, want once", cmd, count[cmd])
 		}
 	}
 	for _, cmd := range h.rejected {
 		if count[cmd] != 0 {
-			t.Errorf("%q was refused and is there", cmd)
+			t.Errorf("%q was rejected but applied", cmd)
 		}
 	}
 	committedUnknown := 0
 	for _, cmd := range h.unknown {
 		if count[cmd] > 1 {
-			t.Errorf("%q is there %d times", cmd, count[cmd])
+			t.Errorf("%q was applied %d times, want at most once", cmd, count[cmd])
 		}
 		committedUnknown += count[cmd]
 	}
@@ -222,6 +222,6 @@ func (h *history) verify(t *testing.T, lines []string) {
 	t.Logf("%d acked, %d unknown (%d of them committed), %d refused, %d terms",
 		len(h.acked), len(h.unknown), committedUnknown, len(h.rejected), len(h.leaders))
 	if len(h.acked) < 100 || len(h.leaders) < 2 {
-		t.Errorf("the run met too little")
+		t.Errorf("test setup: fewer than 100 acked commands or fewer than 2 leaders")
 	}
 }

@@ -77,7 +77,7 @@ func TestPortAcceptsOnlyMembers(t *testing.T) {
 					t.Fatal(err)
 				}
 				if rejected := isClosedByPeer(t, conn); rejected == tt.wantAccepted {
-					t.Fatalf("refused = %v, want taken = %v", rejected, tt.wantAccepted)
+					t.Fatalf("rejected = %v, want accepted = %v", rejected, tt.wantAccepted)
 				}
 			})
 		})
@@ -124,7 +124,7 @@ func TestPortRejectsOtherKeysAndPlainText(t *testing.T) {
 		conn := tls.Client(raw, cfg)
 		conn.Write(hello)
 		if !isClosedByPeer(t, conn) {
-			t.Error("a certificate of another key was taken")
+			t.Error("a certificate from another key was accepted")
 		}
 	})
 }
@@ -162,7 +162,7 @@ func TestPortDropsSilentConnections(t *testing.T) {
 			t.Errorf("dropped after %v, want 5s", d)
 		}
 		if early+late != maxHandshakes+10 {
-			t.Errorf("%d + %d", early, late)
+			t.Errorf("%d closed early + %d late, want maxHandshakes+10 in total", early, late)
 		}
 	})
 }
@@ -187,7 +187,7 @@ func TestPortLimitsConnections(t *testing.T) {
 			open := len(tc.nodes[id].port.conns)
 			tc.nodes[id].port.mu.Unlock()
 			if open > 8+maxIdleConnsPerPeer*2+2 { // allow for the connections that the node dialed itself
-				t.Fatalf("after %d: %d connections", i, open)
+				t.Fatalf("after dial %d: %d open connections exceed the limit", i, open)
 			}
 		}
 	})
@@ -209,7 +209,7 @@ func TestHandleConnOnClosedPort(t *testing.T) {
 		released := 0
 		p.handleConn(t.Context(), local, func() { released++ }, func() {})
 		if released != 1 {
-			t.Errorf("%d places given back", released)
+			t.Errorf("the slot was released %d times, want once", released)
 		}
 	})
 }
@@ -218,12 +218,12 @@ func TestPrefaceRoundTrip(t *testing.T) {
 	for _, hello := range []connectionHeader{{kind: 'R'}, {kind: 'F', clusterID: "c", fromID: "f", toID: "t"}} {
 		got, err := readConnectionHeader(bytes.NewReader(hello.encode()))
 		if err != nil || got != hello {
-			t.Errorf("%+v came back as %+v, %v", hello, got, err)
+			t.Errorf("round trip of %+v = %+v, %v", hello, got, err)
 		}
 	}
 	_, err := readConnectionHeader(bytes.NewReader([]byte{'R', prefaceVersion + 1, 0, 0, 0}))
 	if !errors.Is(err, errConnRejected) {
-		t.Errorf("unknown version: %v", err)
+		t.Errorf("unknown version: error = %v, want errConnRejected", err)
 	}
 }
 
@@ -260,9 +260,9 @@ func assertFloodIsDisconnected(t *testing.T, numIDs uint64, maxRead int) {
 	}
 	client.Close()
 	if err := <-serveErr; !errors.Is(err, errMalformedFrame) {
-		t.Fatalf("session ended with %v, want errFrame", err)
+		t.Fatalf("session ended with %v, want errMalformedFrame", err)
 	}
 	if sent > maxRead {
-		t.Fatalf("%d requests were read", sent)
+		t.Fatalf("%d requests were read before the disconnect, want at most maxRead", sent)
 	}
 }

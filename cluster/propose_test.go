@@ -97,7 +97,7 @@ func TestProposeRejectsOversizedCommand(t *testing.T) {
 		tc, n, _ := startSingleNode(t)
 		defer tc.stopAll()
 		if _, err := n.Propose(t.Context(), Normal, make([]byte, MaxCommand)); err != nil {
-			t.Errorf("the largest command: %v", err)
+			t.Errorf("Propose of MaxCommand bytes = %v, want nil", err)
 		}
 		// The first size is too large only once the framing is added.
 		for _, size := range []int{maxEntryBytes - 3, maxEntryBytes} {
@@ -106,7 +106,7 @@ func TestProposeRejectsOversizedCommand(t *testing.T) {
 			}
 		}
 		if _, err := n.Propose(t.Context(), numPriorities, nil); err == nil {
-			t.Error("an unknown priority was taken")
+			t.Error("an unknown priority was accepted")
 		}
 	})
 }
@@ -132,7 +132,7 @@ func TestProposeFullQueueBlocksOnlyItsPriority(t *testing.T) {
 		queued := n.proposer.bytes
 		n.proposer.mu.Unlock()
 		if queued > maxQueuedBytes {
-			t.Errorf("%d bytes wait, allowed are %d", queued, maxQueuedBytes)
+			t.Errorf("%d bytes are queued, want at most %d", queued, maxQueuedBytes)
 		}
 		_, err := n.Propose(ctxCanceledAfter(time.Second), Low, []byte("no capacity"))
 		if errors.Is(err, ErrUnknown) || err == nil {
@@ -149,7 +149,7 @@ func TestProposeFullQueueBlocksOnlyItsPriority(t *testing.T) {
 		// Two entries were already in flight. The urgent command must be in the next entry, or the one after it.
 		position := slices.Index(n.fsm.lines(), "urgent")
 		if position > 3 {
-			t.Errorf("the urgent command came as number %d of %d", position, proposed)
+			t.Errorf("the urgent command is at position %d of %d, want at most 3", position, proposed)
 		}
 	})
 }
@@ -178,10 +178,11 @@ func TestProposeFailsWhenNodeStops(t *testing.T) {
 			}
 		}
 		if closed == 0 {
-			t.Error("nothing that waited was refused")
+			t.Error("no queued proposal failed when the node stopped")
 		}
 		if n.fsm.count(testLine(0)) != 1 || len(n.fsm.lines()) != 10-closed {
-			t.Errorf("%d lines, %d were refused", len(n.fsm.lines()), closed)
+			t.Errorf("%d lines applied, %d rejected, want 10 in total with the first applied",
+				len(n.fsm.lines()), closed)
 		}
 	})
 }

@@ -37,17 +37,17 @@ func TestReplayWithoutLeader(t *testing.T) {
 				alone := tc.start("b")
 				time.Sleep(time.Second)
 				if got := alone.fsm.lines(); !slices.Equal(got, want) {
-					t.Errorf("alone: %q", got)
+					t.Errorf("lines without a leader = %q, want all committed lines", got)
 				}
 				st := alone.Status()
 				if st.LeaderID != "" || st.AsOf.Before(written.Add(-time.Second)) || time.Since(st.AsOf) < time.Hour {
-					t.Errorf("as of %s, written at %s", st.AsOf, written)
+					t.Errorf("AsOf = %s, want about the write time %s and no leader", st.AsOf, written)
 				}
 				tc.start("a")
 				tc.start("c")
 				tc.mustPropose(tc.waitForLeader(), "after")
 				if got := tc.waitForConvergence(); !slices.Equal(got, append(want, "after")) {
-					t.Errorf("with a leader: %q", got)
+					t.Errorf("lines with a leader = %q, want the replayed lines and the new one", got)
 				}
 				if err := alone.raft.Snapshot().Error(); err != nil {
 					t.Errorf("snapshot: %v", err)
@@ -69,9 +69,9 @@ func TestSnapshotSkippedWhileStateIsAhead(t *testing.T) {
 	adapter := newFSMAdapter(newerStateFSM{}, nil)
 	adapter.setRestoredIndex(7)
 	if err := adapter.Restore(io.NopCloser(strings.NewReader(""))); err != nil || adapter.stateIndex != 7 {
-		t.Fatalf("%v: at %d", err, adapter.stateIndex)
+		t.Fatalf("Restore = %v, stateIndex = %d, want nil and 7", err, adapter.stateIndex)
 	}
 	if _, err := adapter.Snapshot(); !errors.Is(err, raft.ErrNothingNewToSnapshot) {
-		t.Errorf("snapshot: %v", err)
+		t.Errorf("Snapshot = %v, want ErrNothingNewToSnapshot", err)
 	}
 }

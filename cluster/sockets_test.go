@@ -77,7 +77,7 @@ func TestThreeNodesOnDisksAndSockets(t *testing.T) {
 	for _, n := range nodes {
 		resp, err := n.Call(ctxCanceledAfter(10*time.Second), High, 0, []byte("hello"))
 		if err != nil || string(resp) != "hello" {
-			t.Errorf("call from %s: %q, %v", n.cfg.ID, resp, err)
+			t.Errorf("Call from %s = %q, %v, want hello", n.cfg.ID, resp, err)
 		}
 	}
 	stopped := configs[leader]
@@ -95,7 +95,7 @@ func TestThreeNodesOnDisksAndSockets(t *testing.T) {
 			t.Fatalf("barrier on %s: %v", n.cfg.ID, err)
 		}
 		if lines := n.fsm.lines(); !slices.Contains(lines, "first") || !slices.Contains(lines, "second") {
-			t.Errorf("%s has %q", n.cfg.ID, lines)
+			t.Errorf("%s has lines %q, want first and second", n.cfg.ID, lines)
 		}
 	}
 	for _, n := range nodes {

@@ -41,7 +41,7 @@ func TestLeadStartsAfterCommittedEntriesAreApplied(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		if linesAtStart[next] != lines {
-			t.Errorf("the work of %s began with %d lines of %d", next, linesAtStart[next], lines)
+			t.Errorf("%s started leading with %d lines applied, want %d", next, linesAtStart[next], lines)
 		}
 	})
 }

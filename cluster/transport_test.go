@@ -27,7 +27,7 @@ func TestRestartedFollowerReplicatesImmediately(t *testing.T) {
 			start := time.Now()
 			tc.mustPropose(leader, "with the one that is back")
 			if elapsed := time.Since(start); elapsed > 250*time.Millisecond {
-				t.Errorf("committed after %s", elapsed)
+				t.Errorf("committed after %s, want at most 250ms", elapsed)
 			}
 			tc.start(other)
 			time.Sleep(15 * time.Second)
@@ -58,14 +58,14 @@ func TestRemovedNodeIsNotDialed(t *testing.T) {
 		}
 		tc.crash(down)
 		if !dialedWithin(10 * time.Second) {
-			t.Fatal("a member that is down is not called")
+			t.Fatal("a member that is down was not dialed")
 		}
 		if err := tc.nodes[leader].Remove(ctxCanceledAfter(10*time.Second), down, true); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
 		if dialedWithin(10 * time.Second) {
-			t.Error("a removed node is called")
+			t.Error("a removed node was dialed")
 		}
 	})
 }

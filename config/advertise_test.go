@@ -74,7 +74,7 @@ func TestLocateFindsOwnJoinAddress(t *testing.T) {
 			n.DetectAdvertiseAddress(localAddrs, lookup)
 			got, err := n.AdvertiseNode(lookup)
 			if got != tt.want || (err == nil) != (tt.want != "") {
-				t.Fatalf("%q, %v", got, err)
+				t.Fatalf("got %q, %v; want this node's join address, or an error if it has none", got, err)
 			}
 		})
 	}

@@ -42,10 +42,10 @@ func TestCalendarExcludesDaysFromSchedule(t *testing.T) {
 	s := cronexpr.CompileCached(&mustFindJob(t, r, "j").Schedule)
 	next, _ := s.Next(time.Date(2026, 12, 23, 12, 0, 0, 0, time.UTC))
 	if got := next.Format(time.DateOnly); got != "2026-12-25" {
-		t.Errorf("due on %s", got)
+		t.Errorf("next due on %s, want 2026-12-25", got)
 	}
 	if got := s.SkipReason(time.Date(2026, 12, 26, 0, 0, 0, 0, time.UTC)); got != "holidays" {
-		t.Errorf("the 26th is off for %q", got)
+		t.Errorf("SkipReason(2026-12-26) = %q, want holidays", got)
 	}
 }
 
@@ -76,12 +76,12 @@ func TestCalendarProblems(t *testing.T) {
 			"has no future dates: the last one was 2020-01-01"},
 	} {
 		if r := Parse(c.files); !strings.Contains(r.String(), c.want) {
-			t.Errorf("%s\ngives %s, want %q", c.files[0].Data, r, c.want)
+			t.Errorf("%s\nproblems = %s, want %q", c.files[0].Data, r, c.want)
 		}
 	}
 	for every, want := range map[string]string{"5 minutes": "'*/5 * * * *' alone", "2 weeks": "no start date"} {
 		if r := loadYAML(jobYAML("every: " + every)); r.OK() || !strings.Contains(r.String(), want) {
-			t.Errorf("every: %s gives %s, want %q", every, r, want)
+			t.Errorf("every: %s: problems = %s, want an error with %q", every, r, want)
 		}
 	}
 }
@@ -92,7 +92,7 @@ func TestInvalidCalendarRejectsItsJobs(t *testing.T) {
 	for _, data := range [][]byte{nil, []byte("<html>"), complete[:len(complete)-len("END:VCALENDAR\r\n")]} {
 		r := Parse([]File{{"a.yaml", []byte(text)}, {"de.ics", data}})
 		if r.OK() || len(r.Problems) != 1 || r.Problems[0].File != "de.ics" || !slices.Equal(r.Refused, []string{"j"}) {
-			t.Errorf("%q refuses %v: %s", data, r.Refused, r)
+			t.Errorf("%q: refused jobs = %v, want only j, with one error in de.ics: %s", data, r.Refused, r)
 		}
 	}
 }
@@ -106,11 +106,12 @@ func TestLongCalendarIsPacked(t *testing.T) {
 		}
 		schedule := &mustFindJob(t, r, "j").Schedule
 		if schedule.PackedDays != packed || len(schedule.Except) > 2000 {
-			t.Errorf("%s: packed %v, %d bytes", rule, schedule.PackedDays, len(schedule.Except))
+			t.Errorf("%s: PackedDays = %v with %d bytes; wrong packing or over 2000 bytes",
+				rule, schedule.PackedDays, len(schedule.Except))
 		}
 		next, _ := cronexpr.CompileCached(schedule).Next(time.Date(2026, 1, 22, 12, 0, 0, 0, time.UTC))
 		if got := next.Format(time.DateOnly); got != "2026-01-24" {
-			t.Errorf("%s: due on %s", rule, got)
+			t.Errorf("%s: next due on %s, want 2026-01-24", rule, got)
 		}
 	}
 }

@@ -53,7 +53,7 @@ func TestEnvWarnsAboutUnexpandedValues(t *testing.T) {
 	}
 	r := loadYAML("j: {schedule: never, targets: a, command: b, env: {DB_PASSWORD: '$abc/def'}}\n")
 	if got := problemsAtPath(r, "j.env.DB_PASSWORD"); got != "" {
-		t.Errorf("a password is taken for a folder: %s", got)
+		t.Errorf("DB_PASSWORD has problems, want none: %s", got)
 	}
 }
 
@@ -70,7 +70,7 @@ func TestCommandWarnsAboutLegacyVariables(t *testing.T) {
 		got := problemsAtPath(loadYAML("j: {schedule: never, targets: a, "+job+"}\n"), "j.command")
 		if (want == "" && got != "") || !strings.Contains(got, want) ||
 			strings.Count(got, "warning: ") != min(len(want), 1) {
-			t.Errorf("%s: %q, want %q", job, got, want)
+			t.Errorf("%s: problems = %q, want %q", job, got, want)
 		}
 	}
 }
@@ -80,6 +80,6 @@ func TestCommandWarnsAboutHiddenPipeFailure(t *testing.T) {
 		"counts (run the pipe with bash -o pipefail -c '…')"
 	r := loadYAML("j: {schedule: never, targets: a, command: pg_dump a | gzip}\n")
 	if got := problemsAtPath(r, "j.command"); got != want {
-		t.Errorf("got %q", got)
+		t.Errorf("problems = %q, want the warning about a hidden pipe failure", got)
 	}
 }

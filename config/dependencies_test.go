@@ -41,12 +41,12 @@ func TestLoadChecksDependencies(t *testing.T) {
 	} {
 		r := loadYAML(text)
 		if got := r.String(); (want == "" && !r.OK()) || !strings.Contains(got, want) || (want != "" && r.OK()) {
-			t.Errorf("%s\ngives %s\nwant %q", text, got, want)
+			t.Errorf("%s\nproblems = %s\nwant %q", text, got, want)
 		}
 	}
 	j := mustFindJob(t, loadYAML(dependentJobsYAML("a", "b a")), "b")
 	if j.Schedule.Written != "never" || j.After != "a" {
-		t.Errorf("%+v", j)
+		t.Errorf("job = %+v, want schedule never and after a", j)
 	}
 }
 
@@ -79,19 +79,20 @@ func TestCheckDependenciesScalesToManyJobs(t *testing.T) {
 		l.checkDependencies(jobs)
 		if len(l.problems) != tt.errors || (tt.errors > 0 &&
 			(!strings.HasPrefix(l.problems[0].Message, tt.firstMessage) || len(l.problems[0].Message) > 300)) {
-			t.Errorf("%s: %d errors, %.500v", name, len(l.problems), l.problems)
+			t.Errorf("%s: wrong error count, or first message wrong or too long: %d errors, %.500v",
+				name, len(l.problems), l.problems)
 		}
 		suggestions, visits := 0, map[string]int{}
 		for _, p := range l.problems {
 			suggestions += strings.Count(p.Hint, "did you mean")
 		}
 		if suggestions > maxSuggestions {
-			t.Errorf("%s: %d guesses", name, suggestions)
+			t.Errorf("%s: got %d suggestions, want at most maxSuggestions", name, suggestions)
 		}
 		findCycles(l.jobs, func(job string) []string { visits[job]++; return []string{predecessors[job]} })
 		for job, times := range visits {
 			if times > 1 {
-				t.Fatalf("%s: %d looks at %s", name, times, job)
+				t.Fatalf("%s: got %d visits to %s, want at most 1", name, times, job)
 			}
 		}
 	}

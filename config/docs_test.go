@@ -25,7 +25,7 @@ func TestDocsListEveryKeyAndDefault(t *testing.T) {
 		}
 		_, after, ok := strings.Cut(string(text), "\n## "+title+"\n")
 		if !ok {
-			t.Fatalf("there is no section %q", title)
+			t.Fatalf("docs have no section %q", title)
 		}
 		before, _, _ := strings.Cut(after, "\n## ")
 		return before
@@ -33,7 +33,7 @@ func TestDocsListEveryKeyAndDefault(t *testing.T) {
 	assertHasLine := func(text, line string) {
 		t.Helper()
 		if !strings.Contains(text, "\n"+line) {
-			t.Errorf("no line begins with: %s", line)
+			t.Errorf("docs have no line starting with: %s", line)
 		}
 	}
 	jobs := section("jobs.md", "Keys")
@@ -57,7 +57,7 @@ func TestDocsListEveryKeyAndDefault(t *testing.T) {
 	}
 	for _, key := range append(slices.Clone(saltAPIKeys), searchAccessKeys...) {
 		if !strings.Contains(settings, "`"+key+"`") {
-			t.Errorf("%s of salt_api or elasticsearch_access is missing", key)
+			t.Errorf("docs do not list key %s of salt_api or elasticsearch_access", key)
 		}
 	}
 	node := section("configuration.md", "Settings of one node")
@@ -116,7 +116,7 @@ func TestDocsHaveExampleForEveryJobKey(t *testing.T) {
 	for _, key := range jobKeys {
 		if !slices.Contains([]string{"utc", "hard_timeout", "group"}, key) &&
 			!regexp.MustCompile(`(?m)(^| |\{)`+key+`:`).MatchString(examples.String()) {
-			t.Errorf("%s is in no example", key)
+			t.Errorf("no example uses the key %s", key)
 		}
 	}
 }
@@ -153,12 +153,12 @@ func TestDocsExamplesLoadCleanly(t *testing.T) {
 				// The dates in the examples will eventually be in the past.
 				if !p.Python && !strings.Contains(p.Message, "no job") &&
 					!strings.Contains(p.Message, "no future dates") {
-					t.Errorf("%s: %v in\n%s", name, p, example)
+					t.Errorf("%s: unexpected problem %v in\n%s", name, p, example)
 				}
 			}
 		}
 		if found < minExamples {
-			t.Errorf("%s has %d examples, want %d at least", name, found, minExamples)
+			t.Errorf("%s has %d examples, want at least %d", name, found, minExamples)
 		}
 	}
 }

@@ -31,7 +31,7 @@ func FuzzLoad(f *testing.F) {
 		r := new(parseCache).load([]File{{"x.yaml", data}}, nil)
 		for _, p := range r.Problems {
 			if p.Message == "" || p.Level == "" || (p.Source != "" && (p.Col < 1 || p.Col > len(p.Source)+1)) {
-				t.Errorf("%+v has no place", p)
+				t.Errorf("problem = %+v, want a message, a level and a column within its line", p)
 			}
 		}
 		_ = r.String()
@@ -47,17 +47,17 @@ func FuzzLoad(f *testing.F) {
 func assertValidJob(t *testing.T, j *saltpeter.Job) {
 	t.Helper()
 	if err := cronexpr.CompileCached(&j.Schedule).Err(); err != nil {
-		t.Errorf("%s: %v", j.Name, err)
+		t.Errorf("job %s has an invalid schedule: %v", j.Name, err)
 	}
 	if err := saltpeter.CheckJobName(j.Name); err != nil {
 		t.Error(err)
 	}
 	b, err := j.Encode()
 	if err != nil || !json.Valid(j.Written) {
-		t.Errorf("%s: %v, written %s", j.Name, err, j.Written)
+		t.Errorf("job %s: err = %v, Written = %s; want no error and valid JSON", j.Name, err, j.Written)
 	}
 	if roundTripped, err := saltpeter.DecodeJob(b); err != nil || roundTripped.Name != j.Name {
-		t.Errorf("%s: %v", j.Name, err)
+		t.Errorf("job %s does not survive an encoding round trip: %v", j.Name, err)
 	}
 	if strings.TrimSpace(j.Command) == "" || len(j.Targets) == 0 {
 		t.Errorf("%s has no command or no targets", j.Name)

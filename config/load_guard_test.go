@@ -23,10 +23,10 @@ func assertLoadFailsAndRecovers(t *testing.T, fail func(), want string) {
 	}}
 	r := cache.load(files, nil)
 	if r.OK() || r.MaintenanceWhole || len(r.Jobs) > 0 || !strings.Contains(r.String(), want) {
-		t.Errorf("got %s, want %q", r, want)
+		t.Errorf("got %s, want a failed load with no jobs and the error %q", r, want)
 	}
 	if again := cache.load(files, nil); !again.OK() || len(again.Jobs) != 2 || again.Digest != r.Digest {
-		t.Errorf("the next load: %s", again)
+		t.Errorf("next load = %s, want 2 valid jobs and the same digest", again)
 	}
 }
 
@@ -52,7 +52,7 @@ func TestReportLimitsRepeatedProblems(t *testing.T) {
 		}
 		r := loadYAML(jobYAML(key + ": [" + strings.Join(items, ", ") + "]"))
 		if r.Counts.Errors != maxProblemsPerKey+1 || !strings.Contains(r.String(), key+": 95 more problems not shown") {
-			t.Errorf("%s: %s", key, r)
+			t.Errorf("%s: want the errors capped, with 95 more not shown; got %s", key, r)
 		}
 	}
 }
@@ -68,7 +68,7 @@ func TestLoadRejectsOversizedValueEarly(t *testing.T) {
 		"saltpeter_config: " + anchors: "the settings are too large: more than",
 	} {
 		if r := loadYAML(text); len(r.Problems) != 1 || !strings.Contains(r.String(), want) {
-			t.Errorf("got %s, want %q", r, want)
+			t.Errorf("got %s, want one problem with %q", r, want)
 		}
 	}
 }
@@ -78,7 +78,7 @@ func TestColumnCursorSeek(t *testing.T) {
 	for _, line := range []string{strings.Repeat("aé", maxShownLineLen), strings.Repeat("€b", maxShownLineLen)} {
 		for _, chars := range []int{3, 3, 500, 7, -1, 10 * maxShownLineLen, 8} {
 			if got, want := c.byteOffsetOfChar(line, chars), byteOffset(line, chars); got != want {
-				t.Errorf("character %d is at %d, want %d", chars, got, want)
+				t.Errorf("byte offset of character %d = %d, want %d", chars, got, want)
 			}
 		}
 	}

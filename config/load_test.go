@@ -41,7 +41,7 @@ func assertGolden(t *testing.T, name, got string) {
 		t.Fatal(err)
 	}
 	if got != string(want) {
-		t.Errorf("differs from %s:\n%s", name, got)
+		t.Errorf("output differs from golden file %s:\n%s", name, got)
 	}
 }
 
@@ -62,10 +62,10 @@ func assertValidPosition(t *testing.T, dir string, p saltpeter.Problem) {
 		return // the line is omitted because it may contain a secret
 	}
 	if p.Line > len(lines) || strings.TrimSuffix(lines[p.Line-1], "\r") != p.Source {
-		t.Errorf("%v: line is not %q", p, p.Source)
+		t.Errorf("%v: the line in the file does not match Source %q", p, p.Source)
 	}
 	if p.Col < 1 || p.Len < 1 || p.Col-1+p.Len > len(p.Source) {
-		t.Errorf("%v: %d bytes from column %d don't lie in %q", p, p.Len, p.Col, p.Source)
+		t.Errorf("%v: %d bytes from column %d are not within %q", p, p.Len, p.Col, p.Source)
 	}
 }
 
@@ -231,7 +231,7 @@ func TestJobKeys(t *testing.T) {
 	for _, tt := range tests {
 		r := loadYAML(jobYAML(tt.keys))
 		if !r.OK() || !tt.ok(mustFindJob(t, r, "j")) {
-			t.Errorf("%s\ngives %s\n%s", tt.keys, mustEncode(t, r.Jobs[0]), r)
+			t.Errorf("%s\nloads as an invalid or unexpected job: %s\n%s", tt.keys, mustEncode(t, r.Jobs[0]), r)
 		}
 	}
 }
@@ -255,12 +255,12 @@ func TestScheduleNumbers(t *testing.T) {
 				"j:\n  min: " + text + "\n  hour: 0\n  dom: '*'\n  mon: jan\n  dow: '?'\n  command: c\n  targets: a\n")
 		}
 		if !r.OK() {
-			t.Errorf("%s: %s", text, r)
+			t.Errorf("%s: load failed: %s", text, r)
 			continue
 		}
 		got := mustFindJob(t, r, "j").Schedule.Min
 		if got != want {
-			t.Errorf("%s is %q, want %q", text, got, want)
+			t.Errorf("%s: got %q, want %q", text, got, want)
 		}
 	}
 }
@@ -280,7 +280,7 @@ func TestTargets(t *testing.T) {
 	for _, tt := range tests {
 		r := loadYAML("j:\n  schedule: '@daily'\n  command: c\n" + indent(tt.keys))
 		if !r.OK() {
-			t.Errorf("%s: %s", tt.keys, r)
+			t.Errorf("%s: load failed: %s", tt.keys, r)
 			continue
 		}
 		if got := strings.Join(mustFindJob(t, r, "j").Targets, "|"); got != tt.want {
@@ -313,7 +313,7 @@ func TestLocalLauncherRejectsUnsupportedTargets(t *testing.T) {
 	} {
 		job := File{"a.yaml", []byte("j: {schedule: '@daily', command: c, " + keys + "}\n")}
 		if r := new(parseCache).load([]File{job}, nil); !r.OK() {
-			t.Errorf("%s: refused with Salt: %v", keys, r.Problems)
+			t.Errorf("%s: rejected with the Salt launcher: %v", keys, r.Problems)
 		}
 		r := new(parseCache).load([]File{job, {"b.yaml", []byte("saltpeter_config: {launcher: local}\n")}}, nil)
 		if r.OK() != (want == "") || (want != "" && !strings.HasPrefix(r.Problems[0].String(), want)) {
@@ -376,7 +376,7 @@ func TestProblemMessages(t *testing.T) {
 			got = append(got, p.String())
 		}
 		if all := strings.Join(got, "\n"); !strings.Contains("\n"+all+"\n", "\n"+tt.want+"\n") {
-			t.Errorf("%s\ngives\n%s\nwant\n%s", tt.text, all, tt.want)
+			t.Errorf("%s\nproblems:\n%s\nwant\n%s", tt.text, all, tt.want)
 		}
 	}
 }
@@ -387,7 +387,7 @@ func TestLoadRejectsEmptyTargets(t *testing.T) {
 	} {
 		r := loadYAML("j:\n  schedule: '@daily'\n  command: c\n" + indent(keys))
 		if r.Counts.Errors != 1 || !strings.Contains(r.String(), "target") {
-			t.Errorf("%s gives\n%s", keys, r)
+			t.Errorf("%s: want one error about the targets; got\n%s", keys, r)
 		}
 	}
 }
@@ -405,7 +405,7 @@ func TestProblemsOmitPasswords(t *testing.T) {
 	} {
 		r := new(parseCache).load([]File{{"a.yaml", []byte(tt.text)}, {"b.yaml", []byte(tt.other)}}, nil)
 		if len(r.Problems) == 0 || strings.Contains(r.String(), "hunter2") {
-			t.Errorf("%s gives\n%s", tt.text, r)
+			t.Errorf("%s: want problems that omit the password; got\n%s", tt.text, r)
 		}
 	}
 }
@@ -428,13 +428,13 @@ func TestLoadMergesSections(t *testing.T) {
 	s := r.Settings
 	if s.Heartbeat != 2*time.Second || s.Launcher != "local" || s.Auth != "none" ||
 		strings.Join(s.LocalMinions, " ") != "local-1 local-2 local-3" {
-		t.Errorf("settings are %+v", s)
+		t.Errorf("settings = %+v, want a 2s heartbeat, no auth and 3 local minions", s)
 	}
 	if got := string(s.Written); got != `{"heartbeat":2,"launcher":"local","auth":"none"}` {
-		t.Errorf("written settings are %s", got)
+		t.Errorf("written settings = %s, want the merged heartbeat, launcher and auth", got)
 	}
 	if m := r.Maintenance; !m.Global || strings.Join(m.Machines, " ") != "a b c" {
-		t.Errorf("maintenance is %+v", m)
+		t.Errorf("maintenance = %+v, want global and machines a, b, c", m)
 	}
 }
 
@@ -447,7 +447,8 @@ func TestMaintenanceAcceptsNonListValues(t *testing.T) {
 		r := loadYAML("saltpeter_maintenance: " + text + "\n" + jobYAML(""))
 		if !r.OK() || strings.Join(r.Maintenance.Machines, " ") != want ||
 			r.Counts.Warnings != len(r.Maintenance.Machines) {
-			t.Errorf("%s gives %v\n%s", text, r.Maintenance.Machines, r)
+			t.Errorf("%s: machines = %v, want the listed ones with one warning each\n%s",
+				text, r.Maintenance.Machines, r)
 		}
 	}
 }
@@ -461,7 +462,7 @@ func TestLoadAcceptsPyYAMLOnlySyntax(t *testing.T) {
 		blocksWithTabs:                   "\tb\n",
 	} {
 		if r := loadYAML(text); !r.OK() || mustFindJob(t, r, "j").Command != want {
-			t.Errorf("%q gives %s", text, r)
+			t.Errorf("%q: load failed or the command is wrong: %s", text, r)
 		}
 	}
 }
@@ -469,14 +470,14 @@ func TestLoadAcceptsPyYAMLOnlySyntax(t *testing.T) {
 func TestLoadDirectory(t *testing.T) {
 	dir := t.TempDir()
 	if r := Load(dir); r.OK() || r.Digest != "" || len(r.Jobs) != 0 {
-		t.Errorf("an empty directory gives %s", r)
+		t.Errorf("empty directory: got %s, want an error, no digest and no jobs", r)
 	}
 	if r := Load(filepath.Join(dir, "absent")); r.OK() {
-		t.Errorf("an absent directory gives %s", r)
+		t.Errorf("missing directory: got %s, want an error", r)
 	}
 	mustWriteFile(t, dir, "a.yaml", "# all taken out\n")
 	if r := Load(dir); r.OK() {
-		t.Errorf("files that hold nothing give %s", r)
+		t.Errorf("empty files: got %s, want an error", r)
 	}
 	mustWriteFile(t, dir, "b.yaml", jobYAML(""))
 	mustWriteFile(t, dir, "c.yaml~", "not: read")
@@ -488,13 +489,13 @@ func TestLoadDirectory(t *testing.T) {
 	}
 	r := Load(dir)
 	if !r.OK() || strings.Join(r.Files, " ") != "a.yaml b.yaml" {
-		t.Errorf("files %v\n%s", r.Files, r)
+		t.Errorf("files = %v, want a.yaml and b.yaml without errors\n%s", r.Files, r)
 	}
 	if err := os.Symlink("absent", filepath.Join(dir, "d.yaml")); err != nil {
 		t.Fatal(err)
 	}
 	if r := Load(dir); r.OK() {
-		t.Errorf("a link to nowhere gives %s", r)
+		t.Errorf("dangling symlink: got %s, want an error", r)
 	}
 	if err := os.Remove(filepath.Join(dir, "d.yaml")); err != nil {
 		t.Fatal(err)
@@ -503,7 +504,7 @@ func TestLoadDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if r := Load(dir); r.OK() {
-		t.Errorf("a directory in place of a file gives %s", r)
+		t.Errorf("directory in place of a file: got %s, want an error", r)
 	}
 }
 
@@ -518,7 +519,7 @@ func TestDigest(t *testing.T) {
 	digestOf := func(files ...File) string { return new(parseCache).load(files, nil).Digest }
 	base := digestOf(File{"a.yaml", []byte("x")}, File{"b.yaml", []byte("y")})
 	if len(base) != 64 || base != digestOf(File{"a.yaml", []byte("x")}, File{"b.yaml", []byte("y")}) {
-		t.Errorf("digest %q is not stable", base)
+		t.Errorf("digest = %q, want 64 characters and the same value each time", base)
 	}
 	for name, other := range map[string]string{
 		"content": digestOf(File{"a.yaml", []byte("x")}, File{"b.yaml", []byte("z")}),
@@ -526,7 +527,7 @@ func TestDigest(t *testing.T) {
 		"cut":     digestOf(File{"a.yaml", []byte("xb.yamly")}),
 	} {
 		if other == base {
-			t.Errorf("another %s has the same digest", name)
+			t.Errorf("files with a different %s have the same digest", name)
 		}
 	}
 }
@@ -537,7 +538,7 @@ func TestParse(t *testing.T) {
 	slices.Reverse(files)
 	got, want := Parse(files), Load("testdata/conflict")
 	if len(files) < 2 || got.String() != want.String() || got.Digest != want.Digest {
-		t.Errorf("%s", got)
+		t.Errorf("Parse = %s, want the same problems and digest as Load", got)
 	}
 	good := File{"a.yaml", []byte("saltpeter_config: {}")}
 	for want, files := range map[string][]File{
@@ -547,11 +548,11 @@ func TestParse(t *testing.T) {
 		"a.yaml: error: appears twice": {good, good},
 	} {
 		if got := Parse(files); got.OK() || got.Digest != "" || !strings.Contains(got.String(), want) {
-			t.Errorf("want %s: %s", want, got)
+			t.Errorf("want an error with %s and no digest; got %s", want, got)
 		}
 	}
 	if got := Parse([]File{good}); !got.OK() {
-		t.Errorf("%s", got)
+		t.Errorf("valid file was rejected: %s", got)
 	}
 }
 
@@ -568,14 +569,14 @@ func TestLoadRejectsAliasBomb(t *testing.T) {
 	}
 	r := loadYAML(b.String())
 	if r.OK() || !strings.Contains(r.String(), "expanding its aliases adds more than 32MiB") {
-		t.Errorf("got %.500s", r)
+		t.Errorf("got %.500s, want an error about alias expansion", r)
 	}
 	long := "a: &a " + strings.Repeat("x", 1<<20) + "\n"
 	r = loadYAML(
 		long + "b: {x: [" + strings.Repeat("*a , ", 20) + "]}\nc: {x: [" + strings.Repeat("*a , ", 20) + "]}\n")
 	if len(r.Problems) != 1 ||
 		r.Problems[0].String() != "x.yaml:1:1: error: expanding its aliases adds more than 32MiB (use fewer anchors)" {
-		t.Errorf("got %.500s", r)
+		t.Errorf("got %.500s, want only the alias expansion error at x.yaml:1:1", r)
 	}
 }
 
@@ -590,7 +591,7 @@ func TestLoadTenThousandJobsInOneFile(t *testing.T) {
 	}
 	for _, text := range []*strings.Builder{plain, merged} {
 		if r := loadYAML(text.String()); !r.OK() || len(r.Jobs) != 10_000 {
-			t.Errorf("%d jobs, %.500s", len(r.Jobs), r)
+			t.Errorf("got %d jobs, want 10,000 without errors: %.500s", len(r.Jobs), r)
 		}
 	}
 }
@@ -604,14 +605,14 @@ func TestSyntaxRecoveryReportsManyErrors(t *testing.T) {
 	b.WriteString("last:\n  schedule: '99 * * * *'\n  command: a\n  targets: b\n")
 	r := loadYAML(b.String())
 	if r.Counts.Errors != 50*4+1 || r.Counts.Jobs != 51 {
-		t.Errorf("%s", r.Summary())
+		t.Errorf("summary = %s, want 51 jobs and 201 errors", r.Summary())
 	}
 	b.WriteString(strings.Repeat("- @x\n", 2*maxSyntaxErrors))
 	r = loadYAML(b.String())
 	last := r.Problems[len(r.Problems)-1]
 	if r.Counts.Errors != maxSyntaxErrors+2 ||
 		!strings.Contains(last.Message, "it may have more mistakes") || r.Counts.Jobs != 51 {
-		t.Errorf("%s, the last is %v", r.Summary(), last)
+		t.Errorf("summary = %s, last problem = %v; want 51 jobs and errors capped with a notice", r.Summary(), last)
 	}
 }
 
@@ -627,7 +628,7 @@ func TestSyntaxRecoveryWithAnchors(t *testing.T) {
 		"7:is on, as written (the Python program got True from YAML)|" +
 		"8:this is not YAML: expected a key with a colon here"
 	if strings.Join(got, "|") != want || r.Counts.Jobs != 3 {
-		t.Errorf("%d jobs, %q", r.Counts.Jobs, got)
+		t.Errorf("got %d jobs and problems %q, want 3 jobs and the expected syntax errors", r.Counts.Jobs, got)
 	}
 }
 
@@ -640,10 +641,11 @@ func TestSyntaxRecoveryIsCheapInLargeFile(t *testing.T) {
 	validAllocs := testing.AllocsPerRun(1, func() { loadYAML(text) })
 	text = strings.Replace(text, "j490:\n  schedule: '@daily'", "j490:\n  schedule: '@daily", 1)
 	if r := loadYAML(text); r.Counts.Errors != 1 || r.Problems[0].Line != 490*4+2 {
-		t.Errorf("%s", r)
+		t.Errorf("got %s, want one error on line 1962", r)
 	}
 	if invalidAllocs := testing.AllocsPerRun(1, func() { loadYAML(text) }); invalidAllocs > 3*validAllocs {
-		t.Errorf("%.0f allocations, without the slip %.0f", invalidAllocs, validAllocs)
+		t.Errorf("%.0f allocations with a syntax error, want at most 3 times the %.0f without",
+			invalidAllocs, validAllocs)
 	}
 }
 
@@ -657,7 +659,7 @@ func TestLoadRejectsOversizedJob(t *testing.T) {
 		r := loadYAML("j:\n  schedule: '@daily'\n  command: c\n" + indent(keys))
 		if r.OK() || !strings.Contains(r.Problems[0].Message, "the job is too large") ||
 			!strings.Contains(r.Problems[0].Hint, hint) {
-			t.Errorf("got %.500s, want a hint at %s", r, hint)
+			t.Errorf("got %.500s, want \"the job is too large\" with a hint about %s", r, hint)
 		}
 	}
 }
@@ -707,7 +709,7 @@ func TestSettingsValidation(t *testing.T) {
 	for _, tt := range tests {
 		r := loadYAML("saltpeter_config: {" + tt.keys + "}\n")
 		if r.OK() || !strings.Contains(r.String(), tt.want) {
-			t.Errorf("%s gives\n%swant %q", tt.keys, r, tt.want)
+			t.Errorf("%s: got\n%swant an error with %q", tt.keys, r, tt.want)
 		}
 	}
 	r := loadYAML(
@@ -716,15 +718,15 @@ func TestSettingsValidation(t *testing.T) {
 			"default_wrapper_path: /w, history_age: 7d, history_runs: 10, history_targets: 1000, " +
 			"output_total: 1GiB, feed_total: 64MiB, wrapper_identity: salt-key, debug: on, resolve_retry: 2s}\n")
 	if !r.OK() || len(r.Problems) > 0 {
-		t.Errorf("good settings give\n%s", r)
+		t.Errorf("valid settings have problems:\n%s", r)
 	}
 	r = loadYAML("saltpeter_config: {salt_launch: saltpeter.launch}\n")
 	if !r.OK() || len(r.Problems) > 0 || r.Settings.SaltLaunch != saltpeter.SaltLaunchModule {
-		t.Errorf("%+v\n%s", r.Settings, r)
+		t.Errorf("settings = %+v, want SaltLaunchModule and no problems\n%s", r.Settings, r)
 	}
 	r = loadYAML("saltpeter_config: {launcher: local, salt_launch: saltpeter.launch}\n")
 	if !r.OK() || !strings.Contains(r.String(), "has no effect with launcher: local") {
-		t.Errorf("without Salt: %s", r)
+		t.Errorf("local launcher: got %s, want a warning that the setting has no effect", r)
 	}
 }
 

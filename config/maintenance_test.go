@@ -58,7 +58,8 @@ func TestLoadMaintenance(t *testing.T) {
 			problems.WriteString(p.String() + "\n")
 		}
 		if got != c.want || !strings.Contains(problems.String(), c.wantProblem) {
-			t.Errorf("%q\nis %s, want %s, with %q:\n%s", c.files, got, c.want, c.wantProblem, &problems)
+			t.Errorf("%q\nmaintenance = %s, want %s and the problem %q:\n%s",
+				c.files, got, c.want, c.wantProblem, &problems)
 		}
 	}
 }

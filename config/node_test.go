@@ -49,7 +49,7 @@ func TestNodeDefaults(t *testing.T) {
 	}
 	if n.ConfigDir != "/etc/saltpeter" || n.LogDir != "/var/log/saltpeter" || n.DataDir != "/var/lib/saltpeter" ||
 		n.Name != host || n.NodePort != 8890 || n.GossipPort != 8891 || n.Source("port") != "default" {
-		t.Errorf("defaults are %+v", n)
+		t.Errorf("node = %+v, want the default directories, name and ports", n)
 	}
 }
 
@@ -61,7 +61,8 @@ func TestNodeWithoutLogDir(t *testing.T) {
 		"NODE:1":   func() (Node, string) { return readNode(t, nil, nil, "logdir: ''") },
 	} {
 		if n, problems := read(); problems != "" || n.LogDir != "" || n.Source("logdir") != source {
-			t.Errorf("%s: %q from %s; %s", source, n.LogDir, n.Source("logdir"), problems)
+			t.Errorf("%s: LogDir = %q from %s, want it empty from that source; problems: %s",
+				source, n.LogDir, n.Source("logdir"), problems)
 		}
 	}
 }
@@ -97,7 +98,7 @@ func TestNodeCommandLine(t *testing.T) {
 		GossipPort:    4,
 	}
 	if strings.Join(n.Join, " ") != "a:1 b c" || n.Source("data-dir") != "--data-dir" {
-		t.Errorf("join is %v, source %s", n.Join, n.Source("data-dir"))
+		t.Errorf("Join = %v, data-dir source = %s; want [a:1 b c] and --data-dir", n.Join, n.Source("data-dir"))
 	}
 	if n.ConfigDir != want.ConfigDir || n.LogDir != want.LogDir || n.API != want.API || n.APIPort != want.APIPort ||
 		n.WrapperPort != want.WrapperPort || n.WebsocketHost != want.WebsocketHost ||
@@ -129,7 +130,7 @@ func TestNodePrecedence(t *testing.T) {
 	for _, tt := range tests {
 		n, problems := readNode(t, tt.args, tt.env, tt.file)
 		if problems != "" || n.APIPort != tt.port || n.Source("port") != tt.source || n.Bind != tt.bind {
-			t.Errorf("%s: port %d from %s, bind %q, problems %q",
+			t.Errorf("%s: unexpected result: port %d from %s, bind %q, problems %q",
 				tt.name, n.APIPort, n.Source("port"), n.Bind, problems)
 		}
 	}
@@ -169,7 +170,7 @@ func TestNodeProblems(t *testing.T) {
 	}
 	for _, tt := range tests {
 		if _, problems := readNode(t, tt.args, tt.env, tt.file); problems != tt.want {
-			t.Errorf("%s:\n%s\nwant\n%s", tt.name, problems, tt.want)
+			t.Errorf("%s: problems =\n%s\nwant\n%s", tt.name, problems, tt.want)
 		}
 	}
 }
@@ -179,13 +180,13 @@ func TestNodeFile(t *testing.T) {
 		"name: n2\njoin: [a, 'b:8890']\ndata_dir: /d\napi: on\nkey_file: /k\nsocket: /s\nadvertise: 10.0.0.2\n")
 	if problems != "" || n.Name != "n2" || len(n.Join) != 2 || n.DataDir != "/d" || !n.API || n.KeyFile != "/k" ||
 		n.Source("api") != "NODE:4" {
-		t.Errorf("%+v %s", n, problems)
+		t.Errorf("node = %+v, want the file's values and no problems: %s", n, problems)
 	}
 	for text, want := range map[string]int{
 		"join: one": 1, "join: 'one,two:8890'": 2, "join: one, two": 2, "join: ['one,two', three]": 3,
 	} {
 		if n, problems := readNode(t, nil, nil, text+"\n"); problems != "" || len(n.Join) != want {
-			t.Errorf("%s: %+v %s", text, n, problems)
+			t.Errorf("%s: wrong number of join addresses, or problems: %+v %s", text, n, problems)
 		}
 	}
 	if _, problems := readNode(t, nil, nil, "# nothing\n"); problems != "" {
@@ -237,10 +238,10 @@ func TestEffective(t *testing.T) {
 		}
 		l := ListenAddresses(n, s)
 		if err := l.Check(false); err != nil || problems != "" {
-			t.Errorf("%s: %v %s", tt.name, err, problems)
+			t.Errorf("%s: Check = %v, problems = %s; want neither", tt.name, err, problems)
 		}
 		if got := strings.Join(l.API, " ") + " | " + l.Wrapper + " " + l.Node + " " + l.Gossip; got != tt.want {
-			t.Errorf("%s: %s, want %s", tt.name, got, tt.want)
+			t.Errorf("%s: addresses = %s, want %s", tt.name, got, tt.want)
 		}
 	}
 }
@@ -259,7 +260,7 @@ func TestEffectiveCollision(t *testing.T) {
 		for alone, want := range map[bool]bool{true: collides.alone, false: collides.clustered} {
 			err := ListenAddresses(n, saltpeter.DefaultSettings()).Check(alone)
 			if (err != nil) != want || (want && saltpeter.CodeOf(err) != saltpeter.CodeConfig) {
-				t.Errorf("%s, alone %v: %v", args, alone, err)
+				t.Errorf("%s, alone %v: Check = %v, want a config error only for a port collision", args, alone, err)
 			}
 		}
 	}
@@ -273,13 +274,13 @@ func TestOverride(t *testing.T) {
 	n, _ := readNode(t, nil, nil, "")
 	s := n.Override(base)
 	if s.Elasticsearch != "http://files" || s.OpensearchIndex != "files" || s.LogDir != "/files" {
-		t.Errorf("nothing given, but %+v", s)
+		t.Errorf("without overrides: settings = %+v, want the values from the files", s)
 	}
 	n, _ = readNode(t, strings.Fields("-e http://e -o http://o -i ix -l /l"), nil, "")
 	s = n.Override(base)
 	if s.Elasticsearch != "http://e" || s.Opensearch != "http://o" || s.ElasticsearchIndex != "ix" ||
 		s.OpensearchIndex != "ix" || s.LogDir != "/files" {
-		t.Errorf("given, but %+v", s)
+		t.Errorf("with overrides: settings = %+v, want servers and indexes replaced, LogDir kept", s)
 	}
 }
 
@@ -293,7 +294,7 @@ func TestKeyFileRejectsLiteralKey(t *testing.T) {
 		}
 		_, problems := readNode(t, args, nil, file)
 		if !strings.Contains(problems, "looks like the key itself") || strings.Contains(problems, key) {
-			t.Errorf("%s: %s", name, problems)
+			t.Errorf("%s: problems = %s, want the literal key reported but not printed", name, problems)
 		}
 	}
 	args := []string{"--key-file", "/etc/saltpeter/keys/of-the-cluster-in-zurich"}

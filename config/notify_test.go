@@ -17,13 +17,13 @@ func TestWebhookChannels(t *testing.T) {
 	chat, ops := r.Settings.Channels[0], r.Settings.Channels[1]
 	if chat.Name != "chat" || chat.URLFile != "/slack" || chat.Access.APIKeyEnv != "T" ||
 		string(chat.Body) != `{"text":"$title","n":[1,"$$"]}` {
-		t.Errorf("%+v", chat)
+		t.Errorf("channel = %+v, want chat with its URL file, API key variable and body", chat)
 	}
 	if ops.Name != "ops" || !slices.Equal(ops.URLs, []string{"https://ops.example/hook"}) || ops.Body != nil {
-		t.Errorf("%+v", ops)
+		t.Errorf("channel = %+v, want ops with its URL and no body", ops)
 	}
 	if names := r.Settings.SecretVariables(); !slices.Equal(names, []string{"T"}) {
-		t.Errorf("commands may inherit %v", names)
+		t.Errorf("SecretVariables() = %v, want [T]", names)
 	}
 }
 
@@ -38,7 +38,7 @@ func TestEmailAndAlertmanagerChannels(t *testing.T) {
 	c := r.Settings.Channels
 	if c[0].Kind != "email" || c[0].Plain || len(c[0].To) != 2 || c[0].Server != "m.example:587" || !c[1].Plain ||
 		c[1].Server != "localhost:25" || c[2].Kind != "alertmanager" || c[2].Access.APIKeyFile != "/t" {
-		t.Errorf("%+v", c)
+		t.Errorf("channels = %+v, want two email channels and one Alertmanager, as configured", c)
 	}
 	for entry, want := range map[string]string{
 		"{email: ops}":                         "not an email address",
@@ -48,7 +48,7 @@ func TestEmailAndAlertmanagerChannels(t *testing.T) {
 		"{email: a@b.c, smtp: 'm:25', tls: false, user: u, password_env: P}": "the password is sent unencrypted",
 	} {
 		if r := loadYAML("saltpeter_notify:\n  ops: " + entry + "\n"); r.OK() || !strings.Contains(r.String(), want) {
-			t.Errorf("%s:\n%s", entry, r)
+			t.Errorf("%s: the expected error is missing:\n%s", entry, r)
 		}
 	}
 }
@@ -70,13 +70,13 @@ func TestChannelProblems(t *testing.T) {
 		r := loadYAML("saltpeter_notify:\n  ops: " + entry + "\n")
 		if r.OK() || !strings.Contains(r.String(), want) ||
 			(strings.Contains(r.String(), "hunter2") && entry != "hunter2") {
-			t.Errorf("%s:\n%s", entry, r)
+			t.Errorf("%s: the expected error is missing or reveals the secret:\n%s", entry, r)
 		}
 	}
 	for _, secret := range []string{"https://hooks.slack.com/services/T0/B0/x", "https://x.example/?sig=1"} {
 		r := loadYAML("saltpeter_notify: {ops: {webhook: '" + secret + "'}}\n")
 		if !r.OK() || !strings.Contains(r.String(), "anyone who has this URL") {
-			t.Errorf("%s:\n%s", secret, r)
+			t.Errorf("%s: want a warning that the URL is a secret; got\n%s", secret, r)
 		}
 	}
 	r := new(parseCache).load([]File{
@@ -107,7 +107,7 @@ func TestNotifyPrecedence(t *testing.T) {
 	} {
 		r := loadYAML(twoChannels + "saltpeter_config: {" + test.config + "}\n" + jobYAML(test.keys))
 		if !r.OK() {
-			t.Errorf("%s, %s:\n%s", test.config, test.keys, r)
+			t.Errorf("%s, %s: load failed:\n%s", test.config, test.keys, r)
 			continue
 		}
 		if j := mustFindJob(t, r, "j"); !slices.Equal(j.Notify, test.want) || j.NotifyAfter != test.after {
@@ -116,7 +116,7 @@ func TestNotifyPrecedence(t *testing.T) {
 		}
 		hasDefault := strings.Contains(test.config, "notify: [ops]") || strings.Contains(test.config, "'*'")
 		if hasDefault != slices.Equal(r.Settings.Notify, []string{"ops"}) {
-			t.Errorf("%s: %v is told of the cluster", test.config, r.Settings.Notify)
+			t.Errorf("%s: Settings.Notify = %v, want [ops] only if it is the default", test.config, r.Settings.Notify)
 		}
 	}
 	for _, tt := range []struct{ text, want string }{
@@ -143,7 +143,7 @@ func TestNotifyPrecedence(t *testing.T) {
 			problems += p.String() + "\n"
 		}
 		if !strings.Contains(problems, tt.want) {
-			t.Errorf("%s\ngives\n%s\nwant %s", tt.text, problems, tt.want)
+			t.Errorf("%s\nproblems:\n%s\nwant %s", tt.text, problems, tt.want)
 		}
 	}
 }
@@ -153,6 +153,6 @@ func TestEncodingUnchangedWithoutChannels(t *testing.T) {
 	r := loadYAML("saltpeter_config: {kill_grace: 3}\n" + jobYAML(""))
 	j := mustEncode(t, mustFindJob(t, r, "j"))
 	if strings.Contains(j, "notify") || r.Settings.Channels != nil || r.Settings.Notify != nil {
-		t.Errorf("%s\n%+v", j, r.Settings)
+		t.Errorf("want no notify fields without channels; got job %s\nand settings %+v", j, r.Settings)
 	}
 }

@@ -57,7 +57,7 @@ func TestParseCacheMatchesFreshLoad(t *testing.T) {
 		slices.SortFunc(files, func(a, b File) int { return strings.Compare(a.Name, b.Name) })
 		want, got := new(parseCache).load(files, nil), cache.load(files, nil)
 		if !reflect.DeepEqual(got, want) {
-			t.Fatalf("after an edit of %s:\n%q\ngot  %+v\nwant %+v", file, texts, got, want)
+			t.Fatalf("cached load differs after an edit of %s:\n%q\ngot %+v\nwant %+v", file, texts, got, want)
 		}
 		if before != nil && len(got.Jobs) > 0 && slices.Contains(before.Jobs, got.Jobs[0]) {
 			cacheHits++
@@ -65,7 +65,7 @@ func TestParseCacheMatchesFreshLoad(t *testing.T) {
 		before = got
 	}
 	if cacheHits == 0 {
-		t.Error("each load read everything anew")
+		t.Error("no load used the cache")
 	}
 }
 
@@ -82,7 +82,7 @@ func TestParseCacheRereadsOnlyChangedFile(t *testing.T) {
 	files[50].Data = []byte("j50: {schedule: '@daily', command: other, targets: '*'}\n")
 	for i, job := range cache.load(files, nil).Jobs {
 		if same := job == before.Jobs[i]; same == (i == 50) {
-			t.Errorf("%s: read anew: %v", job.Name, !same)
+			t.Errorf("%s: parsed again = %v, want true only for the changed file", job.Name, !same)
 		}
 	}
 }
@@ -93,6 +93,6 @@ func TestLoadReportsProgress(t *testing.T) {
 	job := ": {schedule: '* * * * *', targets: '*', command: 'true'}\n"
 	cache.load([]File{{Name: "a.yaml", Data: []byte("a" + job)}, {Name: "b.yaml", Data: []byte("b" + job)}}, nil)
 	if want := []int{25, 50, 75, 100}; !slices.Equal(reported, want) {
-		t.Errorf("%v, want %v", reported, want)
+		t.Errorf("progress = %v, want %v", reported, want)
 	}
 }

@@ -10,7 +10,7 @@ func TestJoinAddresses(t *testing.T) {
 	n := Node{Join: []string{"10.0.0.1", "sp-2:9000", "fe80::1", "sp-3"}}
 	want := []string{"10.0.0.1:8890", "sp-2:9000", "[fe80::1]:8890", "sp-3:8890"}
 	if got := n.JoinAddresses(); !slices.Equal(got, want) {
-		t.Fatalf("%v", got)
+		t.Fatalf("JoinAddresses() = %v, which is not the expected list", got)
 	}
 }
 
@@ -48,7 +48,7 @@ func TestAdvertiseNode(t *testing.T) {
 			}
 			got, err := n.AdvertiseNode(lookup)
 			if got != tt.want || (err == nil) != (tt.want != "") {
-				t.Fatalf("%q, %v", got, err)
+				t.Fatalf("got %q, %v; want the advertised address, or an error if there is none", got, err)
 			}
 		})
 	}

@@ -23,12 +23,12 @@ func forEachJSONLine[T any](t *testing.T, name string, fn func(T)) {
 	for s := bufio.NewScanner(f); s.Scan(); lines++ {
 		var v T
 		if err := json.Unmarshal(s.Bytes(), &v); err != nil {
-			t.Fatalf("%s: %v", s.Text(), err)
+			t.Fatalf("invalid JSON line %s: %v", s.Text(), err)
 		}
 		fn(v)
 	}
 	if lines == 0 {
-		t.Fatalf("%s holds nothing", name)
+		t.Fatalf("%s is empty", name)
 	}
 }
 
@@ -41,11 +41,11 @@ func TestResolveScalarMatchesPyYAML(t *testing.T) {
 	forEachJSONLine(t, "pyyaml_scalars.jsonl", func(v vector) {
 		got := yamlValue{yamlScalar: resolveScalar(v.Text), text: v.Text}
 		if types[got.kind] != v.Type {
-			t.Errorf("%q is %s, PyYAML says %s", v.Text, types[got.kind], v.Type)
+			t.Errorf("type of %q = %s, want %s as in PyYAML", v.Text, types[got.kind], v.Type)
 			return
 		}
 		if s, _ := got.pythonStr(); s != v.Str {
-			t.Errorf("str of %q is %q, Python says %q", v.Text, s, v.Str)
+			t.Errorf("pythonStr(%q) = %q, want %q as in Python", v.Text, s, v.Str)
 		}
 	})
 }
@@ -58,14 +58,14 @@ func TestDecoderMatchesPyYAML(t *testing.T) {
 		src := newSourceFile("x.yaml", v.YAML)
 		got := newYAMLDecoder(src, &rep).decode(parseSource(src, &rep), "", 0).val.toJSON()
 		if len(rep.problems) > 0 {
-			t.Errorf("%q: %v", v.YAML, rep.problems)
+			t.Errorf("%q: unexpected problems: %v", v.YAML, rep.problems)
 		}
 		var want bytes.Buffer
 		if err := json.Compact(&want, []byte(v.JSON)); err != nil {
 			t.Fatal(err)
 		}
 		if string(got) != want.String() {
-			t.Errorf("%q is\n%s, PyYAML says\n%s", v.YAML, got, want.String())
+			t.Errorf("%q decodes to\n%s, want as in PyYAML\n%s", v.YAML, got, want.String())
 		}
 	})
 }
@@ -83,7 +83,7 @@ func TestPythonExample(t *testing.T) {
 	want := saltpeter.Schedule{Sec: "0,15,30,45", Min: "*/2", Hour: "1-23", Dom: "*", Mon: "*", Dow: "*", Year: "*"}
 	if job.Schedule != want || job.Group != "example" || job.User != "root" || job.Cwd != "/" ||
 		job.TargetType != "glob" {
-		t.Errorf("example is %+v", job)
+		t.Errorf("example job = %+v, want its schedule, group example, root, cwd / and glob", job)
 	}
 	backup := mustFindJob(t, r, "backup")
 	for name, want := range map[string]string{"DRY": "false", "LEVEL": "3", "RATIO": "1.50", "SINCE": "2025-01-01"} {
@@ -92,17 +92,17 @@ func TestPythonExample(t *testing.T) {
 		}
 	}
 	if backup.Schedule.Min != "08" || backup.Schedule.Hour != "4" || backup.Targets[0] != "G@role:db and not db99" {
-		t.Errorf("backup is %+v", backup)
+		t.Errorf("backup job = %+v, want minute 08, hour 4 and the compound target", backup)
 	}
 	vacuum := mustFindJob(t, r, "vacuum")
 	if !vacuum.AllowOverlap || vacuum.Schedule.Min != "10" || !vacuum.UseWrapper {
-		t.Errorf("vacuum is %+v", vacuum)
+		t.Errorf("vacuum job = %+v, want minute 10, overlap allowed and the wrapper in use", vacuum)
 	}
 	if !r.Settings.APIWS || r.Settings.Elasticsearch != "http://es:9200" {
-		t.Errorf("settings are %+v", r.Settings)
+		t.Errorf("settings = %+v, want APIWS and Elasticsearch at http://es:9200", r.Settings)
 	}
 	if m := r.Maintenance; m.Global || len(m.Machines) != 2 || m.Machines[0] != "server01.example.com" {
-		t.Errorf("maintenance is %+v", m)
+		t.Errorf("maintenance = %+v, want two machines starting with server01, not global", m)
 	}
 }
 
@@ -124,10 +124,10 @@ func TestPythonWrapperPathIsIgnored(t *testing.T) {
 		"b: {schedule: '@daily', command: x, targets: y, wrapper_path: /opt/w.py}\n")
 	for _, name := range []string{"a", "b"} {
 		if got := mustFindJob(t, r, name).WrapperPath; got != defaultWrapperPath {
-			t.Errorf("%s takes %s", name, got)
+			t.Errorf("%s: WrapperPath = %s, want the default", name, got)
 		}
 	}
 	if r.Counts.Warnings != 2 || !r.OK() {
-		t.Errorf("%s", r)
+		t.Errorf("got %s, want 2 warnings and no errors", r)
 	}
 }

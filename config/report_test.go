@@ -37,9 +37,9 @@ func TestRepeatedWarningsAreMerged(t *testing.T) {
 		t.Errorf("%d errors and %q, want 1000 and %q", errorCount, got, want)
 	}
 	if warnings := countProblemsAtLevel(r.Problems, LevelWarning); warnings != 2000 {
-		t.Errorf("a check finds %d warnings", warnings)
+		t.Errorf("original problems have %d warnings, want 2000", warnings)
 	}
 	if empty := CondenseProblems([]saltpeter.Problem{}); empty == nil || len(empty) > 0 {
-		t.Errorf("of nothing: %v", empty)
+		t.Errorf("CondenseProblems(empty) = %v, want an empty non-nil slice", empty)
 	}
 }

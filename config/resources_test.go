@@ -13,10 +13,10 @@ func TestResourcesAndUses(t *testing.T) {
 	r := loadYAML(settings + jobYAML("uses: [oracle, heavy]"))
 	if !r.OK() || r.Settings.Resources["heavy"] != (saltpeter.Resource{Most: 1, Each: true}) ||
 		r.Settings.Resources["*"].Most != 100 {
-		t.Errorf("%+v %s", r.Settings.Resources, r)
+		t.Errorf("resources = %+v, want heavy at 1 per machine and * at 100: %s", r.Settings.Resources, r)
 	}
 	if got := mustFindJob(t, r, "j").Uses; !slices.Equal(got, []string{"heavy", "oracle"}) {
-		t.Errorf("it uses %v", got)
+		t.Errorf("Uses = %v, want [heavy oracle]", got)
 	}
 	for text, want := range map[string]string{
 		settings + jobYAML("uses: oracel"):                                 "did you mean oracle?",
@@ -31,7 +31,7 @@ func TestResourcesAndUses(t *testing.T) {
 		jobYAML("args: x"):                                                 "write the arguments into command",
 	} {
 		if r := loadYAML(text); !strings.Contains(r.String(), want) {
-			t.Errorf("%s gives %s, want %q", text, r, want)
+			t.Errorf("%s: problems = %s, want %q", text, r, want)
 		}
 	}
 }
@@ -50,7 +50,7 @@ func TestParameterProblems(t *testing.T) {
 		"parameters: A":                            "a pattern for each variable",
 	} {
 		if r := loadYAML(jobYAML(keys)); r.OK() || !strings.Contains(r.String(), want) {
-			t.Errorf("%s gives %s, want %q", keys, r, want)
+			t.Errorf("%s: problems = %s, want an error with %q", keys, r, want)
 		}
 	}
 	for command, warned := range map[string]bool{
@@ -60,7 +60,7 @@ func TestParameterProblems(t *testing.T) {
 		text := strings.Replace(jobYAML("parameters: {V: '.*'}\nenv: {V: x}"), "command: c",
 			"command: '"+strings.ReplaceAll(command, "'", "''")+"'", 1)
 		if r := loadYAML(text); strings.Contains(r.String(), "is not quoted") != warned {
-			t.Errorf("%s gives %s", command, r)
+			t.Errorf("%s: problems = %s, want a warning only for an unquoted parameter", command, r)
 		}
 	}
 }
@@ -81,7 +81,7 @@ func TestAfterSeveralJobs(t *testing.T) {
 			"forever"},
 	} {
 		if r := loadYAML(tt.text); r.OK() || !strings.Contains(r.String(), tt.want) {
-			t.Errorf("%s gives %s, want %q", tt.text, r, tt.want)
+			t.Errorf("%s: problems = %s, want an error with %q", tt.text, r, tt.want)
 		}
 	}
 }

@@ -12,7 +12,7 @@ func TestRetryDelayWarningUsesTimeZone(t *testing.T) {
 		r := loadYAML("j: {schedule: '@weekly', timezone: " + zone + ", command: c, targets: a, retry: {delay: 7d}}")
 		got := strings.Contains(r.String(), "never happens: the job is due again after 7d")
 		if !r.OK() || got != wantWarning {
-			t.Errorf("%s: said that it never happens: %v, want %v\n%s", zone, got, wantWarning, r)
+			t.Errorf("%s: warned that the retry never happens = %v, want %v\n%s", zone, got, wantWarning, r)
 		}
 	}
 }
@@ -46,7 +46,7 @@ func TestReplaceWarnsIfNothingMayStart(t *testing.T) {
 		r := loadYAML("saltpeter_config: {resources: {db: 1}}\n" +
 			"j: {schedule: '@daily', command: c, targets: a, overlap: replace, " + keys + "}")
 		if got := strings.Contains(r.String(), "without replacing them"); got != warns || !r.OK() {
-			t.Errorf("%s: %s", keys, r)
+			t.Errorf("%s: load failed, or the \"without replacing them\" warning is wrong: %s", keys, r)
 		}
 	}
 }
@@ -55,7 +55,7 @@ func TestReplaceWarnsIfSplayExceedsInterval(t *testing.T) {
 	for splay, warns := range map[string]bool{"2h": true, "30m": false} {
 		r := loadYAML("j: {schedule: '@hourly', command: c, targets: a, overlap: replace, splay: " + splay + "}")
 		if got := strings.Contains(r.String(), "never starts on some machines"); got != warns {
-			t.Errorf("splay: %s: %s", splay, r)
+			t.Errorf("splay %s: want a warning only if it exceeds the interval; got %s", splay, r)
 		}
 	}
 }

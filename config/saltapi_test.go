@@ -27,7 +27,7 @@ func TestSaltAPI(t *testing.T) {
 		r := loadYAML("saltpeter_config: {salt_api: [{" + c.entry + "}]}\n")
 		if r.OK() || !strings.Contains(r.String(), c.want) || !strings.Contains(r.String(), "salt_api[0]") ||
 			strings.Contains(r.String(), "hunter2") {
-			t.Errorf("%s gives\n%swant %q", c.entry, r, c.want)
+			t.Errorf("%s: got\n%swant an error at salt_api[0] with %q and no password", c.entry, r, c.want)
 		}
 	}
 	for text, want := range map[string]string{
@@ -35,7 +35,7 @@ func TestSaltAPI(t *testing.T) {
 		"salt_api: [{" + good + "password_file: /a}, {" + good + "password_file: /b}]": "appears twice",
 	} {
 		if r := loadYAML("saltpeter_config: {" + text + "}\n"); r.OK() || !strings.Contains(r.String(), want) {
-			t.Errorf("%s gives\n%swant %q", text, r, want)
+			t.Errorf("%s: got\n%swant an error with %q", text, r, want)
 		}
 	}
 	r := loadYAML("saltpeter_config: {salt_api: [{" + good + "password_file: /a, ca_file: /b}, " +
@@ -45,10 +45,10 @@ func TestSaltAPI(t *testing.T) {
 		{URL: "http://127.0.0.1:8000/api", EAuth: "file", User: "x", PasswordEnv: "P"},
 	}
 	if !r.OK() || len(r.Problems) > 0 || !slices.Equal(r.Settings.SaltAPI, want) {
-		t.Errorf("%+v\n%s", r.Settings.SaltAPI, r)
+		t.Errorf("SaltAPI = %+v, want the configured entries and no problems\n%s", r.Settings.SaltAPI, r)
 	}
 	plain, err := json.Marshal(saltpeter.DefaultSettings())
 	if err != nil || strings.Contains(string(plain), "salt_api") {
-		t.Error("settings without it are not as before:", err)
+		t.Error("settings without salt_api do not encode without that key:", err)
 	}
 }

@@ -13,7 +13,8 @@ func TestSearchAccess(t *testing.T) {
 	want := saltpeter.SearchAccess{User: "x", PasswordEnv: "P", CAFile: "/ca"}
 	if !r.OK() || r.Settings.ElasticsearchAccess != want ||
 		r.Settings.Elasticsearch != "https://a:9200,https://b:9200" {
-		t.Errorf("%+v\n%s", r.Settings.ElasticsearchAccess, r)
+		t.Errorf("ElasticsearchAccess = %+v, want the configured access and both servers\n%s",
+			r.Settings.ElasticsearchAccess, r)
 	}
 	for entry, want := range map[string]string{
 		"{user: x}":                          "password_file",
@@ -25,7 +26,7 @@ func TestSearchAccess(t *testing.T) {
 	} {
 		r := loadYAML(server + entry + "}\n")
 		if r.OK() || !strings.Contains(r.String(), want) || strings.Contains(r.String(), "hunter2") {
-			t.Errorf("%s:\n%s", entry, r)
+			t.Errorf("%s: the expected error is missing or reveals the secret:\n%s", entry, r)
 		}
 	}
 }

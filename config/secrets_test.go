@@ -25,10 +25,10 @@ func TestSecretsAndLimitsProblems(t *testing.T) {
 	} {
 		r := loadYAML(jobYAML(keys))
 		if r.OK() || !strings.Contains(r.String(), want) {
-			t.Errorf("%s gives %s, want %q", keys, r, want)
+			t.Errorf("%s: problems = %s, want an error with %q", keys, r, want)
 		}
 		if strings.Contains(r.String(), "hunter22") {
-			t.Errorf("%s: the message has the secret: %s", keys, r)
+			t.Errorf("%s: the message contains the secret: %s", keys, r)
 		}
 	}
 }

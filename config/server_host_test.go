@@ -30,7 +30,7 @@ func TestServerAddress(t *testing.T) {
 		"a,b":                "",
 	} {
 		if got, err := ServerAddress(text, "8889"); got != want || (err == nil) != (want != "") {
-			t.Errorf("%q: %q, %v, want %q", text, got, err, want)
+			t.Errorf("ServerAddress(%q) = %q, %v; want %q", text, got, err, want)
 		}
 	}
 }
@@ -46,7 +46,7 @@ func TestInvalidServerHostIsOnlyWarning(t *testing.T) {
 	}
 	for _, p := range r.Problems {
 		if !strings.Contains(p.Hint, "HOST:PORT") || p.Line == 0 {
-			t.Errorf("%+v", p)
+			t.Errorf("problem = %+v, want a line number and a HOST:PORT hint", p)
 		}
 	}
 }

@@ -28,7 +28,7 @@ func TestShadow(t *testing.T) {
 		got := strings.Join(problems, "\n")
 		if r.Settings.Shadow != c.shadow ||
 			!strings.Contains(got, c.wantProblem) || (c.wantProblem == "" && got != "") {
-			t.Errorf("%s: %v, %s", text, r.Settings.Shadow, got)
+			t.Errorf("%s: unexpected result: Shadow = %v, problems = %s", text, r.Settings.Shadow, got)
 		}
 	}
 }

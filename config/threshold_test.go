@@ -19,11 +19,11 @@ func TestJobThresholds(t *testing.T) {
 	} {
 		r := loadYAML(jobYAML(keys))
 		if !r.OK() || len(r.Problems) > 0 {
-			t.Errorf("%s: %s", keys, r)
+			t.Errorf("%s: unexpected problems: %s", keys, r)
 			continue
 		}
 		if got := [2]saltpeter.Share{r.Jobs[0].Unreachable, r.Jobs[0].Success}; got != want {
-			t.Errorf("%s: %v, want %v", keys, got, want)
+			t.Errorf("%s: thresholds = %v, want %v", keys, got, want)
 		}
 	}
 	for keys, hint := range map[string]string{
@@ -35,7 +35,7 @@ func TestJobThresholds(t *testing.T) {
 		"success: 0%":        "machines that are down, use unreachable: ignore",
 	} {
 		if r := loadYAML(jobYAML(keys)); r.OK() || !strings.Contains(r.String(), hint) {
-			t.Errorf("%s: %s", keys, r)
+			t.Errorf("%s: the expected error and hint are missing: %s", keys, r)
 		}
 	}
 }
@@ -49,7 +49,7 @@ func TestJobThresholdsInheritClusterDefaults(t *testing.T) {
 	} {
 		r := loadYAML(config + jobYAML(keys))
 		if got := [2]saltpeter.Share{r.Jobs[0].Unreachable, r.Jobs[0].Success}; !r.OK() || got != want {
-			t.Errorf("%s: %v, want %v; %s", keys, got, want, r)
+			t.Errorf("%s: thresholds = %v, want %v; %s", keys, got, want, r)
 		}
 	}
 }

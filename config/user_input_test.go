@@ -63,7 +63,7 @@ func TestStringKeysKeepTextAsWritten(t *testing.T) {
 		for _, input := range ambiguousScalars {
 			r := loadYAML(strings.ReplaceAll(tt.text, "$", input))
 			if !r.OK() || !slices.Equal(tt.get(r), []string{input}) {
-				t.Errorf("%s: %s is not itself\n%s", name, input, r)
+				t.Errorf("%s: %s was not kept as written\n%s", name, input, r)
 			}
 		}
 	}
@@ -75,12 +75,12 @@ func TestNullValues(t *testing.T) {
 	for _, input := range []string{"", "~", "null", "Null", "NULL"} {
 		r := loadYAML(jobYAML("env: {A: " + input + "}"))
 		if !r.OK() || r.Jobs[0].Env["A"] != input || len(r.Problems) != 1 {
-			t.Errorf("variable %q is %v", input, r)
+			t.Errorf("env value %q: got %v, want it kept as written, with one problem", input, r)
 		}
 		r = loadYAML(jobYAML("user: " + input))
 		if !r.OK() || r.Jobs[0].User != "" ||
 			!strings.Contains(r.String(), "j.user: is empty, and is treated as not set") {
-			t.Errorf("user %q: %s", input, r)
+			t.Errorf("user %q: got %s, want it reported and treated as not set", input, r)
 		}
 		for _, list := range []string{
 			"saltpeter_maintenance: {machines: [a, $]}\n",
@@ -88,12 +88,12 @@ func TestNullValues(t *testing.T) {
 			"j: {schedule: never, command: c, target_type: list, targets: [a, $]}\n",
 		} {
 			if r := loadYAML(strings.ReplaceAll(list, "$", input)); input != "" && r.OK() {
-				t.Errorf("%s of %q: %s", list, input, r)
+				t.Errorf("%s with entry %q: got %s, want an error", list, input, r)
 			}
 		}
 		r = loadYAML("j:\n  schedule: " + input + "\n  command: c\n  targets: a\n")
 		if r.OK() || !strings.Contains(r.Problems[0].Message, "is empty") {
-			t.Errorf("schedule %q: %s", input, r)
+			t.Errorf("schedule %q: got %s, want an \"is empty\" error", input, r)
 		}
 	}
 }
@@ -118,7 +118,7 @@ func TestProblemsOmitSecretValues(t *testing.T) {
 	} {
 		r := loadYAML(text)
 		if len(r.Problems) == 0 || strings.Contains(r.String(), "74711") {
-			t.Errorf("%s gives\n%s", text, r)
+			t.Errorf("%s: want problems that omit the secret; got\n%s", text, r)
 		}
 	}
 }
@@ -226,7 +226,7 @@ func TestLoadHandlesEncodingsAndPastedText(t *testing.T) {
 		if j.Schedule.Hour != "2" || (j.Targets[0] != "db-1" && name != "zero width in a machine") ||
 			j.Command != "/usr/local/bin/backup" ||
 			(!strings.HasPrefix(j.Env["CITY"], "Zürich") && name != "Latin-1 in a remark") {
-			t.Errorf("%s: read %+v", name, j)
+			t.Errorf("%s: job = %+v, want its hour, target, command and env read intact", name, j)
 		}
 	}
 }
@@ -272,7 +272,7 @@ func TestSuspiciousTargetsGetHints(t *testing.T) {
 	}
 	r := loadYAML("j: {schedule: never, command: c, targets: [web-1, db-1]}\n")
 	if j := mustFindJob(t, r, "j"); j.TargetType != "list" || len(j.Targets) != 2 {
-		t.Errorf("a list of machines is %s %q", j.TargetType, j.Targets)
+		t.Errorf("targets = %s %q, want a list of 2 machines", j.TargetType, j.Targets)
 	}
 }
 
@@ -300,11 +300,11 @@ func TestLoadReportsDifferencesFromPython(t *testing.T) {
 		if !r.OK() || (len(r.Problems) > 0) != (want != "") ||
 			(want != "" && (!strings.Contains(r.Problems[0].Message, want) || r.Problems[0].Level != LevelNote ||
 				!r.Problems[0].Python)) {
-			t.Errorf("%s: got %v, want %q", keys, r.Problems, want)
+			t.Errorf("%s: got %v, want a Python compatibility note with %q (none if empty)", keys, r.Problems, want)
 		}
 		r = loadYAML("saltpeter_config: {default_wrapper_loglevel: quiet}\n" + text + indent(keys))
 		if want != "" && r.Problems[0].Level != LevelWarning {
-			t.Errorf("%s, in a file that comes from there: %v", keys, r.Problems)
+			t.Errorf("%s in a Python-style file: problems = %v, want a warning", keys, r.Problems)
 		}
 	}
 	for keys, want := range map[string]string{
@@ -322,7 +322,8 @@ func TestLoadReportsDifferencesFromPython(t *testing.T) {
 		"default_wrapper_loglevel: off":              "",
 	} {
 		if r := loadYAML("saltpeter_config: {" + keys + "}\n"); !r.OK() || r.Settings.Elasticsearch != want {
-			t.Errorf("%s: %q\n%s", keys, r.Settings.Elasticsearch, r)
+			t.Errorf("%s: load failed or the server is wrong: Elasticsearch = %q\n%s",
+				keys, r.Settings.Elasticsearch, r)
 		}
 	}
 }
@@ -344,17 +345,17 @@ func TestSecurityWarnings(t *testing.T) {
 	} {
 		r := loadYAML("saltpeter_config: {" + keys + "}\n")
 		if !r.OK() || (r.Counts.Warnings == 1) != (want != "") || !strings.Contains(r.String(), want) {
-			t.Errorf("%s: want %q\n%s", keys, want, r)
+			t.Errorf("%s: want the warning %q, got\n%s", keys, want, r)
 		}
 	}
 	n := Node{API: true, sources: map[string]string{"api": "--api"}}
 	s := saltpeter.DefaultSettings()
 	if got := n.SecurityWarnings(s); len(got) != 0 {
-		t.Errorf("with tokens: %v", got)
+		t.Errorf("with tokens: warnings = %v, want none", got)
 	}
 	s.Auth, s.APIRead = "none", "open"
 	if got := n.SecurityWarnings(s); len(got) != 2 {
-		t.Errorf("without: %v", got)
+		t.Errorf("without tokens: warnings = %v, want 2", got)
 	}
 }
 
@@ -383,7 +384,7 @@ func TestKeySynonymsGetHints(t *testing.T) {
 			text += "\ntargets: a"
 		}
 		if r := loadYAML("j:\n" + indent(text)); !strings.Contains(r.String(), want) {
-			t.Errorf("%s\ngives\n%swant %s", text, r, want)
+			t.Errorf("%s\nproblems:\n%swant %s", text, r, want)
 		}
 	}
 }
@@ -412,12 +413,12 @@ func TestLoadWarnsAboutIgnoredFiles(t *testing.T) {
 	r := Load(dir)
 	for _, p := range r.Problems {
 		if hint, ok := want[p.File]; !ok || !strings.Contains(p.Hint, hint) || p.Level != LevelWarning {
-			t.Errorf("%v", p)
+			t.Errorf("problem = %v, want a warning with a hint about an ignored file", p)
 		}
 		delete(want, p.File)
 	}
 	if len(want) > 0 || !r.OK() {
-		t.Errorf("nothing is said of %v", want)
+		t.Errorf("load failed or warnings are missing for %v", want)
 	}
 }
 
@@ -426,7 +427,7 @@ func TestKeyInTwoSpellings(t *testing.T) {
 	for keys, want := range map[string]string{"User: a\nuser: b": "b", "User: a\nUSER: b": "a"} {
 		r := loadYAML(jobYAML(keys))
 		if j := mustFindJob(t, r, "j"); j.User != want || !strings.Contains(r.String(), "is not a key of a job") {
-			t.Errorf("%s: user %s\n%s", keys, j.User, r)
+			t.Errorf("%s: wrong user %s, or the other spelling is not reported\n%s", keys, j.User, r)
 		}
 	}
 }

@@ -53,7 +53,7 @@ func (w *testWatcher) stop(t *testing.T) {
 	t.Helper()
 	w.cancel()
 	if err := <-w.runErr; !errors.Is(err, context.Canceled) {
-		t.Errorf("Run returned %v", err)
+		t.Errorf("Run = %v, want context.Canceled", err)
 	}
 }
 
@@ -92,7 +92,7 @@ func TestWatcherDeliversQuietChanges(t *testing.T) {
 		w.assertResults(t, "mended", 4, 1, 0)
 		w.stop(t)
 		if name := w.results[1].Jobs[0].Name; name != "other" {
-			t.Errorf("the second result has job %s", name)
+			t.Errorf("second result has job %s, want other", name)
 		}
 	})
 }
@@ -218,7 +218,7 @@ func TestWatcherLogsOnlyNewProblems(t *testing.T) {
 		w.stop(t)
 		for text, want := range map[string]int{"j.utc: has no effect": 1, "j.user: is a mapping": 2} {
 			if got := strings.Count(w.logOutput.String(), text); got != want {
-				t.Errorf("%q was told %d times, want %d:\n%s", text, got, want, &w.logOutput)
+				t.Errorf("%q was logged %d times, want %d:\n%s", text, got, want, &w.logOutput)
 			}
 		}
 	})
@@ -230,7 +230,7 @@ func TestWatcherReload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := startWatcher(t, dir)
 		if r, err := w.Reload(t.Context()); err != nil || r.Counts.Jobs != 1 {
-			t.Errorf("reload: %v, %v", r, err)
+			t.Errorf("Reload = %v, %v; want 1 job", r, err)
 		}
 		w.assertResults(t, "forced without a change", 2, 1, 0)
 		mustWriteFile(t, dir, "b.yaml", "two:\n  schedule: '@daily'\n  command: c\n  targets: '*'\n")
@@ -242,7 +242,7 @@ func TestWatcherReload(t *testing.T) {
 		w.assertResults(t, "and not again", 3, 2, 0)
 		w.stop(t)
 		if _, err := w.Reload(context.Background()); !errors.Is(err, ErrStopped) {
-			t.Errorf("reload after the end: %v", err)
+			t.Errorf("Reload after stop = %v, want ErrStopped", err)
 		}
 	})
 }

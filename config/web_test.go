@@ -32,10 +32,10 @@ func TestOIDCWarnsAboutWildcardAtOpenProvider(t *testing.T) {
 	} {
 		r := loadYAML(oidcFile(c.issuer, c.roles))
 		if !r.OK() || (c.want == "") != (r.Counts.Warnings == 0) || !strings.Contains(r.String(), c.want) {
-			t.Errorf("%s, %s: want %q\n%s", c.issuer, c.roles, c.want, r)
+			t.Errorf("%s, %s: want the warning %q, got\n%s", c.issuer, c.roles, c.want, r)
 		}
 		if names := r.Settings.SecretVariables(); !slices.Equal(names, []string{"S"}) {
-			t.Errorf("commands may inherit the client's secret: %v", names)
+			t.Errorf("SecretVariables() = %v, want [S], the client secret", names)
 		}
 	}
 }
@@ -48,7 +48,7 @@ func TestOIDCWarnsAboutURLWithPath(t *testing.T) {
 	} {
 		r := loadYAML(oidcFile("https://sso.example', url: '"+publicURL, "{ops: operator}"))
 		if !r.OK() || (want == "") != (r.Counts.Warnings == 0) || !strings.Contains(r.String(), want) {
-			t.Errorf("%s: want %q\n%s", publicURL, want, r)
+			t.Errorf("%s: want the warning %q, got\n%s", publicURL, want, r)
 		}
 	}
 }

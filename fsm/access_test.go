@@ -22,29 +22,29 @@ func TestTokenCreationAndRevocation(t *testing.T) {
 	created := putToken(h, "ci", 1).(TokenResult).Token
 	if created.Actor != "tester" || created.Origin != "test" || created.CreatedMillis != h.now ||
 		created.RevokedMillis != 0 {
-		t.Fatalf("made %+v", created)
+		t.Fatalf("token = %+v, want it created now by tester and not revoked", created)
 	}
 	h.now += 1000
 	if again := putToken(h, "ci", 1).(TokenResult).Token; !reflect.DeepEqual(again, created) {
-		t.Fatalf("the same command gave %+v", again)
+		t.Fatalf("repeated PutToken = %+v, want the same token", again)
 	}
 	mustReject(t, putToken(h, "ci", 2), saltpeter.CodeConflict)  // the name is already used
 	mustReject(t, putToken(h, "bot", 1), saltpeter.CodeConflict) // the secret belongs to another token
 	revoked := h.apply(&RevokeToken{Hash: created.Hash}).(TokenResult).Token
 	if revoked.RevokedMillis != h.now || revoked.RevokedBy != "tester" || revoked.ValidAt(h.now) {
-		t.Fatalf("revoked %+v", revoked)
+		t.Fatalf("token = %+v, want it revoked now by tester and invalid", revoked)
 	}
 	mustReject(t, putToken(h, "ci", 1), saltpeter.CodeConflict) // a delayed copy of the original command
 	if got, ok := h.store.View().Token(created.Hash); !ok || !reflect.DeepEqual(got, revoked) {
-		t.Fatalf("the record has %+v", got)
+		t.Fatalf("stored token = %+v, want the revoked token", got)
 	}
 	next := putToken(h, "ci", 3).(TokenResult).Token
 	// A delayed copy of the revocation must not affect the new token with the same name.
 	if !reflect.DeepEqual(h.apply(&RevokeToken{Hash: created.Hash}).(TokenResult).Token, revoked) {
-		t.Fatal("a token was revoked twice")
+		t.Fatal("a repeated RevokeToken changed the token")
 	}
 	if got, _ := h.store.View().Token(next.Hash); !got.ValidAt(h.now) {
-		t.Fatal("a late revocation ended the next token of that name")
+		t.Fatal("a late revocation invalidated the next token with the same name")
 	}
 	mustReject(t, h.apply(&RevokeToken{Hash: saltpeter.Digest{9}}), saltpeter.CodeNotFound)
 	types := map[saltpeter.EventType]int{}
@@ -52,11 +52,12 @@ func TestTokenCreationAndRevocation(t *testing.T) {
 		types[e.Type]++
 	}
 	if types[saltpeter.EventTokenCreated] != 2 || types[saltpeter.EventTokenRevoked] != 1 {
-		t.Errorf("events %v", types)
+		t.Errorf("event counts = %v, want 2 created and 1 revoked", types)
 	}
 	store := storeFromSnapshot(t, outlog.NewCrashFS(1), "/d", snapshotBytes(t, h.store))
 	if got, _ := store.View().Token(created.Hash); !reflect.DeepEqual(got, revoked) || len(store.View().Tokens()) != 2 {
-		t.Errorf("after a restart: %+v of %d", got, len(store.View().Tokens()))
+		t.Errorf("after a restart: token = %+v among %d, want the revoked token among 2",
+			got, len(store.View().Tokens()))
 	}
 	if err := store.Close(); err != nil {
 		t.Error(err)
@@ -107,16 +108,16 @@ func TestPutTokenRejectsInvalidTokens(t *testing.T) {
 		bad := good
 		corrupt(&bad)
 		if r, ok := h.apply(&PutToken{Token: bad}).(*Refusal); !ok || r.Code != saltpeter.CodeInvalid {
-			t.Errorf("%s: %+v", name, r)
+			t.Errorf("%s: got %+v, want a refusal with CodeInvalid", name, r)
 		}
 	}
 	if n := len(h.store.View().Tokens()); n != 0 {
-		t.Fatalf("%d tokens", n)
+		t.Fatalf("got %d tokens, want 0", n)
 	}
 	good.ExpiresMillis = h.now + 1
 	mustAccept(t, h.apply(&PutToken{Token: good}))
 	if got, _ := h.store.View().Token(good.Hash); !got.ValidAt(h.now) || got.ValidAt(h.now+1) {
-		t.Errorf("expiry of %+v", got)
+		t.Errorf("token = %+v, want it valid now and expired 1 ms later", got)
 	}
 }
 
@@ -140,10 +141,10 @@ func TestTokenLimits(t *testing.T) {
 		t.Errorf("%d revoked tokens are kept, want %d", n, maxRevokedTokens)
 	}
 	if _, ok := h.store.View().Token(hash(19)); ok {
-		t.Error("the oldest revoked tokens are still there")
+		t.Error("the oldest revoked tokens were not deleted")
 	}
 	if _, ok := h.store.View().Token(hash(20)); !ok {
-		t.Error("a newer one went first")
+		t.Error("a newer revoked token was deleted before the older ones")
 	}
 	mustAccept(t, put(saltpeter.MaxTokens))
 }
@@ -153,7 +154,7 @@ func TestTokensSurviveNewEpoch(t *testing.T) {
 	created := putToken(h, "ci", 1).(TokenResult).Token
 	mustAccept(t, h.apply(&BeginEpoch{Epoch: 2, Reason: "restored"}))
 	if got, _ := h.store.View().Token(created.Hash); !reflect.DeepEqual(got, created) {
-		t.Fatalf("got %+v", got)
+		t.Fatalf("token = %+v, want it unchanged in the new epoch", got)
 	}
 }
 
@@ -164,7 +165,7 @@ func TestLaunchKeyRotation(t *testing.T) {
 	key := func(launch *saltpeter.Launch) string { return h.store.View().LaunchKey(launch.ID) }
 	_, keylessLaunch := h.launchRun("long", t0+1, "m1")
 	if key(keylessLaunch) != "" || h.store.View().NewestLaunchKey() != "" {
-		t.Fatalf("a key before one was named: %q", key(keylessLaunch))
+		t.Fatalf("launch key = %q, want none before SetLaunchKey", key(keylessLaunch))
 	}
 	end := func(launch *saltpeter.Launch) {
 		h.requestGrant(launch, 0, 1)
@@ -177,7 +178,8 @@ func TestLaunchKeyRotation(t *testing.T) {
 	mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "new"}))
 	_, shortLaunch := h.launchRun("short", t0+3, "m1")
 	if key(longLaunch) != "old" || key(shortLaunch) != "new" || h.store.View().NewestLaunchKey() != "new" {
-		t.Fatalf("keys %q, %q, now %q", key(longLaunch), key(shortLaunch), h.store.View().NewestLaunchKey())
+		t.Fatalf("keys: long run %q, short run %q, newest %q; want old, new, new",
+			key(longLaunch), key(shortLaunch), h.store.View().NewestLaunchKey())
 	}
 	end(shortLaunch)
 	// Switch back and forth, as leaders with different key files would. Only the keys that unfinished runs need are
@@ -185,16 +187,16 @@ func TestLaunchKeyRotation(t *testing.T) {
 	for range 3 {
 		mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "old"}))
 		if got := h.store.View().NewestLaunchKey(); got != "old" || key(longLaunch) != "old" {
-			t.Fatalf("now %q, the long run's %q", got, key(longLaunch))
+			t.Fatalf("keys: newest %q, long run %q; want old for both", got, key(longLaunch))
 		}
 		mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "new"}))
 	}
 	if n := len(h.store.state.LaunchKeys); n != 2 || key(longLaunch) != "old" {
-		t.Fatalf("%d series, the long run's %q", n, key(longLaunch))
+		t.Fatalf("got %d launch keys, long run has %q; want 2 and old", n, key(longLaunch))
 	}
 	if inUse := h.store.View().KeysInUse(h.now); len(inUse) != 1 || len(inUse["old"]) != 1 ||
 		inUse["old"][0].Job != "long" {
-		t.Fatalf("in use: %v", inUse)
+		t.Fatalf("KeysInUse = %v, want only old, used by job long", inUse)
 	}
 	mustReject(t, h.applyAsLeader(&SetLaunchKey{}), saltpeter.CodeInvalid)
 	stale := h.envelope()
@@ -202,7 +204,7 @@ func TestLaunchKeyRotation(t *testing.T) {
 	mustReject(t, h.applyWith(stale, &SetLaunchKey{Key: "other"}), saltpeter.CodeNoLeader)
 	store := storeFromSnapshot(t, outlog.NewCrashFS(1), "/d", snapshotBytes(t, h.store))
 	if store.View().LaunchKey(longLaunch.ID) != "old" || store.View().NewestLaunchKey() != "new" {
-		t.Error("the snapshot lacks the keys")
+		t.Error("the launch keys were not restored from the snapshot")
 	}
 	if err := store.Close(); err != nil {
 		t.Error(err)
@@ -234,7 +236,7 @@ func TestLostTargetKeepsLaunchKeyInUse(t *testing.T) {
 			test.afterLoss(h, targetRef(launch, 0))
 			mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "new"}))
 			if runs := h.store.View().KeysInUse(h.now)["old"]; (len(runs) == 1) != test.wantInUse {
-				t.Errorf("needed for %d runs", len(runs))
+				t.Errorf("old key is in use by %d runs, which is not the expected number", len(runs))
 			}
 		})
 	}

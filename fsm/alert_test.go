@@ -24,7 +24,7 @@ func (h *harness) alerts() (all []string) {
 func (h *harness) assertAlerts(want ...string) {
 	h.t.Helper()
 	if got := h.alerts(); !slices.Equal(got, want) {
-		h.t.Fatalf("told\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+		h.t.Fatalf("alerts:\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
 
@@ -60,13 +60,14 @@ func TestAlertIsRaisedOnFailureAndEndedOnRecovery(t *testing.T) {
 		t.Fatal(err)
 	}
 	if j, _ := s.jobs.Get("third"); j.FailureStreak != 2 || len(s.AlertEvents) != 2 {
-		t.Errorf("in a snapshot: %d failures in a row, told %+v", j.FailureStreak, s.AlertEvents)
+		t.Errorf("after a snapshot: FailureStreak = %d, AlertEvents = %+v; want 2 of each",
+			j.FailureStreak, s.AlertEvents)
 	}
 	h.runToEnd("third", 1)
 	h.assertAlerts("alert-raised failed j ops,chat", "alert-ended failed j ops,chat", "alert-raised failed third ops")
 	last := h.store.View().Told()[2]
 	if last.Code != 3 || last.Counted != 1 || last.OK != 0 || last.Run == "" || last.Ref.Run == 0 || last.Since == 0 {
-		t.Errorf("%+v", last)
+		t.Errorf("alert = %+v, want code 3, 0 of 1 machines ok, and its run and start time", last)
 	}
 	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops"))
 	// Removing a job ends its alert.
@@ -92,7 +93,7 @@ func TestAlertIsSuppressedByKnownFailureAndMaintenance(t *testing.T) {
 	mustAccept(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "n"}}))
 	h.endTargets(launch, 0, asUnreachable)
 	if r := h.run(launch.Run); r.State != saltpeter.RunFailed {
-		t.Fatalf("%+v", r)
+		t.Fatalf("run = %+v, want it failed", r)
 	}
 	h.assertAlerts() // only a machine under maintenance failed
 	h.runToEnd("j", 1)
@@ -109,7 +110,7 @@ func TestLateResultEndsAlert(t *testing.T) {
 	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	h.assertAlerts("alert-raised failed j ops", "alert-ended failed j ops")
 	if j, _ := h.store.state.jobs.Get("j"); j.FailureStreak != 0 {
-		t.Errorf("%d failures", j.FailureStreak)
+		t.Errorf("FailureStreak = %d, want 0", j.FailureStreak)
 	}
 }
 
@@ -137,7 +138,7 @@ func TestMissedStartsRaiseOneAlert(t *testing.T) {
 	skip(t0+11, t0+20)
 	h.assertAlerts("alert-raised missed j ops")
 	if e := h.store.View().Told()[0]; e.Code != t0+1 || e.Counted != 10 {
-		t.Errorf("%+v", e)
+		t.Errorf("alert = %+v, want 10 missed starts from t0+1", e)
 	}
 	res := h.claim("j", h.now/1000)
 	h.applyAsLeader(&EndRun{Run: res.Run, State: saltpeter.RunNoTargets})
@@ -157,7 +158,7 @@ func TestNotificationChannelsHaveFeedReaders(t *testing.T) {
 	firstSeq := h.readerCursor(saltpeter.ReaderOfChannel("ops"))
 	h.runToEnd("j", 1)
 	if e := h.store.View().Told()[0]; firstSeq == 0 || e.Seq < firstSeq {
-		t.Errorf("event %d is told from %d on", e.Seq, firstSeq)
+		t.Errorf("alert is event %d, reader cursor is %d; want a nonzero cursor not past it", e.Seq, firstSeq)
 	}
 	h.restore("r", parts)
 	alerts := h.alerts()
@@ -170,7 +171,7 @@ func TestNotificationChannelsHaveFeedReaders(t *testing.T) {
 	h.configure(settings, testJob("j"))
 	if h.readerCursor(saltpeter.ReaderOfChannel("chat")) != firstSeq ||
 		h.readerCursor(saltpeter.ReaderOfChannel("ops")) != 0 {
-		t.Errorf("readers: %+v", h.store.View().Readers())
+		t.Errorf("readers = %+v, want chat unchanged and ops removed", h.store.View().Readers())
 	}
 }
 
@@ -188,7 +189,7 @@ func TestAlertIsRaisedOnlyAfterLastRetry(t *testing.T) {
 	h.endTargets(launch, 1)
 	h.assertAlerts("alert-raised failed j ops")
 	if e := h.store.View().Told()[0]; e.Ref.Run != next.Num || e.OK != 1 || e.Counted != 2 || e.Code != 1 {
-		t.Errorf("%+v", e)
+		t.Errorf("alert = %+v, want the last retry, with code 1 and 1 of 2 machines ok", e)
 	}
 	h.runToEnd("j", 0)
 	_, launch = h.launchRun("j", h.now/1000+1, "m")

@@ -35,7 +35,7 @@ func TestApplyConfigInParts(t *testing.T) {
 	mustReject(t, applyPart("x", 2, true, digestB), saltpeter.CodeConflict)
 	mustAccept(t, applyPart("x", 0, false, digestA))
 	if h.store.View().JobCount() != 0 {
-		t.Fatal("in force before its last part")
+		t.Fatal("the configuration became active before its last part")
 	}
 	mustAccept(t, applyPart("x", 1, false, digestB))
 	mustAccept(t, applyPart("x", 1, false, digestB)) // a repeated part
@@ -44,17 +44,17 @@ func TestApplyConfigInParts(t *testing.T) {
 	if v.JobCount() != 2 || v.Revision().Number != 1 || v.Revision().FilesDigest != "f-x" ||
 		!v.HasAppliedConfigDigest("f-x") ||
 		v.HasAppliedConfigDigest("f-y") {
-		t.Fatalf("%+v", v.Revision())
+		t.Fatalf("revision = %+v, want number 1 with 2 jobs and digest f-x", v.Revision())
 	}
 	mustAccept(t, applyPart("x", 2, true))
 	mustAccept(t, applyPart("x", 0, false))
 	if h.store.View().Revision().Number != 1 || h.store.state.configDraft != nil {
-		t.Fatal("a revision that is in force was applied again")
+		t.Fatal("the active revision was applied again")
 	}
 	mustAccept(t, applyPart("z", 0, true, digestB))
 	if h.store.View().JobCount() != 1 || h.store.View().Revision().Number != 2 ||
 		!h.store.View().HasAppliedConfigDigest("f-x") {
-		t.Fatalf("%+v", h.store.View().Revision())
+		t.Fatalf("revision = %+v, want number 2 with 1 job, and digest f-x still recorded", h.store.View().Revision())
 	}
 }
 
@@ -70,12 +70,12 @@ func TestApplyConfigMaintenanceInParts(t *testing.T) {
 	applyPart(0, saltpeter.FileMaintenance{Machines: []string{"a", "b"}}) // a repeated part
 	applyPart(1, saltpeter.FileMaintenance{Global: true})
 	if len(h.store.View().Windows()) != 0 {
-		t.Fatal("in force before its last part")
+		t.Fatal("the maintenance became active before its last part")
 	}
 	applyPart(2, saltpeter.FileMaintenance{Machines: []string{"c"}})
 	if maintenance := h.store.View().Revision().Maintenance; !maintenance.Global ||
 		strings.Join(maintenance.Machines, " ") != "a b c" || len(h.store.View().Windows()) != 4 {
-		t.Fatalf("%+v", maintenance)
+		t.Fatalf("maintenance = %+v, want global and machines a, b, c, as 4 windows", maintenance)
 	}
 }
 
@@ -85,7 +85,7 @@ func TestInvalidConfigurationIsRejected(t *testing.T) {
 	b, digestB := encodedJob(t, testJob("b"))
 	mustReject(t, h.apply(&PutDefinitions{Encoded: [][]byte{a, []byte("{")}}), saltpeter.CodeInvalid)
 	if h.store.state.definitions.Len() != 0 {
-		t.Fatal("a refused command put a definition")
+		t.Fatal("a rejected command stored a definition")
 	}
 	mustReject(t, h.apply(&PutDefinitions{Encoded: [][]byte{[]byte(`{"name":"a\n"}`)}}), saltpeter.CodeInvalid)
 	mustAccept(t, h.apply(&PutDefinitions{Encoded: [][]byte{a, b}}))
@@ -111,7 +111,7 @@ func TestInvalidConfigurationIsRejected(t *testing.T) {
 	}
 	if h.store.View().Revision().Number != 0 ||
 		h.store.View().Settings().HistoryRuns != saltpeter.DefaultSettings().HistoryRuns {
-		t.Fatal("a refused configuration changed something")
+		t.Fatal("a rejected configuration changed the revision or the settings")
 	}
 	mustReject(t, h.apply(&InitCluster{}), saltpeter.CodeInvalid)
 	mustAccept(t, h.apply(&InitCluster{ClusterID: "c"}))
@@ -130,7 +130,7 @@ func TestSnapshotPreservesCommittedSettings(t *testing.T) {
 	}
 	if got := s.revision.Settings; got.ElasticsearchIndex != "" || got.HistoryRuns != 7 ||
 		got.OpensearchIndex != "saltpeter" {
-		t.Fatalf("%+v", got)
+		t.Fatalf("settings = %+v, want them as committed", got)
 	}
 }
 
@@ -147,7 +147,7 @@ func TestRunsKeepTheirDefinition(t *testing.T) {
 		h.configure(settings, j)
 	}
 	if def, ok := h.store.View().Definition(r.Digest); !ok || def.Command != "true" {
-		t.Fatal("the run's definition is gone")
+		t.Fatal("the run's definition is missing or changed")
 	}
 	if n := h.store.state.definitions.Len(); n != 2 {
 		t.Fatalf("%d definitions, want 2", n)
@@ -159,7 +159,7 @@ func TestRunsKeepTheirDefinition(t *testing.T) {
 	h.store.state.limits.Targets = 0
 	h.apply(&Retain{})
 	if _, ok := h.store.View().Run(r.Num); ok || h.store.state.definitions.Len() != 2 {
-		t.Fatalf("run kept: %t, %d definitions", ok, h.store.state.definitions.Len())
+		t.Fatalf("run kept = %t, %d definitions; want false and 2", ok, h.store.state.definitions.Len())
 	}
 	b, err := json.Marshal(settings)
 	if err != nil {
@@ -184,26 +184,26 @@ func TestRemovedJobKeepsHistoryAndHighWaterMark(t *testing.T) {
 	count := 0
 	h.store.View().RunsOfJob("a", 0, func(*saltpeter.Run) bool { count++; return true })
 	if count != 1 {
-		t.Fatal("the history of a removed job is gone")
+		t.Fatal("the history of a removed job was not kept")
 	}
 	h.now += 10_000
 	h.configure(settings, testJob("a"))
 	if status := h.jobStatus("a"); status.Mark != t0+30 || status.Active != 1 || status.LastRun.Num != first.Run {
-		t.Fatalf("%+v", status)
+		t.Fatalf("status = %+v, want mark t0+30 and the first run still active", status)
 	}
 	if got := h.claim("a", t0+25); got.Outcome != saltpeter.ClaimDecided {
-		t.Fatalf("%+v", got)
+		t.Fatalf("claim below the mark = %+v, want ClaimDecided", got)
 	}
 	// Job b never ran. Its high-water mark is still kept for a while, in case the clock goes backward.
 	h.now = (t0 + removedJobTTLSeconds) * 1000
 	h.apply(&Retain{})
 	if _, ok := h.store.state.jobs.Get("b"); !ok {
-		t.Fatal("b was forgotten within a day")
+		t.Fatal("removed job b was deleted before its TTL expired")
 	}
 	h.now += 2000
 	h.apply(&Retain{})
 	if _, ok := h.store.state.jobs.Get("b"); ok || h.store.state.removedJobs.Len() != 0 {
-		t.Fatal("b was not forgotten")
+		t.Fatal("removed job b was kept after its TTL expired")
 	}
 }
 
@@ -219,17 +219,18 @@ func TestRevisionHistory(t *testing.T) {
 	for _, r := range h.store.View().History() {
 		got = append(got, fmt.Sprint(r.Number, ": ", r.Jobs, " jobs, ", r.Added, " ", r.Changed, " ", r.Removed))
 		if r.Millis == 0 || r.Actor != h.store.View().Revision().Actor || r.FilesDigest != "f" {
-			t.Errorf("%+v", r)
+			t.Errorf("revision = %+v, want its time, actor and files digest", r)
 		}
 	}
 	if want := "1: 2 jobs, 2 0 0|2: 2 jobs, 1 0 1|3: 3 jobs, 1 1 0"; strings.Join(got, "|") != want {
-		t.Errorf("%q, want %q", got, want)
+		t.Errorf("history = %q, want %q", got, want)
 	}
 	for range maxPastRevisions {
 		h.configure(settings)
 	}
 	if revisions := h.store.View().History(); len(revisions) != maxPastRevisions || revisions[0].Number != 4 {
-		t.Errorf("%d revisions from %d on", len(revisions), revisions[0].Number)
+		t.Errorf("got %d revisions starting at %d, want maxPastRevisions starting at 4",
+			len(revisions), revisions[0].Number)
 	}
 }
 
@@ -243,7 +244,7 @@ func TestRecordFilesDigestEvictsOldest(t *testing.T) {
 	if v.HasAppliedConfigDigest("0") || v.HasAppliedConfigDigest("1") || !v.HasAppliedConfigDigest("2") ||
 		!v.HasAppliedConfigDigest(fmt.Sprint(maxFilesDigests+1)) ||
 		len(s.FilesDigests) != maxFilesDigests {
-		t.Fatalf("%d digests are kept", len(s.FilesDigests))
+		t.Fatalf("%d digests are kept, want maxFilesDigests with the two oldest evicted", len(s.FilesDigests))
 	}
 }
 
@@ -258,7 +259,7 @@ func TestSetNodeEmitsNoEventForLogPosition(t *testing.T) {
 		step.change()
 		mustAccept(t, h.apply(&SetNode{Node: node}))
 		if got := h.store.View().Nodes(); len(got) != 1 || got[0] != node {
-			t.Errorf("recorded: %+v, want %+v", got, node)
+			t.Errorf("Nodes() = %+v, want only %+v", got, node)
 		}
 		if got := len(h.events()); got != step.events {
 			t.Errorf("%+v: %d events, want %d", node, got, step.events)
@@ -287,10 +288,10 @@ func TestApplyConfigChecksBaseRevision(t *testing.T) {
 	}
 	if rev, past := s.revision, s.PastRevisions; rev.Number != 2 || !rev.Pushed || len(past) != 2 || past[0].Pushed ||
 		!past[1].Pushed || past[0].By != "by-a" {
-		t.Fatalf("%+v %+v", rev, past)
+		t.Fatalf("revision = %+v, history = %+v; want 2 revisions, only the second pushed", rev, past)
 	}
 	mustAccept(t, apply("c", 2, false))
 	if h.store.View().Revision().Pushed {
-		t.Error("files count again, and it is still pushed")
+		t.Error("the revision is still marked as pushed after applying from files")
 	}
 }

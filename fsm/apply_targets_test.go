@@ -33,12 +33,12 @@ func TestSetTargetsInParts(t *testing.T) {
 		return true
 	})
 	if want := []string{"c waiting", "d unreachable", "e unreachable", "f waiting"}; !slices.Equal(got, want) {
-		t.Fatalf("%v, want %v", got, want)
+		t.Fatalf("targets = %v, want %v", got, want)
 	}
 	mustAccept(t, applyPart("2", 2, true, nil, "f"))
 	mustAccept(t, applyPart("3", 0, true, nil, "z"))
 	if h.run(num).Counts.Total() != 4 {
-		t.Fatal("a second list was taken")
+		t.Fatal("a second target list changed the run's targets")
 	}
 	mustReject(t, h.applyAsLeader(&SetTargets{Run: 99, Last: true}), saltpeter.CodeNotFound)
 }
@@ -69,14 +69,14 @@ func TestNumberOfTargets(t *testing.T) {
 			launch := h.applyAsLeader(&LaunchBatch{Run: num}).(BatchLaunched).Launch
 			if !slices.Equal(launch.Machines, test.picked) || launch.AllMatched ||
 				h.run(num).Counts.Total() != test.targets {
-				t.Fatalf("%+v, %+v", launch, h.run(num))
+				t.Fatalf("wrong machines or target count: launch = %+v, run = %+v", launch, h.run(num))
 			}
 			for i := range launch.Machines {
 				h.requestGrant(launch, i, 1)
 				h.report(targetRef(launch, i), 1, resultUpdate(1, 0))
 			}
 			if got := h.run(num); got.State != test.state {
-				t.Errorf("%+v", got)
+				t.Errorf("run ended in the wrong state: %+v", got)
 			}
 		})
 	}
@@ -93,7 +93,7 @@ func TestNamedMachinesOverrideNumberOfTargets(t *testing.T) {
 	h.applyAsLeader(&SetTargets{Run: started.Run, Attempt: "1", Last: true, Machines: machines})
 	launch := h.applyAsLeader(&LaunchBatch{Run: started.Run}).(BatchLaunched).Launch
 	if !slices.Equal(launch.Machines, machines) {
-		t.Errorf("launched on %v", launch.Machines)
+		t.Errorf("launched on %v, want all named machines", launch.Machines)
 	}
 }
 
@@ -111,12 +111,13 @@ func TestUnmatchedNamedMachineFailsRun(t *testing.T) {
 	if !slices.Equal(launch.Machines, []string{"a"}) || unmatched.Machine != "x" ||
 		unmatched.State != saltpeter.NotStarted || unmatched.Code != 254 || unmatched.Presumed ||
 		unmatched.Text != "not matched by the job's targets" {
-		t.Fatalf("launched on %v; %+v", launch.Machines, unmatched)
+		t.Fatalf("launched on %v, unmatched target = %+v; want only a launched, x not started",
+			launch.Machines, unmatched)
 	}
 	h.requestGrant(launch, 0, 1)
 	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, resultUpdate(1, 0))
 	if r := h.run(started.Run); r.State != saltpeter.RunFailed || r.Counts[saltpeter.OK] != 1 {
-		t.Errorf("%+v", r)
+		t.Errorf("run = %+v, want it failed with 1 machine ok", r)
 	}
 }
 
@@ -128,7 +129,7 @@ func TestLaunchBatchOrder(t *testing.T) {
 	r, first := h.launchRun("j", t0+1, "a", "b", "c")
 	if again := h.applyAsLeader(&LaunchBatch{Run: r.Num}).(BatchLaunched).Launch; again.ID != first.ID ||
 		!slices.Equal(again.Machines, []string{"a", "b"}) {
-		t.Fatalf("%+v, first %+v", again, first)
+		t.Fatalf("repeated launch = %+v, want the first launch %+v on a and b", again, first)
 	}
 	// The first batch has not ended.
 	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 1}), saltpeter.CodeConflict)
@@ -146,11 +147,11 @@ func TestLaunchBatchOrder(t *testing.T) {
 	second := h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 1}).(BatchLaunched).Launch
 	if second.ID != first.ID+1 || !slices.Equal(second.Targets, []uint32{2}) || second.AllMatched ||
 		second.RunID != r.ID {
-		t.Fatalf("%+v", second)
+		t.Fatalf("second launch = %+v, want the next ID and only target 2", second)
 	}
 	if got := h.store.View().LaunchedOn(second.ID, "c"); len(got) != 1 ||
 		h.store.View().LaunchedOn(second.ID, "a") != nil || h.store.View().LaunchedOn(first.ID, "c") != nil {
-		t.Fatalf("%+v", got)
+		t.Fatalf("LaunchedOn = %+v, want each machine found only under its own launch", got)
 	}
 	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: 99}), saltpeter.CodeNotFound)
 }
@@ -167,11 +168,11 @@ func TestLaunchFromEarlierTermIsRejected(t *testing.T) {
 	h.term++
 	mustReject(t, h.applyWith(staleEnv, &LaunchBatch{Run: run}), saltpeter.CodeNoLeader)
 	if got := h.run(run); len(got.Batches) != 0 || got.Counts[saltpeter.Launched] != 0 {
-		t.Fatalf("%+v", got)
+		t.Fatalf("run = %+v, want nothing launched from an earlier term", got)
 	}
 	first := h.applyAsLeader(&LaunchBatch{Run: run}).(BatchLaunched).Launch
 	if first == nil || len(h.run(run).Batches) != 1 {
-		t.Fatalf("%+v", first)
+		t.Fatalf("launch = %+v, want one batch launched in the current term", first)
 	}
 	mustReject(t, h.applyWith(staleEnv, &LaunchBatch{Run: run}), saltpeter.CodeNoLeader)
 	ends := []saltpeter.TargetEnd{{From: saltpeter.Launched, State: saltpeter.NotStarted}}
@@ -202,7 +203,7 @@ func TestLaunchAllMatched(t *testing.T) {
 			h.applyAsLeader(&SetTargets{Run: r.Run, Attempt: "1", Last: true, Machines: test.machines, Down: test.down})
 			launch := h.applyAsLeader(&LaunchBatch{Run: r.Run}).(BatchLaunched).Launch
 			if launch.AllMatched != test.want {
-				t.Fatalf("%+v", launch)
+				t.Fatalf("launch has the wrong AllMatched: %+v", launch)
 			}
 		})
 	}
@@ -237,7 +238,8 @@ func TestEndTargetsAllowsOnlyValidTransitions(t *testing.T) {
 				allowed := actual == from && validEnd
 				if got := h.target(ref); (got.State != actual) != allowed ||
 					(allowed && (got.State != to || got.Presumed == beforeGrant || got.Code != to.Code())) {
-					t.Fatalf("in %s, silence as %s from %s: %+v", actual, to, from, got)
+					t.Fatalf("target in %s, ended as %s from %s: got %+v, want only valid transitions applied",
+						actual, to, from, got)
 				}
 			}
 		}
@@ -275,22 +277,22 @@ func TestRunsWithoutTargets(t *testing.T) {
 			h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Machines: []string{"half"}})
 			test.endRun(h, num)
 			if r := h.run(num); r.State != test.state || r.Text != test.text {
-				t.Fatalf("%+v", r)
+				t.Fatalf("run has the wrong state or text: %+v", r)
 			}
 			if got := h.jobStatus("j").Active; got != boolToInt(test.state == saltpeter.RunClaimed) {
-				t.Fatalf("%d active", got)
+				t.Fatalf("got %d active runs, want 1 if the run is still claimed, else 0", got)
 			}
 			eventCount := 0
 			for _, e := range h.events() {
 				eventCount += boolToInt(e.Type == saltpeter.EventNoTargets && e.Text == test.text)
 			}
 			if eventCount != boolToInt(test.state == saltpeter.RunNoTargets) {
-				t.Fatalf("told %d times that there are no targets", eventCount)
+				t.Fatalf("got %d no-targets events, want 1 for a no-targets run, else 0", eventCount)
 			}
 			if test.state.Final() {
 				h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunLaunchFailed, Text: "later"})
 				if r := h.run(num); r.State != test.state || h.store.state.mutableRun(num).draft != nil {
-					t.Fatalf("%+v", r)
+					t.Fatalf("run = %+v, want its final state unchanged and no draft", r)
 				}
 			}
 		})
@@ -307,17 +309,18 @@ func TestKillSomeMachines(t *testing.T) {
 	kill := &Kill{Run: r.Num, Machines: []string{"a", "b"}}
 	for range 2 {
 		if got := h.apply(kill); got != (KillResult{Ended: 1, Pending: 1}) {
-			t.Fatalf("%+v", got)
+			t.Fatalf("Kill = %+v, want 1 ended and 1 pending", got)
 		}
 	}
 	if got := h.run(r.Num); got.KilledBy != "" || got.State != saltpeter.RunRunning ||
 		!h.requestGrant(launch, 2, 1).Granted {
-		t.Fatalf("%+v", got)
+		t.Fatalf("run = %+v, want it still running and the third machine granted", got)
 	}
 	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	h.report(targetRef(launch, 2), 1, resultUpdate(1, 0))
 	if got := h.run(r.Num); got.State != saltpeter.RunFailed || got.Counts[saltpeter.OK] != 2 {
-		t.Fatalf("%+v", got) // a run counts as killed only if the whole run was killed
+		// a run counts as killed only if the whole run was killed
+		t.Fatalf("run = %+v, want it failed with 2 machines ok", got)
 	}
 	h.now++
 	mustReject(t, h.apply(kill), saltpeter.CodeConflict)
@@ -335,7 +338,7 @@ func TestKilledRunCanStillSucceed(t *testing.T) {
 	h.applyWith(Envelope{Millis: h.now}, &Kill{Run: r.Num})
 	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	if got := h.run(r.Num); got.State != saltpeter.RunOK || got.KilledBy != "somebody" || got.KilledMillis != h.now {
-		t.Fatalf("%+v", got)
+		t.Fatalf("run = %+v, want it ok with the kill recorded", got)
 	}
 }
 
@@ -353,11 +356,11 @@ func TestLateResultUpdatesLastSuccessAndFailure(t *testing.T) {
 		return [3]uint64{j.LastOK, j.LastFail, j.StatusRun}
 	}
 	if got := newest(); got != [3]uint64{good, lost.Num, lost.Num} {
-		t.Fatalf("%v", got)
+		t.Fatalf("[LastOK LastFail StatusRun] = %v, want the good run, then the lost run twice", got)
 	}
 	later := h.runToEnd("j", 0)
 	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	if got := newest(); got != [3]uint64{later, 0, later} {
-		t.Fatalf("%v", got)
+		t.Fatalf("[LastOK LastFail StatusRun] = %v, want the later run, 0, the later run", got)
 	}
 }

@@ -21,10 +21,10 @@ func (h *harness) retryOnMatched(num uint64, matched ...string) (*saltpeter.Laun
 	h.t.Helper()
 	next := h.applyAsLeader(&RetryRuns{Runs: []uint64{num}}).(Retried).Runs[0]
 	if next == 0 {
-		h.t.Fatalf("run %d is not tried again: %+v", num, h.run(num).Attempt)
+		h.t.Fatalf("run %d was not retried: %+v", num, h.run(num).Attempt)
 	}
 	if len(h.run(next).Machines) > 0 {
-		h.t.Fatalf("it is for %v only", h.run(next).Machines)
+		h.t.Fatalf("the retry is limited to %v, want no named machines", h.run(next).Machines)
 	}
 	setTargets := &SetTargets{Run: next, Attempt: "1", Last: true, Machines: matched}
 	for i, name := range matched {
@@ -54,7 +54,7 @@ func TestRunEndsAfterJobWasEditedAndRemoved(t *testing.T) {
 	h.endTargets(launch, 1)
 	if got := h.run(launch.Run); got.State != saltpeter.RunFailed ||
 		got.Attempt.Dropped != "the job was removed" {
-		t.Errorf("%s, %+v", got.State, got.Attempt)
+		t.Errorf("run is %s with attempt %+v, want failed and the retry dropped for removal", got.State, got.Attempt)
 	}
 }
 
@@ -76,15 +76,15 @@ func TestRetryPicksNewMachines(t *testing.T) {
 		var got []string
 		launch, got = h.retryOnMatched(launch.Run, step.matched...)
 		if !slices.Equal(got, []string{step.want}) {
-			t.Fatalf("retry %d is on %v, want %s", i+1, got, step.want)
+			t.Fatalf("retry %d ran on %v, want %s", i+1, got, step.want)
 		}
 		if h.store.View().s.namedMachines != 0 {
-			t.Errorf("%d machines are still named", h.store.View().s.namedMachines)
+			t.Errorf("namedMachines = %d, want 0", h.store.View().s.namedMachines)
 		}
 	}
 	h.endTargets(launch, 0)
 	if r := h.run(launch.Run); r.State != saltpeter.RunOK || r.Text != "1 of 1 machines ok, after 4 retries" {
-		t.Errorf("%s, %s", r.State, r.Text)
+		t.Errorf("run is %s (%s), want ok after 4 retries", r.State, r.Text)
 	}
 }
 
@@ -97,13 +97,13 @@ func TestRetrySkipsSucceededAndLostMachines(t *testing.T) {
 	lost := saltpeter.TargetRef{Run: r.Num, Target: 2}
 	launch, got := h.retryOnMatched(launch.Run, "ok", "lost", "fails", "away", "new")
 	if !slices.Equal(got, []string{"new", "fails"}) {
-		t.Fatalf("it is on %v", got)
+		t.Fatalf("retry ran on %v, want [new fails]", got)
 	}
 	// The lost machine reports a late success.
 	h.report(lost, 3, resultUpdate(1, 0))
 	h.endTargets(launch, 0, 0)
 	if r := h.run(launch.Run); r.State != saltpeter.RunOK || r.Text != "4 of 4 machines ok, after a retry" {
-		t.Errorf("%s, %s", r.State, r.Text)
+		t.Errorf("run is %s (%s), want 4 of 4 machines ok after a retry", r.State, r.Text)
 	}
 }
 
@@ -113,10 +113,10 @@ func TestRetryFailsWhenNoMachineIsLeft(t *testing.T) {
 	_, launch := h.launchRun("j", t0+1, "ok", "gone")
 	h.endTargets(launch, 0, 1)
 	if launch, _ := h.retryOnMatched(launch.Run, "ok"); launch != nil {
-		t.Errorf("it runs on %v", launch.Machines)
+		t.Errorf("retry launched on %v, want no launch", launch.Machines)
 	}
 	if r := h.store.View().newestRun("j"); r.State != saltpeter.RunFailed {
-		t.Errorf("%s, %s", r.State, r.Text)
+		t.Errorf("run is %s (%s), want failed", r.State, r.Text)
 	}
 }
 
@@ -146,7 +146,7 @@ func TestRetryKeepsNamedMachines(t *testing.T) {
 			h.endTargets(launch, 1)
 		}
 		if next, _ := h.launchRetry(r.Num); !slices.Equal(next.Machines, []string{"a"}) {
-			t.Errorf("%s: %v", name, next.Machines)
+			t.Errorf("%s: retry machines = %v, want [a]", name, next.Machines)
 		}
 	}
 }
@@ -179,7 +179,7 @@ func TestNoRetryReason(t *testing.T) {
 			got = a.Dropped
 		}
 		if got != c.want {
-			t.Errorf("%s: %q, want %q", c.name, got, c.want)
+			t.Errorf("%s: reason = %q, want %q", c.name, got, c.want)
 		}
 	}
 	h := newHarnessWithNewestRules(t)
@@ -190,6 +190,6 @@ func TestNoRetryReason(t *testing.T) {
 	next, launch := h.launchRetry(launch.Run)
 	h.endTargets(launch, 1)
 	if got := h.run(next.Num).Attempt.Dropped; got != "the retry limit is reached (once)" {
-		t.Errorf("after the last: %q", got)
+		t.Errorf("after the last retry: reason = %q, want the retry limit", got)
 	}
 }

@@ -318,7 +318,7 @@ func BenchmarkRestoreMillionTargets(b *testing.B) {
 				}
 				blocked += timeCall(func() {
 					if got, ok := (&Restore{ID: id, Parts: len(parts)}).apply(a).(Restored); !ok {
-						b.Fatalf("%+v", got)
+						b.Fatalf("Restore = %+v, want a Restored result", got)
 					}
 				})
 			}
@@ -359,7 +359,7 @@ func restoreFromFile(b *testing.B, name string, targets int) {
 		b.Fatal(err)
 	}
 	if store.View().TargetCount() != targets {
-		b.Fatalf("%d targets", store.View().TargetCount())
+		b.Fatalf("got %d targets, want all of them restored", store.View().TargetCount())
 	}
 }
 
@@ -429,6 +429,6 @@ func BenchmarkRetainNothing(b *testing.B) {
 		h.applyEntry(encoded)
 	}
 	if h.store.state.targetCount != 100_000 {
-		b.Fatal("something was dropped")
+		b.Fatal("Retain deleted targets, want all kept")
 	}
 }

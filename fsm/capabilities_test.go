@@ -12,17 +12,17 @@ import (
 func TestReadSnapshotRejectsNewerVersion(t *testing.T) {
 	h := newHarness(t)
 	if got := h.store.View().HighestUsedCode(); got != BaseCode {
-		t.Fatalf("used %d", got)
+		t.Fatalf("HighestUsedCode() = %d, want BaseCode", got)
 	}
 	h.store.state.HighestCode = maxSupportedCode
 	s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
 	if err != nil || s.HighestCode != maxSupportedCode {
-		t.Fatalf("the newest known: %v", err)
+		t.Fatalf("snapshot with the highest supported code was not read correctly: %v", err)
 	}
 	h.store.state.HighestCode = maxSupportedCode + 1
 	_, _, err = readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
 	if !errors.Is(err, ErrNewer) || !errors.Is(err, ErrSnapshot) {
-		t.Fatalf("one above: %v", err)
+		t.Fatalf("snapshot with a newer code: err = %v, want ErrNewer and ErrSnapshot", err)
 	}
 }
 
@@ -43,19 +43,19 @@ func TestRestoreHaltsOnBackupFromNewerVersion(t *testing.T) {
 	}
 	got, _ := h.store.Apply(&raft.Log{Index: h.index + 1, Data: entry.AppendCommand(nil, b)}).(error)
 	if !errors.Is(got, ErrHalted) || !errors.Is(got, ErrNewer) || !errors.Is(h.store.Err(), ErrHalted) {
-		t.Errorf("%v", got)
+		t.Errorf("Restore = %v, want ErrNewer and a halted store", got)
 	}
 }
 
 func TestCapabilitiesCovers(t *testing.T) {
 	if caps := LocalCapabilities(); !caps.Supports(maxSupportedCode) || caps.Supports(maxSupportedCode+1) {
-		t.Errorf("%+v", caps)
+		t.Errorf("local capabilities = %+v, want support up to exactly maxSupportedCode", caps)
 	}
 	if caps := (Capabilities{}); !caps.Supports(BaseCode) || caps.Supports(BaseCode+1) {
-		t.Error("who says nothing knows the base")
+		t.Error("zero Capabilities do not support codes up to exactly BaseCode")
 	}
 	rec := NodeRecord{Commands: 33, Envelope: 1, Snapshot: 1}
 	if caps := rec.Capabilities(); !caps.Supports(33) || caps.Supports(34) {
-		t.Errorf("%+v", caps)
+		t.Errorf("capabilities = %+v, want support up to exactly code 33", caps)
 	}
 }

@@ -20,7 +20,7 @@ func (h *harness) jobStatus(name string) saltpeter.JobStatus {
 	h.t.Helper()
 	status, ok := h.store.View().Job(name)
 	if !ok {
-		h.t.Fatalf("job %s is not in force", name)
+		h.t.Fatalf("job %s is not in the active configuration", name)
 	}
 	return status
 }
@@ -67,11 +67,11 @@ func TestClaimRunsIgnoresInvalidClaims(t *testing.T) {
 	h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
 	for name, test := range tests {
 		if got := h.applyClaims(test.claim)[0]; got != test.want {
-			t.Errorf("%s: %+v, want %+v", name, got, test.want)
+			t.Errorf("%s: claim = %+v, want %+v", name, got, test.want)
 		}
 	}
 	if h.jobStatus("j").Mark != mark {
-		t.Errorf("the mark moved to %d", h.jobStatus("j").Mark)
+		t.Errorf("mark = %d, want it unchanged", h.jobStatus("j").Mark)
 	}
 }
 
@@ -86,16 +86,16 @@ func TestClaimRunsAcceptsOnlyPlannerSkipReasons(t *testing.T) {
 		Job: "j", Digest: digest, Tick: t0 + 1, Last: t0 + 50, Count: 50, Skip: saltpeter.SkipMaintenance,
 	})[0]
 	if res.Outcome != saltpeter.ClaimRun || h.jobStatus("j").Mark != t0+1 {
-		t.Fatalf("%+v, mark %d", res, h.jobStatus("j").Mark)
+		t.Fatalf("claim = %+v, mark = %d; want a run and mark t0+1", res, h.jobStatus("j").Mark)
 	}
 	res = h.applyClaims(saltpeter.Claim{
 		Job: "j", Digest: digest, Tick: t0 + 10, Last: t0 + 19, Count: 1000, Skip: saltpeter.SkipNoLauncher,
 	})[0]
 	if res.Skip != saltpeter.SkipNoLauncher || h.jobStatus("j").Mark != t0+19 {
-		t.Fatalf("%+v, mark %d", res, h.jobStatus("j").Mark)
+		t.Fatalf("claim = %+v, mark = %d; want SkipNoLauncher and mark t0+19", res, h.jobStatus("j").Mark)
 	}
 	if skips := h.store.View().Skips("j"); len(skips) != 1 || skips[0].Count != 10 || h.jobStatus("j").Skipped != 10 {
-		t.Fatalf("%+v", skips)
+		t.Fatalf("skips = %+v, want one series of 10", skips)
 	}
 }
 
@@ -109,24 +109,24 @@ func TestConsecutiveSkipsFormSeries(t *testing.T) {
 	before := h.store.View().Skips("j")
 	h.claim("j", t0+3)
 	if before[0].Count != 1 || before[0].Last != t0+2 {
-		t.Fatalf("a view changed: %+v", before)
+		t.Fatalf("skips of an earlier view changed: %+v", before)
 	}
 	want := saltpeter.Skip{Reason: saltpeter.SkipOverlap, First: t0 + 2, Last: t0 + 3, Count: 2, Detail: first.RunID}
 	if got := h.store.View().Skips("j"); len(got) != 1 || got[0] != want {
-		t.Fatalf("%+v", got)
+		t.Fatalf("skips = %+v, want one overlap series from t0+2 to t0+3", got)
 	}
 	// A run between two skips with the same reason splits them into two series.
 	h.apply(&Kill{Run: first.Run})
 	second := h.claim("j", t0+4)
 	h.claim("j", t0+5)
 	if got := h.store.View().Skips("j"); second.Outcome != saltpeter.ClaimRun || len(got) != 2 || got[1].First != t0+5 {
-		t.Fatalf("%+v", got)
+		t.Fatalf("skips = %+v, want a run and then a second series starting at t0+5", got)
 	}
 	// Lowering the high-water mark also starts a new series, because the same ticks are decided again.
 	h.applyAsLeader(&PullMarks{To: t0 + 4})
 	h.claim("j", t0+5)
 	if got := h.store.View().Skips("j"); len(got) != 3 || got[2].First != t0+5 || got[2].Last != t0+5 {
-		t.Fatalf("%+v", got)
+		t.Fatalf("skips = %+v, want a third series with only t0+5", got)
 	}
 }
 
@@ -148,11 +148,12 @@ func TestSkipSeriesOfLastHourAreKept(t *testing.T) {
 		return h.store.View().Skips("j")
 	}
 	if got := skip(1800, 2); len(got) != 1800 || got[0].First != t0+2 {
-		t.Errorf("%d series of an hour are kept", len(got))
+		t.Errorf("kept %d series of the last hour, want all 1800", len(got))
 	}
 	h.now += 2 * hourMillis
 	if got := skip(2, 2); len(got) != minSkipSeriesPerJob || got[minSkipSeriesPerJob-1].Last != h.now/1000 {
-		t.Errorf("%d series are kept two hours later, the last is %+v", len(got), got[len(got)-1])
+		t.Errorf("two hours later: kept %d series ending with %+v, want the newest minSkipSeriesPerJob",
+			len(got), got[len(got)-1])
 	}
 	correctTime := h.now
 	h.now += 100 * hourMillis
@@ -160,7 +161,7 @@ func TestSkipSeriesOfLastHourAreKept(t *testing.T) {
 	h.now = correctTime
 	h.applyAsLeader(&PullMarks{To: h.now / 1000})
 	if got := skip(3000, 1); len(got) != maxRecentSkipSeries {
-		t.Errorf("%d series are kept", len(got))
+		t.Errorf("kept %d series, want maxRecentSkipSeries", len(got))
 	}
 }
 
@@ -182,7 +183,7 @@ func TestSkipEvents(t *testing.T) {
 		count[fmt.Sprint(e.Type, " ", e.Text)]++
 	}
 	if count["skipped "] != 1 || count["overlap "+run.RunID] != 2 {
-		t.Fatalf("%v", count)
+		t.Fatalf("event counts = %v, want 1 skipped and 2 overlap", count)
 	}
 }
 
@@ -193,16 +194,16 @@ func TestPauseSkipsTicksButAllowsManualRuns(t *testing.T) {
 	pause := &SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}}
 	mustAccept(t, h.apply(pause))
 	if res := h.claim("j", t0+10); res.Skip != saltpeter.SkipPaused || h.jobStatus("j").Paused == nil {
-		t.Fatalf("%+v", res)
+		t.Fatalf("claim = %+v, want SkipPaused and the job paused", res)
 	}
 	mustAccept(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}))
 	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll}})
 	if res := h.claim("j", t0+9); res.Outcome != saltpeter.ClaimDecided {
-		t.Fatalf("%+v", res)
+		t.Fatalf("claim of an earlier tick = %+v, want ClaimDecided", res)
 	}
 	h.now += 1000
 	if res := h.claim("j", t0+11); res.Skip != saltpeter.SkipMaintenance {
-		t.Fatalf("maintenance goes before a pause: %+v", res)
+		t.Fatalf("claim = %+v, want SkipMaintenance to take precedence over the pause", res)
 	}
 }
 
@@ -214,7 +215,7 @@ func TestStartKeyExpiresAfterOneDay(t *testing.T) {
 	first := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Parent: "p"}}).(RunStarted)
 	if r := h.run(first.Run); r.Cause != "rerun" || r.Parent != "p" || r.Actor != "tester" || r.Tick != 0 ||
 		r.Key != "k" {
-		t.Fatalf("%+v", r)
+		t.Fatalf("run = %+v, want a rerun of p by tester with key k and no tick", r)
 	}
 	h.apply(&Kill{Run: first.Run})
 	start := func() any {
@@ -223,12 +224,12 @@ func TestStartKeyExpiresAfterOneDay(t *testing.T) {
 	h.now += idempotencyKeyTTLMillis
 	h.apply(&Retain{})
 	if got := start(); got != first {
-		t.Fatalf("within a day: %+v", got)
+		t.Fatalf("start within a day = %+v, want the first run", got)
 	}
 	h.now++
 	h.apply(&Retain{})
 	if got := start().(RunStarted); got.Run == first.Run {
-		t.Fatal("a key older than a day gives its run")
+		t.Fatal("a key older than a day still returns its first run")
 	}
 }
 
@@ -250,7 +251,7 @@ func TestStartRunRejectionIncludesEndOfMaintenance(t *testing.T) {
 		h.apply(&SetWindow{Window: win})
 		refusal := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(*Refusal)
 		if refusal.Message != want {
-			t.Errorf("%s: %q, want %q", length, refusal.Message, want)
+			t.Errorf("%s: message = %q, want %q", length, refusal.Message, want)
 		}
 	}
 }
@@ -264,12 +265,12 @@ func TestEndWindowHintAndDescribeWindow(t *testing.T) {
 	}
 	for want, win := range tests {
 		if got := howToEndMaintenance(&win); !strings.Contains(got, want) {
-			t.Errorf("%+v: %q", win, got)
+			t.Errorf("howToEndMaintenance(%+v) = %q, which lacks the expected hint", win, got)
 		}
 	}
 	pause := saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true, Actor: "ann", Reason: "SAN"}
 	if got := describeWindow(&pause); got != `pause of job "j" by ann (SAN)` {
-		t.Errorf("%q", got)
+		t.Errorf("describeWindow = %q, want the pause with its job, actor and reason", got)
 	}
 }
 
@@ -283,16 +284,16 @@ func TestClaimWithSkipChangedNeedsRules3(t *testing.T) {
 		Job: "j", Digest: h.jobStatus("j").Digest, Tick: t0 + 10, Last: t0 + 12, Count: 3, Skip: saltpeter.SkipChanged,
 	}
 	if got := h.applyClaims(claim)[0]; got.Outcome != saltpeter.ClaimRun || h.jobStatus("j").Mark != t0+10 {
-		t.Errorf("before the rules: %+v", got)
+		t.Errorf("before Rules3: claim = %+v, want a run and mark t0+10", got)
 	}
 	h.apply(&Rules3{})
 	claim.Tick, claim.Last = t0+20, t0+22
 	got, skips := h.applyClaims(claim)[0], h.store.View().Skips("j")
 	want := (saltpeter.Skip{Reason: saltpeter.SkipChanged, First: t0 + 20, Last: t0 + 22, Count: 3})
 	if got.Skip != saltpeter.SkipChanged || len(skips) != 1 || skips[0] != want {
-		t.Errorf("%+v, %+v", got, skips)
+		t.Errorf("claim = %+v, skips = %+v; want one SkipChanged series", got, skips)
 	}
 	if h.jobStatus("j").Mark != t0+22 {
-		t.Errorf("the mark is %d", h.jobStatus("j").Mark)
+		t.Errorf("mark = %d, want t0+22", h.jobStatus("j").Mark)
 	}
 }

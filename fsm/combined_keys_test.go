@@ -73,7 +73,7 @@ func TestRunsTakeTurnsAtResource(t *testing.T) {
 		for range 5 {
 			next := slices.IndexFunc(runs, h.store.View().FindsPlace)
 			if next < 0 {
-				t.Fatalf("no run finds the free place after %q", order)
+				t.Fatalf("no run gets the free slot after %q", order)
 			}
 			launch := h.launchNext(runs[next])
 			order += launch.Job
@@ -92,7 +92,7 @@ func TestRenamedResourceKeepsItsLimit(t *testing.T) {
 		first := h.launchNext(run)
 		h.configureResource("warehouse", "report")
 		if used := h.store.View().Resources()[0].Used; used != boolToInt(isRules5) {
-			t.Errorf("%d places of the renamed resource are used, want %d", used, boolToInt(isRules5))
+			t.Errorf("%d slots of the renamed resource are used, want %d", used, boolToInt(isRules5))
 		}
 		h.endTargets(first, 0)
 		want := map[bool]int{false: 2, true: 1}[isRules5]
@@ -161,7 +161,8 @@ func TestParametersAreCheckedAgainAfterEdit(t *testing.T) {
 			queued := h.run(launch.Run + 1)
 			rejected := queued.State == saltpeter.RunLaunchFailed && strings.Contains(queued.Text, problem)
 			if rejected != (isRules5 && problem != "") {
-				t.Errorf("%q: the queued start is %s with %q", problem, queued.State, queued.Text)
+				t.Errorf("%q: queued start is %s with %q, want invalid parameters rejected under Rules5 only",
+					problem, queued.State, queued.Text)
 			}
 		})
 		forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
@@ -171,7 +172,7 @@ func TestParametersAreCheckedAgainAfterEdit(t *testing.T) {
 			attempt := h.run(launch.Run).Attempt
 			rejected := attempt.Next == "" && strings.Contains(attempt.Dropped, problem)
 			if rejected != (isRules5 && problem != "") {
-				t.Errorf("%q: the retry is %+v", problem, attempt)
+				t.Errorf("%q: retry = %+v, want invalid parameters rejected under Rules5 only", problem, attempt)
 			}
 		})
 	}
@@ -194,7 +195,7 @@ func TestAfterListForgetsOutdatedSuccess(t *testing.T) {
 			outdate(h)
 			h.runToEnd("dump", 0)
 			if isRunning() == isRules5 {
-				t.Errorf("%s: prune is running after dump alone: %t", name, isRunning())
+				t.Errorf("%s: prune running after dump alone = %t, want true only before Rules5", name, isRunning())
 			}
 			h.runToEnd("copy", 0)
 			if !isRunning() {
@@ -220,7 +221,7 @@ func TestRepeatedRunsKeepSPAfter(t *testing.T) {
 		rerun := h.launchNext(h.resolveTo(first+2, "m1"))
 		for _, launch := range []*saltpeter.Launch{retry, rerun} {
 			if got := launch.Variables["SP_AFTER"]; (got == want) != isRules5 {
-				t.Errorf("%s has SP_AFTER=%q, and the first attempt %q", launch.RunID, got, want)
+				t.Errorf("%s has SP_AFTER=%q, want the first attempt's %q under Rules5 only", launch.RunID, got, want)
 			}
 		}
 	})
@@ -240,7 +241,7 @@ func TestRetrySkipsMachineOfNewerRun(t *testing.T) {
 			h.launchNext(h.startOn([]string{"m1"}, "m1"))
 			retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{first.Run}}).(Retried).Runs[0]
 			if waits := h.store.View().Held(retry) != nil; waits == isRules5 {
-				t.Fatalf("overlap: %s: the retry waits: %t", queue, waits)
+				t.Fatalf("overlap: %s: retry waits = %t, want true only before Rules5", queue, waits)
 			}
 			if isRules5 && !slices.Equal(h.launchNext(h.resolveTo(retry, "m1", "m2")).Machines, []string{"m2"}) {
 				t.Errorf("overlap: %s: the retry doesn't run on m2 alone", queue)
@@ -260,7 +261,7 @@ func TestWaitsForReturnsOnlyFullResources(t *testing.T) {
 	h.launchNext(h.resolveTo(h.startManually("a", nil), "m1"))
 	second := h.resolveTo(h.startManually("b", nil), "m1")
 	if got := h.store.View().WaitsFor(second); got != "disk" {
-		t.Errorf("it waits for %q, want disk", got)
+		t.Errorf("WaitsFor = %q, want disk", got)
 	}
 }
 
@@ -274,7 +275,7 @@ func TestFailedLaunchKeepsNewerFailure(t *testing.T) {
 		h.applyAsLeader(&EndRun{Run: older.(RunStarted).Run, State: saltpeter.RunLaunchFailed})
 		if failures := h.store.state.openFailuresOf("j"); len(failures) != 1 ||
 			(failures[0].LastRun == newer) != isRules5 {
-			t.Errorf("the job fails by %+v, and the newer run is %d", failures, newer)
+			t.Errorf("open failures = %+v, want one, from the newer run %d under Rules5 only", failures, newer)
 		}
 	})
 }
@@ -291,7 +292,7 @@ func TestWaitingRunReservesOnlyItsNextMachine(t *testing.T) {
 		run := h.resolveTo(h.startManually("small", nil), "m2", "m3")
 		launch := h.launchNext(run)
 		if started := launch != nil && slices.Equal(launch.Machines, []string{"m3"}); started != isRules5 {
-			t.Errorf("launched %+v; m3 is free, and m2 is reserved", launch)
+			t.Errorf("launch = %+v, want m3 alone (m2 is reserved) under Rules5 only", launch)
 		}
 	})
 }
@@ -307,7 +308,7 @@ func TestMissedStartWithinIsNoFailureUnderMaintenance(t *testing.T) {
 			late := saltpeter.TargetEnd{From: saltpeter.Waiting, State: saltpeter.NotStarted}
 			h.applyAsLeader(&EndTargets{Run: run, Ends: []saltpeter.TargetEnd{late}})
 			if got := h.run(run).State; (got == saltpeter.RunNoTargets) != isRules5 {
-				t.Errorf("maintenance of %s: the run is %s", window.Name, got)
+				t.Errorf("maintenance of %s: run is %s, want no-targets under Rules5 only", window.Name, got)
 			}
 		})
 	}
@@ -323,7 +324,7 @@ func TestLateQueuedStartIsDroppedUnderMaintenance(t *testing.T) {
 		mustAccept(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j"}}))
 		h.applyAsLeader(&EndRun{Run: queued, State: saltpeter.RunLaunchFailed})
 		if got := h.run(queued).State; (got == saltpeter.RunNoTargets) != isRules5 {
-			t.Errorf("the queued start is %s", got)
+			t.Errorf("queued start is %s, want no-targets under Rules5 only", got)
 		}
 	})
 }
@@ -337,7 +338,7 @@ func TestAfterListForgetsSuccessWhileRetryIsPending(t *testing.T) {
 		h.runToEnd("a", 1)
 		h.runToEnd("b", 0)
 		if started := h.jobStatus("last").Active > 0; started == isRules5 {
-			t.Errorf("it started although a has failed again: %t", started)
+			t.Errorf("started after a failed again = %t, want true only before Rules5", started)
 		}
 	})
 }
@@ -354,7 +355,7 @@ func TestSkippedStartKeepsSuccessesOfAfterList(t *testing.T) {
 		h.now += 10_000
 		h.runToEnd("a", 0)
 		if started := h.jobStatus("last").Active > 0; started != isRules5 {
-			t.Errorf("it started after the maintenance: %t", started)
+			t.Errorf("started after the maintenance = %t, want true under Rules5 only", started)
 		}
 	})
 }
@@ -372,7 +373,7 @@ func TestStartWithinAddsSplayOfEachBatch(t *testing.T) {
 	h.endTargets(h.launchNext(run), 0)
 	h.endTargets(h.launchNext(run), 0)
 	if last, _ := h.store.View().StartBy(run); last-first != 2*j.Splay.Milliseconds() {
-		t.Errorf("two batches moved the limit by %d ms", last-first)
+		t.Errorf("two batches moved the deadline by %d ms, want twice the splay", last-first)
 	}
 }
 
@@ -386,7 +387,7 @@ func TestStartByReportsMissingLeaderForLateClaim(t *testing.T) {
 		h.now += time.Hour.Milliseconds()
 		run := h.claim("j", h.now/1000-late).Run
 		if _, reason := h.store.View().StartBy(run); !strings.HasPrefix(reason, want) {
-			t.Errorf("claimed %d s late: %q, want %q", late, reason, want)
+			t.Errorf("claimed %d s late: reason = %q, want prefix %q", late, reason, want)
 		}
 	}
 }
@@ -403,7 +404,7 @@ func TestLaunchedMachineMissesStartWithin(t *testing.T) {
 		}
 		h.now += 2 * launchGraceMillis
 		if got := h.requestGrant(launch, 1, 2); got.Granted == isRules5 {
-			t.Errorf("a late machine gets %+v", got)
+			t.Errorf("grant for a late machine = %+v, want it refused under Rules5 only", got)
 		}
 	})
 }
@@ -418,7 +419,7 @@ func TestQueuedStartFollowsEditedStartWithin(t *testing.T) {
 		j.StartWithin = 0
 		h.configure(saltpeter.DefaultSettings(), j)
 		if limit, _ := h.store.View().StartBy(queued); (limit == 0) != isRules5 {
-			t.Errorf("it must start by %d", limit)
+			t.Errorf("StartBy = %d, want no deadline under Rules5 only", limit)
 		}
 	})
 }

@@ -150,7 +150,7 @@ func TestCommandEncodingIsStable(t *testing.T) {
 		lines = append(lines, fmt.Sprintf("%d %s %s", c.Code(), reflect.TypeOf(c).Elem().Name(), hex.EncodeToString(b)))
 	}
 	if len(lines) != int(NewestCode) {
-		t.Fatalf("%d golden commands, newest code %d", len(lines), NewestCode)
+		t.Fatalf("got %d golden commands, want NewestCode = %d", len(lines), NewestCode)
 	}
 	golden, err := os.ReadFile(file)
 	if err != nil && !*updateGolden {
@@ -160,7 +160,7 @@ func TestCommandEncodingIsStable(t *testing.T) {
 	for i, line := range old {
 		line = strings.ReplaceAll(line, "\x00", " ")
 		if i >= len(lines) || lines[i] != line {
-			t.Errorf("line %d was\n%s", i+1, line)
+			t.Errorf("line %d differs from the golden file, which has\n%s", i+1, line)
 		}
 	}
 	switch {
@@ -186,15 +186,15 @@ func TestCommandRoundTrip(t *testing.T) {
 		}
 		env, got, err := Decode(b)
 		if err != nil || !reflect.DeepEqual(env, goldenEnvelope) || !reflect.DeepEqual(got, c) {
-			t.Errorf("%T: %+v, %+v, %v", c, env, got, err)
+			t.Errorf("%T: Decode = %+v, %+v, %v; want the original envelope and command", c, env, got, err)
 		}
 		for n := range b {
 			if _, _, err := Decode(b[:n]); err == nil {
-				t.Errorf("%T: %d of %d bytes were decoded", c, n, len(b))
+				t.Errorf("%T: Decode accepted the first %d of %d bytes", c, n, len(b))
 			}
 		}
 		if _, _, err := Decode(append(b, 0)); err == nil {
-			t.Errorf("%T: decoded with a byte too many", c)
+			t.Errorf("%T: Decode accepted a trailing byte", c)
 		}
 	}
 }
@@ -220,14 +220,14 @@ func TestDecodeRejectsUnknownCommands(t *testing.T) {
 	} {
 		c := append([]byte{head[0], head[1]}, b[2:]...)
 		if _, _, err := Decode(c); !isUnknownCommand(err) {
-			t.Errorf("code %d version %d: %v", head[0], head[1], err)
+			t.Errorf("code %d version %d: err = %v, want an unknown command error", head[0], head[1], err)
 		}
 	}
 	if _, err := DecodeBody(NewestCode+1, []byte{0xa0}); !isUnknownCommand(err) {
-		t.Errorf("body of an unknown code: %v", err)
+		t.Errorf("DecodeBody(unknown code) = %v, want an unknown command error", err)
 	}
 	if _, err := DecodeBody(CodeKill, []byte{0xff}); err == nil || isUnknownCommand(err) {
-		t.Errorf("malformed body: %v", err)
+		t.Errorf("DecodeBody(malformed body) = %v, want an error other than unknown command", err)
 	}
 }
 
@@ -239,7 +239,7 @@ func TestCommandWithInvalidUTF8IsAccepted(t *testing.T) {
 	res := h.claim("j", t0+1)
 	h.applyAsLeader(&EndRun{Run: res.Run, State: saltpeter.RunLaunchFailed, Text: "stderr: \xff\xfe"})
 	if got := h.run(res.Run); got.State != saltpeter.RunLaunchFailed || got.Text != "stderr: \xff\xfe" {
-		t.Fatalf("%+v", got)
+		t.Fatalf("run = %+v, want launch-failed with the text unchanged", got)
 	}
 	snap := snapshotBytes(t, h.store)
 	if _, _, err := readSnapshot(strings.NewReader(string(snap)), eagerPacking); err != nil {
@@ -247,7 +247,7 @@ func TestCommandWithInvalidUTF8IsAccepted(t *testing.T) {
 	}
 	for _, e := range h.events() {
 		if strings.ToValidUTF8(e.Text, "") != e.Text {
-			t.Fatalf("event %+v is not UTF-8", e)
+			t.Fatalf("event %+v is not valid UTF-8", e)
 		}
 	}
 }

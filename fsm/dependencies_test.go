@@ -30,7 +30,7 @@ func TestSuccessStartsDependentJobs(t *testing.T) {
 	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), dependentJob("c"), testJob("j"))
 	h.runToEnd("j", 1)
 	if got := h.parentRunIDs("b"); got != nil {
-		t.Fatalf("after a failure: %v", got)
+		t.Fatalf("after a failure: b started after %v, want no start", got)
 	}
 	okRun := h.run(h.runToEnd("j", 0))
 	for _, name := range []string{"b", "c"} {
@@ -39,12 +39,12 @@ func TestSuccessStartsDependentJobs(t *testing.T) {
 		}
 	}
 	if r := h.jobStatus("b").LastRun; r.State != saltpeter.RunClaimed || r.Tick != 0 || r.Actor != "schedule" {
-		t.Errorf("%+v", r)
+		t.Errorf("dependent run = %+v, want it claimed by the schedule without a tick", r)
 	}
 	h.runToEnd("j", 0)
 	if got := h.store.View().Skips("b"); len(got) != 1 || got[0].Reason != saltpeter.SkipOverlap ||
 		!strings.HasPrefix(got[0].Detail, "b_") || !strings.Contains(got[0].Detail, " goes on; due after j_") {
-		t.Errorf("while its last run goes on: %+v", got)
+		t.Errorf("skips = %+v, want one overlap skip naming the active and the triggering run", got)
 	}
 }
 
@@ -54,12 +54,12 @@ func TestDependenciesFollowConfiguration(t *testing.T) {
 	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), testJob("j"))
 	s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
 	if err != nil || len(s.dependents.onSuccess["j"]) != 1 {
-		t.Errorf("%v, %v", s.dependents, err)
+		t.Errorf("dependents = %v, err = %v; want one job that follows j", s.dependents, err)
 	}
 	h.configure(saltpeter.DefaultSettings(), testJob("b"), testJob("j"))
 	h.runToEnd("j", 0)
 	if got := h.parentRunIDs("b"); got != nil {
-		t.Errorf("%v", got)
+		t.Errorf("b started after %v, want no start", got)
 	}
 }
 
@@ -73,7 +73,7 @@ func TestDependentJobIsNotStartedAfterPartialRunOrInWindow(t *testing.T) {
 		h.apply(&SetWindow{Window: win})
 		h.runToEnd("j", 0)
 		if got := h.store.View().Skips("b"); len(got) != 1 || got[0].Reason != want || h.parentRunIDs("b") != nil {
-			t.Errorf("%s: %+v, started after %v", want, got, h.parentRunIDs("b"))
+			t.Errorf("want one %s skip and no start; got skips %+v, started after %v", want, got, h.parentRunIDs("b"))
 		}
 	}
 	h := newHarness(t)
@@ -84,7 +84,7 @@ func TestDependentJobIsNotStartedAfterPartialRunOrInWindow(t *testing.T) {
 	mustAccept(t, h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: []string{"a"}}))
 	h.endTargets(h.applyAsLeader(&LaunchBatch{Run: num}).(BatchLaunched).Launch, 0)
 	if got := h.parentRunIDs("b"); got != nil || h.run(num).State != saltpeter.RunOK {
-		t.Errorf("a run by hand on one machine started it: %v", got)
+		t.Errorf("b started after %v, want no start after an ok manual run on one machine", got)
 	}
 }
 
@@ -100,17 +100,17 @@ func TestDependentJobStartsOnceAfterRetryOrLateResult(t *testing.T) {
 	next, secondLaunch := h.launchRetry(launch.Run)
 	h.endTargets(secondLaunch, 0)
 	if got := h.parentRunIDs("b"); len(got) != 1 || got[0] != next.ID {
-		t.Errorf("after %v, want %s", got, next.ID)
+		t.Errorf("b started after %v, want once after %s", got, next.ID)
 	}
 	h = newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), testJob("j"))
 	r, launch := h.launchRun("j", t0+1, "a")
 	h.endTargets(launch, asLost)
 	if got := h.parentRunIDs("b"); got != nil {
-		t.Errorf("after a lost machine: %v", got)
+		t.Errorf("after a lost machine: b started after %v, want no start", got)
 	}
 	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	if got := h.parentRunIDs("b"); len(got) != 1 || got[0] != r.ID {
-		t.Errorf("after its late result: %v", got)
+		t.Errorf("after the late result: b started after %v, want once after that run", got)
 	}
 }

@@ -79,7 +79,7 @@ func TestQueuedRunEndsTooLate(t *testing.T) {
 		queued := h.startOn(nil, "m1")
 		h.applyAsLeader(&EndRun{Run: queued, State: saltpeter.RunLaunchFailed})
 		if got, _ := h.reloadedView(t).Run(queued); (got.EndReason == saltpeter.ReasonTooLate) != isRules5 {
-			t.Errorf("reason is %q", got.EndReason)
+			t.Errorf("EndReason = %q, want ReasonTooLate under Rules5 only", got.EndReason)
 		}
 	})
 }
@@ -92,7 +92,7 @@ func TestSkipRecordsBlockingRun(t *testing.T) {
 		h.claim("j", t0+2)
 		skip := h.reloadedView(t).Skips("j")[0]
 		if skip.Blocker() != active.ID || (skip.BlockingRun != "") != isRules5 {
-			t.Errorf("got %+v, want the blocker %s", skip, active.ID)
+			t.Errorf("skip = %+v, want blocker %s, stored under Rules5 only", skip, active.ID)
 		}
 	})
 }
@@ -103,7 +103,7 @@ func TestWindowEventHoldsWindow(t *testing.T) {
 		events := h.events()
 		w := events[len(events)-1].Window
 		if (w != nil) != isRules5 || (w != nil && w.Name != "m1") {
-			t.Errorf("the event's window is %+v", w)
+			t.Errorf("event window = %+v, want m1 under Rules5 and nil before", w)
 		}
 	})
 }

@@ -31,12 +31,12 @@ func TestExecuteBatchGrantsItsTargets(t *testing.T) {
 	r, launch := h.executeRun(t0+1, "a", "b")
 	if got := h.applyAsLeader(&ExecuteBatch{Run: r.Num}).(BatchLaunched); got.Launch == nil ||
 		got.Launch.ID != launch.ID || len(h.run(r.Num).Batches) != 1 {
-		t.Fatalf("again: %+v", got)
+		t.Fatalf("repeated ExecuteBatch = %+v, want the same launch and one batch", got)
 	}
 	for i := range 2 {
 		if got := h.target(targetRef(launch, i)); got.State != saltpeter.Granted || got.GrantedMillis == 0 ||
 			got.Nonce != saltpeter.WrapperlessNonce(launch.ID) {
-			t.Fatalf("%+v", got)
+			t.Fatalf("target = %+v, want it granted with the wrapperless nonce", got)
 		}
 	}
 	// No wrapper gets a grant for such a target, even if it presents the execution's own nonce.
@@ -44,18 +44,18 @@ func TestExecuteBatchGrantsItsTargets(t *testing.T) {
 	for _, nonce := range []saltpeter.Nonce{{1}, saltpeter.WrapperlessNonce(launch.ID)} {
 		forged.Nonce = nonce
 		if h.apply(&StartTarget{Ask: forged}).(GrantResult).Granted {
-			t.Errorf("%x was granted", nonce)
+			t.Errorf("StartTarget with forged nonce %x was granted", nonce)
 		}
 	}
 	if resp := h.reportExecution(launch, 0, outputUpdate(1, "hi"), resultUpdate(2, 3)); !resp.Done {
-		t.Errorf("%+v", resp)
+		t.Errorf("response = %+v, want Done", resp)
 	}
 	if resp := h.reportExecution(launch, 0, resultUpdate(1, 0)); !resp.Done || resp.Next != 3 {
-		t.Errorf("a second return: %+v", resp)
+		t.Errorf("second result: response = %+v, want Done and Next = 3", resp)
 	}
 	if got := h.target(targetRef(launch, 0)); got.State != saltpeter.Failed || got.Code != 3 || got.Stored != 2 ||
 		got.Presumed {
-		t.Errorf("%+v", got)
+		t.Errorf("target = %+v, want a confirmed failure with code 3 and 2 bytes stored", got)
 	}
 }
 
@@ -112,14 +112,15 @@ func TestEndTargetsAssumesResultsWithoutWrapper(t *testing.T) {
 			want := c.accepted && (!useWrapper || c.to == saltpeter.Lost)
 			got := h.target(targetRef(launch, 0))
 			if (got.State == c.to && got.Presumed) != want || (!want && got.State != from) {
-				t.Errorf("%s, wrapper %v: %+v", c.name, useWrapper, got)
+				t.Errorf("%s, wrapper %v: target = %+v, want an assumed result if allowed, else no change",
+					c.name, useWrapper, got)
 			}
 			if !want || useWrapper {
 				continue
 			}
 			h.reportExecution(launch, 0, resultUpdate(1, 0))
 			if got := h.target(targetRef(launch, 0)); got.State != saltpeter.OK || got.Presumed || !got.Replaced {
-				t.Errorf("%s, then a return: %+v", c.name, got)
+				t.Errorf("%s, then a result: target = %+v, want the assumed result replaced by ok", c.name, got)
 			}
 		}
 	}
@@ -134,7 +135,7 @@ func TestExecuteBatchRespectsMaintenanceAndKill(t *testing.T) {
 	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "a"}})
 	if launch := h.applyAsLeader(&ExecuteBatch{Run: num}).(BatchLaunched).Launch; launch == nil ||
 		len(launch.Machines) != 1 || launch.Machines[0] != "b" {
-		t.Errorf("%+v", launch)
+		t.Errorf("launch = %+v, want only machine b", launch)
 	}
 	batch := h.run(num).Batches[0]
 	h.reportExecution(&saltpeter.Launch{ID: batch.Launch, Run: num, Targets: batch.Targets}, 0, resultUpdate(1, 0))

@@ -25,11 +25,11 @@ func TestMoveReaderNeverMovesBackward(t *testing.T) {
 	mustAccept(t, move("b", 9))
 	mustAccept(t, move("b", 6)) // a delayed proposal
 	if h.readerCursor("a") != 7 || h.readerCursor("b") != 9 {
-		t.Errorf("readers: %v", h.store.View().Readers())
+		t.Errorf("readers = %v, want a at 7 and b at 9", h.store.View().Readers())
 	}
 	mustAccept(t, move("a", 0))
 	if len(h.store.View().Readers()) != 1 {
-		t.Errorf("an ended reader is there: %v", h.store.View().Readers())
+		t.Errorf("readers = %v, want the ended reader removed", h.store.View().Readers())
 	}
 	mustReject(t, move("", 1), saltpeter.CodeInvalid)
 }
@@ -43,20 +43,20 @@ func TestSearchServersHaveFeedReaders(t *testing.T) {
 	}
 	applySettings("before", `{"elasticsearch":"http://a"}`)
 	if len(h.store.View().Readers()) != 0 {
-		t.Fatal("a program of the first release would not have this reader")
+		t.Fatal("a reader was created under the rules of the first release")
 	}
 	mustAccept(t, h.apply(NewestRules()))
 	applySettings("none", `{}`)
 	applySettings("one", `{"elasticsearch":"http://a"}`)
 	firstSeq := h.readerCursor(saltpeter.ReaderElasticsearch)
 	if firstSeq != h.store.View().NextEventSeq() {
-		t.Errorf("it begins with event %d, not %d", firstSeq, h.store.View().NextEventSeq())
+		t.Errorf("reader starts at event %d, want %d", firstSeq, h.store.View().NextEventSeq())
 	}
 	parts := h.takeBackup(false)
 	applySettings("another", `{"elasticsearch":"http://b","opensearch":"http://c"}`)
 	if h.readerCursor(saltpeter.ReaderElasticsearch) != firstSeq ||
 		h.readerCursor(saltpeter.ReaderOpensearch) <= firstSeq {
-		t.Errorf("readers: %v", h.store.View().Readers())
+		t.Errorf("readers = %v, want Elasticsearch unchanged and OpenSearch at a later event", h.store.View().Readers())
 	}
 	mustAccept(t,
 		h.applyAsLeader(&MoveReader{
@@ -64,10 +64,10 @@ func TestSearchServersHaveFeedReaders(t *testing.T) {
 		}))
 	h.restore("r", parts)
 	if h.readerCursor(saltpeter.ReaderElasticsearch) != firstSeq+1 {
-		t.Errorf("after a restore it stands at %d, not %d", h.readerCursor(saltpeter.ReaderElasticsearch), firstSeq+1)
+		t.Errorf("after a restore: cursor = %d, want %d", h.readerCursor(saltpeter.ReaderElasticsearch), firstSeq+1)
 	}
 	applySettings("off", `{}`)
 	if len(h.store.View().Readers()) != 0 {
-		t.Errorf("readers without a server: %v", h.store.View().Readers())
+		t.Errorf("without a server: readers = %v, want none", h.store.View().Readers())
 	}
 }

@@ -63,12 +63,12 @@ func TestGroupLimitedActorAffectsOnlyOwnGroups(t *testing.T) {
 			r, rejected := got.(*Refusal)
 			switch {
 			case rejected != test.wantRejected:
-				t.Fatalf("%+v", got)
+				t.Fatalf("command was wrongly accepted or rejected: %+v", got)
 			case rejected && (r.Code != saltpeter.CodeForbidden ||
 				!strings.HasPrefix(r.Message, "tester may act on jobs of the groups ops, db only, and ")):
-				t.Errorf("%s: %s", r.Code, r.Message)
+				t.Errorf("refusal = %s: %s, want CodeForbidden naming the allowed groups", r.Code, r.Message)
 			case rejected && len(h.events()) != before:
-				t.Error("something was changed")
+				t.Error("a rejected command emitted events")
 			}
 			// An actor without a group limit may apply the same command.
 			if r, rejected := h.apply(test.cmd).(*Refusal); test.wantRejected && rejected &&

@@ -115,7 +115,7 @@ func (h *harness) claim(name string, tick int64) saltpeter.ClaimResult {
 	h.t.Helper()
 	status, ok := h.store.View().Job(name)
 	if !ok {
-		h.t.Fatalf("job %s is not in force", name)
+		h.t.Fatalf("job %s is not in the active configuration", name)
 	}
 	return h.applyAsLeader(&ClaimRuns{
 		Claims: []saltpeter.Claim{{Job: name, Digest: status.Digest, Tick: tick, Cause: "tick"}},
@@ -129,7 +129,7 @@ func (h *harness) launchRun(name string, tick int64, machines ...string) (*saltp
 	h.now = max(h.now, tick*1000)
 	res := h.claim(name, tick)
 	if res.Outcome != saltpeter.ClaimRun {
-		h.t.Fatalf("claim %s@%d: %+v", name, tick, res)
+		h.t.Fatalf("claim %s@%d = %+v, want a run", name, tick, res)
 	}
 	mustAccept(h.t, h.applyAsLeader(&SetTargets{Run: res.Run, Attempt: "1", Last: true, Machines: machines}))
 	launch := h.applyAsLeader(&LaunchBatch{Run: res.Run}).(BatchLaunched).Launch
@@ -173,7 +173,7 @@ func (h *harness) target(ref saltpeter.TargetRef) saltpeter.Target {
 	h.t.Helper()
 	t, ok := h.store.View().Target(ref)
 	if !ok {
-		h.t.Fatalf("no target %+v", ref)
+		h.t.Fatalf("target %+v not found", ref)
 	}
 	return t
 }
@@ -182,7 +182,7 @@ func (h *harness) run(num uint64) *saltpeter.Run {
 	h.t.Helper()
 	r, ok := h.store.View().Run(num)
 	if !ok {
-		h.t.Fatalf("no run %d", num)
+		h.t.Fatalf("run %d not found", num)
 	}
 	return r
 }
@@ -190,7 +190,7 @@ func (h *harness) run(num uint64) *saltpeter.Run {
 func mustAccept(t testing.TB, result any) {
 	t.Helper()
 	if refusal, rejected := result.(*Refusal); rejected {
-		t.Fatalf("refused: %s", refusal.Message)
+		t.Fatalf("command was rejected: %s", refusal.Message)
 	}
 }
 

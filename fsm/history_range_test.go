@@ -27,14 +27,14 @@ func TestSkipSeriesAreKeptForHistoryAgeUpToLimit(t *testing.T) {
 	}
 	all := skip(40*24, 3600)
 	if len(all) != 35*24+1 || h.jobStatus("small").Trimmed {
-		t.Errorf("%d series of 40 days are kept", len(all))
+		t.Errorf("kept %d series after 40 days, want 35*24+1 and the job not marked as trimmed", len(all))
 	}
 	for _, c := range []struct{ hoursAgo, minCount, want int }{
 		{9, 0, 10}, {9, 30, 30}, {-1, 0, 0}, {-1, 1, 1}, {-1, 5000, len(all)},
 	} {
 		got := h.store.View().LastSkips("small", h.now/1000-int64(c.hoursAgo)*3600, c.minCount)
 		if !slices.Equal(got, all[len(all)-c.want:]) {
-			t.Errorf("%+v: %d series", c, len(got))
+			t.Errorf("%+v: got %d series, want the newest ones in that range", c, len(got))
 		}
 	}
 	for range 6 {
@@ -42,14 +42,15 @@ func TestSkipSeriesAreKeptForHistoryAgeUpToLimit(t *testing.T) {
 	}
 	if from := h.store.View().HistoryFrom("small"); len(all) != maxSkipSeriesPerJob || !h.jobStatus("small").Trimmed ||
 		from != all[0].First*1000 {
-		t.Errorf("%d series are kept from %d on, and the history begins at %d", len(all), all[0].First, from)
+		t.Errorf("kept %d series from %d, HistoryFrom = %d; want the limit, trimmed at that time",
+			len(all), all[0].First, from)
 	}
 }
 
 func TestHistoryFromIgnoresOldLastSuccess(t *testing.T) {
 	h := newHarnessWithHistory(t, 0)
 	if from := h.store.View().HistoryFrom(""); from != 0 {
-		t.Errorf("an empty history begins at %d", from)
+		t.Errorf("HistoryFrom of an empty history = %d, want 0", from)
 	}
 	for _, code := range []int{0, 1, 1, 1, 1} {
 		h.now += hourMillis
@@ -61,7 +62,7 @@ func TestHistoryFromIgnoresOldLastSuccess(t *testing.T) {
 		want, _ := v.Run(num)
 		for _, job := range []string{"", "small", "large"} {
 			if got := v.HistoryFrom(job); got != want.ClaimedMillis {
-				t.Errorf("the history of %q begins at %d, want %d", job, got, want.ClaimedMillis)
+				t.Errorf("HistoryFrom(%q) = %d, want %d", job, got, want.ClaimedMillis)
 			}
 		}
 	}
@@ -70,7 +71,7 @@ func TestHistoryFromIgnoresOldLastSuccess(t *testing.T) {
 	h.now = second.EndedMillis + h.store.View().HistoryLimits().AgeMillis + 1000
 	h.applyAsLeader(&Retain{})
 	if _, kept := h.store.View().Run(1); !kept {
-		t.Fatal("the last success is gone")
+		t.Fatal("the last successful run was deleted")
 	}
 	assertStartsAtRun(3)
 }

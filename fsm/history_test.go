@@ -72,14 +72,14 @@ func checkSameQueryResults(t testingT, got, unpacked *View) {
 			return true
 		})
 		if n != r.numTargets() {
-			t.Fatalf("run %d has %d outcomes of %d", r.Num, n, r.numTargets())
+			t.Fatalf("run %d has %d outcomes, want %d", r.Num, n, r.numTargets())
 		}
 	}
 	for _, f := range filters {
 		var found, want []uint64
 		got.FindRuns(f, func(r *saltpeter.Run, target *saltpeter.Target) bool {
 			if f.Machine != "" && target.Machine != f.Machine {
-				t.Fatalf("%+v gives the target %+v", f, target)
+				t.Fatalf("filter %+v returned a target of another machine: %+v", f, target)
 			}
 			found = append(found, r.Num)
 			return true
@@ -90,7 +90,7 @@ func checkSameQueryResults(t testingT, got, unpacked *View) {
 			}
 		}
 		if !slices.Equal(found, want) {
-			t.Fatalf("%+v finds %v, want %v", f, found, want)
+			t.Fatalf("filter %+v found %v, want %v", f, found, want)
 		}
 	}
 }
@@ -151,7 +151,7 @@ func TestPackedRowKeepsEveryField(t *testing.T) {
 		err := row.decodeInto(got, symbols.list)
 		got.Num = r.Num
 		if err != nil || !reflect.DeepEqual(got, r) {
-			t.Errorf("%v\n got %+v\nwant %+v", err, got, r)
+			t.Errorf("packed row round trip: err = %v\n got %+v\nwant %+v", err, got, r)
 		}
 	}
 }
@@ -225,19 +225,19 @@ func TestLateResultUpdatesPackedRun(t *testing.T) {
 	first := h.store.state.runs.findByID(fmt.Sprint("large_", t0+2))
 	if _, isUnpacked := h.store.state.runs.unpacked.Get(first.Num); isUnpacked ||
 		h.store.state.runs.unpacked.Len() > 300 {
-		t.Fatalf("the first large run is loose: %t; so are %d of %d",
+		t.Fatalf("first large run unpacked = %t, %d of %d unpacked; want false and at most 300",
 			isUnpacked, h.store.state.runs.unpacked.Len(), h.store.state.runs.Len())
 	}
 	before, ref := h.store.View(), saltpeter.TargetRef{Run: first.Num}
 	if got := before.LaunchedOn(first.Batches[0].Launch, "web-0"); len(got) != 1 || !got[0].Presumed || !got[0].Won {
-		t.Fatalf("its lost machine is found as %+v", got)
+		t.Fatalf("LaunchedOn = %+v, want one granted target with an assumed result", got)
 	}
 	h.report(ref, 1, resultUpdate(1, 0))
 	if got := h.target(ref); got.State != saltpeter.OK || !got.Replaced {
-		t.Errorf("after its result: %+v", got)
+		t.Errorf("after the late result: target = %+v, want it replaced by ok", got)
 	}
 	if got, _ := before.Target(ref); got.State != saltpeter.Lost {
-		t.Errorf("an older view has changed: %+v", got)
+		t.Errorf("target in an earlier view = %+v, want it still lost", got)
 	}
 	checkConsistent(t, h.store.state)
 	unpacked, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), noPacking)
@@ -245,7 +245,7 @@ func TestLateResultUpdatesPackedRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(stateBytes(t, unpacked), stateBytes(t, h.store.state)) {
-		t.Error("the state that a snapshot gives is another")
+		t.Error("the state read from the snapshot differs from the original")
 	}
 }
 
@@ -269,7 +269,7 @@ func TestPackedSnapshotFormatIsStable(t *testing.T) {
 	checkConsistent(t, s)
 	checkSameTargets(t, h.store.state, s)
 	if !bytes.Equal(got.Bytes(), want) {
-		t.Errorf("a snapshot has %d bytes and other ones than before, which were %d", got.Len(), len(want))
+		t.Errorf("snapshot (%d bytes) differs from the golden snapshot (%d bytes)", got.Len(), len(want))
 	}
 }
 
@@ -321,11 +321,12 @@ func TestSnapshotHasNoPackedRowsBeforeRules4(t *testing.T) {
 	}
 	if got := kinds(); slices.Contains(got, kindRows) || !slices.Contains(got, kindPage) ||
 		h.store.state.runs.blocks.Len() != 1 {
-		t.Errorf("before: records %v of %d blocks", got, h.store.state.runs.blocks.Len())
+		t.Errorf("before Rules4: records = %v, %d blocks; want pages, no packed rows and 1 block",
+			got, h.store.state.runs.blocks.Len())
 	}
 	h.apply(&Rules4{})
 	if got := kinds(); !slices.Contains(got, kindRows) || slices.Contains(got, kindPage) {
-		t.Errorf("after: records %v", got)
+		t.Errorf("under Rules4: records = %v, want packed rows and no pages", got)
 	}
 }
 
@@ -335,7 +336,7 @@ func TestDefaultHistoryLimitsRiseWithRules4(t *testing.T) {
 	settings.Written = []byte(`{"history_runs": 1000}`)
 	h.configure(settings, testJob("j"))
 	if got := h.store.View().HistoryLimits(); got.Targets != 1_000_000 || got.AgeMillis != 30*24*hourMillis {
-		t.Errorf("while an older node may be a member: %+v", got)
+		t.Errorf("before Rules4: limits = %+v, want 1,000,000 targets and 30 days", got)
 	}
 	h.apply(&Rules4{})
 	want := HistoryLimits{AgeMillis: 35 * 24 * hourMillis, Runs: 1000, Targets: 50_000_000, AllRuns: 2_000_000}
@@ -344,7 +345,7 @@ func TestDefaultHistoryLimitsRiseWithRules4(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, again := h.store.View().HistoryLimits(), restarted.View().HistoryLimits(); got != want || again != want {
-		t.Errorf("%+v, and after a restart %+v; want %+v", got, again, want)
+		t.Errorf("limits = %+v, after a restart %+v; want %+v", got, again, want)
 	}
 }
 
@@ -405,6 +406,6 @@ func TestFailedHistoryReadHaltsStore(t *testing.T) {
 	}()
 	<-store.Halted()
 	if err := store.Err(); !errors.Is(err, ErrHalted) || !errors.Is(err, io.EOF) {
-		t.Errorf("halted with %v", err)
+		t.Errorf("store.Err() = %v, want ErrHalted and io.EOF", err)
 	}
 }

@@ -86,7 +86,7 @@ func TestReportIgnoresOutOfRangeUpdates(t *testing.T) {
 			_, launch := h.launchRun("j", t0+1, "m")
 			h.requestGrant(launch, 0, 1)
 			if resp := h.report(targetRef(launch, 0), 1, update); resp.Next != 1 || resp.Refused != "" {
-				t.Fatalf("answer %+v", resp)
+				t.Fatalf("response = %+v, want Next = 1 and no refusal", resp)
 			}
 			for _, valid := range []saltpeter.Update{
 				// Covers is ignored here, because it only applies to UpdateSkip.
@@ -97,14 +97,14 @@ func TestReportIgnoresOutOfRangeUpdates(t *testing.T) {
 			}
 			if got := h.target(targetRef(launch, 0)); got.NextSeq != 2+saltpeter.MaxSkipSpan ||
 				got.LeftOut != saltpeter.MaxSkipped || got.Stored != 1 {
-				t.Fatalf("%+v", got)
+				t.Fatalf("target = %+v, want the skip capped at MaxSkipSpan and MaxSkipped, 1 byte stored", got)
 			}
 			resp := h.report(targetRef(launch, 0), 1, saltpeter.Update{
 				Kind: saltpeter.UpdateResult, Seq: 2 + saltpeter.MaxSkipSpan, Code: math.MaxInt64, Signal: 300,
 			})
 			if got := h.target(targetRef(launch, 0)); !resp.Done || got.Code != math.MaxInt32 || got.Signal != 255 ||
 				got.State != saltpeter.Failed {
-				t.Fatalf("%+v", got)
+				t.Fatalf("target = %+v, want it failed with the code and signal clamped", got)
 			}
 		})
 	}
@@ -132,7 +132,7 @@ func TestMalformedEntryHaltsStore(t *testing.T) {
 			store := New(Options{FS: outlog.NewCrashFS(1), Dir: "/d", Changed: func(Change) { changed++ }})
 			got, _ := store.Apply(&raft.Log{Index: 1, Data: test.data}).(error)
 			if !errors.Is(got, test.want) || !errors.Is(got, ErrHalted) || !errors.Is(store.Err(), ErrHalted) {
-				t.Fatalf("got %v", got)
+				t.Fatalf("Apply = %v, want the entry's error and a halted store", got)
 			}
 			select {
 			case <-store.Halted():
@@ -141,10 +141,11 @@ func TestMalformedEntryHaltsStore(t *testing.T) {
 			}
 			next := &raft.Log{Index: 2, Data: entry.AppendCommand(nil, good)}
 			if err, _ := store.Apply(next).(error); !errors.Is(err, ErrHalted) {
-				t.Fatalf("applied after it had halted: %v", err)
+				t.Fatalf("Apply after halting = %v, want ErrHalted", err)
 			}
 			if _, err := store.Snapshot(); !errors.Is(err, ErrHalted) || store.AppliedIndex() != 0 || changed != 0 {
-				t.Fatalf("snapshot %v, index %d, %d changes", err, store.AppliedIndex(), changed)
+				t.Fatalf("Snapshot = %v, index %d, %d changes; want ErrHalted, 0 and 0",
+					err, store.AppliedIndex(), changed)
 			}
 			if err := store.Close(); err != nil {
 				t.Fatal(err)
@@ -171,7 +172,7 @@ func FuzzApply(f *testing.F) {
 			h.index++
 			logEntry := &raft.Log{Index: h.index, Term: h.term, Data: entry.AppendCommand(nil, b)}
 			if err, failed := h.store.Apply(logEntry).(error); failed {
-				t.Fatalf("%v", err)
+				t.Fatalf("Apply failed: %v", err)
 			}
 			checkConsistent(t, h.store.state)
 		}

@@ -50,7 +50,7 @@ func checkLaunchedTarget(t testingT, s *state, r *run, machine string, env Envel
 	}
 	// The simulation's clock can go backward, so only the recorded progress shows whether the delay was over.
 	if i, _ := r.findMachine(machine); i >= r.Splay.Due {
-		t.Fatalf("%s was launched on %s at %d during its delay: %+v", r.ID, machine, env.Millis, r.Splay)
+		t.Fatalf("%s was launched on %s at %d during its splay delay: %+v", r.ID, machine, env.Millis, r.Splay)
 	}
 }
 
@@ -60,7 +60,7 @@ func checkReplacedTarget(t testingT, before *state, r *run, machine string, c Co
 	t.Helper()
 	setTargets, ok := c.(*SetTargets)
 	if !ok {
-		t.Fatalf("%T killed %s on %s", c, r.ID, machine)
+		t.Fatalf("%T unexpectedly killed %s on %s", c, r.ID, machine)
 	}
 	next, _ := before.runs.Get(setTargets.Run)
 	listed := slices.Contains(setTargets.Machines, machine) ||

@@ -58,7 +58,7 @@ func checkConsistent(t testingT, s *state) {
 			active[r.Job]++
 		}
 		if _, indexed := s.activeRuns.Get(jobRunKey{r.Job, r.Num}); indexed != r.isActive() {
-			t.Fatalf("run %d counts for overlap: %t, and is found among those: %t", r.Num, r.isActive(), indexed)
+			t.Fatalf("run %d: isActive = %t, but in activeRuns = %t", r.Num, r.isActive(), indexed)
 		}
 		inFinished := byEnd[r.endTimeIndexKey()]
 		outputByJob[r.Job] += r.outputSize()
@@ -68,26 +68,28 @@ func checkConsistent(t testingT, s *state) {
 		}
 		if found := withOutput[r.endTimeIndexKey()]; found != (r.State.Final() && r.outputSize() > 0) ||
 			s.runs.hasOutput(r.Num) != (r.outputSize() > 0) {
-			t.Fatalf("run %d in state %s with %d bytes is found among those with output: %t",
+			t.Fatalf("run %d in state %s with %d bytes: in the output index = %t; indexes disagree",
 				r.Num, r.State, r.outputSize(), found)
 		}
 		if _, found := s.assumedRuns.Get(r.endTimeKey()); found != (r.State.Final() && r.assumedCount > 0) {
-			t.Fatalf("run %d in state %s with %d assumed outcomes is found among those with some: %t",
+			t.Fatalf("run %d in state %s with %d assumed outcomes: in assumedRuns = %t, want the opposite",
 				r.Num, r.State, r.assumedCount, found)
 		}
 		if _, indexed := s.reconnectedRuns.Get(r.Num); indexed != (r.Backs > 0) {
-			t.Fatalf("run %d with %d machines back is found as one: %t", r.Num, r.Backs, indexed)
+			t.Fatalf("run %d with %d reconnected machines: in reconnectedRuns = %t, want the opposite",
+				r.Num, r.Backs, indexed)
 		}
 		_, inRetries := s.retriesByTime.Get(timeKey[uint64]{retryMillis(r), r.Num})
 		failed := r.State == saltpeter.RunFailed || r.State == saltpeter.RunLaunchFailed
 		if inRetries != r.awaitsRetry() || (inRetries && !failed) {
-			t.Fatalf("run %d is %s with %+v, and is found among those to be tried again: %t",
+			t.Fatalf("run %d is %s with attempt %+v, inconsistent with in retry index = %t",
 				r.Num, r.State, r.Attempt, inRetries)
 		}
 		retries += boolToInt(r.awaitsRetry())
 		_, inUnfinished := s.unfinished.Get(r.Num)
 		if r.State.Final() == inUnfinished || r.State.Final() != inFinished {
-			t.Fatalf("run %d in state %s: unfinished %t, finished %t", r.Num, r.State, inUnfinished, inFinished)
+			t.Fatalf("run %d in state %s is in the wrong index: unfinished %t, finished %t",
+				r.Num, r.State, inUnfinished, inFinished)
 		}
 		if r.State.Final() {
 			finished++
@@ -98,7 +100,7 @@ func checkConsistent(t testingT, s *state) {
 			unfinished++
 		}
 		if s.runs.numberOf(r.ID) != r.Num {
-			t.Fatalf("run %d is not found as %s", r.Num, r.ID)
+			t.Fatalf("run %d is not found by its ID %s", r.Num, r.ID)
 		}
 		for _, b := range r.Batches {
 			if found := s.runs.findByLaunch(b.Launch); found == nil || found.Num != r.Num {
@@ -134,7 +136,7 @@ func checkConsistent(t testingT, s *state) {
 		k, _ := s.startKeys.Get(key)
 		if _, ok := s.startKeysByTime.Get(timeKey[string]{k.Millis, key}); !ok ||
 			s.startKeysByTime.Len() != s.startKeys.Len() {
-			t.Fatalf("key %q is not found by its age, or %d are for %d keys",
+			t.Fatalf("start key %q is not in the time index, or the index has %d entries for %d keys",
 				key, s.startKeysByTime.Len(), s.startKeys.Len())
 		}
 	}
@@ -182,7 +184,7 @@ func finishedRunKeys(t testingT, s *state, withOutput bool) map[endTimeIndexKey]
 	ends, last := make(map[endTimeIndexKey]bool), endTimeIndexKey{}
 	s.runs.scanByEndTime(withOutput, func(r *run) bool {
 		if len(ends) > 0 && !last.less(r.endTimeIndexKey()) {
-			t.Fatalf("run %d comes after %v", r.Num, last)
+			t.Fatalf("run %d is out of order: it does not sort after %v", r.Num, last)
 		}
 		ends[r.endTimeIndexKey()], last = true, r.endTimeIndexKey()
 		return true
@@ -198,11 +200,11 @@ func checkResourceUsage(t testingT, s *state) {
 	rebuilt.rebuildResourceUsage()
 	if got, want := s.usage.inUse.Keys(), rebuilt.usage.inUse.Keys(); !slices.Equal(got, want) ||
 		!slices.Equal(s.usage.inUse.Values(), rebuilt.usage.inUse.Values()) {
-		t.Fatalf("places are held of %q: %v, want %q: %v",
+		t.Fatalf("slots in use = %q: %v, want %q: %v",
 			got, s.usage.inUse.Values(), want, rebuilt.usage.inUse.Values())
 	}
 	if got, want := s.usage.queues.Items(), rebuilt.usage.queues.Items(); !slices.Equal(got, want) {
-		t.Fatalf("in line are %v, want %v", got, want)
+		t.Fatalf("resource queues = %v, want %v", got, want)
 	}
 }
 
@@ -246,11 +248,12 @@ func checkRun(t testingT, r *run, job *saltpeter.Job) {
 	outcome := r.computeOutcome(job)
 	decidedByTargets := r.State.Final() && r.State != saltpeter.RunLaunchFailed && r.numTargets() > 0
 	if decidedByTargets && (r.State != outcome.state || r.Ignored != outcome.ignored) {
-		t.Fatalf("run %d is %s with %d ignored, its targets make it %+v", r.Num, r.State, r.Ignored, outcome)
+		t.Fatalf("run %d is %s with %d ignored, want %+v as computed from its targets",
+			r.Num, r.State, r.Ignored, outcome)
 	}
 	for i := range r.launchCursor {
 		if r.targetAt(i).State == saltpeter.Waiting {
-			t.Fatalf("run %d: target %d waits before the cursor %d", r.Num, i, r.launchCursor)
+			t.Fatalf("run %d: target %d is still waiting before the launch cursor %d", r.Num, i, r.launchCursor)
 		}
 	}
 }
@@ -300,32 +303,33 @@ func checkJobs(t testingT, s *state, active map[string]int, runs map[string][]ui
 				j.Name, j.ActiveRuns, active[j.Name], j.Runs, runs[j.Name])
 		}
 		if _, indexed := s.overfullJobs.Get(j.Name); len(j.Runs) > s.limits.Runs && !indexed {
-			t.Fatalf("job %s has %d runs and is not noted as overfull", j.Name, len(j.Runs))
+			t.Fatalf("job %s has %d runs but is not in overfullJobs", j.Name, len(j.Runs))
 		}
 		if _, indexed := s.removedJobs.Get(j.Name); indexed != (!j.Active && len(j.Runs) == 0) {
-			t.Fatalf("job %s: gone %t, active %t, runs %v", j.Name, indexed, j.Active, j.Runs)
+			t.Fatalf("job %s: in removedJobs = %t, inconsistent with active = %t and runs = %v",
+				j.Name, indexed, j.Active, j.Runs)
 		}
 		delete(active, j.Name)
 		checkTicksAhead(t, s, j)
 		for _, skip := range j.skipHistory() {
 			if skip.First > skip.Last || skip.Count == 0 || skip.Count > uint64(skip.Last-skip.First)+1 {
-				t.Fatalf("job %s: series %+v", j.Name, skip)
+				t.Fatalf("job %s has an invalid skip series: %+v", j.Name, skip)
 			}
 		}
 		for i, num := range j.Runs {
 			if r, ok := s.runs.Get(num); ok && r.awaitsRetry() && s.supersedingRun(j, r) != nil {
-				t.Fatalf("job %s: run %d is to be tried again, and %v began later", j.Name, num, j.Runs[i+1:])
+				t.Fatalf("job %s: run %d awaits a retry although superseded by one of %v", j.Name, num, j.Runs[i+1:])
 			}
 		}
 		for _, num := range []uint64{j.LastOK, j.LastFail, j.StatusRun} {
 			if r, ok := s.runs.Get(num); num != 0 && (!ok || r.Job != j.Name || !r.State.Final()) {
-				t.Fatalf("job %s remembers run %d", j.Name, num)
+				t.Fatalf("job %s refers to run %d, which is missing, unfinished or of another job", j.Name, num)
 			}
 		}
 	}
 	for name, n := range active {
 		if n > 0 {
-			t.Fatalf("%d active runs of job %s, which is not in the record", n, name)
+			t.Fatalf("%d active runs belong to unknown job %s", n, name)
 		}
 	}
 }
@@ -373,12 +377,12 @@ func (c *transitionChecker) check(t testingT, s *state, now int64, marksMayDrop 
 		if r.Tick != 0 {
 			key := fmt.Sprintf("%s@%d", r.Job, r.Tick)
 			if num, ok := c.ticks[key]; ok && num != r.Num {
-				t.Fatalf("%s has runs %d and %d", key, num, r.Num)
+				t.Fatalf("tick %s has two runs: %d and %d", key, num, r.Num)
 			}
 			c.ticks[key] = r.Num
 		}
 		if end, ok := c.endTimes[r.Num]; ok && end != r.EndedMillis {
-			t.Fatalf("run %d ended at %d, now at %d", r.Num, end, r.EndedMillis)
+			t.Fatalf("end time of run %d changed from %d to %d", r.Num, end, r.EndedMillis)
 		}
 		if r.State.Final() {
 			c.endTimes[r.Num] = r.EndedMillis
@@ -389,14 +393,14 @@ func (c *transitionChecker) check(t testingT, s *state, now int64, marksMayDrop 
 	}
 	for name, mark := range c.highWaterMarks {
 		if _, ok := s.jobs.Get(name); !ok && mark >= now-removedJobTTLSeconds {
-			t.Fatalf("job %s was forgotten at once", name)
+			t.Fatalf("removed job %s was deleted before its TTL expired", name)
 		} else if !ok {
 			delete(c.highWaterMarks, name)
 		}
 	}
 	for _, j := range s.jobs.Values() {
 		if !marksMayDrop && j.HighWaterMark < c.highWaterMarks[j.Name] {
-			t.Fatalf("mark of %s fell from %d to %d", j.Name, c.highWaterMarks[j.Name], j.HighWaterMark)
+			t.Fatalf("high-water mark of %s decreased from %d to %d", j.Name, c.highWaterMarks[j.Name], j.HighWaterMark)
 		}
 		c.highWaterMarks[j.Name] = j.HighWaterMark
 	}
@@ -407,7 +411,7 @@ func (c *transitionChecker) check(t testingT, s *state, now int64, marksMayDrop 
 		c.failureModel.check(t, s)
 	}
 	if s.LastRun < c.lastRun || s.LastLaunch < c.lastLaunch {
-		t.Fatalf("run numbers or launch ids fell")
+		t.Fatalf("the last run number or launch ID decreased")
 	}
 	c.lastRun, c.lastLaunch = s.LastRun, s.LastLaunch
 }
@@ -416,7 +420,7 @@ func (c *transitionChecker) checkTarget(t testingT, ref saltpeter.TargetRef, cur
 	t.Helper()
 	if current.nonce != nil {
 		if first, ok := c.granted[ref]; ok && first != *current.nonce {
-			t.Fatalf("%v was granted to two", ref)
+			t.Fatalf("%v was granted to two different nonces", ref)
 		}
 		c.granted[ref] = *current.nonce
 	}
@@ -429,20 +433,20 @@ func (c *transitionChecker) checkTarget(t testingT, ref saltpeter.TargetRef, cur
 	case previous.State.Final() && !previous.hasFlag(flagAssumed):
 		if current.State != previous.State || current.Code != previous.Code || current.hasFlag(flagAssumed) ||
 			current.EndedMillis != previous.EndedMillis {
-			t.Fatalf("the confirmed outcome of %v changed: %+v, %+v", ref, previous, current)
+			t.Fatalf("the confirmed outcome of %v changed from %+v to %+v", ref, previous, current)
 		}
 	case previous.State.Final() && (current.State != previous.State || !current.hasFlag(flagAssumed)):
 		if previous.GrantedMillis == 0 || current.hasFlag(flagAssumed) || !current.hasFlag(flagReplaced) ||
 			current.EndedMillis != previous.EndedMillis {
-			t.Fatalf("the assumed outcome of %v changed: %+v, %+v", ref, previous, current)
+			t.Fatalf("the assumed outcome of %v changed in an invalid way from %+v to %+v", ref, previous, current)
 		}
 	case !isReachableState(previous.State, current.State):
-		t.Fatalf("%v went from %s to %s", ref, previous.State, current.State)
+		t.Fatalf("%v made an invalid transition from %s to %s", ref, previous.State, current.State)
 	}
 	if current.NextSeq < previous.NextSeq ||
 		current.StoredBytes+current.TruncatedBytes < previous.StoredBytes+previous.TruncatedBytes ||
 		current.TruncatedBytes < previous.TruncatedBytes {
-		t.Fatalf("output of %v shrank: %+v, %+v", ref, previous, current)
+		t.Fatalf("output of %v shrank from %+v to %+v", ref, previous, current)
 	}
 	if previous.GrantedMillis != 0 && current.GrantedMillis != previous.GrantedMillis {
 		t.Fatalf("%v was granted twice", ref)
@@ -466,7 +470,7 @@ func checkOutput(t testingT, store *Store, accepted map[saltpeter.TargetRef][]by
 		}
 		if !ok || (r.OutputDropped && r.outputSize() == 0) {
 			if stat, ok := store.Output().Stat(outputKeyOf(ref)); ok {
-				t.Fatalf("output of %v, which was dropped, is there: %+v", ref, stat)
+				t.Fatalf("output of deleted target %v is still stored: %+v", ref, stat)
 			}
 			continue
 		}
@@ -486,16 +490,16 @@ func checkSameTargets(t testingT, a, b *state) {
 	for _, r := range a.runs.all() {
 		other, ok := b.runs.Get(r.Num)
 		if !ok || other.numTargets() != r.numTargets() {
-			t.Fatalf("run %d is another", r.Num)
+			t.Fatalf("run %d is missing or has a different number of targets", r.Num)
 		}
 		for i := range r.numTargets() {
 			x, y := *r.targetAt(i), *other.targetAt(i)
 			if (x.nonce == nil) != (y.nonce == nil) || (x.nonce != nil && *x.nonce != *y.nonce) {
-				t.Fatalf("target %d of run %d has another winner", i, r.Num)
+				t.Fatalf("target %d of run %d has a different nonce", i, r.Num)
 			}
 			x.nonce, y.nonce = nil, nil
 			if x != y {
-				t.Fatalf("target %d of run %d: %+v and %+v", i, r.Num, x, y)
+				t.Fatalf("target %d of run %d differs: %+v vs. %+v", i, r.Num, x, y)
 			}
 		}
 	}

@@ -13,11 +13,11 @@ func TestKnownFailureLastsUntilNextSuccess(t *testing.T) {
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 	markKnown := &MarkKnown{Job: "j", Remark: "disk is ordered"}
 	if r, rejected := h.apply(markKnown).(*Refusal); !rejected || r.Code != saltpeter.CodeConflict {
-		t.Errorf("a job that has no run: %+v", r)
+		t.Errorf("job without runs: got %+v, want a refusal with CodeConflict", r)
 	}
 	h.runToEnd("j", 0)
 	if r, rejected := h.apply(markKnown).(*Refusal); !rejected || !strings.Contains(r.Message, "does not fail") {
-		t.Errorf("a job that is ok: %+v", r)
+		t.Errorf("job that is ok: got %+v, want a refusal with \"does not fail\"", r)
 	}
 	h.runToEnd("j", 1)
 	mustAccept(t, h.apply(markKnown))
@@ -25,18 +25,18 @@ func TestKnownFailureLastsUntilNextSuccess(t *testing.T) {
 	h.runToEnd("j", 1)
 	if got := h.jobStatus("j").Known; got == nil || got.Remark != "disk is ordered" || got.Actor != "tester" ||
 		got.Millis == 0 {
-		t.Fatalf("after another failure: %+v", got)
+		t.Fatalf("after another failure: Known = %+v, want its remark, actor and time kept", got)
 	}
 	s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if j, _ := s.jobs.Get("j"); j.KnownFailure == nil || *j.KnownFailure != *h.jobStatus("j").Known {
-		t.Errorf("in a snapshot: %+v", j.KnownFailure)
+		t.Errorf("after a snapshot: KnownFailure = %+v, want it unchanged", j.KnownFailure)
 	}
 	h.runToEnd("j", 0)
 	if got := h.jobStatus("j").Known; got != nil {
-		t.Errorf("after a success: %+v", got)
+		t.Errorf("after a success: Known = %+v, want nil", got)
 	}
 	h.runToEnd("j", 1)
 	mustAccept(t, h.apply(markKnown))
@@ -48,6 +48,6 @@ func TestKnownFailureLastsUntilNextSuccess(t *testing.T) {
 	}
 	if h.jobStatus("j").Known != nil || eventCounts[saltpeter.EventKnownFailureSet] != 2 ||
 		eventCounts[saltpeter.EventKnownFailureCleared] != 2 {
-		t.Errorf("%+v, %v", h.jobStatus("j").Known, eventCounts)
+		t.Errorf("Known = %+v, event counts = %v; want nil, 2 set and 2 cleared", h.jobStatus("j").Known, eventCounts)
 	}
 }

@@ -18,7 +18,7 @@ func TestMarkLateRaisesOneAlert(t *testing.T) {
 	lateRuns := func() []uint64 { return h.store.View().LateRuns(h.now, 9) }
 	h.now = r.Tick*1000 + 3599_000
 	if got := lateRuns(); len(got) != 0 {
-		t.Fatalf("late before its time: %v", got)
+		t.Fatalf("late runs before the deadline = %v, want none", got)
 	}
 	mustAccept(t, h.applyAsLeader(&MarkLate{Runs: []uint64{r.Num, 99}}))
 	h.assertAlerts()
@@ -29,7 +29,7 @@ func TestMarkLateRaisesOneAlert(t *testing.T) {
 	}
 	h.assertAlerts("alert-raised late j ops")
 	if e := h.store.View().Told()[0]; int64(e.Code) != r.Tick || len(lateRuns()) != 0 {
-		t.Errorf("%+v, late %v", e, lateRuns())
+		t.Errorf("alert = %+v, late runs = %v; want the run's tick and no late runs left", e, lateRuns())
 	}
 	h.now += 2 * 3600_000
 	_, launch = h.launchRetry(r.Num)
@@ -57,7 +57,7 @@ func TestRunThatFinishesLateRaisesAlert(t *testing.T) {
 	h.assertAlerts()
 	run(61_900, false)
 	if e := h.store.View().Told()[0]; e.Text != "finished 2s late" {
-		t.Errorf("%+v", e)
+		t.Errorf("alert = %+v, want text \"finished 2s late\"", e)
 	}
 	want := []string{"alert-raised late j ops"}
 	run(70_000, true)
@@ -73,11 +73,11 @@ func TestRunThatFinishesLateRaisesAlert(t *testing.T) {
 	want = append(want, "alert-raised late j ops", "alert-ended late j ops")
 	h.assertAlerts(want...)
 	if e := h.store.View().Told()[len(want)-1]; e.Text != "finished 11s late" {
-		t.Errorf("%+v", e)
+		t.Errorf("alert = %+v, want text \"finished 11s late\"", e)
 	}
 	run(7200_000, false)
 	if e := h.store.View().Told()[len(want)]; e.Text != "finished 1h59m late" {
-		t.Errorf("%+v", e)
+		t.Errorf("alert = %+v, want text \"finished 1h59m late\"", e)
 	}
 }
 
@@ -104,7 +104,7 @@ func TestSetAlertsNotifiesOncePerChange(t *testing.T) {
 		return a.Name == "all" && a.Millis != 0
 	})
 	if remaining != 1 {
-		t.Errorf("%d are left", remaining)
+		t.Errorf("%d alerts remain, want 1", remaining)
 	}
 	mustReject(t, h.applyAsLeader(&SetAlerts{Alerts: make([]saltpeter.Alert, maxClusterAlerts+1)}),
 		saltpeter.CodeTooLarge)

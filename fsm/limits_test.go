@@ -62,7 +62,7 @@ func TestManualRunLimits(t *testing.T) {
 	mustReject(t, start(), saltpeter.CodeTooMany)
 	h.now += 1000
 	if res := h.claim("j", t0+1); res.Skip != saltpeter.SkipOverlap {
-		t.Errorf("%+v", res)
+		t.Errorf("claim = %+v, want SkipOverlap", res)
 	}
 }
 
@@ -77,11 +77,11 @@ func TestLimitsAreDocumented(t *testing.T) {
 		"`allow_overlap` | 10,000, on a million machines", "but at least 100 runs",
 	} {
 		if !strings.Contains(string(page), line) {
-			t.Errorf("there is no line with: %s", line)
+			t.Errorf("docs have no line containing: %s", line)
 		}
 	}
 	if maxOpenWindows != 20_000 || maxPatternWindows != 200 || maxIdempotencyKeys != 500_000 ||
 		maxActiveRunsLimit != 10_000 || minActiveRunsLimit != 100 {
-		t.Error("a limit changed: write it into docs/limits.md, and here")
+		t.Error("a limit changed: update docs/limits.md and this test")
 	}
 }

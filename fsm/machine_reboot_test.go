@@ -35,7 +35,7 @@ func TestRebootConfirmsFailureAndSchedulesRetry(t *testing.T) {
 		if from == saltpeter.Lost {
 			h.endTargets(launch, asLost)
 			if a := h.run(r.Num).Attempt; a.RetryMillis != 0 || a.Dropped == "" {
-				t.Fatalf("a lost machine is tried again: %+v", a)
+				t.Fatalf("attempt = %+v, want the retry of a lost machine dropped", a)
 			}
 		} else {
 			h.requestGrant(launch, 0, 1)
@@ -49,14 +49,14 @@ func TestRebootConfirmsFailureAndSchedulesRetry(t *testing.T) {
 		lacksStartTime := got.StartedMillis == 0 && from != saltpeter.Lost
 		if got.State != saltpeter.Failed || got.Presumed || got.Code != 137 || got.Text != "restarted" ||
 			lacksStartTime || run.State != saltpeter.RunFailed {
-			t.Errorf("%s: %+v, %s", from, got, run.State)
+			t.Errorf("%s: target = %+v, run is %s; want a confirmed failure with code 137", from, got, run.State)
 		}
 		if a := run.Attempt; a.RetryMillis == 0 || a.Dropped != "" {
-			t.Errorf("%s: it is not tried again: %+v", from, a)
+			t.Errorf("%s: attempt = %+v, want a retry scheduled", from, a)
 		}
 		h.requestGrantWithBootID(launch, "another")
 		if h.target(ref).TwoHosts {
-			t.Errorf("%s: the machine that was restarted counts as two", from)
+			t.Errorf("%s: the rebooted machine is marked as two hosts", from)
 		}
 	}
 }
@@ -80,7 +80,7 @@ func TestRebootIsIgnoredForTwoHostsAndOldRules(t *testing.T) {
 		}
 		h.endByReboot(targetRef(launch, 0), saltpeter.Granted)
 		if h.target(targetRef(launch, 0)).State != saltpeter.Granted {
-			t.Errorf("%s: it has ended", name)
+			t.Errorf("%s: the reboot ended the target, want it still granted", name)
 		}
 	}
 }
@@ -105,6 +105,6 @@ func TestDoubtfulFiltersByEndTime(t *testing.T) {
 		return true
 	})
 	if found != 2 {
-		t.Errorf("%d runs were found", found)
+		t.Errorf("found %d runs, want 2", found)
 	}
 }

@@ -90,7 +90,7 @@ func (m *openFailureModel) check(t testingT, s *state) {
 			}
 			failure, _ := s.openFailures.Get(openFailure{Job: r.Job, Machine: tgt.machine.Value()})
 			if failure.ConfirmedRun < r.Num {
-				t.Fatalf("%s was %s in %s and not ok since, and the job owes it %+v",
+				t.Fatalf("%s was %s in %s and not ok since, but its open failure is %+v",
 					tgt.machine.Value(), tgt.State, r.ID, failure)
 			}
 		}
@@ -102,15 +102,15 @@ func (m *openFailureModel) check(t testingT, s *state) {
 		yielded := s.rulesActive(CodeRules5) && first != 0 && first < failure.LastRun
 		if !ok || (failure.ConfirmedRun > failure.LastRun && !m.overwritten[failure.Job] && !yielded) ||
 			failure.LastRun > s.LastRun {
-			t.Fatalf("%+v is owed by %+v", failure, j)
+			t.Fatalf("open failure %+v has no job or inconsistent run numbers; job = %+v", failure, j)
 		}
 		if num := m.newestClearingRun(failure.Job, failure.Machine); num >= failure.LastRun {
-			t.Fatalf("%+v is owed, and run %d was ok", failure, num)
+			t.Fatalf("failure %+v is still open although run %d cleared it", failure, num)
 		}
 	}
 	for _, j := range s.jobs.Values() {
 		if r, ok := s.runs.Get(j.StatusRun); ok && r.State == saltpeter.RunOK && s.newestFailedRun(j.Name) != 0 {
-			t.Fatalf("job %s owes %+v, and its last word is run %d, which is ok",
+			t.Fatalf("job %s has open failures %+v, but its status run %d is ok",
 				j.Name, s.openFailuresOf(j.Name), r.Num)
 		}
 	}

@@ -18,7 +18,7 @@ func (h *harness) launchManually(job string, named []string, matched ...string) 
 	res := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: job, Key: fmt.Sprint("k", h.index), Machines: named}})
 	started, ok := res.(RunStarted)
 	if !ok {
-		h.t.Fatalf("start on %v: %+v", named, res)
+		h.t.Fatalf("start on %v = %+v, want RunStarted", named, res)
 	}
 	if named != nil {
 		matched = named
@@ -33,7 +33,8 @@ func (h *harness) assertFailing(job string, statusRun uint64, machines ...string
 	h.t.Helper()
 	got := h.store.state.failingMachines(job)
 	if !slices.Equal(got, machines) || (statusRun != 0 && h.jobStatus(job).LastEnd.Num != statusRun) {
-		h.t.Fatalf("%s fails on %v, by %+v; want %v, by %d", job, got, h.jobStatus(job).LastEnd, machines, statusRun)
+		h.t.Fatalf("%s fails on %v with status run %+v; want %v and run %d",
+			job, got, h.jobStatus(job).LastEnd, machines, statusRun)
 	}
 }
 
@@ -59,7 +60,8 @@ func TestOpenFailureIsClearedOnlyOnItsMachine(t *testing.T) {
 	h.endTargets(first, 0, 1)
 	h.endTargets(h.launchManually("j", []string{"m1"}), 0)
 	if got := h.run(first.Run); !got.TriedAgain() || h.lastEventSuccess() != "no" || h.parentRunIDs("b") != nil {
-		t.Fatalf("after a run on the healthy machine: %+v, ok: %s", got.Attempt, h.lastEventSuccess())
+		t.Fatalf("after a run on the healthy machine: attempt = %+v, success = %s; want a retry and no",
+			got.Attempt, h.lastEventSuccess())
 	}
 	h.now += 300_000
 	next, launch := h.launchRetry(first.Run)
@@ -73,11 +75,12 @@ func TestOpenFailureIsClearedOnlyOnItsMachine(t *testing.T) {
 	h.assertFailing("j", fixed.Run)
 	h.assertAlerts("alert-raised failed j ops", "alert-ended failed j ops")
 	if got := h.parentRunIDs("b"); h.lastEventSuccess() != "yes" || len(got) != 1 || got[0] != h.run(fixed.Run).ID {
-		t.Fatalf("once the machine that failed has succeeded: %s, after %v", h.lastEventSuccess(), got)
+		t.Fatalf("after the failed machine succeeded: success = %s, b after %v; want yes and one start",
+			h.lastEventSuccess(), got)
 	}
 	h.endTargets(h.launchManually("j", []string{"m1"}), 0)
 	if h.lastEventSuccess() != "no" || len(h.parentRunIDs("b")) != 1 {
-		t.Error("a run on a machine of a job that is ok counts as a success of the whole")
+		t.Error("a single-machine run of a healthy job counted as a success of the whole job")
 	}
 }
 
@@ -94,18 +97,18 @@ func TestRetrySkipsClearedFailures(t *testing.T) {
 	h.now += 300_000
 	next, launch := h.launchRetry(first.Run)
 	if !slices.Equal(next.Machines, []string{"m3"}) {
-		t.Fatalf("tried again on %v", next.Machines)
+		t.Fatalf("retry machines = %v, want [m3]", next.Machines)
 	}
 	h.endTargets(launch, 0)
 	if h.run(next.Num).Text != "3 of 3 machines ok, after a retry" || h.lastEventSuccess() != "yes" {
-		t.Errorf("%+v", h.run(next.Num))
+		t.Errorf("retry = %+v, want 3 of 3 machines ok and a success event", h.run(next.Num))
 	}
 	first = h.launchManually("j", nil, "m1", "m2")
 	h.endTargets(first, 0, 1)
 	h.endTargets(h.launchManually("j", []string{"m2"}), 0)
 	if a := h.run(first.Run).Attempt; a.RetryMillis != 0 || a.Dropped != nothingToRetryText ||
 		h.lastEventSuccess() != "yes" {
-		t.Errorf("%+v, %s", a, h.lastEventSuccess())
+		t.Errorf("attempt = %+v, success = %s; want nothing to retry and yes", a, h.lastEventSuccess())
 	}
 	h.assertAlerts()
 }
@@ -122,12 +125,12 @@ func TestOpenFailureIsClearedBeforeItsRunEnds(t *testing.T) {
 	h.report(targetRef(long, 1), 1, resultUpdate(1, 1))
 	h.endTargets(h.launchManually("j", []string{"m2"}), 0)
 	if h.lastEventSuccess() != "no" {
-		t.Fatal("the long run has not ended")
+		t.Fatal("a success was reported before the long run ended")
 	}
 	h.report(targetRef(long, 0), 1, resultUpdate(1, 0))
 	if r := h.run(long.Run); r.State != saltpeter.RunFailed || r.TriedAgain() || h.lastEventSuccess() != "yes" ||
 		h.jobStatus("j").LastEnd.State != saltpeter.RunOK {
-		t.Errorf("%+v, %s", r, h.lastEventSuccess())
+		t.Errorf("run = %+v, success = %s; want it failed without a retry, and the job ok", r, h.lastEventSuccess())
 	}
 	h.assertAlerts()
 }
@@ -216,7 +219,7 @@ func TestOpenFailuresAfterNextRun(t *testing.T) {
 			h.assertFailing("j", 0, c.want...)
 			s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
 			if err != nil || !slices.Equal(s.failingMachines("j"), c.want) {
-				t.Errorf("in a snapshot: %v, %v", s.failingMachines("j"), err)
+				t.Errorf("after a snapshot: wrong failing machines %v, err = %v", s.failingMachines("j"), err)
 			}
 		})
 	}
@@ -240,7 +243,7 @@ func TestLateResultClearsOnlyItsOwnFailure(t *testing.T) {
 	h.assertFailing("j", next.Num)
 	h.assertAlerts("alert-raised failed j ops", "alert-ended failed j ops")
 	if got := h.parentRunIDs("b"); len(got) != 1 {
-		t.Errorf("started after %v", got)
+		t.Errorf("b started after %v, want one start", got)
 	}
 	first = h.launchManually("j", nil, "m1", "m2")
 	h.endTargets(first, 0, asLost)
@@ -249,7 +252,7 @@ func TestLateResultClearsOnlyItsOwnFailure(t *testing.T) {
 	h.report(targetRef(first, 1), 2, resultUpdate(1, 0))
 	h.assertFailing("j", 0, "m2")
 	if !h.run(newer.Run).TriedAgain() {
-		t.Error("the newer failure was taken for settled")
+		t.Error("the late result canceled the retry of the newer failure")
 	}
 }
 
@@ -311,7 +314,7 @@ func TestMissedStartAlertEndsWithWholeJobSuccess(t *testing.T) {
 	h.endTargets(h.launchManually("j", []string{"m1"}), 0)
 	h.assertAlerts("alert-raised missed j ops")
 	if got := h.parentRunIDs("b"); !slices.Equal(got, []string{h.run(before.Run).ID}) {
-		t.Errorf("started after %v, not after the run that was ok", got)
+		t.Errorf("b started after %v, want only after the successful run", got)
 	}
 	h.endTargets(h.launchManually("j", nil, "m1"), 0)
 	h.assertAlerts("alert-raised missed j ops", "alert-ended missed j ops")

@@ -48,18 +48,18 @@ func TestOutputChunksHaveBoundedStorage(t *testing.T) {
 			sample := newChunk(1)
 			if size := sample.Skipped + uint64(len(sample.Data)); resp.Next != sent+1 ||
 				got.Stored+got.LeftOut != sent*size {
-				t.Errorf("%d pieces of %d bytes: next %d, %d stored, %d left out",
+				t.Errorf("%d chunks of %d bytes: next %d, %d stored, %d left out; want all accounted for",
 					sent, size, resp.Next, got.Stored, got.LeftOut)
 			}
 			maxGrowth := int64(maxStoredChunks(job)*45 + MaxStoredOutput(job))
 			if growth := h.outputBytesOnDisk() - before; growth > maxGrowth {
-				t.Errorf("the store grew by %d bytes, more than %d", growth, maxGrowth)
+				t.Errorf("the store grew by %d bytes, want at most %d", growth, maxGrowth)
 			}
 			if r := h.store.state.mutableRun(ref.Run); int64(r.outputSize()) != h.outputBytesOnDisk()-before {
-				t.Errorf("%d bytes are counted of %d on disk", r.outputSize(), h.outputBytesOnDisk()-before)
+				t.Errorf("outputSize = %d, want the %d bytes on disk", r.outputSize(), h.outputBytesOnDisk()-before)
 			}
 			if resp := h.report(ref, 1, resultUpdate(sent+1, 0)); !resp.Done {
-				t.Errorf("the result is not taken: %+v", resp)
+				t.Errorf("response to the result = %+v, want Done", resp)
 			}
 		})
 	}
@@ -79,7 +79,7 @@ func TestOutputChunksOfCorrectWrapperAreAllStored(t *testing.T) {
 		h.report(ref, 1, outputUpdate(seq, "x"))
 	}
 	if got := h.target(ref); got.LeftOut != 0 || got.Stored != uint64(job.OutputLimit)*3/2 {
-		t.Errorf("%+v", got)
+		t.Errorf("target = %+v, want all output stored and none left out", got)
 	}
 }
 
@@ -98,17 +98,18 @@ func TestChunkOverheadCountsTowardOutputTotal(t *testing.T) {
 				want = 1
 			}
 			if r.outputSize() != want || h.store.state.outputBytes != want {
-				t.Errorf("%d bytes for the run, %d in all, want %d", r.outputSize(), h.store.state.outputBytes, want)
+				t.Errorf("output size = %d for the run and %d in total, want %d",
+					r.outputSize(), h.store.state.outputBytes, want)
 			}
 			s, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), eagerPacking)
 			if err != nil || s.outputBytes != want {
-				t.Errorf("after a snapshot %d, want %d: %v", s.outputBytes, want, err)
+				t.Errorf("after a snapshot: outputBytes = %d, want %d (err = %v)", s.outputBytes, want, err)
 			}
 			h.report(ref, 1, resultUpdate(3, 0))
 			a := &applier{s: h.store.state, env: &Envelope{}, effects: (*storeEffects)(h.store)}
 			a.dropRun(h.store.state.mutableRun(ref.Run))
 			if h.store.state.outputBytes != 0 {
-				t.Errorf("%d bytes are counted once the run is gone", h.store.state.outputBytes)
+				t.Errorf("outputBytes = %d after the run was deleted, want 0", h.store.state.outputBytes)
 			}
 		})
 	}
@@ -125,7 +126,7 @@ func TestSettledMatchesStartTarget(t *testing.T) {
 		return h.store.View().DecidedGrant(request.Ref, &request.Sight, request.Nonce)
 	}
 	if _, ok := settled(1); ok {
-		t.Fatal("a start that can be granted is settled")
+		t.Fatal("DecidedGrant decided a request that can still be granted")
 	}
 	h.requestGrant(launch, 0, 1)
 	steps := []func(){
@@ -139,18 +140,19 @@ func TestSettledMatchesStartTarget(t *testing.T) {
 		for _, nonce := range []byte{1, 2} {
 			got, ok := settled(nonce)
 			if want := h.requestGrant(launch, 0, nonce); !ok || got != want {
-				t.Errorf("step %d, nonce %d: %+v (%t), the entry says %+v", i, nonce, got, ok, want)
+				t.Errorf("step %d, nonce %d: DecidedGrant = %+v, %t; want %+v as from StartTarget",
+					i, nonce, got, ok, want)
 			}
 		}
 	}
 	other := newGrantRequest(launch, 0, 2)
 	other.Sight.BootID = "another"
 	if _, ok := h.store.View().DecidedGrant(other.Ref, &other.Sight, other.Nonce); ok {
-		t.Error("nobody notes a second host")
+		t.Error("DecidedGrant decided a request from a second host, which must be recorded")
 	}
 	other.Sight.Machine = "n"
 	if got, ok := h.store.View().DecidedGrant(other.Ref, &other.Sight, other.Nonce); !ok ||
 		got.Refusal != rejectUnknownLaunch {
-		t.Errorf("another machine: %+v", got)
+		t.Errorf("another machine: DecidedGrant = %+v, want rejectUnknownLaunch", got)
 	}
 }

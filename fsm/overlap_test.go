@@ -29,18 +29,18 @@ func TestOverlapMachineSkipsOnlyBusyMachine(t *testing.T) {
 	for i := range int64(2) {
 		r, launch := h.launchRun("j", t0+2+i, "a", "b", "c")
 		if got := h.targetStates(r.Num); !slices.Equal(got, []string{"a launched", "b launched", "c overlap"}) {
-			t.Fatalf("%v", got)
+			t.Fatalf("targets = %v, want a and b launched and c skipped for overlap", got)
 		}
 		h.endTargets(launch, 0, 0)
 		if got := h.run(r.Num); got.State != saltpeter.RunOK ||
 			h.target(saltpeter.TargetRef{Run: r.Num, Target: 2}).Text != first.ID+" still goes on here" {
-			t.Fatalf("%+v", got)
+			t.Fatalf("run = %+v, want it ok with the skipped target naming the first run", got)
 		}
 	}
 	emptyRun, _ := h.launchRun("j", t0+4, "c")
 	if got := h.run(emptyRun.Num); got.State != saltpeter.RunNoTargets ||
 		got.Text != "the job still runs on every machine that matched" {
-		t.Errorf("%s: %s", got.State, got.Text)
+		t.Errorf("run is %s (%s), want no-targets because every machine is busy", got.State, got.Text)
 	}
 	h.applyAsLeader(&EndTargets{
 		Run: launch.Run, Ends: []saltpeter.TargetEnd{{Target: 2, From: saltpeter.Granted, State: saltpeter.Lost}},
@@ -48,12 +48,12 @@ func TestOverlapMachineSkipsOnlyBusyMachine(t *testing.T) {
 	h.report(targetRef(launch, 2), 3, saltpeter.Update{Kind: saltpeter.UpdateStarted}) // c reconnects
 	afterReconnect, _ := h.launchRun("j", t0+5, "c")
 	if got := h.targetStates(afterReconnect.Num); !slices.Equal(got, []string{"c overlap"}) {
-		t.Errorf("of one that came back: %v", got)
+		t.Errorf("reconnected machine: targets = %v, want [c overlap]", got)
 	}
 	h.report(targetRef(launch, 2), 3, resultUpdate(1, 0))
 	last, _ := h.launchRun("j", t0+6, "c")
 	if got := h.targetStates(last.Num); !slices.Equal(got, []string{"c launched"}) {
-		t.Errorf("afterwards: %v", got)
+		t.Errorf("after the command ended: targets = %v, want [c launched]", got)
 	}
 }
 
@@ -101,7 +101,7 @@ func TestOverlapSkipsTickOnlyIfWholeJobIsBusy(t *testing.T) {
 			c.setup(h)
 			h.now += c.elapsedMillis
 			if got := h.claim("j", h.now/1000); (got.Skip == saltpeter.SkipOverlap) != c.skipped {
-				t.Errorf("%+v", got)
+				t.Errorf("claim = %+v, want SkipOverlap only if the whole job is busy", got)
 			}
 		})
 	}
@@ -139,7 +139,7 @@ func TestBatchesStopAfterFailures(t *testing.T) {
 			next := h.applyAsLeader(&LaunchBatch{Run: num, Batch: 1}).(BatchLaunched).Launch
 			again := h.applyAsLeader(&LaunchBatch{Run: num, Batch: 1}).(BatchLaunched).Launch
 			if (again == nil) != (next == nil) || (next == nil) != test.stops {
-				t.Fatalf("%+v, again %+v", next, again)
+				t.Fatalf("next batch = %+v, repeated = %+v; want both nil only if the run stops", next, again)
 			}
 			if !test.stops {
 				return
@@ -147,7 +147,8 @@ func TestBatchesStopAfterFailures(t *testing.T) {
 			last := h.target(saltpeter.TargetRef{Run: num, Target: 3})
 			if r := h.run(num); r.State != saltpeter.RunFailed || last.State != saltpeter.NotStarted ||
 				!strings.Contains(last.Text, "stop_after_failures: "+test.limit.String()) {
-				t.Errorf("%s, %+v", r.State, last)
+				t.Errorf("run is %s, last target = %+v; want failed, and not started by stop_after_failures",
+					r.State, last)
 			}
 		})
 	}
@@ -178,7 +179,7 @@ func TestUnmatchedMachinesDoNotCount(t *testing.T) {
 				// Under the old rules, the proposer sends NotStarted instead.
 				if test.state == saltpeter.NotStarted {
 					if got := h.target(targetRef(launch, int(target))); got.State != saltpeter.Launched {
-						t.Errorf("older programs don't know that state: %+v", got)
+						t.Errorf("target = %+v, want Unmatched ignored under the old rules", got)
 					}
 					h.applyAsLeader(&EndTargets{
 						Run: launch.Run,
@@ -193,13 +194,13 @@ func TestUnmatchedMachinesDoNotCount(t *testing.T) {
 			h.endTargets(launch, 0)
 			got := h.run(r.Num)
 			if b := h.target(targetRef(launch, 1)); b.State != test.state || b.Text != "no" || got.State != test.run {
-				t.Errorf("by a wrapper's launch: %s, %+v", got.State, b)
+				t.Errorf("with a wrapper: wrong state for the run (%s) or the unmatched target %+v", got.State, b)
 			}
 			r, launch = h.launchRun("j", t0+2, "c")
 			end(launch, 0)
 			if got := h.run(r.Num); test.run == saltpeter.RunOK &&
 				(got.State != saltpeter.RunNoTargets || got.Text != "no machine matched by its own data") {
-				t.Errorf("alone: %s, %s", got.State, got.Text)
+				t.Errorf("only machine unmatched: run is %s (%s), want no-targets", got.State, got.Text)
 			}
 			_, launch = h.launchRun("j", t0+3, "d")
 			h.requestGrant(launch, 0, 9)
@@ -207,7 +208,7 @@ func TestUnmatchedMachinesDoNotCount(t *testing.T) {
 				Kind: saltpeter.UpdateDeclined, Cause: saltpeter.EndUnmatched, Text: "no",
 			})
 			if d := h.target(targetRef(launch, 0)); d.State != test.state {
-				t.Errorf("by Salt alone: %+v", d)
+				t.Errorf("declined as unmatched: target has the wrong state: %+v", d)
 			}
 		})
 	}

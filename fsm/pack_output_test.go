@@ -46,7 +46,7 @@ func newPackFixture(t *testing.T, outputTotal int64) packFixture {
 		}
 	}
 	if parts, wait, err := h.store.BuildOutputPackParts(r.Num); parts != nil || !wait || err != nil {
-		t.Fatalf("a run that goes on: %d parts, wait is %t, %v", len(parts), wait, err)
+		t.Fatalf("active run: got %d parts, wait = %t, err = %v; want no parts and wait", len(parts), wait, err)
 	}
 	h.applyAsLeader(&EndTargets{
 		Run: r.Num, Ends: []saltpeter.TargetEnd{{Target: 9, From: saltpeter.Started, State: saltpeter.Lost}},
@@ -57,7 +57,7 @@ func newPackFixture(t *testing.T, outputTotal int64) packFixture {
 func (f packFixture) buildParts() []PackPart {
 	whole, _, err := f.store.BuildOutputPackParts(f.first.Run)
 	if err != nil || len(whole) != 1 {
-		f.t.Fatalf("%d parts: %v", len(whole), err)
+		f.t.Fatalf("got %d parts, err = %v; want 1 part", len(whole), err)
 	}
 	return splitPackParts(whole, 200)
 }
@@ -87,7 +87,7 @@ func (f packFixture) assertOutput(keys int, first, lost string) {
 	counted := int64(f.store.state.outputBytes + f.store.state.PackDraft.Bytes)
 	// The sizes are not compared after a restore, because restored output has longer keys.
 	if u := f.store.Output().Usage(); u.Keys != keys || (r.OutputKey == 0 && u.Live != counted) {
-		f.t.Errorf("%d keys, want %d; %d bytes live and %d are counted", u.Keys, keys, u.Live, counted)
+		f.t.Errorf("got %d keys, want %d; %d bytes are live, %d counted", u.Keys, keys, u.Live, counted)
 	}
 }
 
@@ -203,7 +203,7 @@ func TestDiskSizeRaisesOnlyDefaultOutputTotal(t *testing.T) {
 		h.configure(settings)
 		if s := h.store.state; s.outputLimitFor(&Retain{Output: 3 * defaultTotal}) != c.want ||
 			s.outputLimitFor(&Retain{Output: 5}) != 5 {
-			t.Errorf("%T with %s: %d bytes may stay",
+			t.Errorf("%T with %s: output limit = %d, want only the default total raised",
 				c.rules, c.written, s.outputLimitFor(&Retain{Output: 3 * defaultTotal}))
 		}
 	}

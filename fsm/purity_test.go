@@ -40,7 +40,7 @@ func TestApplyIsPure(t *testing.T) {
 		src[name] = string(b)
 	}
 	if len(src) < 10 {
-		t.Fatalf("read only %d files", len(src))
+		t.Fatalf("read %d source files, want at least 10", len(src))
 	}
 	for _, v := range purityViolations(t, src) {
 		t.Error(v)

@@ -23,7 +23,7 @@ func newHarnessWithQueuedRun(t *testing.T, queue string) (h *harness, launch *sa
 	h.now += 1000
 	res := h.claim("j", t0+2)
 	if r := h.run(res.Run); r.State != saltpeter.RunClaimed || r.Tick != t0+2 || h.store.View().Held(r.Num) == nil {
-		t.Fatalf("%+v", r)
+		t.Fatalf("run = %+v, want it claimed for t0+2 and held", r)
 	}
 	return h, launch, res.Run
 }
@@ -32,7 +32,7 @@ func TestQueueHoldsOneRun(t *testing.T) {
 	h, launch, second := newHarnessWithQueuedRun(t, saltpeter.QueueWait)
 	h.now += 1000
 	if third := h.claim("j", t0+3); third.Skip != saltpeter.SkipOverlap {
-		t.Fatalf("%+v", third)
+		t.Fatalf("third claim = %+v, want SkipOverlap", third)
 	}
 	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}), saltpeter.CodeConflict)
 	mustReject(t, h.applyAsLeader(&SetTargets{Run: second, Attempt: "1", Last: true, Machines: []string{"a"}}),
@@ -45,7 +45,7 @@ func TestQueueHoldsOneRun(t *testing.T) {
 	r := h.run(second)
 	if def, _ := h.store.View().Definition(r.Digest); h.store.View().Held(second) != nil || r.Tick != t0+2 ||
 		def.Command != "another" {
-		t.Errorf("after the end of the first run the second is %+v with command %q", r, def.Command)
+		t.Errorf("second run = %+v with command %q, want it released with the edited command", r, def.Command)
 	}
 	mustAccept(t, h.applyAsLeader(&SetTargets{Run: second, Attempt: "1", Last: true, Machines: []string{"a"}}))
 }
@@ -63,7 +63,7 @@ func TestQueuedRunEndsIfJobCannotStart(t *testing.T) {
 		h.endTargets(launch, 0)
 		if r := h.run(second); r.State != saltpeter.RunNoTargets || r.Text == "" ||
 			h.store.state.mutableJob("j").FailureStreak != 0 {
-			t.Errorf("%s: it is %s %q after %d failures",
+			t.Errorf("%s: run is %s with %q, streak %d; want no-targets with a reason and streak 0",
 				name, r.State, r.Text, h.store.state.mutableJob("j").FailureStreak)
 		}
 	}
@@ -76,18 +76,18 @@ func TestQueueReplaceKillsPreviousRun(t *testing.T) {
 	first := h.run(launch.Run)
 	if !strings.Contains(first.KilledBy, h.run(second).ID) || first.State.Final() ||
 		h.store.View().Held(second) == nil {
-		t.Fatalf("%+v", first)
+		t.Fatalf("first run = %+v, want it being killed by the second, which is held", first)
 	}
 	h.report(targetRef(launch, 0), 1, saltpeter.Update{
 		Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill,
 	})
 	if got := h.run(launch.Run); got.State != saltpeter.RunKilled || h.store.state.mutableJob("j").FailureStreak != 1 ||
 		(got.Attempt != nil && got.Attempt.RetryMillis != 0) {
-		t.Errorf("it is %s, after %d failures: %+v",
+		t.Errorf("run is %s, streak %d, attempt %+v; want killed, 1 and no retry",
 			got.State, h.store.state.mutableJob("j").FailureStreak, got.Attempt)
 	}
 	if h.store.View().Held(second) != nil || h.run(second).State != saltpeter.RunClaimed {
-		t.Error("the next one is still held")
+		t.Error("the second run is still held or no longer claimed")
 	}
 }
 
@@ -101,22 +101,22 @@ func TestNoRetryAfterStartWithin(t *testing.T) {
 	_, launch := h.launchRun("j", t0+1, "a")
 	if deadline, reason := h.store.View().StartBy(launch.Run); deadline != (t0+61)*1000 ||
 		!strings.Contains(reason, "1m") {
-		t.Errorf("it must start by %d: %s", deadline, reason)
+		t.Errorf("StartBy = %d, %s; want t0+61 and a reason naming 1m", deadline, reason)
 	}
 	h.endTargets(launch, 1)
 	first := h.run(launch.Run)
 	if first.Attempt == nil || first.Attempt.RetryMillis == 0 {
-		t.Fatalf("%+v", first.Attempt)
+		t.Fatalf("attempt = %+v, want a retry scheduled", first.Attempt)
 	}
 	h.now = first.Attempt.RetryMillis
 	h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run}})
 	retry, ok := h.store.View().RunByID(h.run(launch.Run).Attempt.Next)
 	if !ok {
-		t.Fatal("no retry")
+		t.Fatal("the retry run was not found")
 	}
 	mustAccept(t, h.applyAsLeader(&EndRun{Run: retry.Num, State: saltpeter.RunLaunchFailed, Text: "x"}))
 	if got := h.run(retry.Num).Attempt; got.RetryMillis != 0 || !strings.Contains(got.Dropped, "start_within") {
-		t.Errorf("%+v", got)
+		t.Errorf("attempt = %+v, want the retry dropped because of start_within", got)
 	}
 }
 
@@ -152,7 +152,7 @@ func TestAfterAllAndAfterFailure(t *testing.T) {
 	}{{"a", 0, 0}, {"a", 0, 0}, {"b", 0, 1}, {"b", 0, 1}, {"b", 1, 1}, {"a", 0, 2}} {
 		run(step.job, step.code)
 		if got := countRuns("both"); got != step.want {
-			t.Errorf("after step %d it has started %d times, want %d", i, got, step.want)
+			t.Errorf("after step %d: job both started %d times, want %d", i, got, step.want)
 		}
 		// End the job's own runs, so that they don't block its next start.
 		h.store.View().RunsOfJob("both", 0, func(r *saltpeter.Run) bool {
@@ -162,18 +162,18 @@ func TestAfterAllAndAfterFailure(t *testing.T) {
 	}
 	failed := run("a", 1)
 	if countRuns("ticket") != 0 {
-		t.Error("it starts while a retry is to come")
+		t.Error("ticket started while a retry is pending")
 	}
 	h.now = h.run(failed).Attempt.RetryMillis
 	h.applyAsLeader(&RetryRuns{Runs: []uint64{failed}})
 	retry, _ := h.store.View().RunByID(h.run(failed).Attempt.Next)
 	mustAccept(t, h.applyAsLeader(&EndRun{Run: retry.Num, State: saltpeter.RunLaunchFailed, Text: "x"}))
 	if countRuns("ticket") != 1 {
-		t.Errorf("after the last attempt it has started %d times", countRuns("ticket"))
+		t.Errorf("after the last attempt: ticket started %d times, want 1", countRuns("ticket"))
 	}
 	h.store.View().RunsOfJob("ticket", 0, func(r *saltpeter.Run) bool {
 		if r.Parent != retry.ID || r.Cause != saltpeter.CauseAfter {
-			t.Errorf("%+v", r)
+			t.Errorf("run = %+v, want CauseAfter and the retry as its parent", r)
 		}
 		return true
 	})
@@ -197,12 +197,12 @@ func TestMissedStartTriggersAfterFailureJobs(t *testing.T) {
 	h.store.View().RunsOfJob("ticket", 0, func(r *saltpeter.Run) bool {
 		n++
 		if r.Cause != saltpeter.CauseAfter || r.Parent != "" {
-			t.Errorf("%+v", r)
+			t.Errorf("run = %+v, want CauseAfter and no parent", r)
 		}
 		return true
 	})
 	if n != 1 {
-		t.Errorf("it has started %d times", n)
+		t.Errorf("the dependent job started %d times, want 1", n)
 	}
 }
 
@@ -222,7 +222,7 @@ func TestQueuedManualRunIgnoresPause(t *testing.T) {
 	h.endTargets(launch, 0)
 	mustAccept(t, h.applyAsLeader(&SetTargets{Run: second, Attempt: "1", Last: true, Machines: []string{"a"}}))
 	if launch := h.applyAsLeader(&LaunchBatch{Run: second}).(BatchLaunched).Launch; launch == nil {
-		t.Errorf("it is not launched: %+v", h.run(second))
+		t.Errorf("the queued manual run was not launched: %+v", h.run(second))
 	}
 }
 
@@ -255,17 +255,17 @@ func TestQueueIgnoresRunsOnOtherMachines(t *testing.T) {
 	h.applyAsLeader(&RetryRuns{Runs: []uint64{first.Run}})
 	retry, _ := h.store.View().RunByID(h.run(first.Run).Attempt.Next)
 	if h.run(other.Run).KilledBy != "" || h.store.View().Held(retry.Num) != nil {
-		t.Fatalf("a retry on %v has killed a run on c, or waits for it", retry.Machines)
+		t.Fatalf("a retry on %v killed or waits for the run on c", retry.Machines)
 	}
 	launchAndGrant(retry.Num, "a")
 	all := start("3")
 	if h.run(other.Run).KilledBy == "" || h.run(retry.Num).KilledBy == "" {
-		t.Error("a start on all machines replaces those on some")
+		t.Error("a start on all machines did not replace both partial runs")
 	}
 	h.report(targetRef(other, 0), 1, saltpeter.Update{
 		Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill,
 	})
 	if h.store.View().Held(all) == nil {
-		t.Error("it does not wait for the second of them")
+		t.Error("the start does not wait for the second replaced run")
 	}
 }

@@ -72,7 +72,7 @@ func TestReplaceKillsOnlyWhereItStarts(t *testing.T) {
 				t.Errorf("%s: kills on %q, want %q", name, got, want)
 			}
 			if killed := h.run(first.Run).KilledBy != ""; killed != (len(want) == len(all)) {
-				t.Errorf("%s: the whole run counts as killed: %t", name, killed)
+				t.Errorf("%s: whole run marked as killed = %t, want true only if all machines are", name, killed)
 			}
 		})
 	}
@@ -103,7 +103,7 @@ func TestReplaceWithNumberOfTargets(t *testing.T) {
 		second := h.run(h.startOn(nil, "m2", "m1"))
 		killed, rejected := len(h.machinesBeingKilled(first)) == 1, strings.Contains(second.Text, "still runs on m1")
 		if want := maintained == "m1"; rejected != want || killed == want {
-			t.Errorf("maintenance of %s: killed %t, and the start is %s with %q",
+			t.Errorf("maintenance of %s: killed %t, start is %s with %q; want rejected for m1, else a kill",
 				maintained, killed, second.State, second.Text)
 		}
 	}
@@ -121,7 +121,8 @@ func TestEditedJobIsResolvedAgainBeforeItReplaces(t *testing.T) {
 	def, _ := h.store.View().Definition(h.run(second).Digest)
 	killed := h.machinesBeingKilled(first)
 	if killed != nil || def.Command != "edited" || h.run(second).State != saltpeter.RunClaimed {
-		t.Errorf("kills on %q, and the start is %s with the command %q", killed, h.run(second).State, def.Command)
+		t.Errorf("kills on %q, start is %s with command %q; want no kills, claimed and edited",
+			killed, h.run(second).State, def.Command)
 	}
 }
 
@@ -137,6 +138,6 @@ func TestExpiredStartReplacesNothing(t *testing.T) {
 	h.now += j.StartWithin.Milliseconds()
 	h.resolveTo(second, "m1")
 	if killed := h.machinesBeingKilled(first); killed != nil || h.run(second).State != saltpeter.RunLaunchFailed {
-		t.Errorf("kills on %q, and the start is %s", killed, h.run(second).State)
+		t.Errorf("kills on %q, start is %s; want no kills and launch-failed", killed, h.run(second).State)
 	}
 }

@@ -28,7 +28,7 @@ func (h *harness) markLost(ref saltpeter.TargetRef) {
 		},
 	})
 	if got := h.target(ref); got.State != saltpeter.Lost || !got.Presumed {
-		h.t.Fatalf("%+v", got)
+		h.t.Fatalf("target = %+v, want it assumed lost", got)
 	}
 }
 
@@ -64,10 +64,10 @@ func TestReportDeclined(t *testing.T) {
 			got := h.target(ref)
 			if got.State != test.want || resp.Done != got.Done ||
 				got.Done != (test.want == saltpeter.NotStarted || test.want == saltpeter.Killed) {
-				t.Fatalf("%+v, answer %+v", got, resp)
+				t.Fatalf("target = %+v, response = %+v; wrong state or Done flag", got, resp)
 			}
 			if got.Done && (got.Code != test.want.Code() || got.Presumed || got.Won) {
-				t.Fatalf("%+v", got)
+				t.Fatalf("target = %+v, want its state's code, and neither Presumed nor Won", got)
 			}
 		})
 	}
@@ -80,7 +80,7 @@ func TestReportTruncatesOutputAtThreeTimesLimit(t *testing.T) {
 	}
 	if got := h.target(ref); got.Stored != 30 || got.LeftOut != 20 || got.NextSeq != 6 ||
 		h.store.state.outputBytes != 30 {
-		t.Fatalf("%+v", got)
+		t.Fatalf("target = %+v, want 30 bytes stored, 20 left out and NextSeq = 6", got)
 	}
 }
 
@@ -97,13 +97,13 @@ func TestReportIsIdempotent(t *testing.T) {
 	c := &Report{Reports: []saltpeter.Report{outputReport(2), outputReport(1)}}
 	for range 2 {
 		if resp := h.apply(c).(Reported).Answers; resp[0].Next != 1 || resp[1].Next != 1 {
-			t.Fatalf("%+v", resp)
+			t.Fatalf("responses = %+v, want Next = 1 for both", resp)
 		}
 	}
 	for range 2 { // every response reflects the state after all reports
 		resp := h.apply(&Report{Reports: []saltpeter.Report{outputReport(1), outputReport(2)}}).(Reported).Answers
 		if resp[0].Next != 3 || resp[1].Next != 3 {
-			t.Fatalf("%+v", resp)
+			t.Fatalf("responses = %+v, want Next = 3 for both", resp)
 		}
 	}
 	soft := saltpeter.Update{Kind: saltpeter.UpdateSoftTimeout, Text: "slow"}
@@ -116,7 +116,7 @@ func TestReportIsIdempotent(t *testing.T) {
 	}
 	h.report(ref, 1, resultUpdate(3, 0))
 	if got := h.target(ref); eventCount != 1 || got.Text != "look" || got.Stored != 2 {
-		t.Fatalf("told %d times, %+v", eventCount, got)
+		t.Fatalf("got %d events, target = %+v; want 1 event, text \"look\" and 2 bytes stored", eventCount, got)
 	}
 }
 
@@ -143,7 +143,7 @@ func TestReportResultStates(t *testing.T) {
 			got := h.target(ref)
 			if got.State != test.want || got.Code != test.code || got.Signal != test.update.Signal ||
 				got.Text != "why" || got.StartedMillis == 0 {
-				t.Fatalf("%+v", got)
+				t.Fatalf("target = %+v, want the result's state, code, signal and text, and a start time", got)
 			}
 		})
 	}
@@ -155,26 +155,26 @@ func TestReconnectedTargetCanBeKilled(t *testing.T) {
 	first := h.run(ref.Run)
 	next := h.claim("j", t0+1)
 	if next.Run != ref.Run || h.jobStatus("j").Active != 0 {
-		t.Fatalf("%+v", next)
+		t.Fatalf("got %+v, want the same run and no active runs", next)
 	}
 	h.now += 10_000
 	for range 2 {
 		h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
 		if r := h.run(ref.Run); r.Backs != 1 || r.State != saltpeter.RunFailed || h.jobStatus("j").Active != 1 {
-			t.Fatalf("%+v", r)
+			t.Fatalf("run = %+v, want it failed but active, with 1 reconnected machine", r)
 		}
 	}
 	if got := h.apply(&Kill{Run: ref.Run}); got != (KillResult{Pending: 1}) || !h.target(ref).Killing {
-		t.Fatalf("a machine that is back can't be killed: %+v", got)
+		t.Fatalf("Kill of a reconnected machine = %+v, want 1 pending", got)
 	}
 	if resp := h.report(ref, 1); !resp.Kill {
-		t.Fatalf("the winner is not told of the kill: %+v", resp)
+		t.Fatalf("response = %+v, want Kill set for the grant holder", resp)
 	}
 	resp := h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Cause: saltpeter.EndKill})
 	got, r := h.target(ref), h.run(ref.Run)
 	if resp.Kill || !got.Replaced || got.Killing || got.Text != "" || r.State != saltpeter.RunKilled || r.Backs != 0 ||
 		r.EndedMillis != first.EndedMillis || h.jobStatus("j").Active != 0 {
-		t.Fatalf("%+v, %+v", got, r)
+		t.Fatalf("target = %+v, run = %+v; want the run killed and inactive, its end time unchanged", got, r)
 	}
 	var results, replacements, ends int
 	for _, e := range h.events() {
@@ -183,7 +183,7 @@ func TestReconnectedTargetCanBeKilled(t *testing.T) {
 		ends += boolToInt(e.Type == saltpeter.EventRunFinished)
 	}
 	if results != 2 || replacements != 1 || ends != 1 {
-		t.Fatalf("%d results, %d of them again, %d ends", results, replacements, ends)
+		t.Fatalf("got %d results, %d replacements, %d run ends; want 2, 1, 1", results, replacements, ends)
 	}
 	h.now++
 	mustReject(t, h.apply(&Kill{Run: ref.Run}), saltpeter.CodeConflict)
@@ -198,11 +198,11 @@ func TestNotStartedTargetIsNeverGranted(t *testing.T) {
 		h.applyAsLeader(&EndTargets{Run: r.Num, Ends: []saltpeter.TargetEnd{{From: saltpeter.Launched, State: state}}})
 		if h.requestGrant(launch, 0, 1).Granted ||
 			h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}).Refused == "" {
-			t.Fatalf("started after %s", state)
+			t.Fatalf("target in state %s was granted or allowed to report a start", state)
 		}
 		mustReject(t, h.apply(&Kill{Run: r.Num}), saltpeter.CodeConflict)
 		if got := h.target(targetRef(launch, 0)); got.State != state || got.Presumed || got.Code != state.Code() {
-			t.Fatalf("%+v", got)
+			t.Fatalf("target = %+v, want its confirmed state and code unchanged", got)
 		}
 	}
 }
@@ -221,13 +221,13 @@ func TestMismatchedGrantRequestsAreRejected(t *testing.T) {
 		request := newGrantRequest(launch, 0, 1)
 		corrupt(&request)
 		if got := h.apply(&StartTarget{Ask: request}).(GrantResult); got.Granted || got.Refusal == "" {
-			t.Errorf("%s: %+v", name, got)
+			t.Errorf("%s: StartTarget = %+v, want a refusal", name, got)
 		}
 		got, ok := h.apply(&RefuseLock{
 			Refusal: saltpeter.LockRefusal{Sight: request.Sight, Ref: request.Ref},
 		}).(GrantResult)
 		if !ok || got.Refusal == "" {
-			t.Errorf("%s: a lock's refusal was taken", name)
+			t.Errorf("%s: a mismatched RefuseLock was accepted", name)
 		}
 	}
 	lock := &RefuseLock{
@@ -237,7 +237,7 @@ func TestMismatchedGrantRequestsAreRejected(t *testing.T) {
 	}
 	h.apply(lock)
 	if got := h.target(targetRef(launch, 1)); got.State != saltpeter.NotStarted || got.Presumed || got.Text != "held" {
-		t.Errorf("%+v", got)
+		t.Errorf("target = %+v, want it confirmed not started with text \"held\"", got)
 	}
 	h.requestGrant(launch, 0, 1)
 	lock.Refusal.Ref = targetRef(launch, 0)
@@ -245,7 +245,7 @@ func TestMismatchedGrantRequestsAreRejected(t *testing.T) {
 	lock.Refusal.Sight.BootID = "another"
 	h.apply(lock)
 	if got := h.target(targetRef(launch, 0)); got.State != saltpeter.Granted || !got.TwoHosts {
-		t.Errorf("a lock's refusal ended a granted target, or a second boot id was not marked: %+v", got)
+		t.Errorf("target = %+v, want it still granted after RefuseLock and marked as two hosts", got)
 	}
 }
 
@@ -268,30 +268,32 @@ func TestReconnectedTargetGoesSilentAgain(t *testing.T) {
 		h.now += 1000
 		h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
 		if got := h.target(ref); !got.Back || countReconnected() != 1 || h.jobStatus("j").Active != 1 {
-			t.Fatalf("not back: %+v, %d found, %d active", got, countReconnected(), h.jobStatus("j").Active)
+			t.Fatalf("target = %+v, %d reconnected, %d active; want it reconnected, 1 and 1",
+				got, countReconnected(), h.jobStatus("j").Active)
 		}
 		events := len(h.events())
 		for _, from := range []saltpeter.TargetState{saltpeter.Started, saltpeter.OK} {
 			h.applyAsLeader(&EndTargets{Run: ref.Run, Ends: []saltpeter.TargetEnd{{From: from, State: from}}})
 		}
 		if !h.target(ref).Back {
-			t.Fatal("another state's silence took it")
+			t.Fatal("EndTargets from another state cleared the reconnected flag")
 		}
 		for range 2 {
 			h.applyAsLeader(silent)
 			if got := h.target(ref); got != lost || countReconnected() != 0 || h.jobStatus("j").Active != 0 ||
 				h.run(ref.Run).Backs != 0 {
-				t.Fatalf("%+v, want %+v, %d found, %d active", got, lost, countReconnected(), h.jobStatus("j").Active)
+				t.Fatalf("target = %+v, want %+v; %d reconnected and %d active, want 0 and 0",
+					got, lost, countReconnected(), h.jobStatus("j").Active)
 			}
 		}
 		if len(h.events()) != events {
-			t.Fatal("something was told")
+			t.Fatal("events were emitted when the target went silent again")
 		}
 	}
 	h.report(ref, 1, resultUpdate(1, 0))
 	if got := h.target(ref); got.State != saltpeter.OK || !got.Replaced || got.Back ||
 		h.run(ref.Run).State != saltpeter.RunOK {
-		t.Fatalf("%+v", got)
+		t.Fatalf("target = %+v, want it replaced by ok and the run ok", got)
 	}
 }
 
@@ -306,14 +308,15 @@ func TestFinishedRunWithReconnectedTargetStaysActive(t *testing.T) {
 	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
 	h.report(targetRef(launch, 1), 1, resultUpdate(1, 0))
 	if got := h.run(r.Num); got.State != saltpeter.RunFailed || got.Backs != 1 || h.jobStatus("j").Active != 1 {
-		t.Fatalf("%+v, %d active", got, h.jobStatus("j").Active)
+		t.Fatalf("run = %+v, %d active; want it failed but active, with 1 reconnected machine",
+			got, h.jobStatus("j").Active)
 	}
 	h.now += 2000
 	if got := h.claim("j", t0+2); got.Skip != saltpeter.SkipOverlap || h.store.View().Skips("j")[0].Detail != r.ID {
-		t.Fatalf("%+v", got)
+		t.Fatalf("claim = %+v, want SkipOverlap naming the finished run", got)
 	}
 	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	if got := h.run(r.Num); got.State != saltpeter.RunOK || h.jobStatus("j").Active != 0 {
-		t.Fatalf("%+v", got)
+		t.Fatalf("run = %+v, want it ok and no longer active", got)
 	}
 }

@@ -147,7 +147,7 @@ func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 			}
 			switch {
 			case steps > 5000, len(ld.changedRuns)+len(ld.inFlight) == 0:
-				t.Fatalf("seed %d: after %d steps %d runs are left, and nobody is woken",
+				t.Fatalf("seed %d: no progress after %d steps, with %d runs unfinished",
 					seed, steps, ld.store.state.unfinished.Len())
 			case len(ld.changedRuns) > 0 && (len(ld.inFlight) == 0 || ld.rnd.IntN(3) > 0):
 				ld.driveChangedRun()
@@ -161,13 +161,14 @@ func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 						machine = ""
 					}
 					if n, _ := ld.store.state.usage.inUse.Get(slotUsageKey(name, machine)); n > limit.Most {
-						t.Fatalf("seed %d: %d places of %s are held on %q, of %d", seed, n, name, machine, limit.Most)
+						t.Fatalf("seed %d: %d slots of %s are held on %q, want at most %d",
+							seed, n, name, machine, limit.Most)
 					}
 				}
 			}
 		}
 		if n := ld.store.state.usage.inUse.Len() + ld.store.state.usage.queues.Len(); n != 0 {
-			t.Fatalf("seed %d: %d are held or waited for after the end", seed, n)
+			t.Fatalf("seed %d: %d slots are held or awaited after all runs ended, want 0", seed, n)
 		}
 	}
 }
@@ -189,19 +190,19 @@ func TestFreeSlotGoesToRunWithFewestSlots(t *testing.T) {
 	second := ld.claim("small", t0+1).Run
 	mustAccept(t, ld.applyAsLeader(&SetTargets{Run: second, Attempt: "1", Last: true, Machines: []string{"a"}}))
 	if len(launch.Targets) != 2 || ld.store.View().FindsPlace(second) {
-		t.Fatalf("%d machines are launched, and another finds a place", len(launch.Targets))
+		t.Fatalf("launched %d machines, want 2 and no slot left for the second run", len(launch.Targets))
 	}
 	ld.requestGrant(launch, 0, 1)
 	ld.requestGrant(launch, 1, 1)
 	ld.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	if !ld.store.View().FindsPlace(second) || ld.store.View().FindsPlace(first) {
-		t.Error("the free place is not the small run's")
+		t.Error("the free slot did not go to the run with the fewest slots")
 	}
 	settings.Resources = map[string]saltpeter.Resource{"db": {Most: 4}}
 	clear(ld.changedRuns)
 	ld.configure(settings, big, small)
 	if !ld.changedRuns[first] || !ld.changedRuns[second] || !ld.store.View().FindsPlace(first) {
-		t.Error("a raised limit wakes nobody")
+		t.Error("raising the limit did not wake both runs and free a slot")
 	}
 }
 
@@ -240,6 +241,7 @@ func TestFindsPlaceCostIsIndependentOfQueueLength(t *testing.T) {
 		return best
 	}
 	if few, many := cost(100), cost(1000); many > 5*few {
-		t.Errorf("a look takes %s with 1,000 runs in line, and %s with 100", many/1000, few/1000)
+		t.Errorf("FindsPlace takes %s with 1,000 queued runs, want at most 5 times the %s with 100",
+			many/1000, few/1000)
 	}
 }

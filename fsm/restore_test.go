@@ -38,7 +38,7 @@ func backupParts(t testingT, store *Store, withOutput bool) (parts []RestorePart
 		return nil
 	})
 	if err != nil || totals.Parts != len(parts) {
-		t.Fatalf("%+v: %v", totals, err)
+		t.Fatalf("totals = %+v, err = %v; want every part counted", totals, err)
 	}
 	return parts
 }
@@ -49,7 +49,7 @@ func (h *harness) restore(id string, parts []RestorePart) any {
 	for _, p := range parts {
 		p.ID = id
 		if got := h.apply(&p); got != (RestorePartResult{Next: p.Part + 1}) {
-			h.t.Fatalf("part %d: %+v", p.Part, got)
+			h.t.Fatalf("part %d: result = %+v, want the next part number", p.Part, got)
 		}
 	}
 	return h.apply(&Restore{ID: id, Parts: len(parts)})
@@ -60,7 +60,7 @@ func (h *harness) readOutput(ref saltpeter.TargetRef) string {
 	h.t.Helper()
 	key, ok := h.store.View().OutputKey(ref)
 	if !ok {
-		h.t.Fatalf("no key of %+v", ref)
+		h.t.Fatalf("no output key for %+v", ref)
 	}
 	var b strings.Builder
 	err := h.store.Output().Frames(key, 0, func(f outlog.Frame) bool { b.Write(f.Data); return true })
@@ -99,40 +99,41 @@ func TestRestoreBeginsNewEpoch(t *testing.T) {
 	before := h.store.View()
 	got, ok := h.restore("r1", parts).(Restored)
 	if !ok || got.Epoch != 2 || got.Ended != 2 || got.LeftOut != 0 || got.Index != h.index {
-		t.Fatalf("%+v", got)
+		t.Fatalf("Restore = %+v, want epoch 2, 2 ended, none left out and the current index", got)
 	}
 	if h.store.Worked() == 0 {
-		t.Error("a large one would be taken for a disk that hangs")
+		t.Error("Worked() = 0, so a large restore would look like a stalled disk")
 	}
 	v := h.store.View()
 	if v.Epoch() != 2 || v.ClusterID() != "cluster-1" || len(v.Nodes()) != 1 || v.Index() != h.index ||
 		v.NextEventSeq() <= before.NextEventSeq() {
-		t.Errorf("epoch %d, cluster %q, %d nodes, index %d", v.Epoch(), v.ClusterID(), len(v.Nodes()), v.Index())
+		t.Errorf("epoch %d, cluster %q, %d nodes, index %d; want epoch 2 of the same cluster",
+			v.Epoch(), v.ClusterID(), len(v.Nodes()), v.Index())
 	}
 	if _, ok := v.Run(3); ok || v.UnfinishedCount() != 0 {
-		t.Error("a run that began after the backup is there, or one is unfinished")
+		t.Error("a run from after the backup or an unfinished run remains")
 	}
 	for i := range uint32(2) {
 		tgt := h.target(saltpeter.TargetRef{Run: running.Run, Target: i})
 		if tgt.State != saltpeter.Lost || tgt.Code != 253 || !tgt.Presumed || tgt.Text != "restored" {
-			t.Errorf("target %d: %+v", i, tgt)
+			t.Errorf("target %d = %+v, want it assumed lost with code 253 and text \"restored\"", i, tgt)
 		}
 	}
 	if tgt := h.target(finished); tgt.State != saltpeter.OK || tgt.Presumed {
-		t.Errorf("the finished one: %+v", tgt)
+		t.Errorf("finished target = %+v, want it confirmed ok", tgt)
 	}
 	if a, b := h.readOutput(finished), h.readOutput(running); a != "all of a" || b != "b's beginning, " {
-		t.Errorf("output %q, %q", a, b)
+		t.Errorf("outputs = %q, %q; want them as in the backup", a, b)
 	}
 	if ws := v.Windows(); len(ws) != 1 || ws[0].Scope != saltpeter.ScopeAll || !ws[0].ActiveAt(h.now) {
-		t.Errorf("maintenance %+v", ws)
+		t.Errorf("windows = %+v, want one active global maintenance", ws)
 	}
 	status, _ := v.Job("a")
 	if status.Mark != h.now/1000 || h.claim("a", t0+1801).Outcome != saltpeter.ClaimDecided {
-		t.Errorf("mark %d: a tick of before would be made up", status.Mark)
+		t.Errorf("mark = %d, want the restore time, with earlier ticks already decided", status.Mark)
 	}
 	if res := h.claim("a", h.now/1000+1); res.Outcome == saltpeter.ClaimRun {
-		t.Error("something starts under the maintenance of a restore")
+		t.Error("a run was claimed during the maintenance after a restore")
 	}
 }
 
@@ -142,23 +143,24 @@ func TestGrantHolderResumesAfterRestore(t *testing.T) {
 		h, parts, _, running := newHarnessWithBackup(t, withOutput)
 		h.restore("r1", parts)
 		if resp := h.report(running, 2, outputUpdate(3, "end")); resp.Next != 2 || resp.Refused != "" {
-			t.Fatalf("%+v", resp)
+			t.Fatalf("response = %+v, want Next = 2 and no refusal", resp)
 		}
 		skip := saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 2, Covers: 1, Skipped: 8}
 		if resp := h.report(running, 2, skip, outputUpdate(3, "end"), resultUpdate(4, 7)); resp.Next != 5 ||
 			!resp.Done {
-			t.Fatalf("%+v", resp)
+			t.Fatalf("response = %+v, want Next = 5 and Done", resp)
 		}
 		tgt := h.target(running)
 		if tgt.State != saltpeter.Failed || tgt.Code != 7 || !tgt.Replaced || tgt.Presumed {
-			t.Errorf("%+v", tgt)
+			t.Errorf("target = %+v, want the assumed result replaced by a failure with code 7", tgt)
 		}
 		want, truncated := "b's beginning, end", uint64(8)
 		if !withOutput {
 			want, truncated = "end", 8+15
 		}
 		if got := h.readOutput(running); got != want || tgt.LeftOut != truncated || tgt.Stored != uint64(len(want)) {
-			t.Errorf("with output %t: %q, %d left out, %d stored", withOutput, got, tgt.LeftOut, tgt.Stored)
+			t.Errorf("with output %t: unexpected output %q or counts (%d left out, %d stored)",
+				withOutput, got, tgt.LeftOut, tgt.Stored)
 		}
 	}
 }
@@ -169,10 +171,11 @@ func TestRestoreWithoutOutputKeepsExistingOutput(t *testing.T) {
 	h, parts, finished, running := newHarnessWithBackup(t, false)
 	got := h.restore("r1", parts).(Restored)
 	if got.LeftOut != 15 || h.readOutput(finished) != "all of a" || h.readOutput(running) != "" {
-		t.Errorf("%+v, %q, %q", got, h.readOutput(finished), h.readOutput(running))
+		t.Errorf("Restore = %+v, outputs %q, %q; want 15 left out and only the finished output",
+			got, h.readOutput(finished), h.readOutput(running))
 	}
 	if tgt := h.target(running); tgt.Stored != 0 || tgt.LeftOut != 15 {
-		t.Errorf("%+v", tgt)
+		t.Errorf("running target = %+v, want 0 bytes stored and 15 left out", tgt)
 	}
 }
 
@@ -209,20 +212,20 @@ func TestRestoreTwice(t *testing.T) {
 	h, parts, finished, running := newHarnessWithBackup(t, true)
 	first := h.restore("r1", parts).(Restored)
 	if again := h.apply(&Restore{ID: "r1", Parts: len(parts)}); again != first {
-		t.Errorf("asked again: %+v", again)
+		t.Errorf("repeated Restore = %+v, want the first result", again)
 	}
 	h.apply(&LiftWindow{Scope: saltpeter.ScopeAll})
 	r, _ := h.launchRun("a", h.now/1000+5, "m1")
 	second, ok := h.restore("r2", parts).(Restored)
 	if !ok || second.Epoch != first.Epoch+1 {
-		t.Fatalf("%+v", second)
+		t.Fatalf("second restore = %+v, want the next epoch", second)
 	}
 	h.apply(&LiftWindow{Scope: saltpeter.ScopeAll})
 	if r2, _ := h.launchRun("a", h.now/1000+10, "m1"); r2.Num <= r.Num {
-		t.Errorf("run %d after run %d", r2.Num, r.Num)
+		t.Errorf("new run number = %d, want it greater than %d", r2.Num, r.Num)
 	}
 	if h.readOutput(finished) != "all of a" || h.readOutput(running) != "b's beginning, " {
-		t.Error("output is not what the backup holds")
+		t.Error("the output differs from the backup")
 	}
 }
 
@@ -263,7 +266,7 @@ func TestRestoreRejectsInvalidAndForeignBackups(t *testing.T) {
 	}
 	got, ok := h.apply(&Restore{ID: "foreign", Parts: len(foreignParts), Foreign: true}).(Restored)
 	if !ok || h.store.View().ClusterID() != "cluster-1" {
-		t.Errorf("%+v, cluster %s", got, h.store.View().ClusterID())
+		t.Errorf("Restore = %+v, cluster ID = %s; want success and cluster-1", got, h.store.View().ClusterID())
 	}
 }
 
@@ -274,11 +277,11 @@ func TestRestoreDiscardsAbandonedRestore(t *testing.T) {
 	first.ID = "given up"
 	mustAccept(t, h.apply(&first))
 	if n := h.store.Output().Usage().Keys; n != 4 {
-		t.Fatalf("%d keys", n)
+		t.Fatalf("got %d output keys, want 4", n)
 	}
 	h.restore("r1", parts)
 	if n := h.store.Output().Usage().Keys; n != 2 {
-		t.Errorf("%d keys are left", n)
+		t.Errorf("%d output keys remain, want 2", n)
 	}
 	mustReject(t, h.apply(&Restore{ID: "given up", Parts: 1}), saltpeter.CodeConflict)
 }
@@ -293,12 +296,12 @@ func TestAbandonedRestoreExpiresAfterOneHour(t *testing.T) {
 		h.apply(&Retain{})
 	}
 	if n := h.store.Output().Usage().Keys; n != 4 {
-		t.Fatalf("%d keys while parts come", n)
+		t.Fatalf("got %d output keys during the restore, want 4", n)
 	}
 	h.now++
 	h.apply(&Retain{})
 	if n := h.store.Output().Usage().Keys; n != 2 || h.store.state.restoreDraft != nil {
-		t.Errorf("%d keys are left, %+v", n, h.store.state.restoreDraft)
+		t.Errorf("%d output keys remain, draft = %+v; want 2 and no draft", n, h.store.state.restoreDraft)
 	}
 	last := parts[len(parts)-1]
 	last.ID = "broken off"
@@ -314,7 +317,7 @@ func TestRestoreFromEarlierEpochIsRejected(t *testing.T) {
 	}
 	mustAccept(t, h.apply(&late[0])) // then its client disconnects
 	if got, ok := h.restore("r1", parts).(Restored); !ok || got.Epoch != 2 {
-		t.Fatalf("%+v", got)
+		t.Fatalf("Restore = %+v, want epoch 2", got)
 	}
 	comparableState := func() []byte {
 		c := h.store.state.immutableCopy()
@@ -328,17 +331,17 @@ func TestRestoreFromEarlierEpochIsRejected(t *testing.T) {
 	mustReject(t, h.apply(&Restore{ID: "late", Parts: len(late)}), saltpeter.CodeConflict)
 	if n := h.store.Output().Usage().Keys; n != 2 || h.readOutput(finished) != "all of a" ||
 		h.store.View().Epoch() != 2 {
-		t.Errorf("%d keys, epoch %d", n, h.store.View().Epoch())
+		t.Errorf("got %d output keys, epoch %d; want 2, 2 and the output intact", n, h.store.View().Epoch())
 	}
 	if !bytes.Equal(comparableState(), before) {
-		t.Error("something of it is left")
+		t.Error("the rejected restore changed the state")
 	}
 	for i := range late {
 		late[i].ID, late[i].Epoch = "anew", 2
 		mustAccept(t, h.apply(&late[i]))
 	}
 	if got, ok := h.apply(&Restore{ID: "anew", Parts: len(late)}).(Restored); !ok || got.Epoch != 3 {
-		t.Errorf("begun again: %+v", got)
+		t.Errorf("restarted restore = %+v, want epoch 3", got)
 	}
 }
 
@@ -360,13 +363,13 @@ func TestRestorePartsSurviveSnapshot(t *testing.T) {
 		last.ID = "r1"
 		mustAccept(t, node.apply(&last))
 		if _, ok := node.apply(&Restore{ID: "r1", Parts: len(parts)}).(Restored); !ok {
-			t.Fatal("refused")
+			t.Fatal("the restore was rejected")
 		}
 	}
 	if !bytes.Equal(stateBytes(t, h.store.state), stateBytes(t, replica.store.state)) {
-		t.Error("the replica that was fed by a snapshot has another state")
+		t.Error("the replica restored from a snapshot has a different state")
 	}
 	if h.readOutput(finished) != "all of a" {
-		t.Error("output is gone")
+		t.Error("the restored output is missing or wrong")
 	}
 }

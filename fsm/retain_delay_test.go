@@ -47,14 +47,14 @@ func TestLoweredLimitDeletesEstimatedAmountAfterDelay(t *testing.T) {
 			h.configure(settingsWithLimits(lower), testJob("j"))
 			h.advanceTime(59 * time.Minute)
 			if kept := h.storedHistory() == before; kept != isRules5 {
-				t.Errorf("%s: everything is kept during the delay: %t", name, kept)
+				t.Errorf("%s: all history kept during the delay = %t, want true under Rules5 only", name, kept)
 			}
 			h.advanceTime(time.Minute)
 			after := h.storedHistory()
 			runs, output := before.Runs-after.Runs, before.Output-after.Output
 			estimateError := max(output-estimate.Output, estimate.Output-output)
 			if output == 0 || runs != estimate.Runs || estimateError > before.Output/10 {
-				t.Errorf("%s: deleted %d runs and %d bytes, estimated %+v", name, runs, output, estimate)
+				t.Errorf("%s: deleted %d runs and %d bytes, want about the estimate %+v", name, runs, output, estimate)
 			}
 		})
 	}
@@ -91,7 +91,7 @@ func TestLoweredLimitCanBeReverted(t *testing.T) {
 		ends := h.store.View().DeletionDelayEndMillis()
 		h.advanceTime(2 * time.Hour)
 		if got := h.storedHistory(); got != before || ends != 0 {
-			t.Errorf("%s: %+v is left of %+v, and the delay ends at %d", name, got, before, ends)
+			t.Errorf("%s: history = %+v, want %+v; the delay ends at %d, want 0", name, got, before, ends)
 		}
 	}
 }
@@ -124,7 +124,7 @@ func TestRaisingHistoryTargetsEndsItsWarning(t *testing.T) {
 		h.apply(&Retain{})
 		h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets = 100 }), testJob("j"))
 		if got := h.store.View().DroppedEarly(); got != uint64(boolToInt(!isRules5)) {
-			t.Errorf("%d runs count as deleted early", got)
+			t.Errorf("DroppedEarly() = %d, want 0 under Rules5 and 1 before", got)
 		}
 	})
 }

@@ -36,7 +36,7 @@ func (h *harness) assertOutputAfterRetain(want ...uint64) {
 		ref := saltpeter.TargetRef{Run: num}
 		_, stored := h.store.Output().Stat(outputKeyOf(ref))
 		if t := h.target(ref); stored != (t.Stored > 0) || (!stored && (t.LeftOut == 0 || !h.run(num).OutputDropped)) {
-			h.t.Fatalf("the store has output of run %d: %t; its target is %+v", num, stored, t)
+			h.t.Fatalf("run %d: output stored = %t, inconsistent with its target %+v", num, stored, t)
 		}
 		if stored {
 			got = append(got, num)

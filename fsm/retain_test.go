@@ -38,7 +38,7 @@ func (h *harness) keptRuns() []uint64 { return h.store.state.runs.runNumbers() }
 func (h *harness) assertKeptRuns(want ...uint64) {
 	h.t.Helper()
 	if got := h.keptRuns(); !slices.Equal(got, want) {
-		h.t.Fatalf("kept are %v, want %v", got, want)
+		h.t.Fatalf("kept runs = %v, want %v", got, want)
 	}
 	checkConsistent(h.t, h.store.state)
 }
@@ -56,12 +56,12 @@ func TestRetainEnforcesRunsPerJob(t *testing.T) {
 	other := h.runToEnd("b", 0)
 	h.now += hourMillis - 2000
 	if got := h.apply(&Retain{}).(Retained); got.Runs != 3 {
-		t.Fatalf("%+v: all that ended an hour ago may go, but the newest success", got)
+		t.Fatalf("Retain = %+v, want 3 runs deleted (older than an hour, except the last success)", got)
 	}
 	h.assertKeptRuns(ok, nums[4], nums[5], other)
 	h.now += 10 * hourMillis
 	if got := h.apply(&Retain{}).(Retained); got != (Retained{}) {
-		t.Fatalf("%+v", got)
+		t.Fatalf("Retain = %+v, want nothing deleted", got)
 	}
 	for range 3 {
 		h.runToEnd("a", 0)
@@ -104,7 +104,7 @@ func TestRetainDeletesRemovedJob(t *testing.T) {
 	h.apply(&Retain{})
 	h.configure(settings, testJob("b"))
 	if _, ok := h.store.state.jobs.Get("a"); ok || h.store.state.definitions.Len() != 1 {
-		t.Errorf("job a is known: %t; %d definitions", ok, h.store.state.definitions.Len())
+		t.Errorf("job a exists = %t, %d definitions; want false and 1", ok, h.store.state.definitions.Len())
 	}
 }
 
@@ -128,10 +128,10 @@ func TestFutureRunDoesNotBlockRetention(t *testing.T) {
 				h.runToEnd("a", 0)
 				h.apply(&Retain{})
 				if _, ok := h.store.View().Run(futureRun); !ok && h.now < correctTime+4*24*hourMillis {
-					t.Fatal("its tick would be claimed again")
+					t.Fatal("the future run was deleted early, so its tick could be claimed again")
 				}
 				if n := len(h.keptRuns()); n > 12 {
-					t.Fatalf("%d runs are kept after %d hours", n, (h.now-correctTime)/hourMillis)
+					t.Fatalf("%d runs are kept after %d hours, want at most 12", n, (h.now-correctTime)/hourMillis)
 				}
 			}
 		})
@@ -197,11 +197,12 @@ func TestRetainEnforcesTotalsOnYoungRuns(t *testing.T) {
 			res := h.apply(&Retain{}).(Retained)
 			if res.Runs != 5-len(test.kept) || res.Early != res.Runs ||
 				h.store.View().DroppedEarly() != uint64(res.Early) {
-				t.Fatalf("%+v, %d early", res, h.store.View().DroppedEarly())
+				t.Fatalf("Retain = %+v, DroppedEarly = %d; want the excess runs deleted and counted as early",
+					res, h.store.View().DroppedEarly())
 			}
 			h.assertKeptRuns(test.kept...)
 			if stat, ok := h.store.Output().Stat(outputKeyOf(saltpeter.TargetRef{Run: 2})); ok {
-				t.Fatalf("the output of a run that was dropped is there: %+v", stat)
+				t.Fatalf("the output of a deleted run is still stored: %+v", stat)
 			}
 		})
 	}
@@ -225,11 +226,11 @@ func TestOutputTotalDeletesOnlyRunsWithOutput(t *testing.T) {
 	h.requestGrant(launch, 0, 1)
 	h.report(targetRef(launch, 0), 1, outputUpdate(1, strings.Repeat("x", 200)))
 	if got := h.apply(&Retain{}).(Retained); got != (Retained{Runs: 1, Targets: 1, Early: 1}) {
-		t.Errorf("%+v", got)
+		t.Errorf("Retain = %+v, want 1 run with 1 target deleted early", got)
 	}
 	h.assertKeptRuns(1, 2, 3, 4, 5, long.Num)
 	if _, ok := h.store.View().Run(loud); ok {
-		t.Error("the run with output is there")
+		t.Error("the run with output was not deleted")
 	}
 }
 
@@ -245,7 +246,7 @@ func TestRetainNeverDeletesRunsStillNeeded(t *testing.T) {
 	}), j)
 	claimed := h.claim("a", t0)
 	if claimed.Outcome == saltpeter.ClaimRun {
-		t.Fatal("claimed the tick of the job's own commit")
+		t.Fatal("the tick at which the job was committed was claimed as a run")
 	}
 	h.now += 1000
 	running, _ := h.launchRun("a", h.now/1000, "m")
@@ -271,7 +272,7 @@ func TestRetainCountsRunsWithoutTargets(t *testing.T) {
 		h.applyAsLeader(&EndRun{Run: h.claim("a", h.now/1000).Run, State: saltpeter.RunNoTargets})
 	}
 	if got := h.apply(&Retain{}).(Retained); got.Runs != 2 || got.Targets != 0 {
-		t.Fatalf("%+v", got)
+		t.Fatalf("Retain = %+v, want 2 runs and 0 targets deleted", got)
 	}
 	h.assertKeptRuns(3, 4)
 }
@@ -285,16 +286,16 @@ func TestRetainAppliesEachRoundOnceInOrder(t *testing.T) {
 	first := h.apply(&Retain{Round: 1})
 	h.runToEnd("a", 1)
 	if again := h.apply(&Retain{Round: 1}); again != first || first != (Retained{Runs: 1, Targets: 1, Early: 1}) {
-		t.Fatalf("%+v, first %+v", again, first)
+		t.Fatalf("repeated round = %+v, first = %+v; want 1 run deleted early in both", again, first)
 	}
 	for _, round := range []uint64{3, 99} {
 		if got := h.apply(&Retain{Round: round}); got != (Retained{}) {
-			t.Fatalf("round %d: %+v", round, got)
+			t.Fatalf("round %d: Retain = %+v, want nothing deleted", round, got)
 		}
 	}
 	h.assertKeptRuns(2, 3, 4)
 	if h.store.View().NextRetentionNumber() != 2 {
-		t.Fatal("the next round is not the second")
+		t.Fatal("NextRetentionNumber() is not 2")
 	}
 	h.apply(&Retain{Round: 2})
 	h.assertKeptRuns(3, 4)
@@ -314,19 +315,20 @@ func TestRetainLimitsWorkPerRound(t *testing.T) {
 		got := h.apply(&Retain{}).(Retained)
 		got.Early = min(got.Early, want.Early)
 		if got != want {
-			t.Fatalf("round %d: %+v, want %+v", round, got, want)
+			t.Fatalf("round %d: Retain = %+v, want %+v", round, got, want)
 		}
 		checkConsistent(t, h.store.state)
 	}
 	for h.apply(&Retain{}).(Retained).More {
 	}
 	if h.store.state.targetCount != 100 || view.TargetCount() != 4*maxDropsPerRound {
-		t.Fatalf("%d targets are kept; the view has %d", h.store.state.targetCount, view.TargetCount())
+		t.Fatalf("%d targets are kept, the earlier view has %d; want 100 and the view unchanged",
+			h.store.state.targetCount, view.TargetCount())
 	}
 	n := 0
 	view.RunsOfJob(j.Name, 0, func(*saltpeter.Run) bool { n++; return true })
 	if n != 2*maxDropsPerRound {
-		t.Fatalf("the view shows %d runs of the job", n)
+		t.Fatalf("the view has %d runs of the job, want 2*maxDropsPerRound", n)
 	}
 }
 
@@ -343,14 +345,14 @@ func TestEnforceRunsPerJobResumesAtCursor(t *testing.T) {
 	s.overfullJobs.Set("y", struct{}{})
 	round.enforceRunsPerJob()
 	if s.RetainCursor == "" {
-		t.Fatal("the look did not stop")
+		t.Fatal("the first pass did not stop at a cursor")
 	}
 	round.enforceRunsPerJob()
 	if s.RetainCursor != "" {
-		t.Fatalf("the look goes on at %q", s.RetainCursor)
+		t.Fatalf("RetainCursor = %q after the second pass, want it empty", s.RetainCursor)
 	}
 	if _, ok := s.overfullJobs.Get("y"); ok {
-		t.Fatal("y starved")
+		t.Fatal("job y was never processed")
 	}
 }
 
@@ -383,7 +385,7 @@ func TestViewKeepsDeletedRuns(t *testing.T) {
 		return true
 	})
 	if !slices.Equal(got, []uint64{5, 4, 3, 2, 1}) {
-		t.Fatalf("the view lists %v", got)
+		t.Fatalf("runs in the view = %v, want [5 4 3 2 1]", got)
 	}
 }
 
@@ -415,10 +417,10 @@ func TestRetainKeepsHistoryWhenClockJumpsAhead(t *testing.T) {
 	h.checkRetention(false)
 	h.assertKeptRuns(1, 2, 3)
 	if got := h.claim("a", h.now/1000); got.Skip != saltpeter.SkipMaintenance {
-		t.Errorf("the maintenance is forgotten: %+v", got)
+		t.Errorf("claim = %+v, want SkipMaintenance after the clock jump", got)
 	}
 	if got := h.apply(deploy); got != started {
-		t.Errorf("the same key starts another run: %+v", got)
+		t.Errorf("start with the same key = %+v, want the original run", got)
 	}
 }
 
@@ -445,7 +447,7 @@ func TestRetentionClockAdvancesInSteps(t *testing.T) {
 		h.checkRetention(false)
 	}
 	if want := 2*hourMillis/maxRetentionClockStepMillis + 1; checks < want || checks > want+1 {
-		t.Errorf("it is gone after %d looks, want %d", checks, want)
+		t.Errorf("deleted after %d retention rounds, want %d or one more", checks, want)
 	}
 }
 
@@ -476,7 +478,7 @@ func TestRetainDue(t *testing.T) {
 	if isDue(maxRetentionClockStepMillis-1, false) || !isDue(maxRetentionClockStepMillis, false) ||
 		isDue(maxRetentionClockStepMillis, true) ||
 		!isDue(-1, false) {
-		t.Error("with nothing to drop it is due at another pace")
+		t.Error("with nothing to delete, retention is not due at the expected interval")
 	}
 	for i := range int64(3) {
 		r, launch := h.launchRun("j", t0+1+i, "m")
@@ -484,11 +486,11 @@ func TestRetainDue(t *testing.T) {
 		h.report(targetRef(launch, 0), 1,
 			saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: make([]byte, 1000)}, resultUpdate(2, 0))
 		if h.run(r.Num).State != saltpeter.RunOK {
-			t.Fatal("a run is not over")
+			t.Fatal("the run did not end ok")
 		}
 	}
 	if isDue(0, false) || !isDue(overfullIntervalMillis, false) || !isDue(0, true) {
-		t.Error("a job with too many runs is looked at, at another pace")
+		t.Error("with an overfull job, retention is not due at the expected interval")
 	}
 	for name, change := range map[string]func(*saltpeter.Settings){
 		"output_total":    func(s *saltpeter.Settings) { s.OutputTotal = 1000 },
@@ -498,14 +500,14 @@ func TestRetainDue(t *testing.T) {
 		change(&lowered)
 		h.configure(lowered, testJob("j"))
 		if !isDue(0, false) {
-			t.Errorf("beyond %s it is not due at once", name)
+			t.Errorf("retention is not due immediately when %s is exceeded", name)
 		}
 	}
 	h.configure(settings, testJob("j"))
 	h.apply(&Rules3{})
 	if small := (&Retain{Output: 1000}); !h.store.View().RetentionDue(h.now, small) ||
 		h.store.View().RetentionDue(h.now, &Retain{Output: 1 << 20}) {
-		t.Error("beyond what the smallest disk has room for it is not due at once, or always")
+		t.Error("retention is not due exactly when the output exceeds the disk-based limit")
 	}
 }
 

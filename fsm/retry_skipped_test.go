@@ -88,7 +88,7 @@ func TestLaterRetryRunsOnMachineAfterMaintenance(t *testing.T) {
 	launch := h.launchNext(h.retryNow(retry))
 	h.endAll(launch, 0)
 	if got := h.startedDependents(); got != "verify" || len(launch.Machines) != 1 {
-		t.Errorf("the second retry ran on %q, and %q started", launch.Machines, got)
+		t.Errorf("the second retry ran on %q and started %q, want one machine and verify", launch.Machines, got)
 	}
 }
 
@@ -111,7 +111,8 @@ func TestManualRunInProgressTakesOverFromRetry(t *testing.T) {
 		if !c.manualEndsFirst {
 			h.endAll(retry, 0)
 			if got := h.startedDependents(); got != "ticket" || h.run(retry.Run).State != saltpeter.RunFailed {
-				t.Errorf("%+v: the retry is %s while m2 fails, and %q started", c, h.run(retry.Run).State, got)
+				t.Errorf("%+v: retry is %s and started %q, want failed and ticket while m2 fails",
+					c, h.run(retry.Run).State, got)
 			}
 		}
 		h.endAll(manual, c.manualCode)
@@ -122,7 +123,8 @@ func TestManualRunInProgressTakesOverFromRetry(t *testing.T) {
 			h.endAll(retry, 0)
 		}
 		if got := h.startedDependents(); got != c.wantDependents || h.store.state.hasConfirmedFailure("j", 0) {
-			t.Errorf("%+v: %q started, and the job fails by %+v", c, got, h.store.state.openFailuresOf("j"))
+			t.Errorf("%+v: started %q, open failures = %+v; wrong dependents or a confirmed failure",
+				c, got, h.store.state.openFailuresOf("j"))
 		}
 	}
 }
@@ -133,12 +135,12 @@ func TestDroppedRetryRecordsReason(t *testing.T) {
 	first := h.failOnBothMachines(1)
 	manual := h.launchNext(h.startOn([]string{"m1", "m2"}, "m1", "m2"))
 	if h.retryNow(first) != 0 || !strings.Contains(h.run(first).Attempt.Dropped, "a newer run is in progress") {
-		t.Errorf("the retry of busy machines: %+v", h.run(first).Attempt)
+		t.Errorf("attempt = %+v, want the retry dropped because a newer run is in progress", h.run(first).Attempt)
 	}
 	h.apply(&Kill{Run: manual.Run, Machines: []string{"m2"}})
 	h.endAll(manual, 0)
 	if got := h.run(manual.Run).Attempt; got == nil || got.Dropped != "killed machines are not retried" {
-		t.Errorf("the retry of a killed machine: %+v", got)
+		t.Errorf("attempt = %+v, want the retry dropped because the machine was killed", got)
 	}
 }
 
@@ -150,12 +152,12 @@ func TestRetryOfManualRunStartsDependents(t *testing.T) {
 		h.retryNow(first) // dropped: the manual run has taken over
 		h.endAll(h.launchNext(h.retryNow(manual.Run)), 0)
 		if got := h.startedDependents(); (got == "verify") != isRules5 {
-			t.Errorf("%q started", got)
+			t.Errorf("started %q, want verify under Rules5 only", got)
 		}
 		before := len(h.keptRuns())
 		h.endAll(h.launchNext(h.startOn([]string{"m1"}, "m1")), 0)
 		if added := len(h.keptRuns()) - before; added != 1 || h.jobStatus("verify").Skipped > 0 {
-			t.Errorf("a further manual run added %d runs, or tried to start verify again", added)
+			t.Errorf("another manual run added %d runs, want 1 and no attempt to start verify", added)
 		}
 	})
 }
@@ -190,7 +192,7 @@ func TestReplacedRunDoesNotStartDependentsAgain(t *testing.T) {
 	h.endAll(h.launchNext(second), 0)
 	h.report(targetRef(first, 0), 1, resultUpdate(1, 0))
 	if got := h.jobStatus("verify").Active; got != 1 || h.run(first.Run).State != saltpeter.RunFailed {
-		t.Errorf("verify started %d times, and the first run is %s", got, h.run(first.Run).State)
+		t.Errorf("verify has %d active runs, first run is %s; want 1 and failed", got, h.run(first.Run).State)
 	}
 }
 
@@ -204,7 +206,8 @@ func TestRetrySkipsMachineRemovedByEdit(t *testing.T) {
 		h.endAll(h.launchNext(h.resolveTo(retry, "m1")), 0)
 		if got := h.run(retry).State; (got == saltpeter.RunOK) != isRules5 ||
 			h.store.state.hasConfirmedFailure("j", 0) == isRules5 {
-			t.Errorf("the retry is %s, and the job fails by %+v", got, h.store.state.openFailuresOf("j"))
+			t.Errorf("retry is %s, open failures = %+v; want ok and none confirmed under Rules5 only",
+				got, h.store.state.openFailuresOf("j"))
 		}
 	})
 }

@@ -55,7 +55,7 @@ func (h *harness) launchRetry(num uint64) (*saltpeter.Run, *saltpeter.Launch) {
 	h.t.Helper()
 	next := h.applyAsLeader(&RetryRuns{Runs: []uint64{num}}).(Retried).Runs[0]
 	if next == 0 {
-		h.t.Fatalf("run %d is not tried again: %+v", num, h.run(num).Attempt)
+		h.t.Fatalf("run %d was not retried: %+v", num, h.run(num).Attempt)
 	}
 	mustAccept(h.t, h.applyAsLeader(&SetTargets{Run: next, Attempt: "1", Last: true, Machines: h.run(next).Machines}))
 	return h.run(next), h.applyAsLeader(&LaunchBatch{Run: next}).(BatchLaunched).Launch
@@ -70,42 +70,44 @@ func TestRetryRunsOnFailedMachines(t *testing.T) {
 	due := h.now + 300_000
 	if a := first.Attempt; first.State != saltpeter.RunFailed || a == nil || a.RetryMillis != due ||
 		h.jobStatus("j").LastEnd != nil {
-		t.Fatalf("%s, %+v, decided %+v", first.State, a, h.jobStatus("j").LastEnd)
+		t.Fatalf("run is %s, attempt = %+v, LastEnd = %+v; want failed, a pending retry and nil",
+			first.State, a, h.jobStatus("j").LastEnd)
 	}
 	if got, next := h.store.View().Retries(due-1, 9); len(got) != 0 || next != due {
-		t.Errorf("due are %v, next %d", got, next)
+		t.Errorf("Retries = %v, next at %d; want none due before the retry time", got, next)
 	}
 	h.now = due - 1
 	if got := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run}}).(Retried); got.Runs[0] != 0 ||
 		h.run(launch.Run).Attempt.RetryMillis != due {
-		t.Fatalf("before its time: %+v", got)
+		t.Fatalf("early RetryRuns = %+v, want no run and the retry still pending", got)
 	}
 	h.now = due
 	second, secondLaunch := h.launchRetry(launch.Run)
 	if !slices.Equal(second.Machines, []string{"b", "c"}) || second.Parent != first.ID || second.Cause != "retry" ||
 		second.Key != "retry 1 of "+first.ID || second.Tick != 0 {
-		t.Fatalf("%+v", second)
+		t.Fatalf("retry = %+v, want retry 1 of the first run on b and c", second)
 	}
 	repeated := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run, 77}}).(Retried)
 	if !slices.Equal(repeated.Runs, []uint64{second.Num, 0}) || h.store.View().s.runs.Len() != 2 {
-		t.Fatalf("again: %+v", repeated)
+		t.Fatalf("repeated RetryRuns = %+v, want the same retry and no new run", repeated)
 	}
 	h.endTargets(secondLaunch, 0, 1)
 	h.now += 300_000
 	third, thirdLaunch := h.launchRetry(second.Num)
 	if !slices.Equal(third.Machines, []string{"c"}) {
-		t.Fatalf("%+v", third)
+		t.Fatalf("second retry = %+v, want only machine c", third)
 	}
 	h.endTargets(thirdLaunch, 0)
 	if got := h.run(third.Num); got.State != saltpeter.RunFailed || got.Text != "3 of 4 machines ok, after 2 retries" ||
 		got.TriedAgain() {
-		t.Fatalf("with a machine that is lost: %s, %s, %+v", got.State, got.Text, got.Attempt)
+		t.Fatalf("with a lost machine: run is %s (%s), attempt %+v; want failed and no retry",
+			got.State, got.Text, got.Attempt)
 	}
 	// The lost machine reports a late success.
 	h.report(targetRef(launch, 3), 4, resultUpdate(1, 0))
 	if got := h.run(third.Num); got.State != saltpeter.RunOK || got.Text != "4 of 4 machines ok, after 2 retries" ||
 		h.jobStatus("j").LastEnd.Num != third.Num {
-		t.Fatalf("with its late result: %s, %s", got.State, got.Text)
+		t.Fatalf("after the late result: run is %s (%s), want 4 of 4 machines ok", got.State, got.Text)
 	}
 	var ends []int64
 	for _, e := range h.events() {
@@ -114,7 +116,7 @@ func TestRetryRunsOnFailedMachines(t *testing.T) {
 		}
 	}
 	if len(ends) != 3 || ends[0] != due || ends[1] == 0 || ends[2] != 0 {
-		t.Errorf("told were %v", ends)
+		t.Errorf("retry times in the events = %v, want them set for the first two of three runs", ends)
 	}
 }
 
@@ -129,7 +131,7 @@ func TestRetryOfLostMachinesIsOptIn(t *testing.T) {
 		_, launch := h.launchRun("j", t0+1, "a", "b")
 		h.endTargets(launch, asLost, asLost)
 		if got := h.run(launch.Run); got.TriedAgain() != retryLost {
-			t.Fatalf("lost: %v: %+v", retryLost, got.Attempt)
+			t.Fatalf("retry lost = %v: attempt = %+v, want a retry only if opted in", retryLost, got.Attempt)
 		}
 		if !retryLost {
 			continue
@@ -139,7 +141,7 @@ func TestRetryOfLostMachinesIsOptIn(t *testing.T) {
 		h.now += 300_000
 		next, _ := h.launchRetry(launch.Run)
 		if !slices.Equal(next.Machines, []string{"a"}) {
-			t.Errorf("%v", next.Machines)
+			t.Errorf("retry machines = %v, want [a]", next.Machines)
 		}
 	}
 }
@@ -190,15 +192,15 @@ func TestPendingRetryIsDropped(t *testing.T) {
 			h.now += 300_000
 			if got := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run}}).(Retried); got.Runs[0] != 0 ||
 				h.store.View().s.runs.Len() != runs {
-				t.Fatalf("%+v", got)
+				t.Fatalf("RetryRuns = %+v, want no new run", got)
 			}
 			if got := h.run(launch.Run); got.TriedAgain() || !strings.HasPrefix(got.Attempt.Dropped, reason) {
-				t.Errorf("%+v", got.Attempt)
+				t.Errorf("attempt = %+v, want the retry dropped with its reason", got.Attempt)
 			}
 			all := h.events()
 			i := slices.IndexFunc(all, func(e saltpeter.Event) bool { return e.Type == saltpeter.EventRetryDropped })
 			if i < 0 || all[i].State != h.run(launch.Run).State.String() || !strings.HasPrefix(all[i].Text, reason) {
-				t.Errorf("event %d of %+v", i, all)
+				t.Errorf("no event has the run's state and the drop reason (index %d in %+v)", i, all)
 			}
 		})
 	}
@@ -215,11 +217,11 @@ func TestNoRetryForSupersededOrKilledRun(t *testing.T) {
 	h.endTargets(launch, 1)
 	if got := h.run(launch.Run).Attempt; got == nil || got.RetryMillis != 0 ||
 		got.Dropped != "the next start came first: "+second.ID {
-		t.Errorf("%+v", got)
+		t.Errorf("attempt = %+v, want the retry dropped in favor of the next start", got)
 	}
 	h.apply(&Kill{Run: secondLaunch.Run})
 	if got := h.run(secondLaunch.Run); got.State != saltpeter.RunKilled || got.Attempt != nil {
-		t.Errorf("killed: %s, %+v", got.State, got.Attempt)
+		t.Errorf("run is %s with attempt %+v, want killed and no attempt", got.State, got.Attempt)
 	}
 }
 
@@ -239,7 +241,7 @@ func TestPendingRetrySurvivesSnapshotAndRetention(t *testing.T) {
 	if s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking); err != nil {
 		t.Fatal(err)
 	} else if due, _ := (&View{s}).Retries(h.now+2*24*hourMillis, 9); !slices.Equal(due, []uint64{launch.Run}) {
-		t.Errorf("due are %v", due)
+		t.Errorf("due retries = %v, want only the failed run", due)
 	}
 }
 
@@ -255,7 +257,7 @@ func TestRetryOutcomeIncludesEarlierAttempts(t *testing.T) {
 	next, secondLaunch := h.launchRetry(launch.Run)
 	h.endTargets(secondLaunch, 0, 1)
 	if got := h.run(next.Num); got.State != saltpeter.RunOK || got.Text != "3 of 4 machines ok, after a retry" {
-		t.Errorf("%s: %s", got.State, got.Text)
+		t.Errorf("run is %s (%s), want ok with 3 of 4 machines after a retry", got.State, got.Text)
 	}
 }
 
@@ -269,10 +271,10 @@ func TestFailedLaunchIsRetried(t *testing.T) {
 	h.now += 300_000
 	next := h.applyAsLeader(&RetryRuns{Runs: []uint64{num}}).(Retried).Runs[0]
 	if next == 0 || h.run(next).Machines != nil || !h.run(next).Attempt.Whole {
-		t.Fatalf("%+v", h.run(num).Attempt)
+		t.Fatalf("attempt = %+v, want a retry of the whole run", h.run(num).Attempt)
 	}
 	h.applyAsLeader(&EndRun{Run: next, State: saltpeter.RunLaunchFailed, Text: "no master"})
 	if got := h.run(next); got.TriedAgain() || h.jobStatus("j").LastEnd.Num != next {
-		t.Errorf("%+v", got)
+		t.Errorf("run = %+v, want no further retry and the run as the job's LastEnd", got)
 	}
 }

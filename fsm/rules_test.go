@@ -15,19 +15,19 @@ import (
 func TestRulesAreActivatedByTheirCommand(t *testing.T) {
 	h := newHarness(t)
 	if h.store.View().RulesActive(CodeRules1) {
-		t.Fatal("new rules were in force from the first entry on")
+		t.Fatal("Rules1 is active before its command was applied")
 	}
 	before := h.store.View()
 	mustAccept(t, h.apply(NewestRules()))
 	if !h.store.View().RulesActive(CodeRules1) || before.RulesActive(CodeRules1) {
-		t.Fatal("the command did not begin them, or did so for what was before")
+		t.Fatal("Rules1 is inactive after its command, or active in an earlier view")
 	}
 	s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
 	if err != nil || !s.rulesActive(CodeRules1) {
-		t.Fatalf("a snapshot forgot them: %v", err)
+		t.Fatalf("Rules1 is not active after a snapshot: %v", err)
 	}
 	if NewestRules().Code() > NewestCode {
-		t.Error("nobody knows the newest rules")
+		t.Error("the code of NewestRules is above NewestCode")
 	}
 }
 
@@ -73,7 +73,7 @@ func TestNewFieldsHaveSinceTags(t *testing.T) {
 			hasTag := code == int(NewestRules().Code()) && name != ""
 			switch {
 			case isNew && inArray:
-				t.Errorf("%s is new in what is encoded as an array: older programs can't read it", line)
+				t.Errorf("%s is new in a struct encoded as an array: older versions can't read it", line)
 			case isNew && needsTag && !hasTag:
 				t.Errorf("%s is new: give it a tag `since:\"%d,its name for people\"`", line, NewestRules().Code())
 			}

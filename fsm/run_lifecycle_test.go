@@ -12,35 +12,35 @@ func TestRunFromClaimToResult(t *testing.T) {
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 	r, launch := h.launchRun("j", t0+1, "a", "b")
 	if r.ID != "j_1795392001" || r.State != saltpeter.RunRunning {
-		t.Fatalf("run %+v", r)
+		t.Fatalf("run = %+v, want j_1795392001 running", r)
 	}
 	for i, n := range []byte{1, 2} {
 		if resp := h.requestGrant(launch, i, n); !resp.Granted {
-			t.Fatalf("machine %d: %+v", i, resp)
+			t.Fatalf("machine %d: response = %+v, want a grant", i, resp)
 		}
 	}
 	a, b := targetRef(launch, 0), targetRef(launch, 1)
 	resp := h.report(a, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, outputUpdate(1, "hello"),
 		resultUpdate(2, 0))
 	if !resp.Done || resp.Next != 3 {
-		t.Fatalf("answer %+v", resp)
+		t.Fatalf("response = %+v, want Done and Next = 3", resp)
 	}
 	if h.run(r.Num).State != saltpeter.RunRunning {
-		t.Fatal("finished before its last target")
+		t.Fatal("the run finished before its last target")
 	}
 	h.report(b, 2, resultUpdate(1, 3))
 	if got := h.run(r.Num); got.State != saltpeter.RunFailed || got.Counts[saltpeter.OK] != 1 ||
 		got.Counts[saltpeter.Failed] != 1 {
-		t.Fatalf("run %+v", got)
+		t.Fatalf("run = %+v, want it failed with 1 machine ok and 1 failed", got)
 	}
 	output := make([]byte, 10)
 	n, _ := h.store.Output().ReadAt(outputKeyOf(a), output, 0)
 	if string(output[:n]) != "hello" {
-		t.Fatalf("output %q", output[:n])
+		t.Fatalf("output = %q, want hello", output[:n])
 	}
 	status, _ := h.store.View().Job("j")
 	if status.Active != 0 || status.LastEnd.Num != r.Num {
-		t.Fatalf("job %+v", status)
+		t.Fatalf("job status = %+v, want no active runs and this run as LastEnd", status)
 	}
 }
 
@@ -50,27 +50,27 @@ func TestStartTargetRejectsSecondNonce(t *testing.T) {
 	_, launch := h.launchRun("j", t0+1, "a")
 	for range 2 {
 		if !h.requestGrant(launch, 0, 1).Granted {
-			t.Fatal("the winner was refused")
+			t.Fatal("the first nonce was refused")
 		}
 	}
 	if h.requestGrant(launch, 0, 2).Granted {
 		t.Fatal("a second nonce was granted")
 	}
 	if h.target(targetRef(launch, 0)).TwoHosts {
-		t.Fatal("one boot id was taken for two")
+		t.Fatal("a target with one boot ID is marked as two hosts")
 	}
 	if resp := h.report(targetRef(launch, 0), 2, saltpeter.Update{Kind: saltpeter.UpdateStarted}); resp.Refused == "" {
-		t.Fatal("a stranger's word was taken")
+		t.Fatal("a report with a nonce that was not granted was accepted")
 	}
 	other := newGrantRequest(launch, 0, 3)
 	other.Sight.BootID = "another"
 	h.apply(&StartTarget{Ask: other})
 	if !h.target(targetRef(launch, 0)).TwoHosts {
-		t.Fatal("two boot ids for one machine were not marked")
+		t.Fatal("a target with two boot IDs is not marked as two hosts")
 	}
 	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
 	if h.requestGrant(launch, 0, 1).Granted {
-		t.Fatal("granted again after it was started")
+		t.Fatal("the target was granted again after it started")
 	}
 }
 
@@ -95,7 +95,7 @@ func TestReportStopsAtSequenceGap(t *testing.T) {
 	}
 	got := h.target(ref)
 	if got.Stored != 4 || got.LeftOut != 100 {
-		t.Fatalf("stored %d, left out %d", got.Stored, got.LeftOut)
+		t.Fatalf("stored %d bytes and left out %d, want 4 and 100", got.Stored, got.LeftOut)
 	}
 }
 
@@ -105,23 +105,23 @@ func TestTickIsClaimedOnce(t *testing.T) {
 	h.now = (t0 + 10) * 1000
 	first := h.claim("j", t0+5)
 	if first.Outcome != saltpeter.ClaimRun {
-		t.Fatalf("%+v", first)
+		t.Fatalf("first claim = %+v, want a run", first)
 	}
 	if again := h.claim("j", t0+5); again != first {
-		t.Fatalf("again %+v, first %+v", again, first)
+		t.Fatalf("repeated claim = %+v, want %+v", again, first)
 	}
 	if late := h.claim("j", t0+4); late.Outcome != saltpeter.ClaimDecided {
-		t.Fatalf("a tick below the mark: %+v", late)
+		t.Fatalf("claim below the mark = %+v, want ClaimDecided", late)
 	}
 	if early := h.claim("j", t0+11); early.Outcome != saltpeter.ClaimEarly {
-		t.Fatalf("a tick of the future: %+v", early)
+		t.Fatalf("claim of a future tick = %+v, want ClaimEarly", early)
 	}
 	if overlapping := h.claim("j", t0+6); overlapping.Skip != saltpeter.SkipOverlap {
-		t.Fatalf("overlap: %+v", overlapping)
+		t.Fatalf("overlapping claim = %+v, want SkipOverlap", overlapping)
 	}
 	h.applyAsLeader(&PullMarks{To: t0})
 	if again := h.claim("j", t0+5); again != first {
-		t.Fatalf("after marks were pulled back: %+v", again)
+		t.Fatalf("claim after PullMarks = %+v, want the first result", again)
 	}
 }
 
@@ -136,11 +136,11 @@ func TestMissedTicksAreRecorded(t *testing.T) {
 		},
 	}).(Claimed).Results[0]
 	if res.Skip != saltpeter.SkipMissed {
-		t.Fatalf("%+v", res)
+		t.Fatalf("claim = %+v, want SkipMissed", res)
 	}
 	skips := h.store.View().Skips("j")
 	if len(skips) != 1 || skips[0].Count != 40 || skips[0].First != t0+1 || skips[0].Last != t0+40 {
-		t.Fatalf("%+v", skips)
+		t.Fatalf("skips = %+v, want one series of 40 from t0+1 to t0+40", skips)
 	}
 }
 
@@ -183,7 +183,7 @@ func TestMissedTicksUnderMaintenance(t *testing.T) {
 			}
 			for range 2 {
 				if got := h.applyClaims(c)[0]; got.Skip != test.want {
-					t.Errorf("%+v, want %s", got, test.want)
+					t.Errorf("claim = %+v, want skip reason %s", got, test.want)
 				}
 			}
 		})
@@ -209,19 +209,19 @@ func TestMaintenanceBlocksScheduledAndManualRuns(t *testing.T) {
 	mustAccept(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "g", Reason: "SAN"}}))
 	// The tick is before the window, but is decided during it.
 	if res := h.claim("j", t0+9); res.Skip != saltpeter.SkipMaintenance {
-		t.Fatalf("%+v", res)
+		t.Fatalf("claim at t0+9 = %+v, want SkipMaintenance", res)
 	}
 	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}), saltpeter.CodeConflict)
 	h.now = (t0 + 20) * 1000
 	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeGroup, Name: "g"}).(LiftWindowResult); got.Count != 1 {
-		t.Fatalf("lifted %+v", got)
+		t.Fatalf("LiftWindow = %+v, want 1 window lifted", got)
 	}
 	// The tick is within the window, but is decided after it.
 	if res := h.claim("j", t0+15); res.Skip != saltpeter.SkipMaintenance {
-		t.Fatalf("%+v", res)
+		t.Fatalf("claim at t0+15 = %+v, want SkipMaintenance", res)
 	}
 	if res := h.claim("j", t0+20); res.Outcome != saltpeter.ClaimRun {
-		t.Fatalf("%+v", res)
+		t.Fatalf("claim at t0+20 = %+v, want a run", res)
 	}
 }
 
@@ -237,23 +237,24 @@ func TestMachineMaintenanceIsCheckedAtEveryStep(t *testing.T) {
 	r, launch := h.launchRun("j", t0+1, "a", "b", "c", "d") // SetTargets skips a, and b is launched
 	startMaintenance("c")
 	if h.target(saltpeter.TargetRef{Run: r.Num}).State != saltpeter.InMaintenance {
-		t.Fatal("SetTargets took a machine under maintenance")
+		t.Fatal("SetTargets did not mark the machine as under maintenance")
 	}
 	h.requestGrant(launch, 0, 1)
 	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	secondLaunch := h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 1}).(BatchLaunched).Launch
 	if len(secondLaunch.Machines) != 1 || secondLaunch.Machines[0] != "d" {
-		t.Fatalf("LaunchBatch launched %v", secondLaunch.Machines)
+		t.Fatalf("LaunchBatch launched %v, want [d]", secondLaunch.Machines)
 	}
 	startMaintenance("d")
 	if resp := h.requestGrant(secondLaunch, 0, 2); resp.Granted {
 		t.Fatal("StartTarget granted under maintenance")
 	}
 	if v := h.store.View(); v.KeptFrom("d", h.now) == "" || v.KeptFrom("b", h.now) != "" {
-		t.Fatalf("d is kept by %q, b by %q", v.KeptFrom("d", h.now), v.KeptFrom("b", h.now))
+		t.Fatalf("KeptFrom: d = %q, b = %q; want only d under maintenance",
+			v.KeptFrom("d", h.now), v.KeptFrom("b", h.now))
 	}
 	if got := h.run(r.Num); got.State != saltpeter.RunOK || got.Counts[saltpeter.InMaintenance] != 3 {
-		t.Fatalf("%+v", got)
+		t.Fatalf("run = %+v, want it ok with 3 machines under maintenance", got)
 	}
 }
 
@@ -269,31 +270,31 @@ func TestAssumedResultIsReplacedOnce(t *testing.T) {
 	})
 	ended := h.run(r.Num)
 	if got := h.target(ref); got.Code != 253 || !got.Presumed || ended.State != saltpeter.RunFailed {
-		t.Fatalf("%+v", got)
+		t.Fatalf("target = %+v, want an assumed code 253 and the run failed", got)
 	}
 	if h.claim("j", t0+1).Run != r.Num {
-		t.Fatal("the tick got another run")
+		t.Fatal("claiming the tick again did not return the same run")
 	}
 	h.now += 60_000
 	resp := h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, outputUpdate(1, "x"))
 	if resp.Next != 2 || !h.target(ref).Back {
-		t.Fatalf("the winner is not back: %+v", resp)
+		t.Fatalf("response = %+v, want Next = 2 and the target reconnected", resp)
 	}
 	if res := h.claim("j", t0+30); res.Skip != saltpeter.SkipOverlap {
-		t.Fatalf("overlap doesn't count the command that came back: %+v", res)
+		t.Fatalf("claim = %+v, want SkipOverlap while the reconnected command runs", res)
 	}
 	h.report(ref, 1, resultUpdate(2, 0))
 	got, after := h.target(ref), h.run(r.Num)
 	if got.State != saltpeter.OK || got.Presumed || !got.Replaced || got.Back || after.State != saltpeter.RunOK ||
 		after.EndedMillis != ended.EndedMillis {
-		t.Fatalf("target %+v, run %+v", got, after)
+		t.Fatalf("target = %+v, run = %+v; want both ok and the run's end time unchanged", got, after)
 	}
 	h.report(ref, 1, resultUpdate(3, 9))
 	if got := h.target(ref); got.State != saltpeter.OK {
 		t.Fatalf("a confirmed outcome changed: %+v", got)
 	}
 	if res := h.claim("j", t0+40); res.Outcome != saltpeter.ClaimRun {
-		t.Fatalf("still counted for overlap: %+v", res)
+		t.Fatalf("claim = %+v, want a run now that the command has ended", res)
 	}
 }
 
@@ -305,20 +306,20 @@ func TestKillWholeRun(t *testing.T) {
 	h.requestGrant(launch, 1, 2)
 	h.report(targetRef(launch, 1), 2, saltpeter.Update{Kind: saltpeter.UpdateStarted})
 	if got := h.apply(&Kill{Run: r.Num}).(KillResult); got != (KillResult{Ended: 1, Pending: 2}) {
-		t.Fatalf("%+v", got)
+		t.Fatalf("Kill = %+v, want 1 ended and 2 pending", got)
 	}
 	if h.requestGrant(launch, 2, 3).Granted {
-		t.Fatal("granted after the kill")
+		t.Fatal("a target was granted after the kill")
 	}
 	if resp := h.requestGrant(launch, 0, 1); !resp.Granted || !resp.Kill {
-		t.Fatalf("the grant doesn't carry the kill: %+v", resp)
+		t.Fatalf("response = %+v, want a grant with Kill set", resp)
 	}
 	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateDeclined, Cause: saltpeter.EndKill})
 	h.report(targetRef(launch, 1), 2, saltpeter.Update{
 		Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill,
 	})
 	if got := h.run(r.Num); got.State != saltpeter.RunKilled || got.Counts[saltpeter.Killed] != 3 {
-		t.Fatalf("%+v", got)
+		t.Fatalf("run = %+v, want it killed on all 3 machines", got)
 	}
 	h.now++ // with the same timestamp, it would count as a repeat of the first Kill
 	mustReject(t, h.apply(&Kill{Run: r.Num}), saltpeter.CodeConflict)
@@ -330,10 +331,10 @@ func TestStartRunIsIdempotentByKey(t *testing.T) {
 	req := saltpeter.StartRequest{Job: "j", Key: "k", Note: "n"}
 	first := h.apply(&StartRun{Request: req})
 	if _, ok := first.(RunStarted); !ok {
-		t.Fatalf("%+v", first)
+		t.Fatalf("StartRun = %+v, want RunStarted", first)
 	}
 	if again := h.apply(&StartRun{Request: req}); again != first || h.run(1).Cause != "manual" {
-		t.Fatalf("again %+v, first %+v, %+v", again, first, h.run(1))
+		t.Fatalf("repeated StartRun = %+v, want %+v and a manual run; run = %+v", again, first, h.run(1))
 	}
 	req.Note = "another"
 	mustReject(t, h.apply(&StartRun{Request: req}), saltpeter.CodeMismatch)
@@ -351,7 +352,7 @@ func TestRunIDCollisionUsesNextSecond(t *testing.T) {
 	manual := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(RunStarted)
 	scheduled := h.claim("j", t0+5)
 	if manual.RunID != "j_1795392005" || scheduled.RunID != "j_1795392006" {
-		t.Fatalf("%s, %s", manual.RunID, scheduled.RunID)
+		t.Fatalf("run IDs = %s, %s; want j_1795392005 and j_1795392006", manual.RunID, scheduled.RunID)
 	}
 }
 
@@ -363,16 +364,16 @@ func TestUnusedRunIDWithManyRunsPerSecond(t *testing.T) {
 	for i := range int64(runs) {
 		name := s.unusedRunID("j", t0)
 		if want := fmt.Sprint("j_", t0+i); name != want {
-			t.Fatalf("%s, want %s", name, want)
+			t.Fatalf("run ID = %s, want %s", name, want)
 		}
 		s.runs.add(&run{Run: saltpeter.Run{Num: uint64(i + 1), ID: name}})
 	}
 	if n := testing.AllocsPerRun(1, func() { s.unusedRunID("j", t0) }); n > 100 {
-		t.Errorf("%v allocations for the name after %d others", n, runs)
+		t.Errorf("unusedRunID made %v allocations after %d runs, want at most 100", n, runs)
 	}
 	s.runs.remove(s.runs.findByID(fmt.Sprint("j_", t0+7))) // as if retention had deleted the run
 	if name := s.unusedRunID("j", t0+7); name != fmt.Sprint("j_", t0+7) {
-		t.Errorf("%s, although the run's own second is free", name)
+		t.Errorf("unusedRunID = %s, want the ID of the run's own second, which is free", name)
 	}
 }
 
@@ -390,16 +391,16 @@ func TestApplyConfigSetsHighWaterMarks(t *testing.T) {
 	mark := func(name string) int64 {
 		status, ok := h.store.View().Job(name)
 		if !ok {
-			t.Fatalf("no job %s", name)
+			t.Fatalf("job %s not found", name)
 		}
 		return status.Mark - t0
 	}
 	if mark("a") != 0 || mark("b") != 10 || mark("c") != 10 {
-		t.Fatalf("marks %d %d %d", mark("a"), mark("b"), mark("c"))
+		t.Fatalf("marks of a, b, c = %d, %d, %d; want 0, 10, 10", mark("a"), mark("b"), mark("c"))
 	}
 	h.configure(settings, &sameSchedule)
 	if _, ok := h.store.View().Job("b"); ok {
-		t.Fatal("a removed job is in force")
+		t.Fatal("a removed job is still active")
 	}
 	if n := h.store.state.definitions.Len(); n != 1 {
 		t.Fatalf("%d definitions are kept, want 1", n)

@@ -93,13 +93,13 @@ func TestComputeOutcomeAppliesThresholds(t *testing.T) {
 			want := runOutcome{test.want, test.ignored, test.text}
 			got := r.computeOutcome(&saltpeter.Job{Unreachable: test.unreachable, Success: test.success})
 			if got != want {
-				t.Errorf("%+v, want %+v", got, want)
+				t.Errorf("outcome = %+v, want %+v", got, want)
 			}
 		})
 	}
 	r := &run{Run: saltpeter.Run{KilledBy: "ann", Counts: saltpeter.Counts{saltpeter.OK: 99, saltpeter.Killed: 1}}}
 	if got := r.computeOutcome(&saltpeter.Job{Success: 100}); got.state != saltpeter.RunKilled {
-		t.Errorf("killed, with enough ok: %+v", got)
+		t.Errorf("killed run that meets the success threshold: outcome = %+v, want killed", got)
 	}
 }
 
@@ -122,21 +122,22 @@ func TestLateResultRecomputesOutcome(t *testing.T) {
 	})
 	if got := h.run(r.Num); got.State != saltpeter.RunFailed || got.Ignored != 1 ||
 		!strings.Contains(got.Text, "1 of 3 machines ok") {
-		t.Fatalf("%s, %d ignored: %s", got.State, got.Ignored, got.Text)
+		t.Fatalf("run is %s with %d ignored (%s), want failed, 1 ignored and 1 of 3 ok",
+			got.State, got.Ignored, got.Text)
 	}
 	h.report(targetRef(launch, 1), 2, resultUpdate(1, 0))
 	if got := h.run(r.Num); got.State != saltpeter.RunOK || got.Ignored != 1 ||
 		got.Text != "2 of 3 machines ok, 1 unreachable (not counted)" {
-		t.Fatalf("%s, %d ignored: %s", got.State, got.Ignored, got.Text)
+		t.Fatalf("run is %s with %d ignored (%s), want ok, 1 ignored and 2 of 3 ok", got.State, got.Ignored, got.Text)
 	}
 	for _, e := range h.events() {
 		if e.Type == saltpeter.EventRunFinished && (e.OK != 1 || e.Counted != 2 || e.Text == "") {
-			t.Errorf("%+v", e)
+			t.Errorf("run-finished event = %+v, want 1 of 2 machines ok and a text", e)
 		}
 	}
 	if s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking); err != nil {
 		t.Fatal(err)
 	} else if got, _ := s.runs.Get(r.Num); got.Ignored != 1 {
-		t.Error("a snapshot forgot how many are ignored")
+		t.Error("the Ignored count was not restored from the snapshot")
 	}
 }

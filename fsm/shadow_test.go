@@ -24,7 +24,7 @@ func TestShadowModeSkipsEveryTick(t *testing.T) {
 	for tick := int64(t0 + 2); tick < t0+5; tick++ {
 		h.now = tick * 1000
 		if r := h.claim("theirs", tick); r.Outcome != saltpeter.ClaimSkipped || r.Skip != saltpeter.SkipShadow {
-			t.Errorf("%+v", r)
+			t.Errorf("claim = %+v, want it skipped with SkipShadow", r)
 		}
 	}
 	h.now = (t0 + 7) * 1000
@@ -38,24 +38,24 @@ func TestShadowModeSkipsEveryTick(t *testing.T) {
 		},
 	)
 	if got := h.skipSummaries("theirs"); !slices.Equal(got, []string{"shadow 5", "missed 1"}) {
-		t.Errorf("%q", got)
+		t.Errorf("skips = %q, want 5 shadow ticks and 1 missed tick", got)
 	}
 	for _, e := range h.events()[eventsBefore:] {
 		if e.Type != saltpeter.EventSkipped {
-			t.Errorf("it tells of %+v", e)
+			t.Errorf("event = %+v, want only skip events in shadow mode", e)
 		}
 	}
 	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "theirs", Key: "1"}}), saltpeter.CodeConflict)
 	if r := h.claim("ours", t0+7); r.Outcome != saltpeter.ClaimRun {
-		t.Errorf("a job that was taken over: %+v", r)
+		t.Errorf("claim of a job that was taken over = %+v, want a run", r)
 	}
 	if _, rejected := h.apply(&Kill{Run: earlierRun.Num}).(*Refusal); rejected {
-		t.Error("what runs since before can't be killed")
+		t.Error("the kill of a run from before shadow mode was rejected")
 	}
 	settings.Shadow = false
 	h.configure(settings, takenOver, shadowed)
 	if h.store.View().Settings().IsGroupInShadowMode("web") {
-		t.Error("it is a shadow after that was taken out")
+		t.Error("the group is still in shadow mode after the setting was removed")
 	}
 }
 
@@ -67,6 +67,6 @@ func TestShadowModeIsIgnoredUnderOldRules(t *testing.T) {
 	h.configure(settings, testJob("j"))
 	h.now += 1000
 	if r := h.claim("j", t0+1); r.Outcome != saltpeter.ClaimRun {
-		t.Errorf("%+v", r)
+		t.Errorf("claim = %+v, want a run under the old rules", r)
 	}
 }

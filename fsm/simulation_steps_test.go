@@ -244,7 +244,7 @@ func (sim *simulation) recordAcceptedOutput(before *View, rep saltpeter.Report, 
 	for next := t.NextSeq; next < resp.Next; {
 		i := slices.IndexFunc(rep.Updates, func(update saltpeter.Update) bool { return update.Seq == next })
 		if i < 0 {
-			sim.t.Fatalf("%v: answer %+v names a number that was not sent", rep.Ref, resp)
+			sim.t.Fatalf("%v: response %+v acknowledges an update that was not sent", rep.Ref, resp)
 		}
 		update := rep.Updates[i]
 		next++
@@ -398,17 +398,17 @@ func (sim *simulation) retainOnce() {
 			return true
 		}
 		if !r.State.Final() || r.Backs > 0 {
-			sim.t.Fatalf("retention took run %+v, which lives", r)
+			sim.t.Fatalf("retention deleted run %+v, which is still active", r)
 		}
 		early += boolToInt(sim.now-r.EndedMillis < minRunAgeMillis)
 		return true
 	})
 	if early > res.Early {
-		sim.t.Fatalf("%d runs younger than an hour went, %d were counted", early, res.Early)
+		sim.t.Fatalf("%d runs younger than an hour were deleted, but only %d were counted", early, res.Early)
 	}
 	if early > 0 && before.TargetCount()+before.s.emptyRuns <= settings.HistoryTargets &&
 		int64(before.s.outputBytes) <= settings.OutputTotal {
-		sim.t.Fatalf("%d runs younger than an hour went, and no total was exceeded; %+v stayed", early, kept)
+		sim.t.Fatalf("%d runs younger than an hour were deleted with no limit exceeded; kept %+v", early, kept)
 	}
 }
 
@@ -529,7 +529,8 @@ func (sim *simulation) restore() {
 	if got, ok := sim.apply(&Restore{ID: id, Parts: len(sim.backupParts), Foreign: true}).(Restored); ok {
 		sim.acceptedOutput = maps.Clone(sim.outputAtBackup)
 		if got.LeftOut != 0 || sim.primary.store.state.unfinished.Len() != 0 {
-			sim.t.Fatalf("%+v, %d unfinished", got, sim.primary.store.state.unfinished.Len())
+			sim.t.Fatalf("restore = %+v with %d unfinished runs, want none left out or unfinished",
+				got, sim.primary.store.state.unfinished.Len())
 		}
 	}
 }
@@ -591,6 +592,6 @@ func (sim *simulation) fillArbitrary(v reflect.Value, depth int) {
 	case reflect.Uint8:
 		v.SetUint(uint64(sim.intn(13, "uint8")))
 	default:
-		sim.t.Fatalf("no hostile value for %s", v.Type())
+		sim.t.Fatalf("cannot generate an arbitrary value of type %s", v.Type())
 	}
 }

@@ -177,7 +177,7 @@ func (sim *simulation) compareReplicas(c Command, once *raft.Log, encoded []byte
 	}
 	for i, res := range sim.twice.apply(sim.t, double) {
 		if !reflect.DeepEqual(res, want) {
-			sim.t.Fatalf("%T %+v: application %d of two gave %+v, once gave %+v", c, c, i+1, res, want)
+			sim.t.Fatalf("%T %+v: application %d of 2 = %+v, want %+v as when applied once", c, c, i+1, res, want)
 		}
 	}
 	sim.entriesSinceSnapshot = append(sim.entriesSinceSnapshot, *once)
@@ -199,7 +199,7 @@ func (sim *simulation) compareReplicas(c Command, once *raft.Log, encoded []byte
 		checkConsistent(sim.t, r.store.state)
 		checkSameTargets(sim.t, sim.primary.store.state, r.store.state)
 		if !bytes.Equal(stateBytes(sim.t, r.store.state), primaryBytes) {
-			sim.t.Fatalf("after %T %+v the state of the replica that was %s is another", c, c, name)
+			sim.t.Fatalf("after %T %+v, the state of replica %s differs from the primary's", c, c, name)
 		}
 	}
 }
@@ -288,7 +288,7 @@ func (sim *simulation) checkMaintenance(c Command, env Envelope, before struct{ 
 func (sim *simulation) finish() {
 	for i, saved := range sim.views {
 		if !bytes.Equal(stateBytes(sim.t, saved.view.s), saved.want) {
-			sim.t.Fatalf("view %d of %d changed", i, len(sim.views))
+			sim.t.Fatalf("saved view %d of %d was modified by later commands", i, len(sim.views))
 		}
 	}
 	for _, r := range []*replica{sim.primary, sim.twice, sim.restarted} {
@@ -318,7 +318,7 @@ func TestRandomSimulations(t *testing.T) {
 	}
 	for series := 0; len(missing()) > 0 && !t.Failed(); series++ {
 		if series == 10 {
-			t.Fatalf("no command with a code of %v was made", missing())
+			t.Fatalf("no commands were generated for codes %v", missing())
 		}
 		runSimulations(t, seen)
 	}

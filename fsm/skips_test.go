@@ -66,13 +66,14 @@ func TestTicksDuringOutageAreMissedNotOverlapping(t *testing.T) {
 			h.now = (last + 21) * 1000
 			h.claimLate("j", last+1, last+20)
 			if got := h.skipSummaries("j"); !slices.Equal(got, test.want) {
-				t.Errorf("%v, want %v", got, test.want)
+				t.Errorf("skips = %v, want %v", got, test.want)
 			}
 			h.now += 1000
 			h.claim("j", last+21)
 			if h.skipSummaries("j")[len(h.skipSummaries("j"))-1] != "overlap 1" && test.durationMillis < 1000 &&
 				test.newRules {
-				t.Errorf("a tick in time behind an unfinished run: %v", h.skipSummaries("j"))
+				t.Errorf("skips = %v, want an overlap for the on-time tick during an unfinished run",
+					h.skipSummaries("j"))
 			}
 		})
 	}
@@ -103,7 +104,8 @@ func TestSkipSeriesAreSplitByReason(t *testing.T) {
 			want = []string{"maintenance 6"}
 		}
 		if got := h.skipSummaries("j"); !slices.Equal(got, want) || eventCount != len(want) {
-			t.Errorf("with new rules %t: %v, %d events", newRules, got, eventCount)
+			t.Errorf("new rules %t: skips = %v, %d events; want a series and event per window (old rules: 1)",
+				newRules, got, eventCount)
 		}
 	}
 }

@@ -70,7 +70,7 @@ func TestDamagedSnapshotsAreRejected(t *testing.T) {
 	assertRejected := func(name string, b []byte) {
 		t.Helper()
 		if err := other.store.Restore(io.NopCloser(bytes.NewReader(b))); !errors.Is(err, ErrSnapshot) {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("%s: Restore = %v, want ErrSnapshot", name, err)
 		}
 	}
 	for n := 0; n < len(snap); n += 1 + n%13 {
@@ -88,7 +88,7 @@ func TestDamagedSnapshotsAreRejected(t *testing.T) {
 		t.Fatal("a refused snapshot changed the state")
 	}
 	if other.store.Err() != nil || other.claim("a", t0+3).Outcome != saltpeter.ClaimRun {
-		t.Fatal("the machine doesn't go on after a refused snapshot")
+		t.Fatal("the store is unusable after a rejected snapshot")
 	}
 }
 
@@ -117,7 +117,7 @@ func TestInconsistentSnapshotsAreRejected(t *testing.T) {
 			corrupt(h.store.state)
 			_, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), eagerPacking)
 			if !errors.Is(err, ErrSnapshot) {
-				t.Fatalf("got %v", err)
+				t.Fatalf("readSnapshot = %v, want ErrSnapshot", err)
 			}
 		})
 	}
@@ -132,10 +132,11 @@ func TestStoreRestoreCallsChanged(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(changes) != 1 || !changes[0].Plan || changes[0].Index != h.index || store.AppliedIndex() != h.index {
-		t.Fatalf("told %+v at index %d", changes, store.AppliedIndex())
+		t.Fatalf("changes = %+v at index %d, want one Plan change at the snapshot's index",
+			changes, store.AppliedIndex())
 	}
 	if store.View() == empty || empty.JobCount() != 0 || store.View().JobCount() != 2 {
-		t.Fatal("the view is the old one, or the old one changed")
+		t.Fatal("Restore did not publish a new view, or modified the old one")
 	}
 	if err := store.Close(); err != nil {
 		t.Fatal(err)
@@ -151,7 +152,8 @@ func TestStoreRestoreIgnoresOlderSnapshot(t *testing.T) {
 	index, view := h.store.AppliedIndex(), h.store.View()
 	if err := h.store.Restore(io.NopCloser(bytes.NewReader(older))); err != nil || h.store.AppliedIndex() != index ||
 		h.store.View() != view {
-		t.Errorf("%v: at %d after %d", err, h.store.AppliedIndex(), index)
+		t.Errorf("Restore = %v, applied index %d; want nil, index %d and the same view",
+			err, h.store.AppliedIndex(), index)
 	}
 }
 
@@ -186,7 +188,8 @@ func TestPersistCancelsSinkOnWriteError(t *testing.T) {
 		s := &failingSink{remaining: capacity}
 		err = snap.Persist(s)
 		if fails := capacity < size; errors.Is(err, errSink) != fails || s.canceled != fails || s.closed == fails {
-			t.Fatalf("%d of %d bytes: %v, canceled %t, closed %t", capacity, size, err, s.canceled, s.closed)
+			t.Fatalf("room for %d of %d bytes: %v, canceled %t, closed %t; want canceled if short, else closed",
+				capacity, size, err, s.canceled, s.closed)
 		}
 		snap.Release()
 	}
@@ -210,11 +213,12 @@ func TestSnapshotVersion1Loads(t *testing.T) {
 	checkVersion1Contents(t, store.View())
 	if s := store.state; s.configDraft == nil || s.configDraft.ID != "half" || len(s.configDraft.Jobs) != 1 ||
 		s.definitions.Len() != 3 {
-		t.Errorf("draft %+v, %d definitions", s.configDraft, s.definitions.Len())
+		t.Errorf("draft = %+v, %d definitions; want draft \"half\" with 1 job, 3 definitions",
+			s.configDraft, s.definitions.Len())
 	}
 	if d := store.state.mutableRun(5).draft; d == nil || d.NextPart != 1 ||
 		!slices.Equal(d.Machines, []string{"m2", "m3"}) || !slices.Equal(d.Down, []bool{false, true}) {
-		t.Errorf("targets' draft %+v", d)
+		t.Errorf("target draft = %+v, want next part 1 with m2 up and m3 down", d)
 	}
 	if err := store.Close(); err != nil {
 		t.Fatal(err)
@@ -302,15 +306,15 @@ func TestGrantHolderSurvivesSnapshot(t *testing.T) {
 	for _, node := range []*harness{h, restarted} {
 		if node.requestGrant(launch, 1, 2).Granted ||
 			node.requestGrant(launch, 1, 1) != (GrantResult{Granted: true, Kill: true}) {
-			t.Fatal("another is the winner, or the kill is forgotten")
+			t.Fatal("another wrapper was granted the start, or the holder's grant or kill was lost")
 		}
 		if node.report(targetRef(launch, 0), 2).Refused == "" ||
 			node.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateSoftTimeout}).Next != 2 {
-			t.Fatal("another resumes, or another number is expected")
+			t.Fatal("another wrapper's report was accepted, or the holder's next sequence number is not 2")
 		}
 	}
 	if h.store.View().NextEventSeq() != restarted.store.View().NextEventSeq() {
-		t.Fatal("the soft timeout was told twice")
+		t.Fatal("event counts differ after the restart, want one soft timeout event")
 	}
 	if err := restarted.store.Close(); err != nil {
 		t.Fatal(err)
@@ -332,10 +336,10 @@ func TestRestartFromSnapshotKeepsOutputAndFeed(t *testing.T) {
 	h.store = storeFromSnapshot(t, h.store.opts.FS, "/d", snap)
 	output := make([]byte, 10)
 	if n, _ := h.store.Output().ReadAt(outputKeyOf(targetRef(launch, 0)), output, 0); string(output[:n]) != "hello" {
-		t.Errorf("output %q", output[:n])
+		t.Errorf("output = %q, want \"hello\"", output[:n])
 	}
 	if got := len(h.events()); got != eventCount || eventCount == 0 {
-		t.Errorf("%d events of %d", got, eventCount)
+		t.Errorf("got %d events after the restart, want %d (nonzero)", got, eventCount)
 	}
 }
 
@@ -427,7 +431,7 @@ func TestSnapshotFormatIsStable(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(got, want) {
-		t.Errorf("a snapshot has %d bytes and other ones than before, which were %d", len(got), len(want))
+		t.Errorf("snapshot (%d bytes) differs from the golden one (%d bytes)", len(got), len(want))
 	}
 	s, head, err := readSnapshot(bytes.NewReader(want), eagerPacking)
 	if err != nil {
@@ -436,7 +440,7 @@ func TestSnapshotFormatIsStable(t *testing.T) {
 	var rewritten bytes.Buffer
 	err = (&snapshot{state: s, outputManifest: head.Outputs, feedManifest: head.Events}).write(&rewritten)
 	if err != nil || !bytes.Equal(rewritten.Bytes(), want) {
-		t.Errorf("what was read is written in %d other bytes: %v", rewritten.Len(), err)
+		t.Errorf("rewritten snapshot (%d bytes, error %v) differs from the golden one", rewritten.Len(), err)
 	}
 }
 

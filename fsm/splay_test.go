@@ -31,11 +31,11 @@ func TestSplayDelayComesBeforeResource(t *testing.T) {
 		h.configureSplayedJob(0)
 		dump := h.resolveTo(h.startManually("dump", nil), "m1", "m2")
 		if launched := h.launchNext(dump) != nil; launched == isRules5 {
-			t.Errorf("a machine was launched during its delay: %t", launched)
+			t.Errorf("launched during the splay delay = %t, want true only before Rules5", launched)
 		}
 		other := h.resolveTo(h.startManually("other", nil), "m1")
 		if free := h.store.View().FindsPlace(other); free != isRules5 {
-			t.Errorf("another job gets the resource meanwhile: %t", free)
+			t.Errorf("resource is free during the splay delay = %t, want true only with Rules5", free)
 		}
 	})
 }

@@ -79,23 +79,24 @@ func joinStates(states []saltpeter.TargetState) string {
 func TestTargetStateTransitions(t *testing.T) {
 	for _, s := range saltpeter.TargetStates() {
 		if s.Final() != (len(s.Successors()) == 0) {
-			t.Errorf("%s: final %t, followed by %v", s, s.Final(), s.Successors())
+			t.Errorf("%s: Final = %t, successors %v; want final exactly if there are none",
+				s, s.Final(), s.Successors())
 		}
 		for _, next := range s.Successors() {
 			if !s.CanBecome(next) || next <= s {
-				t.Errorf("%s may not become %s", s, next)
+				t.Errorf("%s lists successor %s, which is not allowed or not a later state", s, next)
 			}
 		}
 		if got, ok := saltpeter.ParseTargetState(s.String()); !ok || got != s {
-			t.Errorf("%s is not read back", s)
+			t.Errorf("%s does not round-trip through ParseTargetState", s)
 		}
 		for _, to := range saltpeter.TargetStates() {
 			if isValidEndForSilentMachine(s, to) && !s.CanBecome(to) {
-				t.Errorf("silence may bring %s from %s, which the table forbids", to, s)
+				t.Errorf("a silent machine may end as %s from %s, but CanBecome forbids it", to, s)
 			}
 		}
 	}
 	if saltpeter.Waiting.CanBecome(saltpeter.Granted) || isReachableState(saltpeter.NotStarted, saltpeter.Granted) {
-		t.Error("a start is granted without a launch")
+		t.Error("Granted is reachable without a launch")
 	}
 }

@@ -6,10 +6,10 @@ func TestStoredTextChangesOnlyWithRules5(t *testing.T) {
 	h := newHarness(t)
 	h.apply(&Rules4{})
 	if got := h.store.state.textForActiveRules(noRetriesLeftText); got != "the job is not tried again any more" {
-		t.Errorf("under Rules4: %q", got)
+		t.Errorf("text under Rules4 = %q, want the old wording", got)
 	}
 	h.apply(&Rules5{})
 	if got := h.store.state.textForActiveRules(noRetriesLeftText); got != "no retries are left" {
-		t.Errorf("under Rules5: %q", got)
+		t.Errorf("text under Rules5 = %q, want the new wording", got)
 	}
 }

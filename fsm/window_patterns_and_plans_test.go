@@ -39,7 +39,7 @@ func TestWindowPatternCoversNewNames(t *testing.T) {
 	h.now += 10_000
 	for _, name := range []string{"backup", "x"} {
 		if res := h.claim(name, t0+10); res.Skip != saltpeter.SkipMaintenance {
-			t.Errorf("%s: %+v", name, res)
+			t.Errorf("claim of %s = %+v, want a maintenance skip", name, res)
 		}
 	}
 	r, _ := h.launchRun("free", t0+11, "web-new", "db-1", "db-2")
@@ -50,7 +50,7 @@ func TestWindowPatternCoversNewNames(t *testing.T) {
 	}
 	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeMachine, Name: "web-*"}).(LiftWindowResult); got.Count != 1 ||
 		h.store.View().KeptFrom("web-new", h.now) != "" {
-		t.Errorf("lifted %+v", got)
+		t.Errorf("LiftWindow = %+v, want 1 window lifted and web-new out of maintenance", got)
 	}
 }
 
@@ -64,7 +64,7 @@ func TestPlannedWindowStartsOnSchedule(t *testing.T) {
 	mustAccept(t, h.apply(plan))
 	mustAccept(t, h.apply(plan))
 	if n := len(h.store.View().Windows()); n != 1 {
-		t.Fatalf("the same plan made %d windows", n)
+		t.Fatalf("got %d windows after applying the same plan twice, want 1", n)
 	}
 	for _, test := range []struct {
 		tick int64
@@ -72,10 +72,10 @@ func TestPlannedWindowStartsOnSchedule(t *testing.T) {
 	}{{19, false}, {20, true}, {29, true}, {30, false}} {
 		h.now = (t0+test.tick)*1000 + 3
 		if got := h.claim("j", t0+test.tick); (got.Skip == saltpeter.SkipMaintenance) != test.skip {
-			t.Errorf("%d s: %+v", test.tick, got)
+			t.Errorf("claim at %d s = %+v, want a maintenance skip only from 20 s to 29 s", test.tick, got)
 		}
 		if got := h.store.View().Windows(); len(got) != 1 {
-			t.Fatalf("%+v", got)
+			t.Fatalf("windows = %+v, want 1", got)
 		}
 	}
 }
@@ -91,22 +91,22 @@ func TestCanceledPlannedWindowHasNoEffect(t *testing.T) {
 	})))
 	h.now = (t0 + 12) * 1000
 	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}).(LiftWindowResult); got.Count != 1 {
-		t.Fatalf("%+v", got)
+		t.Fatalf("LiftWindow = %+v, want 1 window lifted", got)
 	}
 	h.now += 500
 	if got := h.claim("j", t0+11); got.Outcome != saltpeter.ClaimRun {
-		t.Errorf("before the lift: %+v", got)
+		t.Errorf("claim of a tick before the cancellation = %+v, want a run", got)
 	}
 	h.now = (t0 + 61) * 1000
 	if got := h.claim("j", t0+61); got.Outcome != saltpeter.ClaimRun {
-		t.Errorf("when it was to begin: %+v", got)
+		t.Errorf("claim of a tick in the canceled window = %+v, want a run", got)
 	}
 	mustAccept(t, h.apply(newSetWindows(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m"})))
 	mustAccept(t, h.apply(newSetWindows(saltpeter.Window{
 		Scope: saltpeter.ScopeMachine, Name: "m", Planned: true, FromMillis: h.now + 1000,
 	})))
 	if h.store.View().KeptFrom("m", h.now) == "" {
-		t.Error("a plan has ended the maintenance that is on")
+		t.Error("planning a window ended the active one")
 	}
 }
 
@@ -130,7 +130,7 @@ func TestSetWindowsIsAtomic(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			mustReject(t, h.apply(newSetWindows(append(machineWindows("m"), test.last)...)), test.want)
 			if got := h.store.View().Windows(); len(got) != 0 {
-				t.Errorf("%+v", got)
+				t.Errorf("windows = %+v, want none after a rejected command", got)
 			}
 		})
 	}
@@ -162,15 +162,15 @@ func TestFileWindowWildcardsNeedRules1(t *testing.T) {
 	}
 	apply("1")
 	if h.store.View().KeptFrom("web-1", h.now) != "" {
-		t.Fatal("an old program would not keep it")
+		t.Fatal("the wildcard took effect before Rules1")
 	}
 	mustAccept(t, h.apply(&Rules1{}))
 	if h.store.View().KeptFrom("web-1", h.now) != "" {
-		t.Fatal("before the files are applied again")
+		t.Fatal("the wildcard took effect before the files were applied again")
 	}
 	apply("2")
 	if h.store.View().KeptFrom("web-1", h.now) == "" {
-		t.Fatal("web-1 may start")
+		t.Fatal("web-1 is not under maintenance after the files were applied again")
 	}
 	h.now += 1000
 	mustAccept(t, h.apply(&MaintainFiles{
@@ -178,6 +178,6 @@ func TestFileWindowWildcardsNeedRules1(t *testing.T) {
 		Off: saltpeter.FileMaintenance{Machines: []string{"web-*"}},
 	}))
 	if h.store.View().KeptFrom("web-1", h.now) != "" || h.claim("j", t0+1).Skip != saltpeter.SkipMaintenance {
-		t.Errorf("%+v", h.store.View().Windows())
+		t.Errorf("windows = %+v, want web-* lifted and group g under maintenance", h.store.View().Windows())
 	}
 }

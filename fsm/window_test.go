@@ -21,18 +21,18 @@ func TestWindowTakesEffectAtCommit(t *testing.T) {
 	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll}})
 	h.now -= 10_000
 	if res := h.claim("j", t0+10); res.Skip != saltpeter.SkipMaintenance {
-		t.Fatalf("claimed under maintenance: %+v", res)
+		t.Fatalf("claim = %+v, want a maintenance skip", res)
 	}
 	if h.requestGrant(launch, 0, 1).Granted {
-		t.Fatal("granted under maintenance")
+		t.Fatal("a start was granted under maintenance")
 	}
 	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}), saltpeter.CodeConflict)
 	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}).(LiftWindowResult); got.Count != 1 {
-		t.Fatalf("lifted %+v", got)
+		t.Fatalf("LiftWindow = %+v, want 1 window lifted", got)
 	}
 	mustAccept(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}))
 	if res := h.claim("j", t0+10); res.Skip != saltpeter.SkipMaintenance {
-		t.Fatalf("%+v", res) // the tick was already decided
+		t.Fatalf("repeated claim = %+v, want the earlier maintenance skip", res) // the tick was already decided
 	}
 }
 
@@ -68,7 +68,7 @@ func TestTickInsideWindowIsSkippedWhenDecidedLater(t *testing.T) {
 			}
 			h.now += 10_000
 			if got := h.claim("j", t0+10+test.tick); (got.Skip == saltpeter.SkipMaintenance) != test.skip {
-				t.Fatalf("%+v", got)
+				t.Fatalf("claim = %+v, want a maintenance skip exactly if the window covers the tick", got)
 			}
 		})
 	}
@@ -84,7 +84,7 @@ func TestWindowEntirelyInFutureSkipsNoTicks(t *testing.T) {
 	h.apply(&LiftWindow{Scope: saltpeter.ScopeAll})
 	h.now = (t0 + 10) * 1000
 	if got := h.claim("j", t0+10); got.Outcome != saltpeter.ClaimRun {
-		t.Fatalf("%+v", got)
+		t.Fatalf("claim = %+v, want a run", got)
 	}
 }
 
@@ -101,13 +101,13 @@ func TestWindowCanceledByFastClockEndsAtOnce(t *testing.T) {
 	for _, offset := range []int64{30, 31, 3600, 3610, 3620} {
 		h.now = (t0+offset)*1000 + 5
 		if got := h.claim("j", t0+offset); got.Outcome != saltpeter.ClaimRun {
-			t.Errorf("%d s after its beginning: %+v", offset-10, got)
+			t.Errorf("claim %d s after the window began = %+v, want a run", offset-10, got)
 		}
 	}
 	h.now = (t0 + 3700) * 1000
 	got := h.applyClaims(saltpeter.Claim{Job: "j", Digest: h.jobStatus("j").Digest, Tick: t0 + 3690})[0]
 	if got.Outcome != saltpeter.ClaimRun {
-		t.Errorf("a late one: %+v", got)
+		t.Errorf("late claim = %+v, want a run", got)
 	}
 }
 
@@ -123,7 +123,7 @@ func TestTickJustBeforeCancellationIsSkipped(t *testing.T) {
 		h.apply(&LiftWindow{Scope: saltpeter.ScopeAll})
 		h.now = (t0+20)*1000 + offset
 		if got := h.claim("j", t0+20); got.Skip != saltpeter.SkipMaintenance {
-			t.Errorf("decided %d ms after the tick: %+v", offset, got)
+			t.Errorf("claim %d ms after the tick = %+v, want a maintenance skip", offset, got)
 		}
 	}
 }
@@ -160,30 +160,30 @@ func TestSetWindowAndLiftWindowAreIdempotent(t *testing.T) {
 	first := h.apply(setWindow).(SetWindowResult)
 	h.now += 5000
 	if again := h.apply(setWindow); again != first {
-		t.Fatalf("%+v, first %+v", again, first)
+		t.Fatalf("repeated SetWindow = %+v, want %+v", again, first)
 	}
 	setWindow.Window.UntilMillis = h.now + 1000
 	longer := h.apply(setWindow).(SetWindowResult).Window
 	if longer.FromMillis != first.Window.FromMillis || len(h.store.View().Windows()) != 1 || longer.Actor != "tester" {
-		t.Fatalf("%+v", h.store.View().Windows())
+		t.Fatalf("windows = %+v, want one with its original start and actor", h.store.View().Windows())
 	}
 	cancel := &LiftWindow{Scope: saltpeter.ScopeMachine, Name: "m"}
 	if got := h.apply(cancel); got != (LiftWindowResult{Count: 1}) {
-		t.Fatalf("%+v", got)
+		t.Fatalf("LiftWindow = %+v, want 1 window lifted", got)
 	}
 	if got := h.apply(cancel); got != (LiftWindowResult{Count: 1}) {
-		t.Fatalf("the same command again: %+v", got)
+		t.Fatalf("repeated LiftWindow = %+v, want 1 window lifted again", got)
 	}
 	h.now++
 	if got := h.apply(cancel); got != (LiftWindowResult{}) {
-		t.Fatalf("a later one: %+v", got)
+		t.Fatalf("later LiftWindow = %+v, want nothing lifted", got)
 	}
 	count := make(map[saltpeter.EventType]int)
 	for _, e := range h.events() {
 		count[e.Type]++
 	}
 	if count[saltpeter.EventWindowSet] != 2 || count[saltpeter.EventWindowLifted] != 1 {
-		t.Fatalf("%v", count)
+		t.Fatalf("event counts = %v, want 2 windows set and 1 lifted", count)
 	}
 }
 
@@ -198,11 +198,11 @@ func TestWindowsAndRetentionDoNotTriggerReplanning(t *testing.T) {
 	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}})
 	h.apply(&LiftWindow{Scope: saltpeter.ScopeJob, Name: "j", Pause: true})
 	if got := h.apply(&Retain{}).(Retained); got.Runs != 1 || needsReplan {
-		t.Errorf("%+v, planned anew: %t", got, needsReplan)
+		t.Errorf("Retain = %+v, replan = %t; want 1 run deleted and no replan", got, needsReplan)
 	}
 	h.applyAsLeader(&PullMarks{To: t0})
 	if !needsReplan {
-		t.Error("marks were pulled back, and nobody is told")
+		t.Error("PullMarks did not trigger a replan")
 	}
 }
 
@@ -223,7 +223,7 @@ func TestWindowsFromConfigurationFiles(t *testing.T) {
 	}
 	applyFiles(saltpeter.FileMaintenance{Global: true, Machines: []string{"a", "b", "b"}})
 	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}); got != (LiftWindowResult{File: true}) {
-		t.Fatalf("a window of the files was lifted: %+v", got)
+		t.Fatalf("LiftWindow = %+v, want nothing lifted and File set", got)
 	}
 	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "a"}})
 	h.now -= 60_000 // the next revision comes from a node whose clock lags behind
@@ -231,11 +231,11 @@ func TestWindowsFromConfigurationFiles(t *testing.T) {
 	h.now += 120_000
 	want := []string{"machinebtrue", "machineafalse", "machinectrue"}
 	if got := activeWindows(); !reflect.DeepEqual(got, want) {
-		t.Fatalf("on are %v, want %v", got, want)
+		t.Fatalf("active windows = %v, want %v", got, want)
 	}
 	applyFiles(saltpeter.FileMaintenance{})
 	if got, want := activeWindows(), []string{"machineafalse"}; !reflect.DeepEqual(got, want) {
-		t.Fatalf("on are %v, want %v", got, want)
+		t.Fatalf("active windows = %v, want %v", got, want)
 	}
 }
 
@@ -252,7 +252,7 @@ func TestRetainDeletesEndedWindows(t *testing.T) {
 	h.now++
 	h.apply(&Retain{})
 	if list := h.store.View().Windows(); len(list) != 1 || list[0].Name != "m" {
-		t.Fatalf("%+v", list)
+		t.Fatalf("windows = %+v, want only the one for m", list)
 	}
 	list := make([]*saltpeter.Window, maxStoredWindows+10)
 	for i := range list {
@@ -267,7 +267,7 @@ func TestRetainDeletesEndedWindows(t *testing.T) {
 	h.store.state.windows = newWindowSet(list)
 	h.apply(&Retain{})
 	if got := h.store.state.windows.list; len(got) != maxStoredWindows || got[0] != list[0] || got[1] != list[11] {
-		t.Fatalf("%d windows are kept", len(got))
+		t.Fatalf("%d windows are kept, want maxStoredWindows with the oldest ended ones deleted", len(got))
 	}
 }
 
@@ -279,21 +279,21 @@ func TestBeginEpoch(t *testing.T) {
 	mustAccept(t, h.apply(&BeginEpoch{Epoch: 2, Reason: "restored"}))
 	v := h.store.View()
 	if v.Epoch() != 2 || v.UnfinishedCount() != 0 || h.jobStatus("a").Mark != t0+50 || h.jobStatus("b").Mark != t0+50 {
-		t.Fatalf("epoch %d, %d unfinished, marks %d %d",
+		t.Fatalf("epoch %d, %d unfinished, marks %d and %d; want 2, 0 and both marks at t0+50",
 			v.Epoch(), v.UnfinishedCount(), h.jobStatus("a").Mark, h.jobStatus("b").Mark)
 	}
 	for _, ref := range []saltpeter.TargetRef{granted, launched, {Run: 2}, {Run: 2, Target: 1}} {
 		if got := h.target(ref); got.State != saltpeter.Lost || !got.Presumed || got.Text != "restored" {
-			t.Fatalf("%+v", got)
+			t.Fatalf("target = %+v, want presumed lost with text \"restored\"", got)
 		}
 	}
 	if r := h.run(3); r.State != saltpeter.RunLaunchFailed || r.Text != "restored" || h.run(4).EndedMillis != ended {
-		t.Fatalf("%+v", r)
+		t.Fatalf("run 3 = %+v, want launch-failed with text \"restored\", and run 4 unchanged", r)
 	}
 	// The new epoch begins under maintenance.
 	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "a", Key: "k"}}), saltpeter.CodeConflict)
 	if resp := h.report(granted, 1, resultUpdate(1, 0)); !resp.Done {
-		t.Fatalf("a known winner doesn't resume: %+v", resp)
+		t.Fatalf("report of the grant holder = %+v, want Done", resp)
 	}
 	h.apply(&LiftWindow{Scope: saltpeter.ScopeAll})
 	h.now += 1000
@@ -301,12 +301,12 @@ func TestBeginEpoch(t *testing.T) {
 	h.apply(&BeginEpoch{Epoch: 2})
 	h.apply(&BeginEpoch{Epoch: 1})
 	if h.store.View().Epoch() != 2 || h.store.View().NextEventSeq() != events {
-		t.Fatal("an epoch began again")
+		t.Fatal("BeginEpoch with a current or older epoch had an effect")
 	}
 	// Run numbers jump ahead, because wrappers may still refer to numbers that the lost state had assigned.
 	got := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "a", Key: "k"}}).(RunStarted)
 	if got.Run <= epochRunNumberGap {
-		t.Fatalf("run %d", got.Run)
+		t.Fatalf("run number = %d, want more than epochRunNumberGap", got.Run)
 	}
 }
 
@@ -320,18 +320,18 @@ func TestPullMarksKeepsRunsOfFutureTicks(t *testing.T) {
 	h.now = (t0 + 10) * 1000
 	h.applyAsLeader(&PullMarks{To: t0 + 10})
 	if h.jobStatus("a").Mark != t0+10 || h.jobStatus("b").Mark != t0 {
-		t.Fatalf("marks %d, %d", h.jobStatus("a").Mark, h.jobStatus("b").Mark)
+		t.Fatalf("marks = %d and %d, want t0+10 and t0", h.jobStatus("a").Mark, h.jobStatus("b").Mark)
 	}
 	h.now += 1000
 	if got := h.claim("a", t0+11); got.Outcome != saltpeter.ClaimRun || got.Run == futureClaim.Run {
-		t.Fatalf("%+v", got)
+		t.Fatalf("claim = %+v, want a new run", got)
 	}
 	h.now = (t0 + 1000) * 1000
 	if got := h.claim("a", t0+1000); got != futureClaim {
-		t.Fatalf("the tick got another run: %+v", got)
+		t.Fatalf("claim = %+v, want the tick's existing run", got)
 	}
 	if h.jobStatus("a").Mark != t0+1000 {
-		t.Fatalf("the mark stays at %d", h.jobStatus("a").Mark)
+		t.Fatalf("mark = %d, want t0+1000", h.jobStatus("a").Mark)
 	}
 }
 
@@ -357,10 +357,10 @@ func TestPullMarksThenSkipSeriesOverExistingRun(t *testing.T) {
 		return h.applyAsLeader(&ClaimRuns{Claims: []saltpeter.Claim{c}}).(Claimed).Results[0]
 	}
 	if got := missed(t0+100, 3); got != futureClaim || h.jobStatus("j").Mark != t0+100 {
-		t.Fatalf("%+v, the mark is %d", got, h.jobStatus("j").Mark)
+		t.Fatalf("claim = %+v, mark = %d; want the existing run and t0+100", got, h.jobStatus("j").Mark)
 	}
 	if got := missed(t0+110, 2); got.Outcome != saltpeter.ClaimSkipped || h.jobStatus("j").Mark != t0+130 {
-		t.Fatalf("%+v, the mark is %d", got, h.jobStatus("j").Mark)
+		t.Fatalf("claim = %+v, mark = %d; want a skip and t0+130", got, h.jobStatus("j").Mark)
 	}
 }
 
@@ -372,6 +372,6 @@ func TestWindowEndIsExclusive(t *testing.T) {
 	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "b", UntilMillis: h.now + 1001}})
 	h.now += 1000
 	if !h.requestGrant(launch, 0, 1).Granted || h.requestGrant(launch, 1, 1).Granted {
-		t.Fatal("a is under maintenance, or b is not")
+		t.Fatal("want a start granted on a (window ended) and denied on b (1 ms left)")
 	}
 }

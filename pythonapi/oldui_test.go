@@ -169,7 +169,7 @@ func (u *fakeOldUI) waitFor(description string, condition func() bool) {
 		select {
 		case <-u.updated:
 		case <-deadline:
-			u.t.Fatalf("not shown: %s; there is %s", description, state)
+			u.t.Fatalf("timed out waiting for %s; state: %s", description, state)
 		}
 	}
 }
@@ -257,7 +257,7 @@ func TestWebSocketStartsAndKillsRuns(t *testing.T) {
 	u.send(`{"killCron": "nobody"}`)
 	u.waitFor("what was refused", func() bool { return len(u.errs) == 1 && strings.Contains(u.errs[0], "nobody") })
 	if a := n.Actors(); len(a) != 2 {
-		t.Errorf("who wrote: %v", a)
+		t.Errorf("actors = %v, want 2", a)
 	}
 }
 
@@ -284,7 +284,7 @@ func TestWebSocketRejectsOtherOrigins(t *testing.T) {
 		HTTPHeader: http.Header{"Origin": {"https://evil.example"}},
 	})
 	if err == nil || resp.StatusCode != http.StatusForbidden {
-		t.Errorf("connected: %v", resp)
+		t.Errorf("response to another origin = %v, want 403", resp)
 	}
 	connectOldUI(t, url, http.Header{"Origin": {"http://127.0.0.1"}}) // nginx forwards the host without its port
 }

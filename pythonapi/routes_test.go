@@ -43,7 +43,7 @@ func TestConfigMasksSecrets(t *testing.T) {
 	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "db-1", FromMillis: 1})
 	code, text := mustRequest(t, http.MethodGet, startServer(t, n)+"/config", "")
 	if code != http.StatusOK || strings.Contains(text, "hunter2") {
-		t.Fatalf("%d %s", code, text)
+		t.Fatalf("response = %d %s, want 200 without the password", code, text)
 	}
 	var got struct {
 		Crons       map[string]map[string]any
@@ -62,7 +62,7 @@ func TestConfigMasksSecrets(t *testing.T) {
 		}
 	}
 	if got.Config["password_file"] != "/etc/pw" || len(got.Maintenance.Machines) != 1 {
-		t.Errorf("%+v", got)
+		t.Errorf("response = %+v, want password_file /etc/pw and 1 machine in maintenance", got)
 	}
 }
 
@@ -71,7 +71,7 @@ func TestRoutesUseLegacyFormat(t *testing.T) {
 	n.AddJob("backup", nil)
 	url := startServer(t, n)
 	if code, text := mustRequest(t, http.MethodGet, url+"/running", ""); code != http.StatusOK || text != "{}\n" {
-		t.Errorf("nothing runs: %d %s", code, text)
+		t.Errorf("GET /running with no runs = %d %s, want 200 {}", code, text)
 	}
 	r := n.AddRun("backup", n.Now(), "web-1", "web-2")
 	n.AppendOutput(r.Num, 0, []byte("hello"))
@@ -95,7 +95,7 @@ func TestRoutesUseLegacyFormat(t *testing.T) {
 	} {
 		code, text := mustRequest(t, tc.method, url+tc.path, tc.body)
 		if code != tc.code || !strings.Contains(text, tc.want) {
-			t.Errorf("%s %s: %d %s", tc.method, tc.path, code, text)
+			t.Errorf("%s %s: unexpected response %d %s", tc.method, tc.path, code, text)
 		}
 	}
 }
@@ -116,6 +116,6 @@ func TestTimelineRedirectsBrowsersToPage(t *testing.T) {
 	}
 	defer resp.Body.Close()
 	if resp.Header.Get("Location") != "/ui/timeline" {
-		t.Errorf("%v", resp)
+		t.Errorf("response = %v, want a redirect to /ui/timeline", resp)
 	}
 }

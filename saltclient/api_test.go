@@ -87,7 +87,7 @@ func abortMidResponse(w http.ResponseWriter, _ *http.Request) {
 func (s *fakeSaltAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Header.Get("X-Requested-With") != "XMLHttpRequest" || r.Header.Get("Accept") != "application/json" ||
 		r.Header.Get("Content-Type") != "application/json" {
-		s.t.Errorf("headers %v", r.Header)
+		s.t.Errorf("headers = %v, want X-Requested-With, and JSON for Accept and Content-Type", r.Header)
 	}
 	if r.URL.Path == "/login" {
 		s.handleLogin(w, r)
@@ -95,12 +95,12 @@ func (s *fakeSaltAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	var chunks []map[string]any
 	if err := json.NewDecoder(r.Body).Decode(&chunks); err != nil || len(chunks) != 1 {
-		s.t.Errorf("body: %v, %d chunks", err, len(chunks))
+		s.t.Errorf("decode body: %v, %d chunks; want 1 chunk", err, len(chunks))
 		return
 	}
 	fun, ok := chunks[0]["fun"].(string)
 	if !ok {
-		s.t.Errorf("fun is %v", chunks[0]["fun"])
+		s.t.Errorf("fun = %v, want a string", chunks[0]["fun"])
 	}
 	s.mu.Lock()
 	s.calls = append(s.calls, chunks[0])
@@ -239,7 +239,7 @@ func TestAPIResolve(t *testing.T) {
 	} {
 		got, err := a.Resolve(t.Context(), c.expr)
 		if errors.Is(err, ErrExpression) != c.wantInvalid || (err != nil) != c.wantInvalid {
-			t.Errorf("%v: %v", c.expr, err)
+			t.Errorf("Resolve(%v) = %v, want ErrExpression if invalid and nil otherwise", c.expr, err)
 		}
 		if !slices.Equal(got.Minions, c.want.Minions) || !slices.Equal(got.Missing, c.want.Missing) {
 			t.Errorf("%v: %v, want %v (%s)", c.expr, got, c.want, c.explain)
@@ -332,7 +332,7 @@ func TestAPIPublishErrorClasses(t *testing.T) {
 			}
 			if err != nil && (strings.Contains(err.Error(), "hunter2") || strings.Contains(err.Error(), "token1") ||
 				strings.Contains(err.Error(), "<")) {
-				t.Errorf("says too much: %v", err)
+				t.Errorf("the error leaks a password, a token or HTML: %v", err)
 			}
 		})
 	}
@@ -341,7 +341,7 @@ func TestAPIPublishErrorClasses(t *testing.T) {
 func TestAPIDoesNotFollowRedirects(t *testing.T) {
 	s := newFakeSaltAPI(t)
 	redirectTarget := httptest.NewServer(
-		http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("followed") }))
+		http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the client followed a redirect") }))
 	defer redirectTarget.Close()
 	s.queueResponses("/login", func(w http.ResponseWriter, r *http.Request) {
 		http.Redirect(w, r, redirectTarget.URL, http.StatusTemporaryRedirect)
@@ -405,7 +405,7 @@ func TestAPISessions(t *testing.T) {
 		}
 		wg.Wait()
 		if s.logins != 1 {
-			t.Errorf("%d logins", s.logins)
+			t.Errorf("logins = %d, want 1", s.logins)
 		}
 	})
 	t.Run("lost", func(t *testing.T) { // salt-api was restarted
@@ -417,7 +417,7 @@ func TestAPISessions(t *testing.T) {
 		s.mu.Unlock()
 		mustPublish(t, a)
 		if s.logins != 2 || s.callCount("test.ping") != 3 {
-			t.Errorf("%d logins, %d calls", s.logins, s.callCount("test.ping"))
+			t.Errorf("logins = %d, calls = %d; want 2 and 3", s.logins, s.callCount("test.ping"))
 		}
 	})
 	t.Run("short", func(t *testing.T) { // the token is renewed before it expires
@@ -428,7 +428,7 @@ func TestAPISessions(t *testing.T) {
 		time.Sleep(2 * time.Millisecond) // let the token expire; this test has no fake clock
 		mustPublish(t, a)
 		if s.logins != 2 {
-			t.Errorf("%d logins", s.logins)
+			t.Errorf("logins = %d, want 2", s.logins)
 		}
 	})
 	t.Run("refused", func(t *testing.T) { // retrying a denied login could lock the account
@@ -442,7 +442,7 @@ func TestAPISessions(t *testing.T) {
 			}
 		}
 		if s.logins != 1 {
-			t.Errorf("%d logins", s.logins)
+			t.Errorf("logins = %d, want 1", s.logins)
 		}
 	})
 	t.Run("hangs", func(t *testing.T) { // Salt's own timeout is three minutes
@@ -494,7 +494,7 @@ func TestAPIReturns(t *testing.T) {
 		{Minion: "e", Success: true, Stdout: `{"out":"nested"}`},
 	}
 	if err != nil || !slices.Equal(got, want) {
-		t.Errorf("%+v %v", got, err)
+		t.Errorf("Returns gave an unexpected result: %+v, %v", got, err)
 	}
 }
 
@@ -513,16 +513,16 @@ func TestAPIPing(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	if err := a.Ping(ctx, Ping{Minions: []string{"a"}}, onReply); err != nil || len(up) != 2 {
-		t.Error("a deadline is no error:", up, err)
+		t.Error("want no error and no new replies at the deadline, got:", up, err)
 	}
 	s.queueResponses("jobs.list_job", hangForever)
 	shortCtx := timeoutContext(t, 500*time.Millisecond)
 	if err := a.Ping(shortCtx, Ping{Minions: []string{"a"}}, onReply); !errors.Is(err, ErrUnreachable) {
-		t.Error("nobody could look who has answered:", err)
+		t.Error("want ErrUnreachable when the job lookup hangs, got:", err)
 	}
 	s.queueResponses("test.ping", respondWith(200, `{"return":[{}]}`))
 	if err := a.Ping(t.Context(), Ping{Minions: []string{"a"}}, onReply); !errors.Is(err, ErrOutcomeUnknown) {
-		t.Error("nobody named:", err)
+		t.Error("want ErrOutcomeUnknown when the response names no minions, got:", err)
 	}
 	s.queueResponses("test.ping", errorPage(401, "Authorization error occurred."))
 	if err := a.Ping(t.Context(), Ping{Minions: []string{"a"}}, onReply); !errors.Is(err, ErrDenied) {
@@ -539,11 +539,11 @@ func TestAPIKey(t *testing.T) {
 	}
 	for _, id := range []string{"b", "*,", "", "../a"} { // b's key is pending, not accepted
 		if _, err := a.Key(t.Context(), id); !errors.Is(err, ErrNoKey) {
-			t.Errorf("%q: %v", id, err)
+			t.Errorf("Key(%q) = %v, want ErrNoKey", id, err)
 		}
 	}
 	if got := s.calls[2]["match"]; got != "[*]?" {
-		t.Errorf("asked for %v", got)
+		t.Errorf("match = %v, want [*]?", got)
 	}
 	s.queueResponses("key.print", errorPage(401, `Authentication failure of type "token" occurred for user sp.`))
 	if _, err := a.Key(t.Context(), "a"); !errors.Is(err, ErrDenied) || s.logins != 1 {
@@ -563,7 +563,7 @@ func TestAPIHealth(t *testing.T) {
 		h, err := a.Health(t.Context())
 		if err != nil || h.Version != "3008.1" || !h.Filtered || h.Minions != 3 ||
 			!strings.Contains(h.Notes, "3008.2") || s.callCount("key.list_all") != 1 {
-			t.Fatalf("%+v %v", h, err)
+			t.Fatalf("Health = %+v, %v; want 3008.1, filtered, 3 minions, a 3008.2 note, 1 key listing", h, err)
 		}
 	}
 	a = s.newClient(APIOptions{Limit: 300 * time.Millisecond})
@@ -576,7 +576,7 @@ func TestAPIHealth(t *testing.T) {
 	s.queueResponses("config.get", respondWith(200, `{"return":[false]}`))
 	if h, err := s.newClient(APIOptions{}).Health(t.Context()); err != nil ||
 		!strings.Contains(h.Notes, "key.list_all") || !strings.Contains(h.Notes, noDataCacheNote) {
-		t.Errorf("%+v %v", h, err)
+		t.Errorf("Health = %+v, %v, want notes on key.list_all and the data cache", h, err)
 	}
 	s = newFakeSaltAPI(t) // has only the permissions listed in docs/salt.md
 	s.queueResponses("/login",
@@ -585,7 +585,7 @@ func TestAPIHealth(t *testing.T) {
 				`{"@runner":["cache.mine"]},{"@wheel":["key.list_all"]}]}]}`))
 	if h, err := s.newClient(APIOptions{}).Health(t.Context()); err != nil || h.Version != "" || h.Minions != 3 ||
 		s.callCount("config.get")+s.callCount("salt.cmd") != 0 {
-		t.Errorf("%+v %v", h, err)
+		t.Errorf("Health = %+v, %v, want 3 minions, no version and no unpermitted calls", h, err)
 	}
 }
 
@@ -614,7 +614,7 @@ func TestAPIHealthWaitsForFirstInfoFetch(t *testing.T) {
 	checkHealth := func() {
 		wg.Go(func() {
 			if h, err := a.Health(t.Context()); err != nil || h.Minions != 3 || h.Version == "" {
-				t.Errorf("%+v, %v", h, err)
+				t.Errorf("Health = %+v, %v, want 3 minions and a version", h, err)
 			}
 		})
 	}
@@ -623,7 +623,7 @@ func TestAPIHealthWaitsForFirstInfoFetch(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if h := a.cachedMasterInfo(ctx); h.Notes != masterInfoPendingNote {
-		t.Errorf("who has no time to wait hears %+v", h)
+		t.Errorf("info with a canceled context = %+v, want masterInfoPendingNote", h)
 	}
 	checkHealth()
 	for s.callCount("test.ping") < 2 { // the second Health call publishes before it waits
@@ -643,6 +643,6 @@ func TestAPIKeyStatuses(t *testing.T) {
 	got, err := s.newClient(APIOptions{}).Standings(t.Context(), []string{"a", "b", "d", "f", "x"})
 	want := map[string]KeyStatus{"a": {Denied: true}, "b": {Blank: true}, "d": {Pending: true}, "f": {Rejected: true}}
 	if err != nil || !maps.Equal(got, want) {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("unexpected key statuses: %+v, %v", got, err)
 	}
 }

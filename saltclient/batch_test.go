@@ -41,16 +41,16 @@ func TestSplitIntoBundles(t *testing.T) {
 	for _, bundle := range got {
 		count += len(bundle)
 		if text := multiLaunchCommandTemplate(bundle); len(text) > maxBundleBytes+4096 {
-			t.Errorf("a text of %d bytes", len(text))
+			t.Errorf("the command has %d bytes, want at most maxBundleBytes+4096", len(text))
 		}
 		if slices.ContainsFunc(bundle, func(p *pendingLaunch) bool {
 			return p.publication.payload.wrapperPath != bundle[0].publication.payload.wrapperPath
 		}) {
-			t.Error("two wrappers in one text")
+			t.Error("a bundle mixes different wrapper paths")
 		}
 	}
 	if count != len(launches) || len(got) < 3 || len(got) > 6 {
-		t.Errorf("%d launches in %d publications", count, len(got))
+		t.Errorf("%d launches in %d bundles, want all launches in 3 to 6 bundles", count, len(got))
 	}
 }
 
@@ -76,7 +76,7 @@ func TestBundleCommand(t *testing.T) {
 	})[0]
 	output, err := exec.Command(argv[0], argv[1:]...).Output()
 	if err == nil {
-		t.Error("two launches came to nothing, and the code is 0")
+		t.Error("the command exited with 0 although two launches did not start")
 	}
 	args, err := os.ReadFile(dir + "/args")
 	if err != nil {
@@ -89,7 +89,7 @@ func TestBundleCommand(t *testing.T) {
 		if i >= len(started) ||
 			!strings.HasPrefix(started[i], "launch --id "+id(n)+" --token "+launchToken+" --machine "+oddID+
 				" --cluster ") || !strings.HasSuffix(started[i], "--key /pki/minion.pem") {
-			t.Errorf("started: %q", started)
+			t.Errorf("started = %q, want each launch with its ID, token, machine and key", started)
 		}
 	}
 	r := Return{Minion: oddID, Code: 1, Stdout: string(output)}
@@ -138,7 +138,7 @@ func TestPublishBundlesConcurrentLaunches(t *testing.T) {
 		elapsed := time.Since(start)
 		wantCalls := []string{"publish list a", "publish list a,b,c,nobody"}
 		if !slices.Equal(calls, wantCalls) || elapsed > 300*time.Millisecond {
-			t.Errorf("%q after %v", calls, elapsed)
+			t.Errorf("calls = %q after %v, want the bundled calls within 300ms", calls, elapsed)
 		}
 		s.setError(fmt.Errorf("%w: it is away", ErrUnreachable))
 		err := m.Publish(t.Context(), newTestLaunch(t), &saltpeter.Job{WrapperPath: "/w"}, time.Minute)

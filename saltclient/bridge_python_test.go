@@ -39,7 +39,7 @@ func TestPythonCandidates(t *testing.T) {
 			first = got[0].path
 		}
 		if first != c.want {
-			t.Errorf("%s: got %v", name, got)
+			t.Errorf("%s: the wrong candidate is first in %v", name, got)
 		}
 	}
 	// Salt's official packages link to a shell script that is next to the directory containing Python.
@@ -53,7 +53,7 @@ func TestPythonCandidates(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := pythonCandidates(filepath.Join(dir, "links")); len(got) == 0 || got[0].path != bundledPython {
-		t.Errorf("packages: got %v", got)
+		t.Errorf("candidates = %v, want the bundled Python first", got)
 	}
 }
 

@@ -65,13 +65,14 @@ func TestReturnCacheIsBounded(t *testing.T) {
 	if cache.bytes > cache.maxBytes || len(cache.jobs) != len(cache.order) ||
 		len(cache.returnsForMinions("big0", minions)) != 0 ||
 		len(cache.returnsForMinions(cache.order[len(cache.order)-2], minions)) != 1 {
-		t.Errorf("%d bytes of %d jobs", cache.bytes, len(cache.jobs))
+		t.Errorf("the cache has %d bytes in %d jobs, want the oldest evicted to fit maxBytes",
+			cache.bytes, len(cache.jobs))
 	}
 	for i := range maxCachedJobs + 10 {
 		cache.returnsForMinions(fmt.Sprint(i), minions)
 	}
 	if len(cache.jobs) != maxCachedJobs || len(cache.order) != maxCachedJobs || cache.bytes != 0 {
-		t.Errorf("%d jobs, %d bytes", len(cache.jobs), cache.bytes)
+		t.Errorf("the cache has %d jobs and %d bytes, want maxCachedJobs and 0", len(cache.jobs), cache.bytes)
 	}
 	now := time.Unix(1_800_000_000, 0)
 	var all []string
@@ -83,7 +84,7 @@ func TestReturnCacheIsBounded(t *testing.T) {
 	cached := cache.returnsForMinions("one job", all)
 	missing := cache.beginJobCacheLookup("one job", all, now)
 	if cache.bytes > cache.maxBytes || len(cached) < 50 || len(cached)+len(missing) != len(all) {
-		t.Errorf("of one job that is too much by itself: %d bytes, %d returns, %d are looked up",
+		t.Errorf("oversized job: %d bytes, %d cached, %d missing; want 50+ within maxBytes, rest missing",
 			cache.bytes, len(cached), len(missing))
 	}
 }
@@ -103,6 +104,6 @@ func TestReturnCacheReserveLookup(t *testing.T) {
 	assertStrings(t, "all are there", cache.beginJobCacheLookup("1", both, now.Add(time.Hour)))
 	cache.addReturn("1", rawMinionReturn{Minion: "b", Return: json.RawMessage(`"later"`)})
 	if got := cache.returnsForMinions("1", both); len(got) != 2 || got[0].Minion != "a" || got[1].Stdout != "" {
-		t.Errorf("got %+v", got)
+		t.Errorf("returns = %+v, want the first return of a and of b", got)
 	}
 }

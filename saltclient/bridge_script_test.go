@@ -36,7 +36,7 @@ func TestBridgePublishAfterMasterRestart(t *testing.T) {
 		for i := range 20 { // enough calls to use every publisher thread
 			p := &Publication{ID: saltpeter.LaunchID(i), Target: allMinions, Function: "test.ping"}
 			if got, err := b.Publish(timeoutContext(t, 5*time.Second), p); err != nil || len(got) != 3 {
-				t.Fatalf("publish %d with the %s key: %v, %v", i, key, got, err)
+				t.Fatalf("publish %d with the %s key = %v, %v, want 3 minions", i, key, got, err)
 			}
 		}
 	}
@@ -80,7 +80,7 @@ def bus_event(minion, data): return data if minion != "m2" else None
 		t.Fatal(err)
 	}
 	if got := b.returns.returnsForMinions(noOutput.ID.String(), []string{"m1", "m3"}); len(got) > 0 {
-		t.Errorf("passed on, though nobody asks for it: %+v", got)
+		t.Errorf("returns = %+v, want none when no output was requested", got)
 	}
 }
 
@@ -102,7 +102,7 @@ def bus_event(minion, data):
 	}
 	if got, err := b.Returns(timeoutContext(t, testTimeout), p.ID, []string{"m1"}, p.Output); err != nil ||
 		len(got) != 1 || got[0].Stdout != "whole" {
-		t.Errorf("got %+v, %v", got, err)
+		t.Errorf("Returns = %+v, %v, want one with stdout \"whole\"", got, err)
 	}
 }
 
@@ -123,7 +123,7 @@ salt.utils.minions.CkMinions = CkMinions
 `)
 	if got, err := b.Resolve(timeoutContext(t, testTimeout), allMinions); err != nil ||
 		!slices.Equal(got.Minions, []string{"m1", "m2", "m3"}) {
-		t.Errorf("got %+v, %v", got, err)
+		t.Errorf("Resolve = %+v, %v, want m1, m2 and m3", got, err)
 	}
 }
 
@@ -141,7 +141,7 @@ salt.utils.minions.CkMinions = CkMinions
 `)
 	if got, err := b.Resolve(timeoutContext(t, testTimeout), newExpr("range", "%web")); err != nil ||
 		!slices.Equal(got.Minions, []string{"m1"}) || len(got.Missing) > 0 {
-		t.Errorf("got %+v, %v", got, err)
+		t.Errorf("Resolve = %+v, %v, want m1 and none missing", got, err)
 	}
 }
 
@@ -230,7 +230,7 @@ salt.config.master_config = lambda file: dict(master_config(file), cache="localf
 	assertMatchCount := func(text string, want int) {
 		if got, err := b.Resolve(timeoutContext(t, 20*time.Second), newExpr("compound", text)); err != nil ||
 			len(got.Minions) != want {
-			t.Errorf("%s: %d, %v, want %d", text, len(got.Minions), err, want)
+			t.Errorf("%s: matched %d minions, %v, want %d", text, len(got.Minions), err, want)
 		}
 	}
 	assertMaxReads := func(maxReads int) {
@@ -269,11 +269,11 @@ salt.client.LocalClient = LocalClient
 		ID: 7, Target: allMinions, Function: "cmd.run_all", Output: 9, Deadline: time.Now().Add(300 * time.Millisecond),
 	}
 	if got, err := b.Publish(timeoutContext(t, testTimeout), p); !errors.Is(err, ErrUnreachable) {
-		t.Errorf("got %v, %v", got, err)
+		t.Errorf("Publish = %v, %v, want ErrUnreachable", got, err)
 	}
 	if got, err := b.Returns(timeoutContext(t, testTimeout), p.ID, []string{"m1"}, p.Output); err != nil ||
 		len(got) > 0 {
-		t.Errorf("it was published: %+v, %v", got, err)
+		t.Errorf("Returns = %+v, %v, want none because nothing was published", got, err)
 	}
 }
 
@@ -292,7 +292,7 @@ master_config = salt.config.master_config
 salt.config.master_config = lambda file: dict(master_config(file), interface="", ret_port=1, minion_data_cache=False)
 `)
 	if h, err := b.Health(timeoutContext(t, testTimeout)); err != nil || h.Notes != noDataCacheNote || h.Minions != 3 {
-		t.Errorf("%+v, %v", h, err)
+		t.Errorf("Health = %+v, %v, want 3 minions and noDataCacheNote", h, err)
 	}
 }
 
@@ -350,7 +350,7 @@ salt.config.master_config = lambda file: dict(master_config(file), **{"keys.cach
 			"m1": {Blank: true}, "m2": {Denied: true}, "new": {Pending: true}, "bad": {Rejected: true},
 		}
 		if err != nil || !maps.Equal(got, want) {
-			t.Errorf("%s: %+v, %v", name, got, err)
+			t.Errorf("%s: unexpected key statuses: %+v, %v", name, got, err)
 		}
 	}
 }

@@ -76,7 +76,7 @@ func startBridgeWithTimeout(t *testing.T, startTimeout time.Duration, script str
 		}
 		for _, pid := range bridgePIDs(b) {
 			if err := syscall.Kill(pid, 0); !errors.Is(err, syscall.ESRCH) {
-				t.Errorf("process %d was left: %v", pid, err)
+				t.Errorf("process %d still exists: %v", pid, err)
 			}
 		}
 	})
@@ -122,7 +122,7 @@ func waitForResolve(t *testing.T, b *Bridge) {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("it does not come back: %v, %v", m, err)
+			t.Fatalf("Resolve = %v, %v, want m1 within 20 s", m, err)
 		}
 	}
 }
@@ -137,7 +137,7 @@ func TestBridgeConcurrentCalls(t *testing.T) {
 				ID: 1, Target: Expression{"list", []string{id}}, Function: "f",
 			})
 			if err != nil || len(got) != 1 || got[0] != id {
-				t.Errorf("%s: got %v, %v", id, got, err)
+				t.Errorf("Publish to %s = %v, %v, want only that minion", id, got, err)
 			}
 		})
 	}
@@ -146,7 +146,7 @@ func TestBridgeConcurrentCalls(t *testing.T) {
 	err := b.Ping(timeoutContext(t, testTimeout), Ping{Minions: []string{"a", "b"}},
 		func(m string) { up = append(up, m) })
 	if err != nil || len(up) != 2 {
-		t.Errorf("ping: %v, %v", up, err)
+		t.Errorf("Ping = %v, %v, want 2 replies", up, err)
 	}
 }
 
@@ -161,7 +161,7 @@ for r in requests():
 	up := map[string]int{}
 	err := b.Ping(timeoutContext(t, testTimeout), Ping{Minions: []string{"a", "b"}}, func(m string) { up[m]++ })
 	if err != nil || up["a"] != 1 || up["b"] != 1 {
-		t.Errorf("answers: %v, %v", up, err)
+		t.Errorf("replies = %v, %v, want one each from a and b", up, err)
 	}
 }
 
@@ -173,7 +173,7 @@ func TestBridgeRestartsAfterExit(t *testing.T) {
 	}
 	waitForResolve(t, b)
 	if n := len(bridgePIDs(b)); n != 2 {
-		t.Errorf("%d processes", n)
+		t.Errorf("%d bridge processes were started, want 2", n)
 	}
 }
 
@@ -187,10 +187,10 @@ for r in requests():
 `, nil)
 	_, err := b.Publish(timeoutContext(t, 5*time.Second), &Publication{Target: allMinions})
 	if !errors.Is(err, ErrOutcomeUnknown) {
-		t.Errorf("publish: %v", err)
+		t.Errorf("Publish = %v, want ErrOutcomeUnknown", err)
 	}
 	if _, err := b.Resolve(timeoutContext(t, 5*time.Second), allMinions); !errors.Is(err, ErrUnreachable) {
-		t.Errorf("resolve: %v", err)
+		t.Errorf("Resolve = %v, want ErrUnreachable", err)
 	}
 	waitForResolve(t, b)
 }
@@ -212,14 +212,14 @@ for r in requests():
 			start := time.Now()
 			_, err := b.Publish(timeoutContext(t, 300*time.Millisecond), &Publication{Target: allMinions})
 			if !errors.Is(err, ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("publish: %v", err)
+				t.Errorf("Publish = %v, want ErrOutcomeUnknown and DeadlineExceeded", err)
 			}
 			if elapsed := time.Since(start); elapsed > 3*time.Second {
-				t.Errorf("the caller was held for %s", elapsed)
+				t.Errorf("Publish blocked for %s, want at most 3s", elapsed)
 			}
 			waitForResolve(t, b)
 			if n := len(bridgePIDs(b)); n != 2 {
-				t.Errorf("%d processes", n)
+				t.Errorf("%d bridge processes were started, want 2", n)
 			}
 		})
 	}
@@ -238,13 +238,13 @@ for r in requests():
 	waitForBridgeStart(t, b)
 	_, err := b.Publish(timeoutContext(t, 50*time.Millisecond), &Publication{Target: allMinions})
 	if !errors.Is(err, ErrOutcomeUnknown) {
-		t.Errorf("publish: %v", err)
+		t.Errorf("Publish = %v, want ErrOutcomeUnknown", err)
 	}
 	for end := time.Now().Add(900 * time.Millisecond); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		waitForResolve(t, b)
 	}
 	if n := len(bridgePIDs(b)); n != 1 {
-		t.Errorf("%d processes", n)
+		t.Errorf("%d bridge processes were started, want 1", n)
 	}
 }
 
@@ -259,7 +259,7 @@ for r in requests(): send(id=r["id"], ok={"minions": ["m1"]})
 	big := &Publication{Target: Expression{"list", []string{strings.Repeat("x", 1<<20)}}}
 	_, publishErr := b.Publish(timeoutContext(t, 300*time.Millisecond), big)
 	if !errors.Is(publishErr, ErrOutcomeUnknown) {
-		t.Errorf("half written: %v", publishErr)
+		t.Errorf("partially written Publish = %v, want ErrOutcomeUnknown", publishErr)
 	}
 	waitForResolve(t, b)
 }
@@ -278,12 +278,12 @@ func TestBridgeStartFailures(t *testing.T) {
 			b := startBridgeWithTimeout(t, c.startTimeout, stubPrelude+c.script, nil)
 			_, err := b.Resolve(timeoutContext(t, 20*time.Second), allMinions)
 			if !errors.Is(err, ErrUnreachable) || !strings.Contains(fmt.Sprint(err), want) {
-				t.Errorf("got %v", err)
+				t.Errorf("Resolve = %v, want ErrUnreachable with the cause", err)
 			}
 			start := time.Now()
 			_, err = b.Publish(timeoutContext(t, 20*time.Second), &Publication{Target: allMinions})
 			if !errors.Is(err, ErrUnreachable) || time.Since(start) > time.Second {
-				t.Errorf("the second call: %v after %s", err, time.Since(start))
+				t.Errorf("second call = %v after %s, want ErrUnreachable within 1s", err, time.Since(start))
 			}
 		})
 	}
@@ -296,14 +296,14 @@ func TestBridgeWithoutPython(t *testing.T) {
 	go func() { done <- b.Run(ctx) }()
 	_, err := b.Resolve(timeoutContext(t, testTimeout), allMinions)
 	if !errors.Is(err, ErrUnreachable) || !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("got %v", err)
+		t.Errorf("error = %v, want ErrUnreachable and ErrNotExist", err)
 	}
 	cancel()
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
 	if _, err := b.Resolve(t.Context(), allMinions); !errors.Is(err, ErrUnreachable) {
-		t.Errorf("after its end: %v", err)
+		t.Errorf("Resolve after shutdown = %v, want ErrUnreachable", err)
 	}
 }
 
@@ -315,7 +315,8 @@ func TestBridgeToleratesUnexpectedOutput(t *testing.T) {
 		lines := strings.Count(log.String(), "\n")
 		if lines < 10 || lines > 60 || log.Len() > 60*(maxLogLineBytes+300) ||
 			!strings.Contains(log.String(), "number 1") {
-			t.Errorf("%d lines, %d bytes of log:\n%.3000s", lines, log.Len(), log.String())
+			t.Errorf("the log has %d lines, %d bytes; want 10 to 60 short lines with \"number 1\":\n%.3000s",
+				lines, log.Len(), log.String())
 		}
 	})
 	b := startBridge(t, stubPrelude+`
@@ -351,16 +352,16 @@ for r in requests(): send(id=r["id"], error="why", **{"class": r["text"][0]})
 		e := Expression{"glob", []string{class}}
 		if _, err := b.Publish(timeoutContext(t, 5*time.Second), &Publication{Target: e}); !errors.Is(err, want) ||
 			!strings.Contains(err.Error(), "why") {
-			t.Errorf("publish %s: %v", class, err)
+			t.Errorf("Publish with class %s = %v, want the matching error with the bridge's message", class, err)
 		}
 	}
 	_, err := b.Resolve(timeoutContext(t, 5*time.Second), Expression{"glob", []string{"failed"}})
 	if !errors.Is(err, ErrUnreachable) {
-		t.Errorf("resolve: %v", err)
+		t.Errorf("Resolve = %v, want ErrUnreachable", err)
 	}
 	for _, e := range []Expression{{"glob", nil}, {"glob", []string{"a", "b"}}, {}} {
 		if _, err := b.Resolve(timeoutContext(t, 5*time.Second), e); !errors.Is(err, ErrExpression) {
-			t.Errorf("%v: %v", e, err)
+			t.Errorf("Resolve(%v) = %v, want ErrExpression", e, err)
 		}
 	}
 }
@@ -391,7 +392,7 @@ for r in requests(): send(id=r["id"], ok={"minions": ["%.2f" % seconds_left(r)]}
 		}
 		if remaining, err := strconv.ParseFloat(got[0], 64); err != nil || remaining > c.want+0.01 ||
 			remaining < c.want-1.5 {
-			t.Errorf("%v: the bridge has %s s", c, got[0])
+			t.Errorf("case %v: the bridge was given %s s, want about the case's want field", c, got[0])
 		}
 	}
 }

@@ -32,7 +32,7 @@ func TestCheckupCommand(t *testing.T) {
 	byToken := newTestCheckup()
 	byToken.Identity = saltpeter.IdentityToken
 	if p, err = byToken.Publication(); err != nil || strings.Contains(p.Kwargs["cmd"].(string), "--key") {
-		t.Errorf("no key is needed: %+v, %v", p, err)
+		t.Errorf("publication with token identity = %+v, %v, want no --key", p, err)
 	}
 }
 
@@ -48,7 +48,7 @@ func TestCheckupRejectsInvalidValues(t *testing.T) {
 		c := newTestCheckup()
 		invalidate(c)
 		if p, err := c.Publication(); err == nil {
-			t.Errorf("%s: %+v", name, p)
+			t.Errorf("%s: Publication = %+v, want an error", name, p)
 		}
 	}
 }

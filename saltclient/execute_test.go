@@ -71,12 +71,12 @@ func TestExecuteAtMostOnce(t *testing.T) {
 				unreached, err := newExecutingMasters(one, two).Execute(t.Context(), launch,
 					&saltpeter.Job{Command: "true"}, deadline)
 				if len(unreached) != c.wantUnreached+1 || !slices.Contains(unreached, "ghost") {
-					t.Errorf("unreached %v, %v", unreached, err)
+					t.Errorf("unreached = %v, %v, want ghost plus wantUnreached others", unreached, err)
 				}
 				outcomeUnknown := strings.Contains(name, "gone") || strings.Contains(name, "there")
 				// Minions may have forgotten the job ID, and would then run the command again.
 				if n := two.CallCount("publish"); outcomeUnknown && n > 0 {
-					t.Errorf("%d publishes by the second master", n)
+					t.Errorf("the second master published %d times after an unknown outcome, want 0", n)
 				}
 				executions := fleet.Executions(launch.ID)
 				if len(executions) != c.wantExecuted || executions["a"] > 1 || executions["b"] > 1 {
@@ -107,10 +107,11 @@ func TestExecuteOverRateLimit(t *testing.T) {
 		}
 		wg.Wait()
 		if n := int(late.Load()); n < 400 || n+one.CallCount("publish") != 1000 || time.Since(start) > 2*time.Second {
-			t.Errorf("%d were too late, %d published, after %s", n, one.CallCount("publish"), time.Since(start))
+			t.Errorf("%d late, %d published after %s; want at least 400 late, 1000 in total, within 2s",
+				n, one.CallCount("publish"), time.Since(start))
 		}
 		if s := m.States()[0]; s.Failing != "" {
-			t.Errorf("the master, which is well, is said to fail: %s", s.Failing)
+			t.Errorf("a healthy master is reported as failing: %s", s.Failing)
 		}
 	})
 }
@@ -200,11 +201,12 @@ func TestReturned(t *testing.T) {
 		start := time.Now()
 		got, err := m.Returned(t.Context(), launch, &saltpeter.Job{})
 		if err != nil || fmt.Sprint(got) != fmt.Sprint(want) || time.Since(start) > time.Second {
-			t.Errorf("%s: %v\n got %v\nwant %v", time.Since(start), err, got, want)
+			t.Errorf("Returned took %s (want at most 1s), error %v\n got %v\nwant %v",
+				time.Since(start), err, got, want)
 		}
 		one.InjectFault(salttest.Fault{Err: saltclient.ErrUnreachable})
 		if _, err := m.Returned(t.Context(), launch, &saltpeter.Job{}); err == nil {
-			t.Error("no master could tell, and it is no error")
+			t.Error("Returned succeeded although no master answered")
 		}
 	})
 }
@@ -224,7 +226,7 @@ func TestRunningAndStop(t *testing.T) {
 		m, launch := newExecutingMasters(one), &saltpeter.Launch{ID: saltpeter.LaunchIDAt(time.Now())}
 		got, err := m.Running(timeoutContext(t, 3*time.Second), launch, []string{"a", "b", "c", "d"})
 		if err != nil || !slices.Equal(got, []string{"a"}) {
-			t.Errorf("running %v, %v", got, err)
+			t.Errorf("Running = %v, %v, want [a]", got, err)
 		}
 		for _, hard := range []bool{false, true} {
 			if err := m.Stop(timeoutContext(t, 3*time.Second), launch, []string{"a"}, hard); err != nil {
@@ -234,11 +236,11 @@ func TestRunningAndStop(t *testing.T) {
 		jid := "map[jid:" + launch.ID.String() + "]"
 		want := []string{"saltutil.find_job" + jid, "saltutil.term_job" + jid, "saltutil.kill_job" + jid}
 		if !slices.Equal(calls, want) {
-			t.Errorf("asked %v, want %v", calls, want)
+			t.Errorf("calls = %v, want %v", calls, want)
 		}
 		one.InjectFault(salttest.Fault{Err: saltclient.ErrUnreachable})
 		if _, err := m.Running(timeoutContext(t, time.Second), launch, []string{"a"}); err == nil {
-			t.Error("nobody could be asked, and it is no error")
+			t.Error("Running succeeded although no master was reachable")
 		}
 	})
 }
@@ -260,15 +262,15 @@ func TestRunningAndStopWithSeveralLists(t *testing.T) {
 		m, launch := newExecutingMasters(one), &saltpeter.Launch{ID: saltpeter.LaunchIDAt(time.Now())}
 		if got, err := m.Running(timeoutContext(t, 15*time.Second), launch, all); err != nil ||
 			!slices.Equal(got, all[1:]) {
-			t.Errorf("%d run it, %v", len(got), err)
+			t.Errorf("Running = %d minions, %v, want all but the one that is down", len(got), err)
 		}
 		if err := m.Stop(timeoutContext(t, 2*time.Second), launch, all, false); err != nil ||
 			len(fleet.Executions(2)) != len(all)-1 {
-			t.Errorf("%d were told to end it, %v", len(fleet.Executions(2)), err)
+			t.Errorf("Stop reached %d minions, %v, want all but the one that is down", len(fleet.Executions(2)), err)
 		}
 		one.InjectFault(salttest.Fault{Ops: []string{"publish"}, Calls: 1, Err: saltclient.ErrUnreachable})
 		if got, err := m.Running(timeoutContext(t, 15*time.Second), launch, all); err == nil {
-			t.Errorf("one list could not be asked, and it is no error: %d run it", len(got))
+			t.Errorf("Running = %d minions, want an error because one publish failed", len(got))
 		}
 	})
 }

@@ -41,29 +41,31 @@ func TestMatchMinions(t *testing.T) {
 			{Machine: "a", Masters: both}, {Machine: "b", Masters: both}, {Machine: "ghost"},
 		}
 		if err != nil || len(masterErrs) > 0 || !reflect.DeepEqual(matches, want) {
-			t.Errorf("%+v, %v, %v", matches, masterErrs, err)
+			t.Errorf("MatchMinions = %+v, %v, %v, want the expected matches and no errors", matches, masterErrs, err)
 		}
 
 		two.InjectFault(salttest.Fault{Ops: []string{"resolve"}, Err: saltclient.ErrDenied})
 		matches, masterErrs, err = m.MatchMinions(t.Context(), list)
 		if err != nil || len(masterErrs) != 1 || !errors.Is(masterErrs[0], saltclient.ErrDenied) ||
 			!slices.Equal(matches[0].Masters, []string{"one"}) {
-			t.Errorf("one master denies it: %+v, %v, %v", matches, masterErrs, err)
+			t.Errorf("one master denies access: got %+v, %v, %v; want the other's matches and ErrDenied",
+				matches, masterErrs, err)
 		}
 		two.ClearFaults()
 		two.InjectFault(salttest.Fault{Ops: []string{"resolve"}, Hang: true})
 		start := time.Now()
 		if matches, masterErrs, err = m.MatchMinions(t.Context(), list); err != nil || len(masterErrs) != 1 ||
 			len(matches) != 3 || time.Since(start) > 3*time.Second {
-			t.Errorf("one master hangs: %+v, %v, %v after %s", matches, masterErrs, err, time.Since(start))
+			t.Errorf("one master hangs: got %+v, %v, %v after %s; want 3 matches, 1 error within 3s",
+				matches, masterErrs, err, time.Since(start))
 		}
 		two.ClearFaults()
 		_, _, err = m.MatchMinions(t.Context(), saltclient.Expression{Type: "nodegroup", Text: []string{"none"}})
 		if !errors.Is(err, saltclient.ErrExpression) {
-			t.Errorf("unknown nodegroup: %v", err)
+			t.Errorf("unknown nodegroup: error = %v, want ErrExpression", err)
 		}
 		if _, _, err = newMasters().MatchMinions(t.Context(), list); !errors.Is(err, saltclient.ErrUnreachable) {
-			t.Errorf("no master: %v", err)
+			t.Errorf("no masters: error = %v, want ErrUnreachable", err)
 		}
 	})
 }
@@ -80,7 +82,7 @@ func TestAcceptedKeys(t *testing.T) {
 		keys, masterErrs := m.AcceptedKeys(t.Context(), []string{"a", "ghost"})
 		if len(keys) != 1 || len(keys["a"]) != 1 || len(keys["a"]["one"]) == 0 || len(masterErrs) != 1 ||
 			!errors.Is(masterErrs[0], saltclient.ErrUnreachable) {
-			t.Errorf("%v, %v", keys, masterErrs)
+			t.Errorf("keys = %v, errors = %v; want a's key from master one and one ErrUnreachable", keys, masterErrs)
 		}
 	})
 }
@@ -110,20 +112,20 @@ func TestQueryMinions(t *testing.T) {
 		got, elapsed, err := query(1, "a", "b", "c")
 		if err != nil || len(got) != 3 || got["b"].Stdout != "f" || got["b"].After < 3*time.Second ||
 			got["a"].After > time.Second || elapsed > 4*time.Second {
-			t.Errorf("%v after %s, %v", got, elapsed, err)
+			t.Errorf("got %v after %s, %v; want 3 returns within 4s, a within 1s and b after 3s", got, elapsed, err)
 		}
 		for minion, times := range fleet.Executions(1) {
 			if times != 1 {
-				t.Errorf("%s did it %d times", minion, times)
+				t.Errorf("%s executed the query %d times, want 1", minion, times)
 			}
 		}
 		if got, elapsed, err = query(2, "a", "down"); err != nil || len(got) != 1 || elapsed < 20*time.Second {
-			t.Errorf("one is down: %v after %s, %v", got, elapsed, err)
+			t.Errorf("one minion down: got %v after %s, %v; want 1 return after at least 20s", got, elapsed, err)
 		}
 		one.InjectFault(salttest.Fault{Ops: []string{"publish"}, Err: saltclient.ErrDenied})
 		two.InjectFault(salttest.Fault{Ops: []string{"publish"}, Err: saltclient.ErrDenied})
 		if _, elapsed, err = query(3, "a"); !errors.Is(err, saltclient.ErrDenied) || elapsed > time.Second {
-			t.Errorf("nobody may: %v after %s", err, elapsed)
+			t.Errorf("all masters deny access: got %v after %s, want ErrDenied within 1s", err, elapsed)
 		}
 	})
 }

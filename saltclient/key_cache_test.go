@@ -63,7 +63,7 @@ func authenticateAll(t *testing.T, m *Masters, machines []string) (elapsed time.
 				}
 				cancel()
 				if time.Since(start) > time.Minute {
-					t.Errorf("%s is not identified", id)
+					t.Errorf("%s was not authenticated within a minute", id)
 					return
 				}
 			}
@@ -92,11 +92,11 @@ func TestKeysBatchesConcurrentRequests(t *testing.T) {
 				s, m := newBulkKeyMasters(c.latency)
 				machines := slices.Clone(s.keys[:c.wrappers])
 				if elapsed := authenticateAll(t, m, machines); elapsed > c.maxElapsed {
-					t.Errorf("it took %s", elapsed)
+					t.Errorf("authentication took %s, want at most maxElapsed", elapsed)
 				}
 				assertStrings(t, "at first", s.drainCalls(), c.want...)
 				if elapsed := authenticateAll(t, m, machines); elapsed > 0 {
-					t.Errorf("the next time it took %s", elapsed)
+					t.Errorf("authentication with cached keys took %s, want 0", elapsed)
 				}
 				assertStrings(t, "then", s.drainCalls())
 				time.Sleep(keyCacheTTL)
@@ -115,17 +115,17 @@ func TestKeysYieldsCurrentKeyAfterCachedKey(t *testing.T) {
 		s.keyPrefix = "new key of "
 		if keys, errs := collectKeys(t, m, "m1", 9); !slices.Equal(keys, []string{"key of m1", "new key of m1"}) ||
 			len(errs) > 0 {
-			t.Errorf("after it was changed: %q, %v", keys, errs)
+			t.Errorf("keys after a change = %q, %v, want the cached key, then the new one", keys, errs)
 		}
 		if keys, errs := collectKeys(t, m, "m1", 1); !slices.Equal(keys, []string{"new key of m1"}) || len(errs) > 0 {
-			t.Errorf("then: %q, %v", keys, errs)
+			t.Errorf("first key on the next call = %q, %v, want the new key", keys, errs)
 		}
 		s.keys = s.keys[2:]
 		if keys, errs := collectKeys(t, m, "m1", 9); len(keys) != 1 || len(errs) != 1 || !errors.Is(errs[0], ErrNoKey) {
-			t.Errorf("after it was deleted: %q, %v", keys, errs)
+			t.Errorf("keys after deletion = %q, %v, want the cached key, then ErrNoKey", keys, errs)
 		}
 		if keys, _ := collectKeys(t, m, "m1", 9); len(keys) > 0 {
-			t.Errorf("a key that was deleted is kept: %q", keys)
+			t.Errorf("a deleted key is still cached: %q", keys)
 		}
 	})
 }
@@ -138,14 +138,14 @@ func TestKeysDelaysRetryAfterDenial(t *testing.T) {
 		for range 10 {
 			if keys, errs := collectKeys(t, m, "m1", 9); len(keys) > 0 || len(errs) != 1 ||
 				!errors.Is(errs[0], ErrDenied) {
-				t.Errorf("%q, %v", keys, errs)
+				t.Errorf("keys = %q, %v, want only ErrDenied", keys, errs)
 			}
 		}
 		assertStrings(t, "asked", s.drainCalls(), "keys 1")
 		s.setError(nil)
 		time.Sleep(deniedRetryDelay)
 		if keys, errs := collectKeys(t, m, "m1", 9); len(keys) != 1 {
-			t.Errorf("once it is allowed: %q, %v", keys, errs)
+			t.Errorf("keys after access is allowed = %q, %v, want 1 key", keys, errs)
 		}
 	})
 }
@@ -156,14 +156,14 @@ func TestAPIReadKeys(t *testing.T) {
 	for match, minions := range map[string][]string{"*": nil, "a,b?c,[*]": {"a", "../a", "b,c", "*"}} {
 		if keys, err := a.ReadKeys(t.Context(), minions); err != nil || len(keys) != 1 ||
 			!strings.HasPrefix(string(keys["a"]), "-----BEGIN") {
-			t.Errorf("%q: %q, %v", minions, keys, err)
+			t.Errorf("ReadKeys(%q) = %q, %v, want only the PEM key of a", minions, keys, err)
 		}
 		if got := s.calls[len(s.calls)-1]["match"]; got != match {
-			t.Errorf("asked for %v, want %s", got, match)
+			t.Errorf("match = %v, want %s", got, match)
 		}
 	}
 	if keys, err := a.ReadKeys(t.Context(), []string{"../a"}); err != nil || len(keys) > 0 ||
 		s.callCount("key.print") != 2 {
-		t.Errorf("what is no id is not asked for: %q, %v", keys, err)
+		t.Errorf("ReadKeys(invalid ID) = %q, %v, want no keys and no key.print call", keys, err)
 	}
 }

@@ -56,12 +56,12 @@ func TestWatchKeysDetectsDeletedKey(t *testing.T) {
 		b.update(func(s *fingerprintMaster) { s.err = ErrUnreachable })
 		time.Sleep(2 * fingerprintPollInterval)
 		if m.KeyFingerprint("m1") != before || before == "" {
-			t.Error("the silence of a master changes a key")
+			t.Error("the fingerprint is empty or changed while a master was unreachable")
 		}
 		a.update(func(s *fingerprintMaster) { s.keys = []string{"m2"} })
 		time.Sleep(2 * fingerprintPollInterval)
 		if m.KeyFingerprint("m1") == before || m.KeyFingerprint("m2") != other {
-			t.Error("a deleted key is not missed, or another one is")
+			t.Error("after deleting m1's key, want only m1's fingerprint to change")
 		}
 		isDeleted := func(machine string) (found bool) {
 			for _, err := range m.Keys(t.Context(), machine) {
@@ -71,7 +71,7 @@ func TestWatchKeysDetectsDeletedKey(t *testing.T) {
 		}
 		// The unreachable master b may have a key for m3.
 		if !isDeleted("m1") || isDeleted("m2") || isDeleted("m3") {
-			t.Error("what is said of the keys is wrong")
+			t.Error("want Keys to return ErrNoKey for m1, but not for m2 or m3")
 		}
 	})
 }
@@ -103,16 +103,16 @@ func TestPublishReportsRenamedMinion(t *testing.T) {
 			return renamed
 		}
 		if renamed := publish(); renamed != nil { // no ping has been missed yet
-			t.Errorf("%v", renamed)
+			t.Errorf("renamed before any missed ping = %v, want none", renamed)
 		}
 		m.history.recordPing([]string{"m1", "m3"}, nil)
 		m.WrapperConnected(7, "m2")
 		if renamed := publish(); len(renamed) != 1 || renamed["m1"] == "" {
-			t.Errorf("%v", renamed)
+			t.Errorf("renamed = %v, want only m1", renamed)
 		}
 		m.WrapperConnected(7, "m1") // m1 is up after all
 		if renamed := publish(); renamed != nil {
-			t.Errorf("%v", renamed)
+			t.Errorf("renamed after m1 connected = %v, want none", renamed)
 		}
 	})
 }
@@ -130,14 +130,14 @@ func TestProbeDetectsSilentMaster(t *testing.T) {
 				got = append(got, s.Silent)
 			}
 			if !slices.Equal(got, want) {
-				t.Errorf("after %v silent: %v, want %v", time.Now(), got, want)
+				t.Errorf("at %v: silent masters = %v, want %v", time.Now(), got, want)
 			}
 		}
 		a.update(func(s *fingerprintMaster) { s.ownKey = "one" })
 		time.Sleep(5 * time.Minute)
 		assertSilent(false, false)
 		if n := len(slices.DeleteFunc(b.drainCalls(), func(call string) bool { return call == "health" })); n > 6 {
-			t.Errorf("minions were asked %d times in 5 minutes", n)
+			t.Errorf("minions were probed %d times in 5 minutes, want at most 6", n)
 		}
 		a.update(func(s *fingerprintMaster) { s.connected, s.ownKey = nil, "two" })
 		time.Sleep(fingerprintPollInterval + probeDueCheckInterval + masterCallTimeout + time.Second)
@@ -153,7 +153,7 @@ func TestProbeDetectsSilentMaster(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		calls := slices.DeleteFunc(a.drainCalls(), func(call string) bool { return call == "health" })
 		if len(calls) > 0 {
-			t.Errorf("who doesn't lead asks minions: %q", calls)
+			t.Errorf("calls by a non-leader = %q, want none", calls)
 		}
 	})
 }
@@ -183,7 +183,7 @@ func TestBridgeKeyFingerprints(t *testing.T) {
 	writeKey("m3", "another")
 	first := mustFingerprints("")
 	if m := first.Marks; len(m) != 3 || m["m1"] == "" || m["m1"] != m["m2"] || m["m1"] == m["m3"] {
-		t.Errorf("%+v", first)
+		t.Errorf("fingerprints = %+v, want 3, with m1 equal to m2 but not to m3", first)
 	}
 	old := time.Now().Add(-time.Minute)
 	if err := os.Chtimes(dir, old, old); err != nil {
@@ -192,12 +192,12 @@ func TestBridgeKeyFingerprints(t *testing.T) {
 	stable := mustFingerprints(first.State)
 	if again := mustFingerprints(stable.State); stable.Marks == nil || again.Marks != nil ||
 		again.State != stable.State {
-		t.Errorf("%+v, then %+v", stable, again)
+		t.Errorf("fingerprints = %+v, then %+v, want the same state without marks the second time", stable, again)
 	}
 	if err := os.Remove(filepath.Join(dir, "m3")); err != nil {
 		t.Fatal(err)
 	}
 	if m := mustFingerprints(stable.State).Marks; len(m) != 2 || m["m1"] != first.Marks["m1"] {
-		t.Errorf("after a deletion: %+v", m)
+		t.Errorf("fingerprints after a deletion = %+v, want 2, with m1 unchanged", m)
 	}
 }

@@ -60,13 +60,13 @@ func TestLaunchCommand(t *testing.T) {
 	if p.Function != "cmd.run_all" || p.Kwargs["cmd"] != want || p.Kwargs["template"] != "jinja" ||
 		p.Kwargs["python_shell"] != false ||
 		p.Kwargs["timeout"] != 30 || p.Kwargs["output_loglevel"] != "quiet" || p.ID != newTestLaunch(t).ID {
-		t.Errorf("got %+v\nwant %s", p, want)
+		t.Errorf("publication = %+v\nwant a quiet, templated cmd.run_all of %s", p, want)
 	}
 	s := newTestStarter()
 	s.Identity = func() string { return saltpeter.IdentityToken }
 	text := mustPublication(t, s, &saltpeter.Job{WrapperPath: "/w"}).Kwargs["cmd"].(string)
 	if !strings.Contains(text, " --identity token{{") || strings.Contains(text, "--key") {
-		t.Errorf("with wrapper_identity token: %s", text)
+		t.Errorf("command = %s, want --identity token and no --key", text)
 	}
 }
 
@@ -86,7 +86,7 @@ func TestLaunchModule(t *testing.T) {
 		"limit":     30,
 	}
 	if p.Function != "saltpeter.launch" || !reflect.DeepEqual(p.Kwargs, want) {
-		t.Errorf("got %+v", p)
+		t.Errorf("publication = %+v, want saltpeter.launch with the expected kwargs", p)
 	}
 }
 
@@ -132,7 +132,7 @@ func renderOnMinions(t *testing.T, templates []string, opts []map[string]any) (o
 	cmd.Stdin = bytes.NewReader(in)
 	b, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("%v: %s", err, err.(*exec.ExitError).Stderr)
+		t.Fatalf("rendering failed: %v: %s", err, err.(*exec.ExitError).Stderr)
 	}
 	if err := json.Unmarshal(b, &out); err != nil {
 		t.Fatal(err)
@@ -195,7 +195,7 @@ func TestStartScript(t *testing.T) {
 	cmd.Stderr = &stderr
 	if err := cmd.Run(); cmd.ProcessState.ExitCode() != 127 ||
 		stderr.String() != "sp_wrapper is not at /no/such wrapper: salt MINION state.apply saltpeter.wrapper\n" {
-		t.Errorf("%v: %s", err, stderr.String())
+		t.Errorf("missing wrapper: got %v, stderr %s, want exit code 127 and an install hint", err, stderr.String())
 	}
 	file := filepath.Join(t.TempDir(), "sp wrapper")
 	if err := os.WriteFile(file, []byte("#!/bin/sh\n"), 0o644); err != nil {
@@ -208,12 +208,12 @@ func TestStartScript(t *testing.T) {
 		out, err := exec.Command("/bin/sh", "-c", wrapperStartScript, path, "launch").CombinedOutput()
 		if code, _ := errors.AsType[*exec.ExitError](err); code == nil || code.ExitCode() != ExitUnusable ||
 			string(out) != path+want {
-			t.Errorf("%s: %v: %s", path, err, out)
+			t.Errorf("%s: got %v, output %s, want ExitUnusable and a repair hint", path, err, out)
 		}
 	}
 	out, err := exec.Command("/bin/sh", "-c", wrapperStartScript, "/bin/echo", "a  b", "$c").Output()
 	if err != nil || string(out) != "a  b $c\n" {
-		t.Errorf("%v: %s", err, out)
+		t.Errorf("got %v, output %s, want the arguments passed through unchanged", err, out)
 	}
 }
 
@@ -238,7 +238,8 @@ func TestStartScriptTriesBothStandardPaths(t *testing.T) {
 			}
 			out, err := exec.Command("/bin/sh", "-c", script, root+path, "launch").CombinedOutput()
 			if err != nil || string(out) != "launch\n" {
-				t.Errorf("job says %s, it is at %s: %v: %s", path, actualPath, err, out)
+				t.Errorf("configured path %s, actual path %s: got %v, output %s, want the wrapper to run",
+					path, actualPath, err, out)
 			}
 		}
 	}
@@ -285,7 +286,7 @@ func TestLaunchRejectsInvalidValues(t *testing.T) {
 		for _, s.Module = range []bool{false, true} {
 			p, err := s.Publication(newTestLaunch(t), job, time.Minute)
 			if p != nil || !errors.Is(err, errInvalidLaunch) || !strings.Contains(err.Error(), c.want) {
-				t.Errorf("%s: got %+v, %v", name, p, err)
+				t.Errorf("%s: got %+v, %v, want errInvalidLaunch naming the problem", name, p, err)
 			}
 		}
 	}
@@ -293,11 +294,11 @@ func TestLaunchRejectsInvalidValues(t *testing.T) {
 	s.Secrets = func(saltpeter.LaunchID) (string, string, error) { return "", "", secretsErr }
 	_, err := s.Publication(newTestLaunch(t), &saltpeter.Job{WrapperPath: "/w"}, time.Minute)
 	if !errors.Is(err, secretsErr) {
-		t.Errorf("no secrets: %v", err)
+		t.Errorf("err = %v, want the error from Secrets", err)
 	}
 	_, err = newTestStarter().Publication(newTestLaunch(t), &saltpeter.Job{WrapperPath: "/w"}, 0)
 	if !errors.Is(err, errInvalidLaunch) {
-		t.Errorf("no window: %v", err)
+		t.Errorf("without a start window: err = %v, want errInvalidLaunch", err)
 	}
 }
 
@@ -344,7 +345,7 @@ func fillWithCanary(v reflect.Value) (filled int) {
 func TestLaunchOmitsJobDetails(t *testing.T) {
 	var job saltpeter.Job
 	if n := fillWithCanary(reflect.ValueOf(&job).Elem()); n < 20 {
-		t.Fatalf("only %d fields are marked", n)
+		t.Fatalf("only %d fields hold the canary, want at least 20", n)
 	}
 	job.WrapperPath = "/usr/local/bin/sp_wrapper"
 	launch := newTestLaunch(t)
@@ -360,7 +361,7 @@ func TestLaunchOmitsJobDetails(t *testing.T) {
 		}
 		text, err := json.Marshal(p)
 		if err != nil || bytes.Contains(text, []byte(canary)) {
-			t.Errorf("%v, %s", err, text)
+			t.Errorf("err = %v, publication = %s, want no job details in it", err, text)
 		}
 	}
 }
@@ -376,16 +377,16 @@ func TestStandbyCommand(t *testing.T) {
 		" --place '/opt/my wrapper' --spread 3s" +
 		"{{ (' --state ' ~ opts['sp_wrapper_state'] | string | quote) if opts.get('sp_wrapper_state') else '' }}"
 	if err != nil || p.Function != "cmd.run_all" || p.Kwargs["cmd"] != want {
-		t.Errorf("%v, got %+v\nwant %s", err, p, want)
+		t.Errorf("err = %v, publication = %+v\nwant cmd.run_all of %s", err, p, want)
 	}
 	s.Module = true
 	if p, err = s.StandbyPublication(job, time.Second); err != nil || p.Function != "saltpeter.wait" ||
 		p.Kwargs["place"] != job.WrapperPath || p.Kwargs["token"] != nil {
-		t.Errorf("%v, %+v", err, p)
+		t.Errorf("err = %v, publication = %+v, want saltpeter.wait with the path and no token", err, p)
 	}
 	s.Identity = func() string { return saltpeter.IdentityToken }
 	if _, err := s.StandbyPublication(job, time.Second); !errors.Is(err, errInvalidLaunch) {
-		t.Errorf("with wrapper_identity token: %v", err)
+		t.Errorf("with wrapper_identity token: err = %v, want errInvalidLaunch", err)
 	}
 }
 
@@ -405,11 +406,11 @@ func TestPrestarterByTargetType(t *testing.T) {
 	} {
 		job := &saltpeter.Job{TargetType: kind, Targets: []string{"x"}, WrapperPath: "/w"}
 		if got := m.Place(job); got != "/w" || m.Judged(job) == matchesByID {
-			t.Errorf("%s: %q, judged: %t", kind, got, m.Judged(job))
+			t.Errorf("%s: Place = %q, Judged = %t, want /w, judged unless matched by ID", kind, got, m.Judged(job))
 		}
 	}
 	job := &saltpeter.Job{TargetType: "grain", Targets: []string{"os:Red Hat"}, WrapperPath: "/w"}
 	if got := m.Place(job); got != "" {
-		t.Errorf("data with a blank, which no ping can ask for: %q", got)
+		t.Errorf("Place for a grain with a space = %q, want empty", got)
 	}
 }

@@ -224,7 +224,7 @@ func TestResolveCombinesMasters(t *testing.T) {
 		start := time.Now()
 		assertStrings(t, "who is up", resolveNames(webJob, nil, true), "m1+", "m2+", "m3")
 		if elapsed := time.Since(start); elapsed != pingFallbackDelay+pingIdleTimeout {
-			t.Errorf("one machine down held the answer up for %s", elapsed)
+			t.Errorf("Resolve with one machine down took %s, want the fallback delay plus idle timeout", elapsed)
 		}
 		list := &saltpeter.Job{TargetType: "list", Targets: []string{"m3", "nobody"}}
 		assertStrings(t, "list", resolveNames(list, nil, false), "m3", "nobody")
@@ -234,7 +234,7 @@ func TestResolveCombinesMasters(t *testing.T) {
 		a.setError(fmt.Errorf("%w: unknown nodegroup x", ErrExpression))
 		if _, err := m.Resolve(t.Context(), *webJob, nil, false); !errors.Is(err, ErrExpression) ||
 			!errors.Is(err, ErrUnreachable) || saltpeter.CodeOf(err) == saltpeter.CodeInvalid {
-			t.Errorf("no master answers: %v", err)
+			t.Errorf("err = %v, want ErrExpression and ErrUnreachable, but not CodeInvalid", err)
 		}
 	})
 }
@@ -293,17 +293,17 @@ func TestResolveEmptyMatchWithFailingMaster(t *testing.T) {
 		b.setError(ErrUnreachable)
 		for range 2 {
 			if found, err := m.Resolve(t.Context(), *webJob, nil, false); !errors.Is(err, ErrUnreachable) {
-				t.Errorf("found %d, %v", len(found), err)
+				t.Errorf("found %d, %v, want ErrUnreachable", len(found), err)
 			}
 		}
 		b.setError(nil)
 		m.checkHealth(t.Context())
 		if found, err := m.Resolve(t.Context(), *webJob, nil, false); err != nil || len(found) != 3 {
-			t.Errorf("found %d, %v", len(found), err)
+			t.Errorf("found %d, %v, want 3", len(found), err)
 		}
 		b.keys = nil
 		if found, err := m.Resolve(t.Context(), *webJob, nil, false); err != nil || len(found) > 0 {
-			t.Errorf("found %d, %v, though none matches", len(found), err)
+			t.Errorf("found %d, %v, want an empty match and no error", len(found), err)
 		}
 	})
 }
@@ -317,7 +317,8 @@ func TestMatchCacheIsBounded(t *testing.T) {
 	last, known := cache.lookup("39")
 	if _, first := cache.lookup("0"); first || !known || len(last) != len(ids) ||
 		len(cache.current)+len(cache.previous) > 9 {
-		t.Errorf("it has %d and %d", len(cache.current), len(cache.previous))
+		t.Errorf("cache has %d + %d entries, want at most 9, the newest kept and the oldest evicted",
+			len(cache.current), len(cache.previous))
 	}
 }
 
@@ -329,7 +330,7 @@ func TestMatchCacheKeepsRarelyUsedEntry(t *testing.T) {
 		cache.store("often", []string{"a", "b"})
 	}
 	if ids, known := cache.lookup("rarely"); !known || len(ids) != 1 || cache.size != 5 {
-		t.Errorf("%q, known: %v; the memory has %d", ids, known, cache.size)
+		t.Errorf("lookup = %q, %v with cache size %d, want one ID, true and size 5", ids, known, cache.size)
 	}
 }
 
@@ -342,11 +343,11 @@ func TestMastersFailWithoutMaster(t *testing.T) {
 		resolveErr, pingErr, errors.Join(keyErrs...), m.Publish(t.Context(), newLaunch(1, "m1"), webJob, time.Minute),
 	} {
 		if !errors.Is(err, ErrUnreachable) {
-			t.Errorf("without a master: %v", err)
+			t.Errorf("without a master: err = %v, want ErrUnreachable", err)
 		}
 	}
 	if m.HasMasters() {
-		t.Error("there is none")
+		t.Error("HasMasters() = true, want false")
 	}
 }
 
@@ -376,7 +377,7 @@ func TestPublishFailsOver(t *testing.T) {
 
 		b.setError(ErrOutcomeUnknown)
 		if err := publish(4, "m1"); !errors.Is(err, ErrOutcomeUnknown) || !errors.Is(err, ErrUnreachable) {
-			t.Errorf("both failing: %v", err)
+			t.Errorf("both masters failing: err = %v, want ErrOutcomeUnknown and ErrUnreachable", err)
 		}
 		a.drainCalls()
 		b.drainCalls()
@@ -407,14 +408,14 @@ func TestResolveSharesSlowDataMatch(t *testing.T) {
 			wg.Go(func() {
 				found, err := m.Resolve(t.Context(), job, a.keys[:i+1], false)
 				if err != nil || len(found) != i+1 {
-					t.Errorf("found %d of %d, %v", len(found), i+1, err)
+					t.Errorf("found %d machines, want %d; err = %v", len(found), i+1, err)
 				}
 			})
 		}
 		shortCtx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := m.Resolve(shortCtx, job, nil, false); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("who waits for a second alone: %v", err)
+			t.Errorf("Resolve with a short deadline = %v, want DeadlineExceeded", err)
 		}
 		wg.Wait()
 		launch := newLaunch(1, a.keys...)
@@ -435,11 +436,11 @@ func TestPublishReportsUnreachedMachines(t *testing.T) {
 	var unreached saltpeter.UnreachedError
 	if !errors.As(err, &unreached) || len(unreached) != 1 ||
 		unreached["m2"] != "b: salt master can't be reached: it is being restarted" {
-		t.Errorf("%v: %q", err, unreached)
+		t.Errorf("err = %v, unreached = %q, want only m2, with master b's error", err, unreached)
 	}
 	b.setError(nil)
 	if err := m.Publish(t.Context(), newLaunch(1, "m2", "nobody"), webJob, time.Minute); err != nil {
-		t.Errorf("b is back, and nobody is known to none: %v", err)
+		t.Errorf("Publish after b recovered = %v, want nil despite the unknown machine", err)
 	}
 }
 
@@ -450,16 +451,16 @@ func TestPublishTimesOutOnHungMaster(t *testing.T) {
 		start := time.Now()
 		if err := m.Publish(t.Context(), newLaunch(1, "m1"), webJob, time.Minute); err != nil ||
 			time.Since(start) != masterCallTimeout {
-			t.Errorf("%v after %s", err, time.Since(start))
+			t.Errorf("Publish = %v after %s, want nil after masterCallTimeout", err, time.Since(start))
 		}
 		assertStrings(t, "b", b.drainCalls(), "publish list m1")
 		if s := m.States()[0]; !strings.Contains(s.Failing, "within 5s") {
-			t.Errorf("state of a: %+v", s)
+			t.Errorf("state of a = %+v, want it failing with a 5s timeout", s)
 		}
 		start = time.Now()
 		if err := m.Publish(t.Context(), newLaunch(2, "m1"), webJob, time.Minute); err != nil ||
 			time.Since(start) != 0 {
-			t.Errorf("%v after %s: the hung one was asked first again", err, time.Since(start))
+			t.Errorf("Publish = %v after %s, want nil at once, skipping the hung master", err, time.Since(start))
 		}
 	})
 }
@@ -475,13 +476,14 @@ func TestPublishMovesWaitingLaunchesOffHungMaster(t *testing.T) {
 			wg.Go(func() {
 				if err := m.Publish(t.Context(), newLaunch(i, "m1"), webJob, time.Minute); err != nil ||
 					time.Since(start) > masterCallTimeout {
-					t.Errorf("launch %d: %v after %s", i, err, time.Since(start))
+					t.Errorf("launch %d: Publish = %v after %s, want nil within masterCallTimeout",
+						i, err, time.Since(start))
 				}
 			})
 		}
 		wg.Wait()
 		if n := len(a.drainCalls()); n != 8 || len(b.drainCalls()) != 100 {
-			t.Errorf("%d were given to the one that hangs", n)
+			t.Errorf("the hung master got %d calls, want 8, and 100 on the other master", n)
 		}
 	})
 }
@@ -582,12 +584,12 @@ func TestExecuteSkipsFailingPreferredMaster(t *testing.T) {
 			left, err := m.Execute(t.Context(), newLaunch(7, "m1"), &saltpeter.Job{Command: "true"},
 				time.Now().Add(2*time.Second))
 			if len(left) > 0 {
-				t.Errorf("not published: %v", err)
+				t.Errorf("some machines were not reached: %v", err)
 			}
 			assertStrings(t, "a", a.drainCalls(), "resolve list", "publish list m1")
 		}
 		if n := len(b.drainCalls()); n != 1 {
-			t.Errorf("the home that fails was asked %d times", n)
+			t.Errorf("the failing preferred master got %d calls, want 1", n)
 		}
 	})
 }
@@ -600,7 +602,7 @@ func TestPing(t *testing.T) {
 		start := time.Now()
 		up, err := m.Ping(ctx, []string{"m1", "m2"})
 		if err != nil || time.Since(start) != 0 {
-			t.Errorf("%v after %s", err, time.Since(start))
+			t.Errorf("Ping = %v after %s, want nil at once", err, time.Since(start))
 		}
 		assertStrings(t, "all", up, "m1", "m2")
 		assertStrings(t, "b had no part in it", b.drainCalls())
@@ -609,20 +611,20 @@ func TestPing(t *testing.T) {
 		b.connected = []string{"m2"}
 		up, err = m.Ping(ctx, []string{"m1", "m2"})
 		if err != nil || time.Since(start) != pingFallbackDelay {
-			t.Errorf("%v after %s", err, time.Since(start))
+			t.Errorf("Ping = %v after %s, want nil after pingFallbackDelay", err, time.Since(start))
 		}
 		assertStrings(t, "through both", up, "m1", "m2")
 
 		a.setError(ErrUnreachable)
 		up, err = m.Ping(ctx, []string{"m2", "m3"})
 		if err != nil || time.Since(start) != 15*time.Second {
-			t.Errorf("%v after %s", err, time.Since(start))
+			t.Errorf("Ping = %v after %s, want nil after 15s", err, time.Since(start))
 		}
 		assertStrings(t, "m3 is down", up, "m2")
 
 		b.setError(ErrUnreachable)
 		if _, err = m.Ping(t.Context(), []string{"m2"}); !errors.Is(err, ErrUnreachable) {
-			t.Errorf("nobody could ask: %v", err)
+			t.Errorf("Ping without a working master = %v, want ErrUnreachable", err)
 		}
 	})
 }
@@ -637,7 +639,7 @@ func TestPingSplitsLongLists(t *testing.T) {
 		a.connected = a.keys[1:]
 		m := newStubMasters(Limits{}, a, &stubMaster{name: "b"})
 		if up, err := m.Ping(timeoutContext(t, 15*time.Second), a.keys); err != nil || len(up) != 999 {
-			t.Errorf("%d are up, %v", len(up), err)
+			t.Errorf("%d machines are up, err = %v, want 999", len(up), err)
 		}
 		fiveLists := slices.Repeat([]string{"ping list of 200"}, 5)
 		assertStrings(t, "any machines", a.drainCalls(), append(fiveLists, "ping list m000")...)
@@ -671,11 +673,11 @@ func TestPingFallbackRestartsIdleTimeout(t *testing.T) {
 		}
 		for _, r := range resolved {
 			if !r.Up {
-				t.Errorf("%s counts as down", r.Machine)
+				t.Errorf("%s is reported as down, want up", r.Machine)
 			}
 		}
 		if len(resolved) != 2 {
-			t.Errorf("%v", resolved)
+			t.Errorf("resolved = %v, want 2 machines", resolved)
 		}
 	})
 }
@@ -701,7 +703,7 @@ func TestResolveRemovedNodegroup(t *testing.T) {
 				ok = errors.Is(err, ErrExpression)
 			}
 			if !ok {
-				t.Errorf("%d: %v, %v", i, found, err)
+				t.Errorf("case %d: Resolve = %v, %v, want the case's machine count or ErrExpression", i, found, err)
 			}
 			m.checkHealth(t.Context())
 		}
@@ -709,7 +711,7 @@ func TestResolveRemovedNodegroup(t *testing.T) {
 		a.keys = nil
 		m.checkHealth(t.Context())
 		if found, err := m.Resolve(t.Context(), job, nil, false); err != nil || len(found) > 0 {
-			t.Errorf("nobody is in the group that is left: %v, %v", found, err)
+			t.Errorf("Resolve of an empty nodegroup = %v, %v, want no machines and no error", found, err)
 		}
 	})
 }
@@ -730,7 +732,7 @@ func TestResolveAssumesUpWhenMasterFails(t *testing.T) {
 					TargetType: "glob", Targets: []string{"*"}, NumberOfTargets: wanted,
 				}, nil, true)
 				if err != nil || len(found) != 4 {
-					t.Errorf("%v, %v", found, err)
+					t.Errorf("Resolve = %v, %v, want 4 machines", found, err)
 				}
 				for _, f := range found {
 					if f.Up {
@@ -766,12 +768,13 @@ func TestPingAfterSlowMatch(t *testing.T) {
 		}
 		shortCtx := timeoutContext(t, matchTimeout)
 		if found, err := m.Resolve(shortCtx, *webJob, nil, true); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("a ping that was cut short: %v, %v", found, err)
+			t.Errorf("Resolve with an interrupted ping = %v, %v, want DeadlineExceeded", found, err)
 		}
 		start := time.Now()
 		found, err := m.Resolve(timeoutContext(t, 3*matchTimeout), *webJob, nil, true)
 		if err != nil || len(found) != 1 || found[0].Up || time.Since(start) != matchTimeout*3/4+pingTimeout {
-			t.Errorf("%v, %v after %s", found, err, time.Since(start))
+			t.Errorf("Resolve = %v, %v after %s, want one machine down after a full ping timeout",
+				found, err, time.Since(start))
 		}
 	})
 }
@@ -790,7 +793,7 @@ func TestResolveCountsRecentWrapperAsUp(t *testing.T) {
 				t.Fatal(err)
 			}
 			if len(resolved) != 2 || !resolved[0].Up || resolved[1].Up != want {
-				t.Errorf("%+v, wanted m2 up: %v", resolved, want)
+				t.Errorf("resolved = %+v, want 2 machines, the first up and m2 up = %v", resolved, want)
 			}
 		}
 	})
@@ -812,17 +815,17 @@ func TestPublishRateAndConcurrencyLimits(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if s := m.States()[0]; s.Waiting == 0 {
-			t.Errorf("nothing waits: %+v", s)
+			t.Errorf("state = %+v, want waiting calls", s)
 		}
 		wg.Wait()
 		if elapsed := time.Since(start); elapsed < 2*time.Second || elapsed > 3*time.Second {
-			t.Errorf("250 publishes at 100/s and 50 at once took %s", elapsed)
+			t.Errorf("250 publishes at 100/s with a burst of 50 took %s, want 2s to 3s", elapsed)
 		}
 		if a.maxInFlight > 4 {
-			t.Errorf("%d calls at a time", a.maxInFlight)
+			t.Errorf("%d concurrent calls, want at most 4", a.maxInFlight)
 		}
 		if s := m.States()[0]; s.Waiting != 0 || s.InFlight != 0 {
-			t.Errorf("afterwards: %+v", s)
+			t.Errorf("final state = %+v, want no calls waiting or in flight", s)
 		}
 	})
 }
@@ -841,7 +844,7 @@ func TestPublishByteLimit(t *testing.T) {
 				}
 			}
 			if elapsed := time.Since(start); elapsed.Round(time.Second) != want {
-				t.Errorf("filtered %v: it took %s, want %s", filtered, elapsed, want)
+				t.Errorf("filtered %v: took %s, want %s", filtered, elapsed, want)
 			}
 		})
 	}
@@ -857,14 +860,14 @@ func TestStates(t *testing.T) {
 		synctest.Wait()
 		s := m.States()
 		if s[0].Failing != "" || s[0].Health.Version != "3007.14" || s[1].Failing == "" {
-			t.Errorf("states %+v", s)
+			t.Errorf("states = %+v, want a healthy at version 3007.14 and b failing", s)
 		}
 		a.setError(ErrUnreachable)
 		b.setError(nil)
 		time.Sleep(healthCheckInterval + time.Second)
 		s = m.States()
 		if s[0].Failing == "" || s[1].Failing != "" || time.Since(s[1].Since) != time.Second {
-			t.Errorf("states %+v", s)
+			t.Errorf("states = %+v, want a failing and b healthy for 1s", s)
 		}
 		cancel()
 		wg.Wait()
@@ -919,26 +922,26 @@ func TestKeys(t *testing.T) {
 	both := []string{"a: key of m1", "b: key of m1"}
 	if keys, errs := collectKeys(t, m, "m1", 1); len(errs) > 0 || !slices.Equal(keys, both[:1]) ||
 		len(b.drainCalls()) > 0 {
-		t.Errorf("the first is enough, and only its master is asked: %q, %v", keys, errs)
+		t.Errorf("first key of m1 = %q, %v, want a's key and no call to b", keys, errs)
 	}
 	if keys, errs := collectKeys(t, m, "m1", 9); len(errs) > 0 || !slices.Equal(keys, both) {
-		t.Errorf("all: %q, %v", keys, errs)
+		t.Errorf("all keys of m1 = %q, %v, want the keys from both masters", keys, errs)
 	}
 	a.keys = []string{"m1"}
 	if keys, errs := collectKeys(t, m, "m2", 9); len(errs) > 0 || !slices.Equal(keys, []string{"b: key of m2"}) {
-		t.Errorf("that the first master has none is no failure: %q, %v", keys, errs)
+		t.Errorf("keys of m2 = %q, %v, want only b's key and no error", keys, errs)
 	}
 	if keys, errs := collectKeys(t, m, "m9", 9); len(keys) > 0 || len(errs) != 1 || !errors.Is(errs[0], ErrNoKey) {
-		t.Errorf("none has one: %q, %v", keys, errs)
+		t.Errorf("keys of m9 = %q, %v, want only ErrNoKey", keys, errs)
 	}
 	b.setError(ErrUnreachable)
 	if keys, errs := collectKeys(t, m, "m2", 9); len(keys) > 0 || len(errs) != 1 ||
 		!errors.Is(errs[0], ErrUnreachable) {
-		t.Errorf("one has none, the other fails: %q, %v", keys, errs)
+		t.Errorf("keys of m2 with a failing master = %q, %v, want only ErrUnreachable", keys, errs)
 	}
 	if keys, errs := collectKeys(t, m, "m1", 9); !slices.Equal(keys, both[:1]) || len(errs) != 1 ||
 		!errors.Is(errs[0], ErrUnreachable) {
-		t.Errorf("one has it, the other fails: %q, %v", keys, errs)
+		t.Errorf("keys of m1 with a failing master = %q, %v, want one key and ErrUnreachable", keys, errs)
 	}
 }
 
@@ -949,11 +952,12 @@ func TestKeysStopsWithoutWaitingForOtherMasters(t *testing.T) {
 		m := newStubMasters(Limits{}, a, b, &stubMaster{name: "c", hangs: true})
 		start := time.Now()
 		if keys, errs := collectKeys(t, m, "m1", 1); len(keys) != 1 || len(errs) > 0 || time.Since(start) != 0 {
-			t.Errorf("%q, %v after %s", keys, errs, time.Since(start))
+			t.Errorf("first key = %q, %v after %s, want one key at once", keys, errs, time.Since(start))
 		}
 		if keys, errs := collectKeys(t, m, "m1", 9); len(keys) != 1 || len(errs) != 1 ||
 			time.Since(start) != masterCallTimeout {
-			t.Errorf("all: %q, %v after %s", keys, errs, time.Since(start))
+			t.Errorf("all keys = %q, %v after %s, want one key and one error after masterCallTimeout",
+				keys, errs, time.Since(start))
 		}
 	})
 }
@@ -966,7 +970,7 @@ func TestKeysFallsBackFromHungMaster(t *testing.T) {
 		start := time.Now()
 		if keys, errs := collectKeys(t, m, "m1", 1); len(keys) != 1 || len(errs) > 0 ||
 			time.Since(start) != keyFallbackDelay {
-			t.Errorf("%q, %v after %s", keys, errs, time.Since(start))
+			t.Errorf("keys = %q, %v after %s, want one key after keyFallbackDelay", keys, errs, time.Since(start))
 		}
 	})
 }
@@ -976,10 +980,10 @@ func TestKeysDenialDoesNotFailMaster(t *testing.T) {
 	a, _, m := newTwoStubMasters()
 	a.setError(fmt.Errorf("%w: key.print", ErrDenied))
 	if keys, errs := collectKeys(t, m, "m1", 9); len(keys) != 1 || len(errs) != 1 || !errors.Is(errs[0], ErrDenied) {
-		t.Errorf("%q, %v", keys, errs)
+		t.Errorf("keys = %q, %v, want one key and ErrDenied", keys, errs)
 	}
 	if s := m.States()[0]; s.Failing != "" {
-		t.Errorf("it is said to fail: %s", s.Failing)
+		t.Errorf("the master is marked as failing after a denial: %s", s.Failing)
 	}
 }
 
@@ -991,7 +995,7 @@ func TestLaunchHistoryIsBounded(t *testing.T) {
 	oldest, _ := history.mastersAndBundlesOfLaunch(0)
 	newest, _ := history.mastersAndBundlesOfLaunch(3*maxTrackedLaunches - 1)
 	if len(history.launches) != maxTrackedLaunches || oldest != nil || newest == nil {
-		t.Errorf("%d launches are remembered", len(history.launches))
+		t.Errorf("history has %d launches, want only the newest maxTrackedLaunches", len(history.launches))
 	}
 }
 
@@ -1010,7 +1014,7 @@ func TestQueriesDoNotBlockPublish(t *testing.T) {
 		start := time.Now()
 		if err := m.Publish(t.Context(), newLaunch(1, "m1"), webJob, time.Minute); err != nil ||
 			time.Since(start) != 0 {
-			t.Errorf("%v after %s", err, time.Since(start))
+			t.Errorf("Publish = %v after %s, want nil at once", err, time.Since(start))
 		}
 		wg.Wait()
 	})

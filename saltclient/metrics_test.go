@@ -61,17 +61,17 @@ saltpeter_saltclient_waiting{master="a"} 1
 			t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 		}
 		if got := metricLines(t, reg, `master_working{master="b"} 0`); len(got) != 1 {
-			t.Errorf("of a master that fails: %q", metricLines(t, reg, `master="b"`))
+			t.Errorf("metrics of the failing master = %q, want master_working 0", metricLines(t, reg, `master="b"`))
 		}
 		masters.Store(&[]Master{a})
 		if got := metricLines(t, reg, `master="b"`); len(got) != 0 {
-			t.Errorf("of a master that is gone: %v", got)
+			t.Errorf("metrics of the removed master = %v, want none", got)
 		}
 		time.Sleep(10 * time.Second)
 		cancel()
 		wg.Wait()
 		if got := metricLines(t, reg, ""); len(got) != 0 {
-			t.Errorf("after the end: %v", got)
+			t.Errorf("metrics after shutdown = %v, want none", got)
 		}
 	})
 }

@@ -43,7 +43,7 @@ func TestCommandsCheckMinionData(t *testing.T) {
 		if c.terms == nil {
 			if strings.Contains(launchCmd, "{%") || direct["cmd"] != command || direct["cwd"] != cwd ||
 				direct["template"] != nil {
-				t.Errorf("%s: %s, %v", c.kind, launchCmd, direct)
+				t.Errorf("%s: launch = %s, direct = %v, want no minion-side check in either", c.kind, launchCmd, direct)
 			}
 			continue
 		}
@@ -51,7 +51,8 @@ func TestCommandsCheckMinionData(t *testing.T) {
 		s.Module = true
 		if match := mustPublication(t, s, job).Kwargs["match"]; direct["template"] != "jinja" ||
 			!slices.Equal(match.([]string), c.terms) {
-			t.Errorf("%s: the module is told %q, and without the wrapper %v", c.kind, match, direct)
+			t.Errorf("%s: module match = %q, direct = %v, want the case's terms and a jinja template",
+				c.kind, match, direct)
 		}
 		templates = append(templates, launchCmd, direct["cmd"].(string), direct["cwd"].(string))
 		matches = append(matches, c.terms)
@@ -65,11 +66,11 @@ func TestCommandsCheckMinionData(t *testing.T) {
 		dir := rendered[i+2]
 		if !slices.Contains(launchCmd[0].Argv, "m1") ||
 			!slices.Equal(launchCmd[1].Argv, []string{"/bin/sh", "-c", unmatchedScript}) {
-			t.Errorf("%s: the wrapper is started by %q, and where it is not matched by %q",
+			t.Errorf("%s: argv = %q if matched, %q if not, want the wrapper, else unmatchedScript",
 				templates[i], launchCmd[0].Argv, launchCmd[1].Argv)
 		}
 		if direct[0].Text != command || direct[1].Text != unmatchedScript || dir[0].Text != cwd {
-			t.Errorf("%s: without the wrapper %q is executed in %q, and where it is not matched %q",
+			t.Errorf("%s: runs %q in %q, or %q if unmatched, want the job's command, else unmatchedScript",
 				templates[i+1], direct[0].Text, dir[0].Text, direct[1].Text)
 		}
 	}
@@ -81,10 +82,10 @@ func TestUnmatchedReturnIsDeclined(t *testing.T) {
 	code := err.(*exec.ExitError).ExitCode()
 	if got := (Return{Minion: "m1", Code: code, Stdout: string(out)}).toDirectResult(); !got.Declined ||
 		!strings.HasSuffix(got.Text, ": salt m1 saltutil.refresh_pillar") || len(got.Output) > 0 {
-		t.Errorf("%+v", got)
+		t.Errorf("result = %+v, want declined with a refresh_pillar hint and no output", got)
 	}
 	if got := (Return{Minion: "m1", Code: code, Stdout: "else\n"}).toDirectResult(); got.Declined || got.Code != code {
-		t.Errorf("a command that ends with the same code: %+v", got)
+		t.Errorf("result of a command with the same exit code = %+v, want it not declined", got)
 	}
 }
 
@@ -102,11 +103,11 @@ func TestLaunchTargetWithNodegroup(t *testing.T) {
 	}
 	only := Expression{Type: "compound", Text: []string{"N@a or b*"}}.publishTargetForMinions([]string{"x y"})
 	if strings.Join(only.Text, " ") != `( N@a or b* ) and ( E@(?:x\u0020y)\Z )` {
-		t.Errorf("got %q", only.Text)
+		t.Errorf("target = %q, want the nodegroup expression and an escaped ID pattern", only.Text)
 	}
 	if other := (Expression{Type: "grain", Text: []string{"a:b"}}).publishTargetForMinions(ids); other.Type != "list" ||
 		!slices.Equal(other.Text, ids) {
-		t.Errorf("got %q", other)
+		t.Errorf("target for a grain = %q, want a list of the IDs", other)
 	}
 	python := exec.Command(testenv.RequireProgram(t, "python3"), "-c",
 		"import re, sys; print([bool(re.match(sys.argv[1], i)) for i in sys.argv[2:]])",
@@ -114,7 +115,7 @@ func TestLaunchTargetWithNodegroup(t *testing.T) {
 	python.Args = append(python.Args, ids[2], ids[3], "or", "x,y", "orb", "x", "Büro 1")
 	if out, err := python.Output(); err != nil ||
 		!regexp.MustCompile(`^\[True, True, True, True, False, False, False\]`).Match(out) {
-		t.Errorf("%v: the pattern matches %s", err, out)
+		t.Errorf("err = %v, Python matches = %s, want 4 True, then 3 False", err, out)
 	}
 }
 

@@ -20,7 +20,7 @@ func TestPingOfDownMachinesDoesNotBlockOtherCalls(t *testing.T) {
 		for _, down := range all[1:] {
 			wg.Go(func() {
 				if up, err := m.Ping(timeoutContext(t, 15*time.Second), []string{down}); err != nil || len(up) > 0 {
-					t.Errorf("%s is down; ping says %v, %v", down, up, err)
+					t.Errorf("Ping(%s) = %v, %v, want it down", down, up, err)
 				}
 			})
 		}
@@ -30,10 +30,10 @@ func TestPingOfDownMachinesDoesNotBlockOtherCalls(t *testing.T) {
 			t.Error(err)
 		}
 		if up, err := m.Ping(timeoutContext(t, 15*time.Second), []string{"m1"}); err != nil || len(up) != 1 {
-			t.Errorf("m1 is up; ping says %v, %v", up, err)
+			t.Errorf("Ping(m1) = %v, %v, want it up", up, err)
 		}
 		if elapsed := time.Since(start); elapsed > time.Second {
-			t.Errorf("both took %s", elapsed)
+			t.Errorf("both calls took %s, want at most 1s", elapsed)
 		}
 		wg.Wait()
 	})
@@ -44,7 +44,7 @@ func TestPingFailsIfMasterHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newStubMasters(Limits{}, &stubMaster{name: "a", keys: []string{"m1"}, hangs: true})
 		if up, err := m.Ping(timeoutContext(t, 15*time.Second), []string{"m1"}); err == nil {
-			t.Errorf("up: %v, and no error: m1 counts as silent", up)
+			t.Errorf("Ping = %v, nil, want an error when the master hangs", up)
 		}
 	})
 }
@@ -59,7 +59,7 @@ func TestPingFailsIfRemoteNodeHangs(t *testing.T) {
 			}}}
 		}
 		if up, err := m.Ping(timeoutContext(t, 15*time.Second), []string{"m1"}); err == nil {
-			t.Errorf("up: %v, and no error: m1 counts as silent", up)
+			t.Errorf("Ping = %v, nil, want an error when the remote node hangs", up)
 		}
 	})
 }
@@ -86,6 +86,6 @@ func TestAPIPingLeavesRunnersFree(t *testing.T) {
 		<-polling
 	}
 	if got, err := a.Resolve(timeoutContext(t, 5*time.Second), listExpr("a")); err != nil || len(got.Minions) != 1 {
-		t.Errorf("resolve beside pings: %v, %v", got, err)
+		t.Errorf("Resolve during pings = %v, %v, want one minion", got, err)
 	}
 }

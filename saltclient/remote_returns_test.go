@@ -52,17 +52,17 @@ func TestRemoteReturnsPaging(t *testing.T) {
 		}
 		b, err := ServeRemote(ctx, master, 1, request)
 		if len(b) > 1<<20 {
-			t.Errorf("an answer of %d bytes", len(b))
+			t.Errorf("response has %d bytes, want at most 1 MiB", len(b))
 		}
 		return b, err
 	}}
 	got, err := r.Returns(t.Context(), 1, all, 1<<20)
 	if err == nil || len(got) < 8 || !slices.Equal(got, master.returns[:len(got)]) {
-		t.Errorf("before the link was lost %d came whole: %v", len(got), err)
+		t.Errorf("link lost: got %d returns, %v, want at least 8 complete ones and an error", len(got), err)
 	}
 	linkErr = nil
 	if got, err = r.Returns(t.Context(), 1, all, 1<<20); err != nil || !slices.Equal(got, master.returns) {
-		t.Errorf("%d of %d returns, %v", len(got), len(all), err)
+		t.Errorf("got %d of %d returns, %v, want all of them intact", len(got), len(all), err)
 	}
 	evicting := &Remote{Node: "n2", Ask: func(ctx context.Context, request []byte) ([]byte, error) {
 		defer func() {
@@ -72,7 +72,7 @@ func TestRemoteReturnsPaging(t *testing.T) {
 		return ServeRemote(ctx, master, 1, request)
 	}}
 	if got, err = evicting.Returns(t.Context(), 1, all, 1<<20); err != nil || !slices.Equal(got, master.returns) {
-		t.Errorf("one that is forgotten between two answers is not given in part: %d returns, %v", len(got), err)
+		t.Errorf("return evicted between pages: got %d returns, %v, want it omitted entirely", len(got), err)
 	}
 }
 
@@ -97,12 +97,12 @@ func TestReturnedOverSlowLink(t *testing.T) {
 		for ; len(launch.Machines) > 0; polls++ {
 			got, err := m.Returned(t.Context(), launch, &saltpeter.Job{OutputLimit: 1 << 20})
 			if err != nil || len(got) == 0 {
-				t.Fatalf("look %d: %d returns, %v", polls, len(got), err)
+				t.Fatalf("poll %d: got %d returns, %v, want at least one", polls, len(got), err)
 			}
 			launch.Machines = launch.Machines[len(got):]
 		}
 		if polls < 2 {
-			t.Errorf("it took %d looks", polls)
+			t.Errorf("took %d polls, want at least 2", polls)
 		}
 	})
 }

@@ -51,7 +51,7 @@ func TestRemoteForwardsResultsAndErrors(t *testing.T) {
 		ctx := t.Context()
 		matched, err := r.Resolve(ctx, Expression{Type: "list", Text: []string{"m2", "m9"}})
 		if err != nil || !reflect.DeepEqual(matched, MatchResult{Minions: []string{"m2"}, Missing: []string{"m9"}}) {
-			t.Errorf("resolve: %+v, %v", matched, err)
+			t.Errorf("Resolve = %+v, %v, want m2 matched and m9 missing", matched, err)
 		}
 		p := &Publication{
 			ID:       20,
@@ -62,7 +62,8 @@ func TestRemoteForwardsResultsAndErrors(t *testing.T) {
 			},
 		}
 		if got, err := r.Publish(ctx, p); err != nil || len(got) != 2 || !reflect.DeepEqual(master.published, p) {
-			t.Errorf("publish: %v, %v; it came as %+v", got, err, master.published)
+			t.Errorf("Publish = %v, %v, master got %+v, want 2 minions and the same publication",
+				got, err, master.published)
 		}
 		var up []string
 		shortCtx, cancel := context.WithTimeout(ctx, 3*time.Second)
@@ -73,27 +74,27 @@ func TestRemoteForwardsResultsAndErrors(t *testing.T) {
 		}
 		assertStrings(t, "ping", up, "m1")
 		if got, err := r.Returns(ctx, 77, []string{"m1"}, 100); err != nil || len(got) != 1 || got[0].Code != 3 {
-			t.Errorf("returns: %+v, %v", got, err)
+			t.Errorf("Returns = %+v, %v, want one return with code 3", got, err)
 		}
 		if key, err := r.Key(ctx, "m1"); err != nil || string(key) != "m: key of m1" {
-			t.Errorf("key %q, %v", key, err)
+			t.Errorf("Key(m1) = %q, %v, want the master's key of m1", key, err)
 		}
 		if _, err := r.Key(ctx, "m9"); !errors.Is(err, ErrNoKey) {
-			t.Errorf("no key: %v", err)
+			t.Errorf("Key(m9) error = %v, want ErrNoKey", err)
 		}
 		if h, err := r.Health(ctx); err != nil || h != (Health{"3008.5", time.Second, true, 7, "slow"}) {
-			t.Errorf("health %+v, %v", h, err)
+			t.Errorf("Health = %+v, %v, want the master's values unchanged", h, err)
 		}
 		for _, class := range wireErrorClasses {
 			master.setError(fmt.Errorf("%w: because", class))
 			if _, err := r.Resolve(ctx, Expression{}); !errors.Is(err, class) ||
 				err.Error() != class.Error()+": because" {
-				t.Errorf("%v came as %v", class, err)
+				t.Errorf("error %v was forwarded as %v, want the same class and text", class, err)
 			}
 		}
 		master.setError(errors.New("something else"))
 		if _, err := r.Health(ctx); !errors.Is(err, ErrOutcomeUnknown) {
-			t.Errorf("an error without a class: %v", err)
+			t.Errorf("unclassified error was forwarded as %v, want ErrOutcomeUnknown", err)
 		}
 	})
 }
@@ -111,7 +112,8 @@ func TestRemotePingIdleTimeout(t *testing.T) {
 		resolved, err := m.Resolve(timeoutContext(t, 20*time.Second), *webJob, nil, true)
 		if elapsed := time.Since(start); err != nil || len(resolved) != 2 || !resolved[0].Up || resolved[1].Up ||
 			elapsed != pingIdleTimeout {
-			t.Errorf("%+v, %v after %s", resolved, err, elapsed)
+			t.Errorf("Resolve = %+v, %v after %s, want one up and one down after pingIdleTimeout",
+				resolved, err, elapsed)
 		}
 	})
 }
@@ -124,7 +126,8 @@ func TestRemoteWithHungMaster(t *testing.T) {
 		start := time.Now()
 		_, err := newRemote(master, 5).Resolve(ctx, Expression{})
 		if !errors.Is(err, ErrOutcomeUnknown) || time.Since(start) != 2*time.Second-remoteResponseMargin {
-			t.Errorf("%v after %s", err, time.Since(start))
+			t.Errorf("err = %v after %s, want ErrOutcomeUnknown remoteResponseMargin before the deadline",
+				err, time.Since(start))
 		}
 	})
 }
@@ -168,7 +171,7 @@ func TestRemotePublishDeadline(t *testing.T) {
 				Target: listExpr("m1"), Deadline: time.Now().Add(2*time.Second - time.Millisecond),
 			})
 			if !errors.Is(err, c.want) {
-				t.Errorf("clock %s ahead, %s on its way: %v, want %v", c.clockSkew, c.transitTime, err, c.want)
+				t.Errorf("clock skew %s, transit time %s: err = %v, want %v", c.clockSkew, c.transitTime, err, c.want)
 			}
 		})
 	}
@@ -188,13 +191,13 @@ func TestRemoteRejectsOlderTerm(t *testing.T) {
 	master := &recordingMaster{stubMaster: stubMaster{name: "m", keys: []string{"m1"}}}
 	_, err := newRemote(master, 6).Publish(t.Context(), &Publication{Target: Expression{Type: "glob"}})
 	if !errors.Is(err, ErrUnreachable) || master.published != nil {
-		t.Errorf("published for a deposed leader: %v", err)
+		t.Errorf("Publish by a deposed leader = %v, want ErrUnreachable and nothing published", err)
 	}
 	deposed := newRemote(master, 5)
 	deposed.Term = func() uint64 { return 0 }
 	if _, err := deposed.Publish(t.Context(), &Publication{}); !errors.Is(err, ErrUnreachable) ||
 		master.published != nil {
-		t.Errorf("a node that does not lead published: %v", err)
+		t.Errorf("Publish by a non-leader = %v, want ErrUnreachable and nothing published", err)
 	}
 }
 
@@ -221,7 +224,7 @@ func TestRemoteTransportErrors(t *testing.T) {
 	}
 	for _, b := range [][]byte{nil, {0xff}, []byte("{}")} {
 		if _, err := ServeRemote(t.Context(), &recordingMaster{}, 1, b); err == nil {
-			t.Errorf("served %x", b)
+			t.Errorf("ServeRemote(%x) succeeded, want an error", b)
 		}
 	}
 }
@@ -239,7 +242,8 @@ func TestRemotePingReportsRepliesEarly(t *testing.T) {
 			func(machine string) { repliedAfter[machine] = time.Since(start) })
 		if elapsed := time.Since(start); err != nil || len(repliedAfter) != 1 ||
 			repliedAfter["m1"] != remotePingIdleTimeout || elapsed < 14*time.Second {
-			t.Errorf("told %v, %v after %s", repliedAfter, err, elapsed)
+			t.Errorf("replies = %v, err = %v after %s, want m1 reported early and a ping of 14s or more",
+				repliedAfter, err, elapsed)
 		}
 	})
 }
@@ -270,11 +274,11 @@ func TestPublishReportsUnknownMinions(t *testing.T) {
 		}
 		if unknown := publish(7); len(unknown) != 1 ||
 			unknown["ghost"] != "no Salt master has accepted a key of ghost: spctl doctor ghost tells what to do" {
-			t.Errorf("strangers: %q", unknown)
+			t.Errorf("unknown minions = %q, want only ghost, with a doctor hint", unknown)
 		}
 		b.setError(fmt.Errorf("%w: it is down", ErrUnreachable))
 		if unknown := publish(8); len(unknown) > 0 {
-			t.Errorf("one master can't say: %q", unknown)
+			t.Errorf("unknown minions = %q, want none while a master's keys are unknown", unknown)
 		}
 	})
 }

@@ -49,7 +49,7 @@ func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 	job := &saltpeter.Job{TargetType: "grain", Targets: []string{"role:db"}, WrapperPath: "/w", Command: "true"}
 	found, err := m.Resolve(t.Context(), *job, nil, false)
 	if err != nil || len(found) != matched+1 {
-		t.Fatalf("resolved to %d, %v: the fake remembers everything", len(found), err)
+		t.Fatalf("Resolve found %d, %v, want the matching minions plus the uncached one", len(found), err)
 	}
 	// A run on all machines keeps the unmatched ones, so that it can report why they did not start. A run on a fixed
 	// number of machines wants only those that match.
@@ -59,7 +59,8 @@ func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 		found, err := m.Resolve(t.Context(), job, nil, true)
 		down := slices.DeleteFunc(found, func(r saltpeter.ResolvedMachine) bool { return r.Up })
 		if err != nil || len(down) != matched+1-wantUp {
-			t.Errorf("%d of them: %v are down, %v", wanted, down, err)
+			t.Errorf("NumberOfTargets %d: down = %v, err = %v, want web down only if a number is set",
+				wanted, down, err)
 		}
 	}
 	launch := &saltpeter.Launch{ID: saltpeter.LaunchIDAt(time.Now()), AllMatched: true}
@@ -69,7 +70,7 @@ func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 	assertExecutions := func(id saltpeter.LaunchID) {
 		t.Helper()
 		if got := fleet.Executions(id); len(got) != matched || got["web"] > 0 {
-			t.Errorf("%d executed it, web %d times", len(got), got["web"])
+			t.Errorf("%d minions executed the job, web %d times, want only the matching ones", len(got), got["web"])
 		}
 	}
 	if err := m.Publish(t.Context(), launch, job, time.Minute); err != nil {
@@ -81,7 +82,7 @@ func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 		!strings.HasPrefix(failures[0].Text, "web started no wrapper: ") ||
 		!strings.Contains(failures[0].Text, "does not match") ||
 		strings.Contains(failures[0].Text, "MINION") {
-		t.Errorf("who started no wrapper: %+v", failures)
+		t.Errorf("failures = %+v, want only web, reported as unmatched", failures)
 	}
 	fleet.Restart("web")
 	retry := &saltpeter.Launch{ID: launch.ID, Machines: []string{"web"}}
@@ -99,6 +100,6 @@ func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 	returned, err := m.Returned(t.Context(), launch, job)
 	i := slices.IndexFunc(returned, func(r saltpeter.WrapperlessResult) bool { return r.Machine == "web" })
 	if err != nil || i < 0 || !returned[i].Declined || !returned[i].Unmatched || returned[i].Text == "" {
-		t.Errorf("what came back of web: %d of %d, %v", i, len(returned), err)
+		t.Errorf("web is at index %d of %d results, err = %v, want it declined as unmatched", i, len(returned), err)
 	}
 }

@@ -32,7 +32,7 @@ func BenchmarkPlan(b *testing.B) {
 	for b.Loop() {
 		now = now.Add(time.Minute)
 		if n := len(p.planDueClaims(now, true)); n != 10_000 {
-			b.Fatalf("%d claims", n)
+			b.Fatalf("got %d claims, want 10000", n)
 		}
 	}
 }
@@ -45,7 +45,7 @@ func BenchmarkPlanIdle(b *testing.B) {
 	now := timeAfterTick(1_767_225_600, 0)
 	for b.Loop() {
 		if len(p.planDueClaims(now, true)) > 0 {
-			b.Fatal("something is due")
+			b.Fatal("got claims, want none while idle")
 		}
 	}
 }
@@ -84,7 +84,7 @@ func BenchmarkMissed(b *testing.B) {
 		p := newTickPlanner()
 		p.syncJobsFromView(modelView{m}, func(job string, err error) { b.Fatal(err) })
 		if c := p.planDueClaims(timeAfterTick(1_767_225_600+3660, 0), true); c[0].Count != 3600 {
-			b.Fatalf("%d missed", c[0].Count)
+			b.Fatalf("got %d missed ticks, want 3600", c[0].Count)
 		}
 	}
 }
@@ -117,7 +117,7 @@ func BenchmarkSweepIdle(b *testing.B) {
 			tracker.recordContact(refs[(i*20+int(now/silenceSweepInterval))%len(refs)], now)
 		}
 		if result := tracker.checkDueTargets(modelView{m}, now); len(result.ends) > 0 {
-			b.Fatal("somebody was lost")
+			b.Fatal("an idle sweep ended a target")
 		}
 	}
 }
@@ -138,7 +138,7 @@ func BenchmarkStillRunning(b *testing.B) {
 	for b.Loop() {
 		direct.recordMachinesAlive(direct.launch.Machines)
 		if n := len(direct.reportsForNewlyStarted(unfinished, direct.launch.Machines)); n != len(refs) {
-			b.Fatalf("%d are told as started", n)
+			b.Fatalf("%d targets reported as started, want all", n)
 		}
 	}
 }

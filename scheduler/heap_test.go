@@ -31,7 +31,7 @@ func TestHeap(t *testing.T) {
 			}
 			for i, x := range h.items {
 				if x.heapIndex != i {
-					t.Fatalf("item %d thinks it is at %d", i, x.heapIndex)
+					t.Fatalf("the item at position %d has heapIndex %d", i, x.heapIndex)
 				}
 			}
 		}
@@ -41,7 +41,7 @@ func TestHeap(t *testing.T) {
 		var last *jobScheduleState
 		for x, ok := h.peek(); ok; x, ok = h.peek() {
 			if last != nil && x.less(last) {
-				t.Fatalf("%+v came after %+v", x, last)
+				t.Fatalf("%+v was popped after %+v, want ascending order", x, last)
 			}
 			last = x
 			h.remove(x)

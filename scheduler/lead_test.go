@@ -79,7 +79,8 @@ func TestEarlyClaimIsPlannedAgain(t *testing.T) {
 			}
 		}
 		if early == 0 || early > 40 || claimed == 0 || config < claimed {
-			t.Errorf("%d early answers, claimed at line %d, configured at line %d", early, claimed, config)
+			t.Errorf("%d early results, claim at line %d, config at line %d, want 1 to 40, claim first",
+				early, claimed, config)
 		}
 	})
 }
@@ -94,13 +95,13 @@ func TestClaimErrorEndsLeadership(t *testing.T) {
 		h.model.injectErr = func(command string) error { return brokenErr }
 		err := h.sched.Lead(t.Context(), 3)
 		if !errors.Is(err, brokenErr) || !strings.Contains(err.Error(), "lead term 3: claim 1 scheduled times") {
-			t.Errorf("Lead: %v", err)
+			t.Errorf("Lead = %v, want the wrapped claim error", err)
 		}
 		if status := h.sched.Status(); status.Leading {
-			t.Errorf("status after it: %+v", status)
+			t.Errorf("status after the error = %+v, want not leading", status)
 		}
 		if err := h.sched.Apply(t.Context(), nil); !errors.Is(err, ErrNotLeading) {
-			t.Errorf("Apply after it: %v", err)
+			t.Errorf("Apply after the error = %v, want ErrNotLeading", err)
 		}
 		// These calls must be harmless while the node is not leading.
 		h.sched.Changed([]uint64{1}, true)
@@ -129,13 +130,14 @@ func TestRejectedProposalsDoNotBlockOtherRuns(t *testing.T) {
 		first, second := h.model.runs[1].State, h.model.runs[2].State
 		h.model.mu.Unlock()
 		if rejections < 8 || first != saltpeter.RunClaimed || (second == saltpeter.RunClaimed && rejections < 10) {
-			t.Errorf("refused %d times; first run %s, second %s", rejections, first, second)
+			t.Errorf("%d rejections, runs %s and %s, want at least 8 and only the first run blocked",
+				rejections, first, second)
 		}
 		time.Sleep(120 * time.Second)
 		h.model.mu.Lock()
 		defer h.model.mu.Unlock()
 		if h.model.runs[1].State == saltpeter.RunClaimed || h.model.runs[2].State == saltpeter.RunClaimed {
-			t.Error("a run was given up")
+			t.Error("a run is still claimed after the rejections stopped")
 		}
 	})
 }
@@ -178,7 +180,8 @@ func TestResolveLimitsLocalConcurrency(t *testing.T) {
 			}
 		}
 		if peak := counting.peak.Load(); len(h.model.runs) != jobs || peak == 0 || peak > maxLocalResolves {
-			t.Errorf("%d runs, matched up to %d at a time", len(h.model.runs), peak)
+			t.Errorf("%d runs, %d concurrent resolves, want one run per job and 1 to maxLocalResolves",
+				len(h.model.runs), peak)
 		}
 	})
 }
@@ -205,10 +208,10 @@ func TestDriverIgnoresRunRemovedByRestore(t *testing.T) {
 		time.Sleep(121 * time.Second)
 		// The unfinished run belongs to the second tick.
 		if status := h.sched.Status(); removed != 1 || status.Unfinished != 1 {
-			t.Errorf("forgotten %d runs: %+v", removed, status)
+			t.Errorf("removed %d runs, status = %+v, want 1 removed and 1 unfinished", removed, status)
 		}
 		if strings.Contains(log.String(), "failed to advance run") {
-			t.Errorf("logged: %s", log.String())
+			t.Errorf("the removed run was logged as a failure: %s", log.String())
 		}
 	})
 }
@@ -223,7 +226,7 @@ func TestMissingDefinitionDoesNotBlockOtherRuns(t *testing.T) {
 		h.lead()
 		time.Sleep(61 * time.Second)
 		if status := h.sched.Status(); status.Unfinished != 2 || status.Watched != 2 {
-			t.Errorf("%+v", status)
+			t.Errorf("status = %+v, want 2 unfinished and 2 watched", status)
 		}
 	})
 }
@@ -242,7 +245,7 @@ func TestApplyReturnsTimeoutAndRejection(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := h.sched.Apply(ctx, nil); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("Apply: %v", err)
+			t.Errorf("Apply = %v, want DeadlineExceeded", err)
 		}
 		close(gate)
 		synctest.Wait()
@@ -251,10 +254,10 @@ func TestApplyReturnsTimeoutAndRejection(t *testing.T) {
 		h.model.injectErr = func(string) error { return rejectedErr }
 		h.model.mu.Unlock()
 		if err := h.sched.Apply(t.Context(), nil); !errors.Is(err, rejectedErr) {
-			t.Errorf("Apply of a refused configuration: %v", err)
+			t.Errorf("Apply of a rejected configuration = %v, want the rejection", err)
 		}
 		if status := h.sched.Status(); !status.Leading {
-			t.Error("a refused configuration ended the leadership")
+			t.Error("a rejected configuration ended the leadership")
 		}
 	})
 }
@@ -278,7 +281,7 @@ func TestApplyPlansNewJobImmediately(t *testing.T) {
 		h.model.mu.Lock()
 		defer h.model.mu.Unlock()
 		if n := len(h.model.jobs["new"].skips); err != nil || n != 1 {
-			t.Errorf("%d ticks, %v", n, err)
+			t.Errorf("got %d ticks, %v, want 1", n, err)
 		}
 	})
 }
@@ -304,7 +307,7 @@ func TestManualRunUsesRequestedMachines(t *testing.T) {
 		got := fmt.Sprint(h.model.runs[1].launches[0].Machines)
 		h.model.mu.Unlock()
 		if got != "[a c]" {
-			t.Errorf("launched on %s", got)
+			t.Errorf("launched on %s, want [a c]", got)
 		}
 		h.model.applyExternal(func() ([]uint64, bool) {
 			num := h.model.createRun(h.model.jobs["j"], 0, "manual")
@@ -314,7 +317,7 @@ func TestManualRunUsesRequestedMachines(t *testing.T) {
 		synctest.Wait()
 		r, _ := (modelView{h.model}).Run(2)
 		if r.State != saltpeter.RunNoTargets || r.Text != `glob "*" matches none of the machines asked for: x` {
-			t.Errorf("%s: %s", r.State, r.Text)
+			t.Errorf("run is %s: %s, want RunNoTargets naming machine x", r.State, r.Text)
 		}
 	})
 }
@@ -397,7 +400,7 @@ func TestPublishLimitsPendingLaunchesPerMachine(t *testing.T) {
 			time.Sleep(time.Until(due.Add(c.after)))
 			mu.Lock()
 			if len(sent) != c.want {
-				t.Errorf("%d launches went out after %s, want %d", len(sent), c.after, c.want)
+				t.Errorf("%d launches published after %s, want %d", len(sent), c.after, c.want)
 			}
 			mu.Unlock()
 		}
@@ -474,7 +477,7 @@ func TestDirectLaunchFailsWhileNodeIsTooOld(t *testing.T) {
 		target, _ := (modelView{h.model}).Target(saltpeter.TargetRef{Run: 1})
 		if r.State != saltpeter.RunFailed || target.State != saltpeter.NotStarted ||
 			!strings.Contains(target.Text, "node b") {
-			t.Errorf("%+v, %+v", r, target)
+			t.Errorf("run = %+v, target = %+v, want failed and not started, naming node b", r, target)
 		}
 	})
 }
@@ -499,7 +502,7 @@ func TestTargetSubsetIsShuffled(t *testing.T) {
 			firstMachines[r.Job][r.targets[0].Machine] = true
 		}
 		if len(firstMachines["some"]) < 5 || len(firstMachines["all"]) != 1 {
-			t.Errorf("first machines of 20 runs: %d different drawn, %d without a draw",
+			t.Errorf("distinct first machines: %d with a subset, %d without, want at least 5 and exactly 1",
 				len(firstMachines["some"]), len(firstMachines["all"]))
 		}
 	})
@@ -510,7 +513,7 @@ func TestStepDoesNotRescanTargets(t *testing.T) {
 	r, lookups := newGrantedRunDriver(t, 10)
 	for i := range 5 {
 		if next, err := r.performNextStep(t.Context()); next != stepIdle || err != nil || *lookups > 10 {
-			t.Fatalf("step %d: %d, %v, %d machines looked up", i, next, err, *lookups)
+			t.Fatalf("step %d = %d, %v with %d lookups, want stepIdle and at most 10 lookups", i, next, err, *lookups)
 		}
 	}
 }
@@ -543,21 +546,22 @@ func TestManyRunsFinishWithoutLeaks(t *testing.T) {
 		}
 		synctest.Wait()
 		if status := h.sched.Status(); status.Unfinished != 1000 || status.Watched > 3000 || status.Watched < 1000 {
-			t.Errorf("at the start %+v", status)
+			t.Errorf("initial status = %+v, want 1000 unfinished and 1000 to 3000 watched", status)
 		}
 		time.Sleep(61 * time.Second)
 		if status := h.sched.Status(); status.Unfinished != 0 || status.Watched != 0 {
-			t.Errorf("at the end %+v", status)
+			t.Errorf("final status = %+v, want nothing unfinished or watched", status)
 		}
 		l := h.sched.current.Load()
 		if len(l.silence.machines)+len(l.silence.byLaunch)+len(l.silence.heap.items) > 0 {
-			t.Error("something is kept of finished runs")
+			t.Error("the silence tracker still holds state of finished runs")
 		}
 		h.model.mu.Lock()
 		defer h.model.mu.Unlock()
 		for num, r := range h.model.runs {
 			if r.State != saltpeter.RunFailed || r.targets[2].State != saltpeter.NotStarted {
-				t.Fatalf("run %d: %s, %+v", num, r.State, r.targets)
+				t.Fatalf("run %d is %s with targets %+v, want failed with the third not started",
+					num, r.State, r.targets)
 			}
 		}
 	})
@@ -576,7 +580,7 @@ func TestLongResolveErrorIsTruncated(t *testing.T) {
 		if !ok || r.State != saltpeter.RunLaunchFailed || len(r.Text) > 2*maxLauncherErrorBytes ||
 			!utf8.ValidString(r.Text) ||
 			!strings.Contains(r.Text, "Invalid compound target: web-ü") {
-			t.Errorf("run is %s: %.100q", r.State, r.Text)
+			t.Errorf("run is %s: %.100q, want RunLaunchFailed with a truncated, valid UTF-8 error", r.State, r.Text)
 		}
 	})
 }
@@ -593,7 +597,7 @@ func TestUnknownMachinesAreUnreachableImmediately(t *testing.T) {
 		states := map[string]saltpeter.TargetState{}
 		modelView{h.model}.TargetsOf(1, 0, func(t saltpeter.Target) bool { states[t.Machine] = t.State; return true })
 		if states["a"] != saltpeter.Launched || states["stranger"] != saltpeter.Unreachable {
-			t.Errorf("after two seconds: %v", states)
+			t.Errorf("states after 2s = %v, want a launched and stranger unreachable", states)
 		}
 	})
 }

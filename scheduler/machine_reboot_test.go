@@ -63,7 +63,8 @@ func TestRebootEndsSilentTarget(t *testing.T) {
 				for _, r := range h.model.runs {
 					got := r.targets[0]
 					if got.State != c.state || (c.state == saltpeter.Failed && got.Text != rebootText) {
-						t.Errorf("%s: %s", got.State, got.Text)
+						t.Errorf("target is %s: %s, want the case's state, with rebootText if failed",
+							got.State, got.Text)
 					}
 				}
 			})

@@ -21,7 +21,7 @@ func newSyncedPlanner(t testing.TB, m *model) *tickPlanner {
 }
 
 func failOnBadSchedule(t testing.TB) func(string, error) {
-	return func(job string, err error) { t.Errorf("schedule of %s: %v", job, err) }
+	return func(job string, err error) { t.Errorf("invalid schedule of %s: %v", job, err) }
 }
 
 // A tick is on time if it is up to 2 s late. After that it is caught up until misfire_grace, and then it is missed.
@@ -107,7 +107,7 @@ func acceptClaims(t *testing.T, p *tickPlanner, m *model, claims []saltpeter.Cla
 		m.jobs[c.Job].mark = max(c.Tick, c.Last)
 	}
 	if p.applyClaimResults(modelView{m}, claims, results, failOnBadSchedule(t)) {
-		t.Fatal("what was taken is to be planned again")
+		t.Fatal("accepted claims triggered a new plan")
 	}
 }
 
@@ -136,26 +136,26 @@ func TestPlanSplitsLargeBacklog(t *testing.T) {
 	for claims := p.planDueClaims(now, true); len(claims) > 0; claims = p.planDueClaims(now, true) {
 		plans++
 		if len(claims) > maxClaimsPerPlan {
-			t.Fatalf("%d claims in one plan", len(claims))
+			t.Fatalf("%d claims in one plan, want at most maxClaimsPerPlan", len(claims))
 		}
 		for _, c := range claims {
 			if c.Tick != marks[c.Job]+1 {
-				t.Fatalf("%s: %d after %d", c.Job, c.Tick, marks[c.Job])
+				t.Fatalf("%s: tick %d follows %d, want consecutive ticks", c.Job, c.Tick, marks[c.Job])
 			}
 			marks[c.Job] = max(c.Tick, c.Last)
 			if c.Count > maxSkippedTicksPerPlan || (c.Skip != 0 && int64(c.Count) != c.Last-c.Tick+1) {
-				t.Fatalf("series %+v", c)
+				t.Fatalf("claim = %+v, want Count to match its range and be within maxSkippedTicksPerPlan", c)
 			}
 		}
 		acceptClaims(t, p, m, claims)
 	}
 	for job, mark := range marks {
 		if mark != 2_500_000 {
-			t.Errorf("%s is planned up to %d", job, mark)
+			t.Errorf("%s is planned up to %d, want 2500000", job, mark)
 		}
 	}
 	if plans < 4 {
-		t.Errorf("%d plans: the limits were not met", plans)
+		t.Errorf("got %d plans, want the backlog split into at least 4", plans)
 	}
 }
 
@@ -177,7 +177,7 @@ func TestSyncTouchesOnlyChanges(t *testing.T) {
 	}
 	p.syncJobsFromView(modelView{m}, failOnBadSchedule(t))
 	if n := compiled(); n != 10 {
-		t.Fatalf("compiled %d schedules of 10 texts", n)
+		t.Fatalf("compiled %d schedules, want 10", n)
 	}
 	changed := newTestJob("j5")
 	changed.Schedule.Sec = "33"
@@ -186,15 +186,15 @@ func TestSyncTouchesOnlyChanges(t *testing.T) {
 	m.jobs["j7"].mark = 5000
 	if latest := p.syncJobsFromView(modelView{m}, failOnBadSchedule(t)); latest != 5000 || compiled() != 11 ||
 		len(p.jobs) != 99 {
-		t.Errorf("latest mark %d, compiled %d, jobs %d", latest, compiled(), len(p.jobs))
+		t.Errorf("latest mark %d, %d compiled, %d jobs, want 5000, 11 and 99", latest, compiled(), len(p.jobs))
 	}
 	got := []int64{p.jobs["j4"].nextTick, p.jobs["j5"].nextTick, p.jobs["j7"].nextTick}
 	if !slices.Equal(got, []int64{1024, 1053, 5047}) {
-		t.Errorf("next ticks %v", got)
+		t.Errorf("next ticks = %v, want [1024 1053 5047]", got)
 	}
 	for _, j := range p.jobs {
 		if p.heap.items[j.heapIndex] != j {
-			t.Fatalf("%s is lost in the heap", j.name)
+			t.Fatalf("%s has a wrong heap index", j.name)
 		}
 	}
 }
@@ -211,17 +211,17 @@ func TestPlanIgnoresJobsWithoutTicks(t *testing.T) {
 	p := newTickPlanner()
 	p.syncJobsFromView(modelView{m}, func(job string, err error) { reported = append(reported, job) })
 	if claims := p.planDueClaims(timeAfterTick(1_767_225_660, 0), true); len(claims) != 1 || claims[0].Job != "good" {
-		t.Errorf("claims %+v", claims)
+		t.Errorf("claims = %+v, want one for job good", claims)
 	}
 	if !slices.Equal(reported, []string{"bad"}) {
-		t.Errorf("told of %q", reported)
+		t.Errorf("reported jobs = %q, want only bad", reported)
 	}
 	m.jobs["good"].mark = 1_767_225_660
 	repaired := newTestJob("bad")
 	m.putJob(repaired, 1_767_225_600)
 	p.syncJobsFromView(modelView{m}, failOnBadSchedule(t))
 	if claims := p.planDueClaims(timeAfterTick(1_767_225_660, 0), true); len(claims) != 1 || claims[0].Job != "bad" {
-		t.Errorf("claims after the repair %+v", claims)
+		t.Errorf("claims after the fix = %+v, want one for job bad", claims)
 	}
 }
 
@@ -237,7 +237,7 @@ func TestApplyResultsReloadsRejectedJobs(t *testing.T) {
 		p := newSyncedPlanner(t, m)
 		claims := p.planDueClaims(timeAfterTick(1260, 0), true)
 		if len(claims) != 2 {
-			t.Fatalf("claims %+v", claims)
+			t.Fatalf("claims = %+v, want 2", claims)
 		}
 		var want int64
 		switch outcome {
@@ -253,10 +253,10 @@ func TestApplyResultsReloadsRejectedJobs(t *testing.T) {
 		}
 		results := []saltpeter.ClaimResult{{Outcome: outcome}, {Outcome: outcome}}
 		if !p.applyClaimResults(modelView{m}, claims, results, failOnBadSchedule(t)) {
-			t.Errorf("%d: not to be planned again", outcome)
+			t.Errorf("outcome %d did not trigger a new plan", outcome)
 		}
 		if next, _, ok := p.nextDueTick(); !ok || next != want {
-			t.Errorf("%d: next %d, want %d", outcome, next, want)
+			t.Errorf("outcome %d: next tick = %d, want %d", outcome, next, want)
 		}
 	}
 	m := newModel(time.Now)
@@ -267,7 +267,7 @@ func TestApplyResultsReloadsRejectedJobs(t *testing.T) {
 	p.applyClaimResults(modelView{m}, claims, []saltpeter.ClaimResult{{Outcome: saltpeter.ClaimStale}},
 		failOnBadSchedule(t))
 	if _, _, ok := p.nextDueTick(); ok || len(p.jobs) > 0 {
-		t.Error("a job that is gone is still planned")
+		t.Error("a deleted job is still planned")
 	}
 }
 
@@ -279,7 +279,7 @@ func TestApplyResultsContinuesPartlyDecidedSkip(t *testing.T) {
 	p := newSyncedPlanner(t, m)
 	claims := p.planDueClaims(timeAfterTick(1400, 0), true)
 	if len(claims) != 1 || claims[0].Last <= claims[0].Tick {
-		t.Fatalf("claims %+v", claims)
+		t.Fatalf("claims = %+v, want one that covers several ticks", claims)
 	}
 	m.jobs["j"].mark = claims[0].Tick
 	p.applyClaimResults(modelView{m}, claims, []saltpeter.ClaimResult{{Outcome: saltpeter.ClaimRun, Run: 7}},
@@ -287,10 +287,10 @@ func TestApplyResultsContinuesPartlyDecidedSkip(t *testing.T) {
 	rest := p.planDueClaims(timeAfterTick(1400, 0), true)
 	if len(rest) != 1 || rest[0].Tick <= claims[0].Tick || rest[0].Last != claims[0].Last ||
 		rest[0].Count != claims[0].Count-1 {
-		t.Fatalf("rest %+v of %+v", rest, claims)
+		t.Fatalf("remainder = %+v, want all but the first tick of %+v", rest, claims)
 	}
 	acceptClaims(t, p, m, rest)
 	if next := p.planDueClaims(timeAfterTick(1400, 0), true); len(next) == 0 || next[0].Tick <= rest[0].Last {
-		t.Errorf("then %+v", next)
+		t.Errorf("next claims = %+v, want them to start after the remainder", next)
 	}
 }

@@ -45,7 +45,7 @@ func (s *plannerSim) electLeader() {
 func (s *plannerSim) sync() { s.planner.syncJobsFromView(modelView{s.model}, s.failOnBadSchedule) }
 
 func (s *plannerSim) failOnBadSchedule(job string, err error) {
-	s.t.Fatalf("schedule of %s: %v", job, err)
+	s.t.Fatalf("invalid schedule of %s: %v", job, err)
 }
 
 // putJob activates a random definition for the named job. As in the claim loop, all ticks up to now must have been
@@ -136,7 +136,7 @@ func (s *plannerSim) checkAges(t *rapid.T, claims []saltpeter.Claim) {
 			missed := age > 2*time.Second && age >= oracle.grace
 			if age < 0 || missed != (c.Skip == saltpeter.SkipMissed) ||
 				(!missed && (c.Cause == "misfire") != (age > 2*time.Second)) {
-				t.Fatalf("%+v at age %s, grace %s", c, age, oracle.grace)
+				t.Fatalf("claim %+v has the wrong skip or cause for age %s and grace %s", c, age, oracle.grace)
 			}
 		}
 	}
@@ -175,12 +175,12 @@ func (s *plannerSim) checkAllDecidedOnce(t *rapid.T) {
 				}
 			}
 			if n != skip.Count {
-				t.Fatalf("%s: %+v covers %d ticks", name, skip, n)
+				t.Fatalf("%s: skip %+v covers %d ticks, want its Count", name, skip, n)
 			}
 		}
 		for tick := range oracle.expected {
 			if decided[tick] == "" {
-				t.Fatalf("%s %d was lost", name, tick)
+				t.Fatalf("%s: tick %d was never decided", name, tick)
 			}
 		}
 		if len(decided) != len(oracle.expected) {

@@ -57,11 +57,12 @@ func TestReplaceSkipsTicksOfChangedJobs(t *testing.T) {
 			}
 			ticks += uint64(len(j.ticks))
 			if len(j.ticks) != want.runs || !slices.Equal(got, want.skips) || ticks != 2 {
-				t.Errorf("%s: %d runs, skips %v\n%s", name, len(j.ticks), j.skips, strings.Join(h.model.log, "\n"))
+				t.Errorf("%s: got %d runs and skips %v, want the case's outcomes for 2 ticks\n%s",
+					name, len(j.ticks), j.skips, strings.Join(h.model.log, "\n"))
 			}
 			for _, run := range j.ticks {
 				if def := h.model.defs[h.model.runs[run].Digest]; name == "corrected" && def.Command != "new" {
-					t.Errorf("the old command was caught up: %+v", def)
+					t.Errorf("the catch-up run uses %+v, want the new command", def)
 				}
 			}
 		}
@@ -103,13 +104,14 @@ func TestReplaceEndsRunsOfDeletedJobs(t *testing.T) {
 		h.model.mu.Lock()
 		defer h.model.mu.Unlock()
 		if r := h.model.runs[runs["claimed"]]; r.State != saltpeter.RunNoTargets || r.Text == "" {
-			t.Errorf("the claimed run is %s: %s", r.State, r.Text)
+			t.Errorf("the claimed run is %s: %s, want RunNoTargets with a reason", r.State, r.Text)
 		}
 		for name, want := range map[string]saltpeter.TargetState{
 			"rollout": saltpeter.NotStarted, "stays": saltpeter.Waiting,
 		} {
 			if got := h.model.runs[runs[name]].targets; got[0].State != saltpeter.Granted || got[1].State != want {
-				t.Errorf("%s: %s on a, %s on b", name, got[0].State, got[1].State)
+				t.Errorf("%s: a is %s, b is %s, want a granted, and b waiting only if the job remains",
+					name, got[0].State, got[1].State)
 			}
 		}
 	})

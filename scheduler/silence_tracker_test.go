@@ -99,7 +99,7 @@ func TestEvaluateSilence(t *testing.T) {
 		case decision.end != nil:
 			got = fmt.Sprintf("end %d %s", decision.end.State.Code(), decision.end.Text)
 			if decision.end.From != c.state {
-				t.Errorf("%s: from %s", c.name, decision.end.From)
+				t.Errorf("%s: From = %s, want the target's current state", c.name, decision.end.From)
 			}
 		case decision.ping:
 			got = "ping"
@@ -110,7 +110,7 @@ func TestEvaluateSilence(t *testing.T) {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 		if decision.nextCheck <= c.now {
-			t.Errorf("%s: looked at again at %s, which is not after %s", c.name, decision.nextCheck, c.now)
+			t.Errorf("%s: next check at %s, want after %s", c.name, decision.nextCheck, c.now)
 		}
 	}
 }
@@ -132,7 +132,7 @@ func TestAdmitLimitsPendingLaunches(t *testing.T) {
 	assertAdmit := func(b *watchedBatch, now time.Duration, want bool) {
 		t.Helper()
 		if got := tracker.tryReserveMachineCapacity(b, now, timeout); got != want {
-			t.Errorf("room for launch %d after %s: %v", b.launch, now, got)
+			t.Errorf("reserving capacity for launch %d at %s = %v, want the opposite", b.launch, now, got)
 		}
 	}
 	var sent []*watchedBatch
@@ -178,17 +178,19 @@ func TestSilenceTrackerReleasesState(t *testing.T) {
 	tracker.watchTargets(other, 2, []uint32{0}, []string{"a"}, 0)
 	tracker.watchTargets(other, 2, []uint32{0}, []string{"a"}, 0) // watching twice is harmless
 	if result := tracker.checkDueTargets(modelView{m}, 0); len(result.ends) > 0 || tracker.count() != 0 {
-		t.Errorf("targets that are not in the replicated state: %+v, %d watched", result, tracker.count())
+		t.Errorf("result = %+v with %d watched, want unknown targets dropped without ending them",
+			result, tracker.count())
 	}
 	tracker, b := newTrackerWithBatch("a", "b", "c")
 	tracker.targets[saltpeter.TargetRef{Run: 1, Target: 2}].machine.ping.running = true
 	tracker.unwatchBatch(b)
 	if len(tracker.targets)+len(tracker.byLaunch)+len(tracker.heap.items) > 0 || len(tracker.machines) != 1 {
-		t.Errorf("%d signs, %d hellos, %d machines", len(tracker.targets), len(tracker.byLaunch), len(tracker.machines))
+		t.Errorf("tracker has %d targets, %d launches, %d machines, want only the pinged machine",
+			len(tracker.targets), len(tracker.byLaunch), len(tracker.machines))
 	}
 	tracker.recordPing([]string{"c", "unknown"}, nil, true, 0)
 	if len(tracker.machines) != 0 {
-		t.Error("a machine is kept for a ping that is over")
+		t.Error("a machine is still tracked after its ping finished")
 	}
 	// Contact from targets that are not watched is harmless.
 	tracker.recordContact(saltpeter.TargetRef{Run: 1}, 0)
@@ -215,7 +217,7 @@ func TestRecordPublishReschedulesCheck(t *testing.T) {
 		changed := tracker.recordPublishAttempt(b, nil, time.Duration(i)*time.Second, c.err)
 		if target.reachedAt != c.reachedAt || target.publishFailure != c.publishFailure ||
 			target.nextCheck != c.nextCheck || changed != (i == 2) {
-			t.Errorf("after %v: %+v, changed: %v", c.err, target, changed)
+			t.Errorf("after error %v: target = %+v, changed = %v, want the values in the table", c.err, target, changed)
 		}
 	}
 }
@@ -265,10 +267,10 @@ func TestRecordConnectUpdatesTargetAndMachine(t *testing.T) {
 	tracker.recordWrapperConnected(7, "c", 5*time.Second)
 	a, other := b.targets[0], b.targets[1]
 	if !a.reported || a.lastContact != 3*time.Second || a.machine.lastContact != 3*time.Second {
-		t.Errorf("its own launch: %+v, %+v", a, a.machine)
+		t.Errorf("same launch: target = %+v, machine = %+v, want reported, both contacted at 3s", a, a.machine)
 	}
 	if other.lastContact != 2*time.Second || other.machine.lastContact != 4*time.Second {
-		t.Errorf("another launch: %+v, %+v", other, other.machine)
+		t.Errorf("other launch: target = %+v, machine = %+v, want last contact at 2s and 4s", other, other.machine)
 	}
 }
 
@@ -279,7 +281,7 @@ func TestLongStartWindowDoesNotDelayLossCheck(t *testing.T) {
 	_, b := newTrackerWithBatch("a")
 	decision := decideSilentTargetAction(b.targets[0], saltpeter.Launched, &settings, time.Minute, 7*time.Second)
 	if decision.nextCheck != 67*time.Second {
-		t.Errorf("looked at again at %s", decision.nextCheck)
+		t.Errorf("next check at %s, want 67s", decision.nextCheck)
 	}
 }
 
@@ -289,20 +291,20 @@ func TestRunningClockExcludesSuspendedTime(t *testing.T) {
 		clock := newActiveTimeClock()
 		time.Sleep(600 * time.Millisecond)
 		if got := clock.now(); got != 600*time.Millisecond {
-			t.Errorf("between beats %s", got)
+			t.Errorf("clock between advances = %s, want 600ms", got)
 		}
 		for range 8 {
 			clock.advance()
 			time.Sleep(silenceSweepInterval)
 		}
 		if got := clock.now(); got != 2600*time.Millisecond {
-			t.Errorf("after beats %s", got)
+			t.Errorf("clock after regular advances = %s, want 2.6s", got)
 		}
 		clock.advance()
 		time.Sleep(90 * time.Second)
 		before := clock.now()
 		if got := clock.advance(); got != 3600*time.Millisecond || before != got {
-			t.Errorf("after a stop %s, then %s", before, got)
+			t.Errorf("clock after a suspension = %s, then %s, want 3.6s both times", before, got)
 		}
 	})
 }
@@ -329,7 +331,8 @@ func TestPingIsInconclusiveAfterSuspension(t *testing.T) {
 			}
 			<-done
 			if machine.ping.conclusive != clockAdvances || machine.ping.running {
-				t.Errorf("with beats %v: %+v", clockAdvances, machine.ping)
+				t.Errorf("clock advances = %v: ping = %+v, want it done, conclusive only if the clock advances",
+					clockAdvances, machine.ping)
 			}
 		}
 	})
@@ -352,11 +355,11 @@ func TestTakeoverSilenceBeginsAtBarrier(t *testing.T) {
 		}
 		time.Sleep(59 * time.Second)
 		if ends := filterEndLines(h.model.drainLog()); len(ends) > 0 {
-			t.Fatalf("ended too early: %q", ends)
+			t.Fatalf("targets ended too early: %q", ends)
 		}
 		time.Sleep(2 * time.Second)
 		if ends := filterEndLines(h.model.drainLog()); len(ends) != 2 || !strings.Contains(ends[0], "253") {
-			t.Errorf("after 60 s of silence: %q", ends)
+			t.Errorf("ends after 60s of silence = %q, want 2, the first with code 253", ends)
 		}
 	})
 }
@@ -387,20 +390,20 @@ func TestBusyTargets(t *testing.T) {
 		tracker.recordPublishAttempt(b, nil, 0, nil)
 		tracker.recordWrapperConnected(launchIDAt(c.launchOffset), "a", time.Minute-c.connectedAgo)
 		if busy := tracker.targetsOnBusyMachines(b, time.Minute); len(busy) > 0 != c.busy {
-			t.Errorf("%+v: %v", c, busy)
+			t.Errorf("case %+v: busy targets = %v, want some only if the case is busy", c, busy)
 		}
 	}
 	tracker, b := newTrackerWithBatch("a")
 	tracker.recordPublishAttempt(b, nil, 0, nil)
 	if busy := tracker.targetsOnBusyMachines(b, time.Second); len(busy) > 0 {
-		t.Errorf("nothing came: %v", busy)
+		t.Errorf("busy targets = %v, want none before any wrapper connects", busy)
 	}
 	tracker, b = newTrackerWithBatch("a")
 	b.launch = launchIDAt(0)
 	tracker.recordPublishAttempt(b, nil, 0, saltpeter.UnreachedError{"a": "its master fails"})
 	tracker.recordWrapperConnected(launchIDAt(0)-1, "a", time.Second)
 	if busy := tracker.targetsOnBusyMachines(b, time.Second); len(busy) > 0 {
-		t.Errorf("it is busy and has not got this launch: %v", busy)
+		t.Errorf("busy targets = %v, want none when the launch did not reach the machine", busy)
 	}
 }
 
@@ -420,7 +423,7 @@ func TestUnreportedByLaunchScansOnlySelectedTargets(t *testing.T) {
 	} {
 		unreported := tracker.upMachinesWithoutWrapper(selectTargets)
 		if len(unreported) != 1 || !slices.Equal(unreported[7], []string{"a"}) {
-			t.Errorf("of %s: %v", name, unreported)
+			t.Errorf("%s: unreported = %v, want only machine a of launch 7", name, unreported)
 		}
 	}
 }

@@ -233,13 +233,13 @@ func TestNewLeaderUsesLastRunWhenGrainsAreUnconfirmed(t *testing.T) {
 				want += fmt.Sprintf("\n+%d hand %d to b", 60*i, 10*i)
 			}
 			if got := drainLogLines(h, "hand"); got != want {
-				t.Errorf("%s: got\n%s", faults, got)
+				t.Errorf("faults %s: unexpected dispatches:\n%s", faults, got)
 			}
 			h.model.mu.Lock()
 			defer h.model.mu.Unlock()
 			// If Resolve still works, it returns machine a, so the run keeps waiting for that machine.
 			if state := h.model.runs[4].State; faults[0] != "" && state != saltpeter.RunOK {
-				t.Errorf("%s: run 4 is %s", faults, state)
+				t.Errorf("faults %s: run 4 is %s, want ok", faults, state)
 			}
 		})
 	}
@@ -277,13 +277,13 @@ func TestStandbyWrappersRunJobsWhileMastersAreDown(t *testing.T) {
 				want = want[:1]
 			}
 			if got := drainLogLines(h, "hand"); got != strings.Join(want, "\n") {
-				t.Errorf("waits %t: got\n%s", hasStandby, got)
+				t.Errorf("standby %t: unexpected dispatches:\n%s", hasStandby, got)
 			}
 			h.model.mu.Lock()
 			defer h.model.mu.Unlock()
 			state := h.model.runs[3].State
 			if hasStandby != (state == saltpeter.RunOK) || (!hasStandby && state != saltpeter.RunLaunchFailed) {
-				t.Errorf("waits %t: run 3 is %s", hasStandby, state)
+				t.Errorf("standby %t: run 3 is %s, want RunOK with a standby, else RunLaunchFailed", hasStandby, state)
 			}
 		})
 	}
@@ -308,7 +308,7 @@ func TestPendingLaunchIsDispatchedToNewStandby(t *testing.T) {
 		h.model.mu.Lock()
 		defer h.model.mu.Unlock()
 		if state := h.model.runs[1].State; state != saltpeter.RunOK {
-			t.Errorf("the run is %s", state)
+			t.Errorf("the run is %s, want ok", state)
 		}
 	})
 }
@@ -321,7 +321,7 @@ func TestPrestartBackoffWhenNoWrapperConnects(t *testing.T) {
 		time.Sleep(3 * time.Hour)
 		attempts := strings.Count(drainLogLines(h, "ring"), "ring b for j")
 		if attempts < 6 || attempts > 10 {
-			t.Errorf("rung %d times in three hours", attempts)
+			t.Errorf("%d prestart attempts in three hours, want 6 to 10", attempts)
 		}
 	})
 }

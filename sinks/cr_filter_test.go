@@ -61,7 +61,7 @@ func TestCRFilter(t *testing.T) {
 			t.Errorf("reference(%q) = %q, want %q", text, got, want)
 		}
 		if got := ApplyCarriageReturns(text); got != want {
-			t.Errorf("LastSegments(%q) = %q, want %q", text, got, want)
+			t.Errorf("ApplyCarriageReturns(%q) = %q, want %q", text, got, want)
 		}
 		for splitAt := range len(text) + 1 {
 			for _, limit := range []int64{0, 1, 3, 100} {
@@ -83,7 +83,7 @@ func FuzzCRFilter(f *testing.F) {
 			t.Errorf("filter(%q, %d, %v) = %q, want %q", text, limit, chunkSizes, got, want)
 		}
 		if got := ApplyCarriageReturns(text); got != want {
-			t.Errorf("LastSegments(%q) = %q, want %q", text, got, want)
+			t.Errorf("ApplyCarriageReturns(%q) = %q, want %q", text, got, want)
 		}
 	})
 }
@@ -108,6 +108,6 @@ func TestCRFilterBoundsMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if retained := cap(c.current.data) + cap(c.previous.data); size != 64<<20 || retained > 4*maxSegmentBytes {
-		t.Errorf("%d bytes given out, %d held; want %d and at most %d", size, retained, 64<<20, 4*maxSegmentBytes)
+		t.Errorf("%d bytes written, %d retained; want %d and at most %d", size, retained, 64<<20, 4*maxSegmentBytes)
 	}
 }

@@ -77,7 +77,7 @@ func TestLogFilesRecoverFromFaults(t *testing.T) {
 			}
 			err := runUntilIdle(l)
 			if err != nil && !errors.Is(err, errCrashed) && !errors.Is(err, errDiskFull) {
-				t.Fatalf("%s: %v", kind, err)
+				t.Fatalf("%s: err = %v, want nil or an injected fault", kind, err)
 			}
 			switch {
 			case kind == "room":
@@ -88,14 +88,14 @@ func TestLogFilesRecoverFromFaults(t *testing.T) {
 			}
 			faultyDisk.opsLeft = -1
 			if err := runUntilIdle(reference); err != nil {
-				t.Fatalf("without trouble: %v", err)
+				t.Fatalf("the reference run without faults failed: %v", err)
 			}
 		}
 		faultyDisk.crash(rapid.Bool().Draw(t, "power"))
 		l = newSmallLogFiles(n, faultyDisk)
 		faultyDisk.denied["/logs/b.log"] = false
 		if err := runUntilIdle(l); err != nil {
-			t.Fatalf("in the end: %v", err)
+			t.Fatalf("the final run failed: %v", err)
 		}
 		assertSameFiles(t, faultyDisk.logs(), healthyDisk.logs())
 	})
@@ -125,7 +125,7 @@ func TestLogFilesRecoverFromCrashAtEachOperation(t *testing.T) {
 			crashPoints++
 			faultyDisk.crash(powerLoss)
 			if err := runUntilIdle(newSmallLogFiles(n, faultyDisk)); err != nil {
-				t.Fatalf("operation %d: %v", crashAt, err)
+				t.Fatalf("recovery from a crash at operation %d failed: %v", crashAt, err)
 			}
 			if err := runUntilIdle(newSmallLogFiles(n, healthyDisk)); err != nil {
 				t.Fatal(err)
@@ -133,7 +133,7 @@ func TestLogFilesRecoverFromCrashAtEachOperation(t *testing.T) {
 			assertSameFiles(t, faultyDisk.logs(), healthyDisk.logs())
 		}
 		if crashPoints < 30 {
-			t.Errorf("power %v: only %d points", powerLoss, crashPoints)
+			t.Errorf("power loss %v: only %d crash points, want at least 30", powerLoss, crashPoints)
 		}
 	}
 }

@@ -142,13 +142,13 @@ func drain(t testing.TB, l *LogFiles) {
 	for i := 0; ; i++ {
 		more, err := l.processNewEvents(context.Background())
 		if err != nil {
-			t.Fatalf("step: %v", err)
+			t.Fatalf("processNewEvents failed: %v", err)
 		}
 		if !more {
 			return
 		}
 		if i > 10000 {
-			t.Fatal("no end of work")
+			t.Fatal("still not idle after 10000 steps")
 		}
 	}
 }
@@ -224,7 +224,7 @@ func assertSameFiles(t interface{ Fatalf(string, ...any) }, got, want map[string
 	}
 	for name := range got {
 		if _, ok := want[name]; !ok {
-			t.Fatalf("%s was written: %q", name, abbreviate(got[name]))
+			t.Fatalf("unexpected file %s: %q", name, abbreviate(got[name]))
 		}
 	}
 }

@@ -90,11 +90,11 @@ func startAndKillChild(t *testing.T, dir string, steps int, delay time.Duration)
 		case "done":
 			done = true
 		default:
-			t.Errorf("the process says: %s", text)
+			t.Errorf("unexpected output from the child process: %s", text)
 		}
 	}
 	if err := cmd.Wait(); err != nil && cmd.ProcessState.ExitCode() != -1 {
-		t.Fatalf("the process ended: %v", err)
+		t.Fatalf("the child process failed: %v", err)
 	}
 	return done
 }
@@ -109,7 +109,7 @@ func TestLogFilesSurviveSIGKILL(t *testing.T) {
 	for !startAndKillChild(t, killedDir, 2+rng.IntN(6), time.Duration(rng.Int64N(int64(10*time.Millisecond)))) {
 		kills++
 		if kills > 200 || t.Failed() {
-			t.Fatalf("did not come through after %d kills", kills)
+			t.Fatalf("did not finish successfully after %d kills", kills)
 		}
 	}
 	if kills == 0 {

@@ -69,7 +69,7 @@ func TestLogFilesFollowDirChange(t *testing.T) {
 	n.withLock(func() { n.dir = first })
 	assertLog(t, n, "a", startLine("a"))
 	if _, err := os.Stat(filepath.Join(first, "off.log")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a record of the time without logs was written: %v", err)
+		t.Errorf("Stat(off.log) = %v, want no file for a record from while logs were disabled", err)
 	}
 }
 
@@ -89,7 +89,7 @@ func TestLogFilesRecordDroppedEvents(t *testing.T) {
 	})
 	drain(t, n.newLogFiles())
 	if got := mustReadFiles(t, n.dir)["%saltpeter.log"]; strings.Count(got, "\n") != 1 {
-		t.Errorf("told twice: %q", got)
+		t.Errorf("log = %q, want the dropped events recorded once", got)
 	}
 }
 
@@ -104,7 +104,7 @@ func TestLogFilesWriteMoreFilesThanBatchLimit(t *testing.T) {
 	drain(t, l)
 	assertSameFiles(t, mustReadFiles(t, n.dir), want)
 	if len(l.saved.Files) != 0 {
-		t.Errorf("%d files are declared though all is written", len(l.saved.Files))
+		t.Errorf("the saved cursor lists %d files after all were written, want 0", len(l.saved.Files))
 	}
 }
 
@@ -127,7 +127,7 @@ func TestLogFilesWaitForPendingOutput(t *testing.T) {
 		n.add(claimedEvent("a"), result, finishedEvent("a"))
 		for range 3 {
 			if more, err := l.processNewEvents(t.Context()); !errors.Is(err, ErrOutputPending) || more {
-				t.Fatalf("step: %v, %v", more, err)
+				t.Fatalf("processNewEvents = %v, %v, want false, ErrOutputPending", more, err)
 			}
 		}
 		n.withLock(func() { n.outputs[ref] = text; delete(n.readErrs, ref) })
@@ -160,7 +160,7 @@ func TestBlockedLogCatchesUp(t *testing.T) {
 	assertLog(t, n, "bad", startLine("bad")+endLine("bad")+startLine("bad"))
 	assertLog(t, n, "a", startLine("a")+endLine("a")+startLine("a"))
 	if len(l.saved.Blocked) != 0 {
-		t.Errorf("still held: %v", l.saved.Blocked)
+		t.Errorf("blocked logs = %v, want none", l.saved.Blocked)
 	}
 }
 
@@ -176,7 +176,7 @@ func TestNamedPipeDoesNotBlockOtherLogs(t *testing.T) {
 	drain(t, l)
 	assertLog(t, n, "a", startLine("a"))
 	if _, blocked := l.current.Blocked["pipe"]; !blocked {
-		t.Error("the pipe is not held back")
+		t.Error("the named pipe is not marked as blocked")
 	}
 }
 
@@ -195,7 +195,7 @@ func TestLogFilesHandleBadCursor(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := n.newLogFiles().processNewEvents(t.Context()); err == nil {
-		t.Error("a cursor that can't be read counts as none")
+		t.Error("an unreadable cursor caused no error")
 	}
 }
 
@@ -204,7 +204,7 @@ func TestLogFilesRecoverFromFeedError(t *testing.T) {
 	n.add(claimedEvent("a"))
 	n.feedErr = io.ErrUnexpectedEOF
 	if _, err := l.processNewEvents(t.Context()); !errors.Is(err, io.ErrUnexpectedEOF) {
-		t.Fatalf("step: %v", err)
+		t.Fatalf("processNewEvents error = %v, want io.ErrUnexpectedEOF", err)
 	}
 	n.feedErr = nil
 	drain(t, l)
@@ -229,7 +229,7 @@ func TestRunThrottlesWarningsAndSyncs(t *testing.T) {
 		time.Sleep(10*time.Minute - time.Second)
 		synctest.Wait()
 		if got := strings.Count(logged.String(), "\n"); got != 10 {
-			t.Errorf("said %d times in 10 minutes:\n%s", got, logged.String())
+			t.Errorf("logged %d warnings in 10 minutes, want 10:\n%s", got, logged.String())
 		}
 		if err := os.Remove(n.dir); err != nil {
 			t.Fatal(err)
@@ -250,7 +250,7 @@ func TestRunThrottlesWarningsAndSyncs(t *testing.T) {
 		synctest.Wait()
 		assertLog(t, n, "a", startLine("a")+strings.Repeat(endLine("a"), 1000))
 		if syncs < 5 || syncs > 12 {
-			t.Errorf("%d syncs in 10 seconds", syncs)
+			t.Errorf("%d syncs in 10 seconds, want 5 to 12", syncs)
 		}
 		cancel()
 		if err := <-done; err != nil {
@@ -289,7 +289,7 @@ func TestRunCanceledInsideRecord(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := mustReadLog(t, n, "a"); strings.Contains(got, "END") {
-		t.Fatal("the record was written whole: the test tests nothing")
+		t.Fatal("test setup: the record was complete before the cancellation")
 	}
 	drain(t, n.newLogFiles())
 	assertLog(t, n, "a", "########## m from a_1 ################\n**** Exit Code 0 ******\n"+n.outputs[ref]+
@@ -320,7 +320,7 @@ func TestIdleDelayGrowsWithBatchDuration(t *testing.T) {
 		{time.Minute, 5 * time.Second},
 	} {
 		if got := l.pauseAfterBatch(c.elapsed); got != c.want {
-			t.Errorf("after a batch of %v it rests %v, want %v", c.elapsed, got, c.want)
+			t.Errorf("pauseAfterBatch(%v) = %v, want %v", c.elapsed, got, c.want)
 		}
 	}
 }

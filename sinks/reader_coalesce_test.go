@@ -54,18 +54,19 @@ func TestReaderCoalescesEvents(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if len(recorder.times) != 7 || recorder.times[0] != 0 || recorder.sizes[0] > 30 || env.cursor.Next < seq-10 {
-			t.Errorf("%v at %v, mark %+v", recorder.sizes, recorder.times, env.cursor)
+			t.Errorf("batches %v at %v, cursor %+v, want 7, the first small and immediate",
+				recorder.sizes, recorder.times, env.cursor)
 		}
 		for i := 1; i < len(recorder.times); i++ {
 			if recorder.times[i]-recorder.times[i-1] < 10*time.Second {
-				t.Errorf("deliveries at %v", recorder.times)
+				t.Errorf("deliveries at %v, want them at least 10s apart", recorder.times)
 			}
 		}
 		env.add(seq)
 		time.Sleep(time.Second)
 		synctest.Wait()
 		if len(recorder.times) != 8 {
-			t.Error("after a while without news the next one waits")
+			t.Error("the first event after an idle period was not delivered at once")
 		}
 		cancel()
 		if err := <-done; err != nil {

@@ -121,17 +121,18 @@ func TestReaderResumesFromReplicatedCursor(t *testing.T) {
 			env.add(10, 11)
 		})
 		if !slices.Equal(env.delivered, []uint64{1, 2, 3, 11}) || env.cursor.Next != 12 || env.cursor.Dropped != 6 {
-			t.Fatalf("brought %v, mark %+v", env.delivered, env.cursor)
+			t.Fatalf("delivered %v, cursor = %+v, want [1 2 3 11], Next 12 and 6 dropped", env.delivered, env.cursor)
 		}
 		env.isDown = true
 		env.runReader(t, time.Minute, func() { env.add(12) })
 		if env.cursor.Problem != "it is away" || env.cursor.Since == 0 || env.cursor.Next != 12 {
-			t.Errorf("while the place is away: %+v", env.cursor)
+			t.Errorf("cursor during the outage = %+v, want Next 12 and the problem recorded", env.cursor)
 		}
 		env.isDown = false
 		env.runReader(t, time.Minute, func() { env.add(13) })
 		if !slices.Equal(env.delivered[4:], []uint64{12, 13}) || env.cursor.Next != 14 || env.cursor.Problem != "" {
-			t.Errorf("the next leader brought %v, mark %+v", env.delivered[4:], env.cursor)
+			t.Errorf("the next leader delivered %v, cursor = %+v, want [12 13], Next 14, no problem",
+				env.delivered[4:], env.cursor)
 		}
 	})
 }
@@ -174,11 +175,11 @@ func TestReaderHoldsCursorAtPendingEvent(t *testing.T) {
 			time.Sleep(10 * time.Minute)
 			if cursor := env.Mark("r"); cursor.Next != 2 || cursor.Problem != "2 waits" ||
 				!slices.Equal(env.delivered, []uint64{1, 2, 3, 4}) {
-				t.Errorf("brought %v, mark %+v", env.delivered, cursor)
+				t.Errorf("delivered %v, cursor = %+v, want [1 2 3 4] and the cursor held at 2", env.delivered, cursor)
 			}
 			time.Sleep(time.Hour)
 			if cursor := env.Mark("r"); cursor.Next != 5 || cursor.Problem != "" || cursor.Since != 0 {
-				t.Errorf("in the end: %+v", cursor)
+				t.Errorf("final cursor = %+v, want Next 5 and no problem", cursor)
 			}
 			cancel()
 			if err := <-done; err != nil {

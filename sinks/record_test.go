@@ -20,12 +20,12 @@ func TestFormatTimestamp(t *testing.T) {
 		4102444799999:    "2099-12-31 23:59:59.999000+00:00",
 	} {
 		if got := formatTimestamp(millis); got != want {
-			t.Errorf("stamp(%d) = %q, want %q", millis, got, want)
+			t.Errorf("formatTimestamp(%d) = %q, want %q", millis, got, want)
 		}
 	}
 	t.Setenv("TZ", "America/New_York")
 	if got := formatTimestamp(baseMillis); !strings.HasSuffix(got, "+00:00") {
-		t.Errorf("the zone of the host shows: %q", got)
+		t.Errorf("timestamp = %q, want UTC regardless of the host's zone", got)
 	}
 }
 
@@ -129,7 +129,7 @@ func TestRecordsMatchPythonFormat(t *testing.T) {
 			drain(t, l)
 			if tt.want == "" {
 				if got, err := l.disk.read(n.dir + "/backup.log"); err == nil {
-					t.Fatalf("a record was written: %q", got)
+					t.Fatalf("log = %q, want no record written", got)
 				}
 				return
 			}

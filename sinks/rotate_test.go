@@ -119,10 +119,10 @@ func TestRotateDuringBatch(t *testing.T) {
 				n.add(claimedEvent("a"), finishedEvent("a"), finishedEvent("a"))
 				_, err := l.processNewEvents(t.Context())
 				if killed != (err != nil) {
-					t.Fatalf("step: %v", err)
+					t.Fatalf("processNewEvents error = %v, want one only if killed", err)
 				}
 				if statCalls < 3 {
-					t.Fatalf("%d looks", statCalls)
+					t.Fatalf("%d stat calls, want at least 3", statCalls)
 				}
 				after := endLine("a") + endLine("a")
 				if !killed {
@@ -174,7 +174,7 @@ func TestRotateDoesNotSplitRecord(t *testing.T) {
 	}
 	current := mustReadLog(t, n, "a")
 	if string(rotated)+current != startLine("a")+record+record+endLine("a") {
-		t.Error("the two files together are not the records")
+		t.Error("the rotated and current files do not add up to the written records")
 	}
 	if !strings.HasSuffix(string(rotated), " #########\n") || current == "" {
 		t.Errorf("a record is split between files: the first ends in %q", rotated[max(0, len(rotated)-80):])

@@ -27,7 +27,7 @@ func TestRenderOutputMarksGaps(t *testing.T) {
 		n := renderer.renderWithGaps(&b, []byte(text[:cut]), 0, gaps, false)
 		n += renderer.renderWithGaps(&b, []byte(text[n:]), int64(n), gaps, true)
 		if b.String() != want || n != len(text) {
-			t.Errorf("cut at %d: %q", cut, b.String())
+			t.Errorf("split at %d: output = %q, want the gaps marked and all input consumed", cut, b.String())
 		}
 	}
 }
@@ -50,7 +50,7 @@ func TestANSIRendererConvertsToHTML(t *testing.T) {
 		"cut off \x1b[3":               "cut off [3",
 	} {
 		if got := renderANSI(text); got != want {
-			t.Errorf("%q becomes %q, want %q", text, got, want)
+			t.Errorf("renderANSI(%q) = %q, want %q", text, got, want)
 		}
 	}
 }
@@ -67,7 +67,7 @@ func FuzzANSIRenderer(f *testing.F) {
 		stripped := spanTagPattern.ReplaceAllString(whole, "")
 		if strings.ContainsAny(stripped, "<>\x1b\x07\x00") ||
 			!utf8.ValidString(whole) || strings.Count(whole, "<span") != strings.Count(whole, "</span") {
-			t.Fatalf("%q becomes %q", text, whole)
+			t.Fatalf("%q renders as %q, want escaped, valid UTF-8 with balanced spans", text, whole)
 		}
 		var b bytes.Buffer
 		renderer := ansiRenderer{}
@@ -82,7 +82,7 @@ func FuzzANSIRenderer(f *testing.F) {
 		got := spanTagPattern.ReplaceAllString(b.String(), "")
 		want := spanTagPattern.ReplaceAllString(whole, "")
 		if got != want && len(text) < maxEscapeLen {
-			t.Fatalf("in pieces of %d, %q becomes %q, not %q", size, text, got, want)
+			t.Fatalf("in chunks of %d, %q renders as %q, want %q", size, text, got, want)
 		}
 	})
 }

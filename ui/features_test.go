@@ -16,11 +16,11 @@ func assertPageContains(t *testing.T, h http.Handler, path string, texts ...stri
 	t.Helper()
 	w := get(t, h, path)
 	if w.Code != http.StatusOK {
-		t.Errorf("%s: status %d", path, w.Code)
+		t.Errorf("%s: status = %d, want 200", path, w.Code)
 	}
 	for _, text := range texts {
 		if !strings.Contains(w.Body.String(), text) {
-			t.Errorf("%s lacks %q", path, text)
+			t.Errorf("%s does not contain %q", path, text)
 		}
 	}
 	return w.Body.String()
@@ -42,7 +42,7 @@ func TestStartFormSetsParameters(t *testing.T) {
 	page := assertPageContains(t, h, job, "blue or green", `name="set-COLOR" value="blue"`,
 		`name="set-VERSION" value="" title="must match \d&#43;\.\d&#43;"`)
 	if strings.Index(page, "set-VERSION") > strings.Index(page, "set-COLOR") {
-		t.Error("what must be given does not come first")
+		t.Error("the required parameter is not listed first")
 	}
 	w := post(h, job+"/start", url.Values{
 		"on":          {"some"},
@@ -57,18 +57,18 @@ func TestStartFormSetsParameters(t *testing.T) {
 		"&lt;hi&gt;", ">m1</textarea>", `value="some" checked`,
 	} {
 		if !strings.Contains(w.Body.String(), want) {
-			t.Errorf("what was refused lacks %q", want)
+			t.Errorf("the rejected form does not contain %q", want)
 		}
 	}
 	if w.Code != http.StatusBadRequest || strings.Contains(w.Body.String(), `id="start" popover`) {
-		t.Errorf("status %d", w.Code)
+		t.Errorf("status = %d, want 400 with the form outside a popover", w.Code)
 	}
 	if location := get(t, h, job+"/start").Header().Get("Location"); location != job {
-		t.Errorf("reloaded, the form leads to %q", location)
+		t.Errorf("reloading the form redirects to %q, want the job page", location)
 	}
 	w = post(h, job+"/start", url.Values{"on": {"all"}, "set-COLOR": {"green"}, "set-VERSION": {"1.4"}, "key": {"b"}})
 	if w.Code != http.StatusSeeOther {
-		t.Fatalf("status %d: %s", w.Code, w.Body)
+		t.Fatalf("status = %d, want 303: %s", w.Code, w.Body)
 	}
 	assertPageContains(t, newHandler(t, f), w.Header().Get("Location"),
 		"<code>COLOR=green</code>, <code>VERSION=1.4</code>")
@@ -99,12 +99,12 @@ func TestParameterPatternsAreTranslatedAndDescribed(t *testing.T) {
 		"(":         "",
 	} {
 		if got := toJSRegexp(pattern); got != want {
-			t.Errorf("%s is %s, want %s", pattern, got, want)
+			t.Errorf("toJSRegexp(%s) = %s, want %s", pattern, got, want)
 		}
 	}
 	for pattern, want := range map[string]string{"a": "only a", "a|b|c-d": "a, b or c-d", "a|b+": "must match a|b+"} {
 		if got := describePattern(pattern); got != want {
-			t.Errorf("%s: %s", pattern, got)
+			t.Errorf("describePattern(%s) = %s, want the description in the table", pattern, got)
 		}
 	}
 }
@@ -114,7 +114,7 @@ func TestPagesShowRunsWaitingForResource(t *testing.T) {
 	overview := assertPageContains(t, newHandler(t, f), "/ui/")
 	jobPage := assertPageContains(t, newHandler(t, f), "/ui/jobs/rotate_certs")
 	if strings.Contains(overview+jobPage, "/ui/resources") {
-		t.Error("the pages speak of resources where there are none")
+		t.Error("the pages link to resources although there are none")
 	}
 	assertPageContains(t, newHandler(t, f), "/ui/resources", "No resources")
 	holder := f.addRun("backup_databases", f.ago(time.Minute), "s")
@@ -175,7 +175,7 @@ func TestAbbreviate(t *testing.T) {
 		"uptime\n": "uptime", "a\nb": "a …", strings.Repeat("ü", 61): strings.Repeat("ü", 60) + " …",
 	} {
 		if got := abbreviateCommand(command); got != want {
-			t.Errorf("%q is %q", command, got)
+			t.Errorf("abbreviateCommand(%q) = %q, want the abbreviation in the table", command, got)
 		}
 	}
 }
@@ -185,7 +185,7 @@ func TestPagesShowExecRuns(t *testing.T) {
 	f := newSampleFleet()
 	assertPageContains(t, newHandler(t, f), "/ui/jobs/exec", "Nobody has run one yet")
 	if strings.Contains(assertPageContains(t, newHandler(t, f), "/ui/jobs"), "Single commands") {
-		t.Error("the list speaks of commands where there are none")
+		t.Error("the job list shows single commands although there are none")
 	}
 	job := saltpeter.Job{Name: saltpeter.ExecJob, Group: saltpeter.ExecJob, OneOff: true, Command: "uptime <now>"}
 	req := saltpeter.StartRequest{Job: saltpeter.ExecJob, Key: "k", Note: "ticket 4711", Machines: []string{"m1", "m2"}}
@@ -205,14 +205,14 @@ func TestPagesShowExecRuns(t *testing.T) {
 		"1 of 2 machines ok")
 	page := assertPageContains(t, h, "/ui/runs/"+r.ID, "uptime &lt;now&gt;", "Started by mira", "ticket 4711")
 	if strings.Contains(page, "Start again") {
-		t.Error("the command can be started again")
+		t.Error("the page of a single command offers Start again")
 	}
 	assertPageContains(t, h, "/ui/timeline", `<a href="/ui/jobs/exec">exec</a>`, `<a href="/ui/runs/`+r.ID)
 	for _, path := range append([]string{"/ui/runs/" + r.ID, "/ui/machines?machine=m1"}, allPages...) {
 		body := assertPageContains(t, h, path)
 		for _, link := range regexp.MustCompile(`href="(/ui/(?:jobs|runs)/[^"#]*)`).FindAllStringSubmatch(body, -1) {
 			if w := get(t, h, strings.ReplaceAll(link[1], "&amp;", "&")); w.Code != http.StatusOK {
-				t.Errorf("%s leads to %s: status %d", path, link[1], w.Code)
+				t.Errorf("%s links to %s: status = %d, want 200", path, link[1], w.Code)
 			}
 		}
 	}

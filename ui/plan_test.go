@@ -63,15 +63,15 @@ func TestTonightPageShowsPlan(t *testing.T) {
 	// It is 02:05 in New York: tonight has begun, and last night isn't over.
 	body := get(t, h, "/ui/tonight", "Cookie", "ui_zone=America%2FNew_York").Body.String()
 	if !strings.Contains(body, "starts before 12:00</h1>") {
-		t.Error("after midnight, tonight doesn't end at the next noon")
+		t.Error("after midnight, tonight does not end at the next noon")
 	}
 	body = get(t, h, "/ui/timeline?show=night", "Cookie", "ui_zone=America%2FNew_York").Body.String()
 	if !strings.Contains(body, "3 runs succeeded") {
-		t.Error("after midnight, last night is the night before")
+		t.Error("after midnight, last night does not show the 3 runs of the night in progress")
 	}
 	for _, query := range []string{"date=soon", "from=25:00", "to=x", "to=2027-01-01"} {
 		if w := get(t, h, "/ui/tonight?"+query); w.Code != http.StatusBadRequest {
-			t.Errorf("%s: status %d", query, w.Code)
+			t.Errorf("%s: status = %d, want 400", query, w.Code)
 		}
 	}
 }
@@ -108,7 +108,7 @@ func TestTimelineReportsOmittedRuns(t *testing.T) {
 		"60 of the 210 jobs"), "Skipped starts")
 	// The script hides every element that has the ID of the connection banner.
 	if n := strings.Count(assertPageContains(t, h, "/ui/timeline?date=2026-11-22"), `id="cut"`); n != 1 {
-		t.Errorf("%d elements have the ID of the connection banner", n)
+		t.Errorf("%d elements have the ID of the connection banner, want 1", n)
 	}
 	assertOmits(t, assertPageContains(t, h, "/ui/timeline?date=2026-11-23", "Skipped starts",
 		`210 jobs are <a href="/ui/tonight">still to come`), "omit", "no start")
@@ -123,7 +123,7 @@ func TestMaintenanceFormAcceptsEndTime(t *testing.T) {
 		"Begin maintenance",
 	} {
 		if !strings.Contains(body, want) {
-			t.Errorf("the preview lacks %q", want)
+			t.Errorf("the preview does not contain %q", want)
 		}
 	}
 	for text, want := range map[string]string{

@@ -19,7 +19,7 @@ func assertOmits(t *testing.T, page string, texts ...string) {
 	t.Helper()
 	for _, text := range texts {
 		if strings.Contains(page, text) {
-			t.Errorf("the page has %q", text)
+			t.Errorf("the page contains %q, want it omitted", text)
 		}
 	}
 }
@@ -94,7 +94,7 @@ func TestRunListSearchesAndGroupsOutput(t *testing.T) {
 	assertPageContains(t, h, "/ui/jobs/sync", `#kill">Kill …`)
 	for _, query := range []string{"state=fine", "since=soon", "cursor=x", "view=table", "q=(&regexp=1"} {
 		if w := get(t, h, "/ui/runs?"+query); w.Code != http.StatusBadRequest {
-			t.Errorf("%s: status %d", query, w.Code)
+			t.Errorf("%s: status = %d, want 400", query, w.Code)
 		}
 	}
 	assertOmits(t, get(t, h, "/ui/runs", "Authorization", f.createToken(t, saltpeter.RoleViewer)).Body.String(), "Kill")
@@ -104,7 +104,7 @@ func TestRunListNormalizesSearchURL(t *testing.T) {
 	w := get(t, newHandler(t, newBackupFleet()), "/ui/runs?q=a&job=&since=&since=7d&until=2026-11-20T06:00",
 		"Cookie", "ui_zone=Europe%2FBerlin")
 	if location := w.Header().Get("Location"); location != "/ui/runs?q=a&since=7d&until=2026-11-20T05%3A00%3A00Z" {
-		t.Errorf("the form leads to %q", location)
+		t.Errorf("the form redirects to %q, want the normalized search URL", location)
 	}
 }
 
@@ -130,11 +130,11 @@ func TestPaginationListsEachRunOnce(t *testing.T) {
 		}
 		for id, count := range seen {
 			if count != wantCount {
-				t.Errorf("%s has %s %d times", path, id, count)
+				t.Errorf("%s lists run %s the wrong number of times: %d", path, id, count)
 			}
 		}
 		if len(seen) != n || len(pages) < 3 {
-			t.Errorf("%s has %d runs on %d pages", path, len(seen), len(pages))
+			t.Errorf("%s lists %d runs on %d pages, want all runs on at least 3 pages", path, len(seen), len(pages))
 		}
 	}
 }
@@ -203,18 +203,18 @@ func TestActivityPageListsUserActions(t *testing.T) {
 		_, rest, found = strings.Cut(rest, want)
 		pausedTwice := strings.Contains(rest, "paused") && strings.Contains(want, "paused")
 		if !found || pausedTwice {
-			t.Fatalf("%q is not next, or is there twice: %s", want, tableText("", viewer))
+			t.Fatalf("%q is missing, out of order or duplicated in: %s", want, tableText("", viewer))
 		}
 	}
 	assertOmits(t, tableText("person=ada", viewer), "ben", "mira", "eve")
 	assertOmits(t, tableText("kind=kill", viewer), "ada", "mira")
 	assertOmits(t, tableText("group=web", viewer), "backup")
 	if !strings.Contains(tableText("kind=token", admin), "created token viewer") {
-		t.Error("an admin does not see tokens")
+		t.Error("the admin's activity page does not show token events")
 	}
 	assertOmits(t, get(t, h, "/api/v1/activity", "Authorization", viewer).Body.String(), "token")
 	if w := get(t, h, "/api/v1/activity?kind=token", "Authorization", viewer); w.Code != http.StatusForbidden {
-		t.Errorf("a viewer asks for tokens: status %d", w.Code)
+		t.Errorf("token activity for a viewer: status = %d, want 403", w.Code)
 	}
 	assertOmits(t, tableText("", viewer), "may be missing")
 	f.DropEvents(3)
@@ -288,13 +288,13 @@ func TestRerunOnMachinesWithSameMessage(t *testing.T) {
 	}
 	form := url.Values{"on": {"alike"}, "parent": {r.ID}, "like": {"web-252"}, "key": {"k"}}
 	if w := post(h, "/ui/jobs/backup/start", form); w.Code != http.StatusConflict {
-		t.Errorf("where it succeeded: status %d", w.Code)
+		t.Errorf("rerun on machines that succeeded: status = %d, want 409", w.Code)
 	}
 	form.Set("like", "web-002")
 	id := strings.TrimPrefix(post(h, "/ui/jobs/backup/start", form).Header().Get("Location"), "/ui/runs/")
 	rerun, ok := must(f.Read(t.Context(), true)).RunByID(id)
 	if !ok || len(rerun.Machines) != 250 || rerun.Machines[0] != "web-002" || rerun.Parent != r.ID {
-		t.Errorf("it started %+v", rerun)
+		t.Errorf("rerun = %+v, want 250 machines from web-002, with the run as parent", rerun)
 	}
 }
 
@@ -337,7 +337,7 @@ func TestCapitalizeLeavesNamesUnchanged(t *testing.T) {
 		"":                     "",
 	} {
 		if got := capitalize(text); got != want {
-			t.Errorf("%q is %q", text, got)
+			t.Errorf("capitalize(%q) = %q, want the text in the table", text, got)
 		}
 	}
 }

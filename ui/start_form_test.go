@@ -22,10 +22,10 @@ func TestStartFormRejectsNamesWithAnotherChoice(t *testing.T) {
 		form := url.Values{"on": {choice}, "machines": {"web-003"}, "parent": {last.ID}, "like": {"web-002"}}
 		w := post(newHandler(t, f), "/ui/jobs/deploy/start", form)
 		if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), ">web-003</textarea>") {
-			t.Errorf("on=%s: status %d, or the names were lost", choice, w.Code)
+			t.Errorf("on=%s: status = %d, want 400 with the names kept in the form", choice, w.Code)
 		}
 		if job, _ := must(f.Read(t.Context(), true)).Job("deploy"); job.LastRun.ID != last.ID {
-			t.Errorf("on=%s: started %s", choice, job.LastRun.ID)
+			t.Errorf("on=%s: started run %s, want no new run", choice, job.LastRun.ID)
 		}
 	}
 }
@@ -52,6 +52,6 @@ func TestMaintenanceFormRejectsNamesWithScopeAll(t *testing.T) {
 		"Begin maintenance")
 	w := post(h, "/ui/maintenance/begin", url.Values{"scope": {"all"}, "name": {"db07"}, "for": {"2h"}})
 	if w.Code != http.StatusBadRequest {
-		t.Errorf("status %d", w.Code)
+		t.Errorf("status = %d, want 400", w.Code)
 	}
 }

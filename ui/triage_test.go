@@ -60,7 +60,7 @@ func assertInOrder(t *testing.T, page string, texts ...string) {
 		var found bool
 		_, page, found = strings.Cut(page, text)
 		if !found {
-			t.Fatalf("%q is missing, or comes too early", text)
+			t.Fatalf("%q is missing or out of order", text)
 		}
 	}
 }
@@ -75,7 +75,7 @@ func TestOverviewGroupsNewFailuresByCause(t *testing.T) {
 		">update</a> <small>fails on 5 of 6 machines", "5 machines:</span> pid 1: checksum mismatch",
 		`id="old"><summary><strong>1 older failure`, `id="j-chronic"`, "twice in a row")
 	if strings.Contains(assertPageContains(t, h, "/ui/?new=week", "affecting 7 jobs"), `id="old"`) {
-		t.Error("a failure of this week is old")
+		t.Error("a failure from this week is listed as old")
 	}
 	night := regexp.MustCompile(`href="([^"]*)">What failed last night`).FindStringSubmatch(
 		assertPageContains(t, h, "/ui/"))
@@ -86,7 +86,7 @@ func TestOverviewGroupsNewFailuresByCause(t *testing.T) {
 		"/ui/machines?state=sad",
 	} {
 		if w := get(t, h, path); w.Code != http.StatusBadRequest {
-			t.Errorf("%s: status %d", path, w.Code)
+			t.Errorf("%s: status = %d, want 400", path, w.Code)
 		}
 	}
 }
@@ -136,17 +136,17 @@ func TestSelectionRerunsJobsOnFailingMachines(t *testing.T) {
 	form := url.Values{"job": {"load", "update"}, "key": {"k"}}
 	for range 2 {
 		if w := post(h, "/ui/failing/start?group=main", form); w.Header().Get("Location") != "/ui/?group=main" {
-			t.Fatalf("status %d: %s", w.Code, w.Body)
+			t.Fatalf("status = %d, want a redirect to /ui/?group=main: %s", w.Code, w.Body)
 		}
 	}
 	runs := assertPageContains(t, h, "/api/v1/runs?state=unfinished", `"subset":["web-003"]`,
 		`"subset":["web-002","web-004"]`)
 	if n := strings.Count(runs, `"subset":[`); n != 2 {
-		t.Errorf("a form that was sent twice started %d runs", n)
+		t.Errorf("submitting the form twice started %d runs, want 2 (one per job)", n)
 	}
 	w := post(h, "/ui/failing/start", url.Values{"job": {"fine", "purge"}, "key": {"l"}})
 	if w.Code != http.StatusConflict || !strings.Contains(w.Body.String(), "Started 1 of 2 jobs, but not fine: ") {
-		t.Errorf("status %d: %s", w.Code, w.Body)
+		t.Errorf("status = %d, want 409 saying that 1 of 2 jobs started: %s", w.Code, w.Body)
 	}
 	post(h, "/ui/failing/known", url.Values{"job": {"fetch-a", "fetch-b"}, "remark": {"mirror <moves>"}})
 	assertInOrder(t, assertPageContains(t, newHandler(t, f), "/ui/"), "<h1>2 new problems", "3 older failures",
@@ -156,7 +156,7 @@ func TestSelectionRerunsJobsOnFailingMachines(t *testing.T) {
 	page := get(t, newHandler(t, f), "/ui/", "Authorization", viewer).Body.String()
 	if !strings.Contains(page, "2 new problems") || strings.Contains(page, "/ui/failing") ||
 		strings.Contains(page, "checkbox") {
-		t.Error("a viewer is offered actions")
+		t.Error("want a viewer's overview to show the problems without any actions")
 	}
 }
 
@@ -175,7 +175,7 @@ func TestOverviewMergesRepeatedSkips(t *testing.T) {
 	}
 	page := assertPageContains(t, newHandler(t, f), "/ui/")
 	if strings.Count(page, "<small>75 starts") != 2 || strings.Contains(page, "more-skipped") {
-		t.Error("150 skips of one job for two reasons are not two rows")
+		t.Error("want 150 skips with two reasons merged into two rows")
 	}
 }
 
@@ -184,7 +184,8 @@ func TestLastNightIncludesTheNightInProgress(t *testing.T) {
 	for _, hour := range []int{0, 3, 9, 23} {
 		p := &page{zone: zurich, now: time.Date(2026, 3, 29, hour, 30, 0, 0, zurich)} // the clocks go forward
 		if from, target := p.lastNight(); from.Format("2 15:04")+" "+target.Format("2 15:04") != "28 18:00 29 08:00" {
-			t.Errorf("at %d:30, last night is from %s to %s", hour, from, target)
+			t.Errorf("at %d:30, last night is %s to %s, want 18:00 on the 28th to 08:00 on the 29th",
+				hour, from, target)
 		}
 	}
 }
@@ -227,7 +228,7 @@ func TestGroupIsAddedToAllLinksAndForms(t *testing.T) {
 			// A job's page links to the job's own group, db.
 			target := must(url.Parse(html.UnescapeString(link[1])))
 			if !slices.Equal(target.Query()["group"], []string{group}) && target.Query().Get("group") != "db" {
-				t.Errorf("%s leads to %s", path, target)
+				t.Errorf("%s links to %s, want the group in the query", path, target)
 			}
 		}
 		for _, form := range forms.FindAllStringSubmatch(w.Body.String(), -1) {
@@ -236,7 +237,7 @@ func TestGroupIsAddedToAllLinksAndForms(t *testing.T) {
 			}
 		}
 		if w.Code != http.StatusOK || w.Header().Get("Set-Cookie") != "" {
-			t.Errorf("%s: status %d, cookie %q", path, w.Code, w.Header().Get("Set-Cookie"))
+			t.Errorf("%s: status = %d, cookie = %q, want 200 and no cookie", path, w.Code, w.Header().Get("Set-Cookie"))
 		}
 	}
 	assertPageContains(t, h, withGroupParam("/ui/", group), `&lt;a href=&#34;/ui/jobs&#34;&gt;`,
@@ -244,12 +245,12 @@ func TestGroupIsAddedToAllLinksAndForms(t *testing.T) {
 	assertPageContains(t, h, "/ui/jobs?group=db", "<h1>1 job in group db")
 	page := get(t, h, "/ui/", "Cookie", "ui_group=db").Body.String()
 	if !strings.Contains(page, "<h1>2 new problems</h1>") {
-		t.Error("a cookie chooses the group")
+		t.Error("a cookie selected the group, want it ignored")
 	}
 	for selected, want := range map[string]string{"db": "/ui/jobs?q=a&group=db", "": "/ui/jobs?q=a"} {
 		w := get(t, h, "/ui/group?group="+selected+"&back="+url.QueryEscape("/ui/jobs?group=old&q=a"))
 		if target := w.Header().Get("Location"); target != want {
-			t.Errorf("choosing %q leads to %s", selected, target)
+			t.Errorf("selecting %q redirects to the wrong URL: %s", selected, target)
 		}
 	}
 }

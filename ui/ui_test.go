@@ -76,7 +76,7 @@ func TestPageHeadlines(t *testing.T) {
 	} {
 		body := get(t, h, path).Body.String()
 		if got := regexp.MustCompile(`<h1>(.*?)</h1>`).FindStringSubmatch(body); got == nil || got[1] != want {
-			t.Errorf("%s says %q, want %q", path, got, want)
+			t.Errorf("headline of %s = %q, want %q", path, got, want)
 		}
 	}
 }
@@ -90,7 +90,7 @@ func TestOverviewWithoutLeaderShowsLastState(t *testing.T) {
 		"No job has started since 07:01", `role="alert"`, "3 min</time> old", "backup_databases",
 	} {
 		if !strings.Contains(body, want) {
-			t.Errorf("the page lacks %q", want)
+			t.Errorf("the page does not contain %q", want)
 		}
 	}
 }
@@ -98,7 +98,7 @@ func TestOverviewWithoutLeaderShowsLastState(t *testing.T) {
 func TestOverviewWithoutJobsShowsInstructions(t *testing.T) {
 	body := get(t, newHandler(t, &fakeFleet{Node: apitest.New()}), "/ui/").Body.String()
 	if !strings.Contains(body, "No jobs yet") || !strings.Contains(body, "schedule:") {
-		t.Error("it does not")
+		t.Error("the overview does not explain how to add a first job")
 	}
 }
 
@@ -121,19 +121,19 @@ func TestPagesEscapeUntrustedText(t *testing.T) {
 		} {
 			w := get(t, h, path)
 			if w.Code != http.StatusOK {
-				t.Errorf("%s: status %d for %q", path, w.Code, evil)
+				t.Errorf("%s: status = %d for %q, want 200", path, w.Code, evil)
 			}
 			body := w.Body.String()
 			for _, tag := range regexp.MustCompile(`<(script|img|b)\b[^>]*>`).FindAllString(body, -1) {
 				if (tag != `<b>` && tag != `<b class="here">` &&
 					!strings.HasPrefix(tag, `<script type="module" src="/ui/static/`)) ||
 					(strings.Contains(evil, "<b>") && strings.Contains(body, "</pre></title>")) {
-					t.Errorf("%s has %s from %q", path, tag, evil)
+					t.Errorf("%s contains the unescaped tag %s from input %q", path, tag, evil)
 				}
 			}
 			if regexp.MustCompile(`(href|src|action|style|on\w+)="?(javascript:|//)`).MatchString(body) ||
 				strings.ContainsAny(body, "\x1b\x07\x01\x02") || strings.Contains(body, "\u202E") {
-				t.Errorf("%s does not make %q harmless", path, evil)
+				t.Errorf("%s does not sanitize %q", path, evil)
 			}
 		}
 	}
@@ -146,11 +146,11 @@ func TestPagesFollowContentSecurityPolicy(t *testing.T) {
 		policy := w.Header().Get("Content-Security-Policy")
 		if !strings.HasPrefix(policy, "default-src 'none'") || strings.Contains(policy, "unsafe") ||
 			!strings.Contains(policy, "frame-ancestors 'none'") {
-			t.Errorf("%s: policy %q", path, policy)
+			t.Errorf("%s: policy = %q, want default-src and frame-ancestors 'none', nothing unsafe", path, policy)
 		}
 		forbidden := regexp.MustCompile(`<style|\sstyle=|\son[a-z]+=|<script>|https?://`)
 		if found := forbidden.FindString(w.Body.String()); found != "" {
-			t.Errorf("%s has %q", path, found)
+			t.Errorf("%s contains %q, which the policy forbids", path, found)
 		}
 	}
 }
@@ -163,11 +163,11 @@ func TestViewCacheServesManyRequests(t *testing.T) {
 		get(t, h, "/ui/")
 	}
 	if n := f.pagesBuilt.Load(); n != 1 {
-		t.Errorf("it was rendered %d times", n)
+		t.Errorf("the view was rendered %d times, want 1", n)
 	}
 	second := get(t, h, "/ui/", "X-View", "1", "If-None-Match", first.Header().Get("Etag"))
 	if second.Code != http.StatusNotModified || second.Body.Len() > 0 {
-		t.Errorf("an unchanged view has status %d", second.Code)
+		t.Errorf("status of an unchanged view = %d, want 304 with no body", second.Code)
 	}
 	// The mere passing of time must not change a page's ETag.
 	for _, path := range []string{
@@ -178,13 +178,13 @@ func TestViewCacheServesManyRequests(t *testing.T) {
 		f.clockOffset = 7 * time.Second
 		newTag := get(t, newHandler(t, f), path, "X-View", "1").Header().Get("Etag")
 		if oldTag != newTag || oldTag == "" {
-			t.Errorf("%s is another one after some seconds", path)
+			t.Errorf("the ETag of %s is empty or changed after 7s", path)
 		}
 	}
 	viewer := f.createToken(t, saltpeter.RoleViewer)
 	body := get(t, h, "/ui/jobs/backup_databases", "Authorization", viewer).Body.String()
 	if !strings.Contains(body, "Needs the role operator; you are viewer") {
-		t.Error("a viewer is not told what he lacks")
+		t.Error("the page does not name the role that the viewer is missing")
 	}
 }
 
@@ -200,7 +200,7 @@ func TestJobSearchesShareOneJobScan(t *testing.T) {
 	get(t, h, "/ui/")
 	// Expect one scan for the page headers, and one for the lists.
 	if built, scans := f.pagesBuilt.Load(), f.jobScans.Load(); built != 21 || scans > 2 {
-		t.Errorf("%d pages looked %d times at all jobs", built, scans)
+		t.Errorf("built %d pages with %d job scans, want 21 with at most 2", built, scans)
 	}
 }
 
@@ -211,7 +211,7 @@ func TestRunPageFindsRunNewerThanSnapshot(t *testing.T) {
 	get(t, h, "/ui/")
 	run := f.addRun("backup_databases", f.ago(0), "s")
 	if w := get(t, h, "/ui/runs/"+run.ID); w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "Running on") {
-		t.Errorf("the page of a new run answers %d", w.Code)
+		t.Errorf("page of a new run: status = %d, want 200 showing it as running", w.Code)
 	}
 }
 
@@ -224,7 +224,7 @@ func TestSnapshotLifetimeGrowsWithRenderTime(t *testing.T) {
 		close(snap.done)
 		snap.value = &summary.Summarizer{View: countingView{View: must(apitest.New().Read(t.Context(), true))}}
 		if snap.isExpired(0) != want {
-			t.Errorf("after 3 s, with pages that took %s: over %v", renderTime, !want)
+			t.Errorf("render time %s: isExpired after 3s = %v, want the opposite", renderTime, !want)
 		}
 	}
 }
@@ -244,7 +244,7 @@ func TestPageShowsOwnChangeImmediately(t *testing.T) {
 	f.AddJob("fresh", nil)
 	n, _ := strconv.Atoi(index)
 	if !strings.Contains(get(t, h, "/ui/", "Cookie", "ui_seen="+strconv.Itoa(n+1)).Body.String(), ">fresh</a>") {
-		t.Errorf("a page of before the change was shown again")
+		t.Errorf("a page cached before the change was served")
 	}
 }
 
@@ -281,10 +281,11 @@ func TestFormsChangeState(t *testing.T) {
 		h := newHandler(t, f)
 		w := post(h, tc.path, tc.form)
 		if w.Code != http.StatusSeeOther || w.Header().Get("Location") != tc.wantLocation {
-			t.Errorf("%s %v: status %d to %q", tc.path, tc.form, w.Code, w.Header().Get("Location"))
+			t.Errorf("%s %v: status = %d, Location = %q, want 303 to the case's location",
+				tc.path, tc.form, w.Code, w.Header().Get("Location"))
 		}
 		if body := get(t, h, "/api/v1/"+tc.apiPath).Body.String(); !strings.Contains(body, tc.wantJSON) {
-			t.Errorf("%s %v: %s lacks %s: %s", tc.path, tc.form, tc.apiPath, tc.wantJSON, body)
+			t.Errorf("%s %v: %s does not contain %s: %s", tc.path, tc.form, tc.apiPath, tc.wantJSON, body)
 		}
 	}
 	h, writes := newHandler(t, f), len(f.Actors())
@@ -294,12 +295,12 @@ func TestFormsChangeState(t *testing.T) {
 		"/ui/maintenance/begin": {"scope": {"group"}, "for": {"2h"}},
 	} {
 		if w := post(h, path, form); w.Code != http.StatusBadRequest || len(f.Actors()) > writes {
-			t.Errorf("%s %v: status %d", path, form, w.Code)
+			t.Errorf("%s %v: status = %d, want 400 and no write", path, form, w.Code)
 		}
 	}
 	w := post(h, "/ui/cluster/leader", url.Values{"to": {"sp-2"}})
 	if w.Header().Get("Location") != "/ui/cluster" || f.transferredTo != "sp-2" {
-		t.Errorf("the leadership went to %q", f.transferredTo)
+		t.Errorf("leadership transferred to %q, want sp-2 and a redirect to /ui/cluster", f.transferredTo)
 	}
 	body := post(h, "/ui/machines?machine=db19", nil).Body.String()
 	if !strings.Contains(body, "does not answer test.ping") {
@@ -314,7 +315,8 @@ func TestSignIn(t *testing.T) {
 	for back, wantLocation := range map[string]string{"/ui/jobs?q=a": "/ui/jobs?q=a", "//evil.example/ui/": "/ui/"} {
 		w := post(h, "/ui/login", url.Values{"token": {" " + secret + "\n"}, "back": {back}})
 		if w.Header().Get("Location") != wantLocation || !strings.Contains(w.Header().Get("Set-Cookie"), secret) {
-			t.Errorf("status %d to %q", w.Code, w.Header().Get("Location"))
+			t.Errorf("status = %d, Location = %q, want the expected redirect and a token cookie",
+				w.Code, w.Header().Get("Location"))
 		}
 	}
 	body := get(t, h, "/ui/login", "Cookie", "saltpeter="+secret).Body.String()
@@ -331,20 +333,20 @@ func TestNotificationsPageTestsChannel(t *testing.T) {
 	body := w.Body.String()
 	if w.Code != http.StatusOK || !strings.Contains(body, "sp-1</span> sent it") ||
 		!strings.Contains(body, "no such file") {
-		t.Errorf("status %d", w.Code)
+		t.Errorf("status = %d, want 200 showing both the sent and the failed test", w.Code)
 	}
 	if w := post(h, "/ui/notifications", nil); w.Code != http.StatusBadRequest {
-		t.Errorf("without a channel: status %d", w.Code)
+		t.Errorf("without a channel: status = %d, want 400", w.Code)
 	}
 	viewer := f.createToken(t, saltpeter.RoleViewer)
 	body = get(t, h, "/ui/notifications", "Authorization", viewer).Body.String()
 	if !strings.Contains(body, "Needs the role operator") ||
 		!strings.Contains(body, "hc-ping.com answers: not found") || strings.Count(body, " disabled") != 2 {
-		t.Error("a viewer may send tests")
+		t.Error("want a viewer to see the problem, the required role and 2 disabled buttons")
 	}
 	body = get(t, newHandler(t, &fakeFleet{Node: apitest.New()}), "/ui/notifications").Body.String()
 	if !strings.Contains(body, "Notifications are not set up") || !strings.Contains(body, "saltpeter_notify:") {
-		t.Error("without a channel the page does not say what to do")
+		t.Error("without a channel, the page does not show setup instructions")
 	}
 }
 
@@ -353,12 +355,12 @@ func TestUnauthenticatedUserIsRedirectedToLogin(t *testing.T) {
 	f.createToken(t, saltpeter.RoleViewer)
 	w := get(t, newHandler(t, f), "/ui/jobs?q=a")
 	if w.Header().Get("Location") != "/ui/login?back=%2Fui%2Fjobs%3Fq%3Da" {
-		t.Errorf("led to %q", w.Header().Get("Location"))
+		t.Errorf("redirected to %q, want the login page with a back parameter", w.Header().Get("Location"))
 	}
 	f.SetStatus(func(s *summary.NodeStatus) { s.Forming = "it waits" })
 	w = get(t, newHandler(t, f), "/ui/")
 	if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "spctl cluster init") {
-		t.Errorf("status %d", w.Code)
+		t.Errorf("status = %d, want 503 with a hint to run spctl cluster init", w.Code)
 	}
 }
 
@@ -366,7 +368,7 @@ func TestLegacyURLsRedirect(t *testing.T) {
 	h := newHandler(t, newSampleFleet())
 	for path, want := range map[string]string{"/": "/ui/", "/details/a%2Fb": "/ui/jobs/a%2Fb"} {
 		if got := get(t, h, path, "Accept", "text/html").Header().Get("Location"); got != want {
-			t.Errorf("%s leads to %q", path, got)
+			t.Errorf("%s redirects to the wrong URL: %q", path, got)
 		}
 	}
 }
@@ -394,13 +396,13 @@ func TestCompressedSizesStayWithinBudget(t *testing.T) {
 		}
 	}
 	if cssBytes > 10<<10 || jsBytes > 12<<10 || cssBytes == 0 || jsBytes == 0 {
-		t.Errorf("the style sheet has %d bytes, the scripts %d", cssBytes, jsBytes)
+		t.Errorf("CSS has %d bytes, JS %d, want both nonempty and at most 10 KiB and 12 KiB", cssBytes, jsBytes)
 	}
 	h := newHandler(t, newLargeFleet())
 	for _, path := range allPages {
 		w := get(t, h, path, "Accept-Encoding", "gzip")
 		if w.Body.Len() > 300<<10 {
-			t.Errorf("%s has %d bytes", path, w.Body.Len())
+			t.Errorf("%s has %d bytes, want at most 300 KiB", path, w.Body.Len())
 		}
 		if w.Header().Get("Content-Encoding") == "gzip" {
 			r, err := gzip.NewReader(bytes.NewReader(w.Body.Bytes()))
@@ -408,7 +410,7 @@ func TestCompressedSizesStayWithinBudget(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, err := io.Copy(io.Discard, r); err != nil {
-				t.Errorf("%s: %v", path, err)
+				t.Errorf("decompressing %s: %v", path, err)
 			}
 		}
 	}
@@ -421,7 +423,7 @@ func TestNotFoundPageHintsAtDecodedSlash(t *testing.T) {
 		w := get(t, h, path)
 		if w.Code != http.StatusNotFound ||
 			strings.Contains(w.Body.String(), "proxy_pass must not end with a slash") != wantHint {
-			t.Errorf("%s: %d %s", path, w.Code, w.Body)
+			t.Errorf("%s: got %d %s, want 404, with the proxy hint only for a decoded slash", path, w.Code, w.Body)
 		}
 	}
 }
@@ -435,6 +437,6 @@ func TestProblemPageRendersAPIError(t *testing.T) {
 	if w.Code != http.StatusForbidden || !strings.Contains(body, "<h1>Forbidden</h1>") ||
 		!strings.Contains(body, "&lt;no&gt;") || !strings.Contains(body, "use $http_host") ||
 		w.Header().Get("Content-Security-Policy") == "" {
-		t.Errorf("%d %s", w.Code, body)
+		t.Errorf("got %d %s, want a 403 page with the escaped error, its hint and a CSP header", w.Code, body)
 	}
 }

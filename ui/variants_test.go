@@ -65,7 +65,7 @@ func TestJobPageRendersEveryState(t *testing.T) {
 			w := get(t, h, path)
 			if w.Code != http.StatusOK || (path == "/ui/jobs/backup" && !strings.Contains(w.Body.String(), want)) ||
 				strings.Contains(w.Body.String(), "secret") {
-				t.Errorf("%s: status %d, want it to say %q", path, w.Code, want)
+				t.Errorf("%s: status = %d, want 200 with %q and no secret", path, w.Code, want)
 			}
 		}
 	}
@@ -138,7 +138,7 @@ func (f *fakeFleet) assertRunPageContains(t *testing.T, r *saltpeter.Run, want s
 	t.Helper()
 	w := get(t, newHandler(t, f), "/ui/runs/"+r.ID)
 	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), want) {
-		t.Errorf("status %d, want it to say %q", w.Code, want)
+		t.Errorf("status = %d, want 200 and a page containing %q", w.Code, want)
 	}
 }
 
@@ -153,7 +153,7 @@ func TestClusterPageShowsPushedConfiguration(t *testing.T) {
 		"pushed by mira", "spctl config source files", "1 warning about the files of", "from the pushed ones: sp-2<",
 	} {
 		if !strings.Contains(page, want) {
-			t.Errorf("the page lacks %q", want)
+			t.Errorf("the page does not contain %q", want)
 		}
 	}
 }

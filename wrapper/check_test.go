@@ -24,7 +24,7 @@ func runCheckCommand(t *testing.T, args ...string) (code int, got wire.CheckRepo
 	code = Main(append([]string{"sp_wrapper", "check", "--json"}, args...), "1.2.3",
 		Streams{Out: &out, Err: &errBuf}, nil)
 	if err := json.Unmarshal(out.Bytes(), &got); err != nil && out.Len() > 0 {
-		t.Fatalf("%v: %s", err, out.String())
+		t.Fatalf("invalid JSON output: %v: %s", err, out.String())
 	}
 	return code, got, errBuf.String()
 }
@@ -47,13 +47,15 @@ func TestHelp(t *testing.T) {
 		code := Main(append([]string{"sp_wrapper"}, strings.Fields(args)...), "1.2.3",
 			Streams{Out: &out, Err: &stderr}, nil)
 		if code != 0 || out.String() != usage || stderr.Len() > 0 {
-			t.Errorf("%s: code %d, %q, %q", args, code, out.String(), stderr.String())
+			t.Errorf("%s: code %d, stdout %q, stderr %q, want 0 and the usage on stdout",
+				args, code, out.String(), stderr.String())
 		}
 	}
 	var out, stderr bytes.Buffer
 	code := Main([]string{"sp_wrapper"}, "1.2.3", Streams{Out: &out, Err: &stderr}, nil)
 	if code != 1 || out.Len() > 0 || stderr.String() != usage {
-		t.Errorf("without arguments: code %d, %q, %q", code, out.String(), stderr.String())
+		t.Errorf("no arguments: code %d, stdout %q, stderr %q, want 1 and the usage on stderr",
+			code, out.String(), stderr.String())
 	}
 }
 
@@ -80,17 +82,18 @@ func TestCheckGateways(t *testing.T) {
 			code, got, stderr := runCheckCommand(t, "--urls", tt.urls, "--pin", tt.pin, "--cluster", tt.cluster)
 			if code != tt.code || len(got.Gateways) != len(tt.want) || got.Version != "1.2.3" ||
 				got.Protocol != wire.Version || got.Key != nil || got.State != nil {
-				t.Fatalf("code %d: %+v, %s", code, got, stderr)
+				t.Fatalf("code %d, report %+v, stderr %s, want the case's code and only gateway results",
+					code, got, stderr)
 			}
 			for i, want := range tt.want {
 				r := got.Gateways[i]
 				wantDetail := want != wire.DialOK
 				if r.Result != want || (r.Detail != "") != wantDetail || strings.Contains(r.Detail, "https://") {
-					t.Errorf("%+v, want %s", r, want)
+					t.Errorf("gateway = %+v, want result %s with the appropriate detail", r, want)
 				}
 			}
 			if skew := time.Since(time.UnixMilli(got.Millis)).Abs(); skew > time.Minute {
-				t.Errorf("its clock is %s off ours", skew)
+				t.Errorf("the reported time is off by %s, want at most 1m", skew)
 			}
 		})
 	}
@@ -102,7 +105,7 @@ func TestCheckSilentGateway(t *testing.T) {
 		got := checkGateways(t.Context(), fakeNet{"wss://a": {state: newFakeState(defaultSpec()), paused: true}},
 			[]string{"wss://a"}, testCluster)
 		if got[0].Result != wire.DialTimeout || got[0].Millis != checkDialTimeout.Milliseconds() {
-			t.Errorf("%+v", got[0])
+			t.Errorf("gateway = %+v, want DialTimeout after checkDialTimeout", got[0])
 		}
 	})
 }
@@ -127,16 +130,16 @@ func TestCheckKeyAndStateDir(t *testing.T) {
 	code, got, stderr := runCheckCommand(t, append(gatewayArgs, "--key", path, "--state", state)...)
 	if code != 0 || got.Key.Error != "" || !bytes.Equal(got.Key.Public, public[:]) || got.State.Error != "" ||
 		got.State.Path != state {
-		t.Errorf("well: code %d, %+v, %+v, %s", code, got.Key, got.State, stderr)
+		t.Errorf("code %d, key %+v, state %+v, stderr %s, want both checks to pass", code, got.Key, got.State, stderr)
 	}
 	if left, err := os.ReadDir(state); err != nil || len(left) != 0 {
-		t.Errorf("it left %v, %v", left, err)
+		t.Errorf("state directory contains %v, %v, want it empty", left, err)
 	}
 	code, got, stderr = runCheckCommand(t,
 		append(gatewayArgs, "--key", path+".not", "--state", filepath.Join(path, "x"))...)
 	if code != 1 || !strings.Contains(got.Key.Error, "can't be read by user") || got.State.Error == "" ||
 		!strings.Contains(stderr, errCheckFailed.Error()) {
-		t.Errorf("neither: code %d, %+v, %+v, %s", code, got.Key, got.State, stderr)
+		t.Errorf("code %d, key %+v, state %+v, stderr %s, want both checks to fail", code, got.Key, got.State, stderr)
 	}
 	garbage := filepath.Join(t.TempDir(), "k.pem")
 	const dsaKey = "-----BEGIN DSA PRIVATE KEY-----\nAAAA\n-----END DSA PRIVATE KEY-----\n"
@@ -145,7 +148,7 @@ func TestCheckKeyAndStateDir(t *testing.T) {
 	}
 	code, got, _ = runCheckCommand(t, append(gatewayArgs, "--key", garbage)...)
 	if code != 1 || !strings.Contains(got.Key.Error, "allowed: RSA PRIVATE KEY") {
-		t.Errorf("another kind of key: code %d, %+v", code, got.Key)
+		t.Errorf("wrong key type: code %d, key %+v, want 1 and the allowed types listed", code, got.Key)
 	}
 }
 
@@ -164,7 +167,7 @@ func TestCheckRejectsBadArguments(t *testing.T) {
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			if code, _, stderr := runCheckCommand(t, tt.args...); code != 1 || !strings.Contains(stderr, tt.want) {
-				t.Errorf("code %d, %q does not say %q", code, stderr, tt.want)
+				t.Errorf("code %d, stderr %q, want 1 and %q", code, stderr, tt.want)
 			}
 		})
 	}
@@ -187,7 +190,7 @@ func TestPrintCheckupAsText(t *testing.T) {
 		"gateway     wss://a  ok after 12 ms\n" +
 		"gateway     wss://b  refused after 1 ms: connection refused\n"
 	if err != nil || out.String() != want {
-		t.Errorf("%v\n%s", err, out.String())
+		t.Errorf("err = %v, want nil and the expected text; got:\n%s", err, out.String())
 	}
 }
 
@@ -205,10 +208,11 @@ func TestCheckLogDir(t *testing.T) {
 		code, got, stderr := runCheckCommand(t, args...)
 		if code != 0 || got.Logs == nil || got.Logs.Path != filepath.Join(dir, name) ||
 			(got.Logs.Error == "") != writable {
-			t.Errorf("%s: code %d, %+v, %s", name, code, got.Logs, stderr)
+			t.Errorf("%s: code %d, logs %+v, stderr %s, want 0, with an error only if unwritable",
+				name, code, got.Logs, stderr)
 		}
 	}
 	if left, err := os.ReadDir(filepath.Join(dir, "logs")); err != nil || len(left) > 0 {
-		t.Errorf("it left %v, %v", left, err)
+		t.Errorf("log directory contains %v, %v, want it empty", left, err)
 	}
 }

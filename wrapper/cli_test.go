@@ -102,7 +102,7 @@ func (m *testMachine) launch(t testing.TB) time.Duration {
 	start := time.Now()
 	out, err := cmd.CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "Wrapper started successfully\n") {
-		t.Fatalf("launch: %v, %s", err, out)
+		t.Fatalf("launch = %v, output %s, want the success message", err, out)
 	}
 	return time.Since(start)
 }
@@ -167,19 +167,19 @@ func TestBinaryRunsCommand(t *testing.T) {
 	machine.launch(t)
 	target := machine.waitForFinalUpdate(t)
 	if target.final.Code != 3 || !bytes.HasPrefix(target.out, []byte("out\nerr\nsp_wrapper\n")) {
-		t.Errorf("final %+v, output %q", target.final, target.out)
+		t.Errorf("final = %+v, output = %q, want code 3 with stdout and stderr", target.final, target.out)
 	}
 	machine.waitForExit(t)
 	if left := journalFiles(machine.stateDir); len(left) != 0 {
-		t.Errorf("the journal keeps %v", left)
+		t.Errorf("journal files = %v, want none", left)
 	}
 	log, err := os.ReadFile(filepath.Join(logDir, "job.log"))
 	if err != nil || !bytes.Contains(log, []byte("[job_1] Job completed: FAILED (exit code: 3)\n")) {
-		t.Errorf("log %q, %v", log, err)
+		t.Errorf("log = %q, %v, want a failure with exit code 3", log, err)
 	}
 	wrapperLog, _ := os.ReadFile(filepath.Join(machine.stateDir, "wrapper.log"))
 	if bytes.Contains(wrapperLog, []byte("token")) {
-		t.Errorf("the log holds the token: %s", wrapperLog)
+		t.Errorf("the log contains the token: %s", wrapperLog)
 	}
 }
 
@@ -188,7 +188,7 @@ func TestBinaryRejectsBadArguments(t *testing.T) {
 		cmd := exec.Command(buildBinary(t, ""), args...)
 		out, err := cmd.CombinedOutput()
 		if cmd.ProcessState.ExitCode() != 1 || len(out) == 0 {
-			t.Errorf("%v: %v, %q", args, err, out)
+			t.Errorf("%v: got %v, output %q, want exit code 1 and a message", args, err, out)
 		}
 	}
 }
@@ -213,7 +213,8 @@ func TestBinaryDeliversOutputAcrossDisconnects(t *testing.T) {
 		t.Fatal(err)
 	}
 	if sha256.Sum256(target.out) != sha256.Sum256(want) || len(target.gaps) != 0 {
-		t.Errorf("%d bytes and %d holes arrived of %d", len(target.out), len(target.gaps), len(want))
+		t.Errorf("received %d bytes with %d gaps, want all %d bytes intact",
+			len(target.out), len(target.gaps), len(want))
 	}
 }
 
@@ -234,7 +235,7 @@ func TestBinaryDetectsOrphanedCommand(t *testing.T) {
 	})
 	orphans, err := runfiles.NewFileJournal(machine.stateDir, procfs.BootID()).Orphans()
 	if err != nil || len(orphans) != 1 || !procfs.IsAlive(orphans[0].PID, orphans[0].Start) {
-		t.Fatalf("orphans %+v, %v", orphans, err)
+		t.Fatalf("orphans = %+v, %v, want one live process", orphans, err)
 	}
 	defer syscall.Kill(-orphans[0].PID, syscall.SIGKILL)
 	machine.gateway.node.state.mu.Lock()
@@ -249,7 +250,8 @@ func TestBinaryDetectsOrphanedCommand(t *testing.T) {
 	machine.waitForExit(t)
 	target := machine.firstTarget()
 	if len(target.updates) != 1 || target.updates[0] != wire.TypeLocked || old.final != nil {
-		t.Errorf("updates of the next run %v, final update of the first %+v", target.updates, old.final)
+		t.Errorf("next run's updates = %v, first run's final = %+v, want only locked, and nil",
+			target.updates, old.final)
 	}
 	_ = syscall.Kill(-orphans[0].PID, syscall.SIGKILL)
 	pollUntil(t, "the command's end", func() bool { return !procfs.IsAlive(orphans[0].PID, orphans[0].Start) })
@@ -260,7 +262,7 @@ func TestBinaryDetectsOrphanedCommand(t *testing.T) {
 	machine.gateway.node.state.mu.Unlock()
 	machine.launch(t)
 	if target := machine.waitForFinalUpdate(t); target.final.Type != wire.TypeResult || target.final.Code != 0 {
-		t.Errorf("final %+v", target.final)
+		t.Errorf("final = %+v, want a result with code 0", target.final)
 	}
 }
 
@@ -276,7 +278,7 @@ func TestBinarySurvivesSIGTERM(t *testing.T) {
 		_ = syscall.Kill(pid, syscall.SIGHUP)
 	}
 	if target := machine.waitForFinalUpdate(t); target.final.Code != 0 || string(target.out) != "done\n" {
-		t.Errorf("final %+v, output %q", target.final, target.out)
+		t.Errorf("final = %+v, output = %q, want code 0 and \"done\"", target.final, target.out)
 	}
 }
 
@@ -343,7 +345,7 @@ func TestCrashPoints(t *testing.T) {
 		}
 		_ = syscall.Kill(machine.pids()[0], syscall.SIGCONT)
 		if target := machine.waitForFinalUpdate(t); target.final.Code != 4 {
-			t.Errorf("final %+v", target.final)
+			t.Errorf("final = %+v, want code 4", target.final)
 		}
 	})
 }
@@ -366,10 +368,10 @@ func TestBinaryBudgets(t *testing.T) {
 		float64(info.Size())/1e6, maxBinarySize>>20, float64(rss)/1e6,
 		float64(readMemoryStat(t, machine.pids()[0], "VmHWM"))/1e6, maxRSS>>20, launchTime, maxLaunchTime)
 	if info.Size() > maxBinarySize {
-		t.Errorf("the file has %d bytes", info.Size())
+		t.Errorf("the binary has %d bytes, want at most maxBinarySize", info.Size())
 	}
 	if rss > maxRSS {
-		t.Errorf("RSS is %d bytes", rss)
+		t.Errorf("RSS is %d bytes, want at most maxRSS", rss)
 	}
 }
 

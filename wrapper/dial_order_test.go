@@ -18,23 +18,23 @@ func TestDialOrderPutsPreferredURLFirst(t *testing.T) {
 	opts.URLs, opts.First = dedupURLs(given)
 	wantURLs := append([]string{preferred}, nodes...)
 	if !slices.Equal(opts.URLs, wantURLs) || !slices.Equal(opts.First, []string{preferred}) {
-		t.Fatalf("%+v", opts)
+		t.Fatalf("options = %+v, want deduplicated URLs with the repeated one preferred", opts)
 	}
 	second := map[string]bool{}
 	for range 200 {
 		s := NewSession(opts, Dependencies{}, HostInfo{}, nil)
 		urls, _ := s.dialOrderAndValidator()
 		if urls[0] != preferred {
-			t.Fatalf("dialed first: %s", urls[0])
+			t.Fatalf("first URL = %s, want the preferred one", urls[0])
 		}
 		second[urls[1]] = true
 		s.rejectionCounts[preferred]++
 		urls, _ = s.dialOrderAndValidator()
 		if urls[3] != preferred {
-			t.Fatalf("it sent us away, and yet: %v", urls)
+			t.Fatalf("dial order after a rejection = %v, want the preferred URL last", urls)
 		}
 	}
 	if len(second) != len(nodes) {
-		t.Errorf("after it only %v", second)
+		t.Errorf("URLs dialed second = %v, want every node", second)
 	}
 }

@@ -118,7 +118,7 @@ func (h *executionHarness) wait(t *testing.T) *executionResult {
 	case result := <-h.result:
 		return result
 	case <-time.After(30 * time.Second):
-		t.Fatal("the execution does not end")
+		t.Fatal("the execution did not end within 30s")
 		return nil
 	}
 }
@@ -155,11 +155,11 @@ func TestExecutionExitCodeAndOutput(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			result := runTestExecution(t, newSpec(tt.command))
 			if result.ended == nil {
-				t.Fatalf("declined: %+v", result.declined)
+				t.Fatalf("the execution was declined: %+v", result.declined)
 			}
 			if result.ended.code != tt.code || result.ended.signal != tt.signal ||
 				result.ended.cause != wire.CauseExit || result.out.String() != tt.out {
-				t.Errorf("code %d signal %d cause %s output %q",
+				t.Errorf("got code %d, signal %d, cause %s, output %q, want the case's values and CauseExit",
 					result.ended.code, result.ended.signal, result.ended.cause, result.out.String())
 			}
 		})
@@ -171,7 +171,7 @@ func TestExecutionUsesOwnSessionAndGroup(t *testing.T) {
 	fields := strings.Fields(result.out.String())
 	if len(fields) != 3 || fields[0] != fields[1] || fields[1] != fields[2] ||
 		fields[0] != strconv.Itoa(result.started.pid) {
-		t.Errorf("pid, group and session are %v, the wrapper knows %d", fields, result.started.pid)
+		t.Errorf("PID, group and session = %v, want all to be %d", fields, result.started.pid)
 	}
 }
 
@@ -204,7 +204,7 @@ func TestExecutionDeclinesInvalidSpec(t *testing.T) {
 				t.Error("the command ran")
 			}
 			if left := journalFiles(h.stateDir); len(left) > 0 {
-				t.Errorf("the journal keeps %v", left)
+				t.Errorf("journal files = %v, want none", left)
 			}
 		})
 	}
@@ -223,10 +223,11 @@ func TestExecutionDeclinesAfterDeadline(t *testing.T) {
 		_, err := os.Stat(marker)
 		ran := err == nil
 		if ran == tt.late || (result.declined != nil) != tt.late {
-			t.Errorf("%v after the ask: ran %v, declined %+v", tt.clockSkew, ran, result.declined)
+			t.Errorf("%v after the request: ran = %v, declined = %+v, want it declined only if late",
+				tt.clockSkew, ran, result.declined)
 		}
 		if tt.late && result.declined.text != ErrTooLate.Error() {
-			t.Errorf("declined with %q", result.declined.text)
+			t.Errorf("declined with %q, want ErrTooLate", result.declined.text)
 		}
 	}
 }
@@ -235,7 +236,7 @@ func TestExecutionDeclinesAfterDeadline(t *testing.T) {
 func TestExecutionReportsImmediateDeathAsStarted(t *testing.T) {
 	for range 20 {
 		if result := runTestExecution(t, newSpec("kill -9 $$")); result.ended == nil || result.ended.signal != 9 {
-			t.Fatalf("got %+v", result.declined)
+			t.Fatalf("declined = %+v, want the command started and ended by signal 9", result.declined)
 		}
 	}
 }
@@ -274,13 +275,14 @@ func TestExecutionTimeoutAndKill(t *testing.T) {
 			}
 			result := h.wait(t)
 			if result.ended.cause != tt.cause || result.ended.code != tt.code || result.out.String() != tt.out {
-				t.Errorf("cause %s code %d output %q", result.ended.cause, result.ended.code, result.out.String())
+				t.Errorf("got cause %s, code %d, output %q, want the case's values",
+					result.ended.cause, result.ended.code, result.out.String())
 			}
 			if len(procfs.ProcessGroupsInSession(result.started.pid)) > 0 {
-				t.Error("something of it is left")
+				t.Error("processes remain in the command's session")
 			}
 			if d := time.Duration(result.ended.elapsedMS) * time.Millisecond; d > slowHostTimeout {
-				t.Errorf("it took %v", d)
+				t.Errorf("the execution took %v, want at most slowHostTimeout", d)
 			}
 		})
 	}
@@ -303,7 +305,7 @@ func TestKillKeepsGracePeriodOfTimeout(t *testing.T) {
 		time.Sleep(time.Second)
 		h.execution.kill(time.Second)
 		if result := h.wait(t); result.ended.cause != wire.CauseTimeout || result.ended.elapsedMS/1000 != 30 {
-			t.Errorf("ended by %s after %d ms, want the timeout's end after 30 s",
+			t.Errorf("ended by %s after %d ms, want a timeout after 30s",
 				result.ended.cause, result.ended.elapsedMS)
 		}
 	})
@@ -317,7 +319,8 @@ func TestTimeoutDoesNotWaitForEscapedChild(t *testing.T) {
 	result := runTestExecution(t, spec)
 	killEscapedChild(result.out.String())
 	if result.ended.cause != wire.CauseTimeout || result.ended.elapsedMS > uint64(slowHostTimeout.Milliseconds()) {
-		t.Errorf("cause %s after %d ms", result.ended.cause, result.ended.elapsedMS)
+		t.Errorf("ended by %s after %d ms, want a timeout within slowHostTimeout",
+			result.ended.cause, result.ended.elapsedMS)
 	}
 }
 
@@ -344,15 +347,16 @@ func TestTimeoutDetectsOutputHeldOpen(t *testing.T) {
 		if result.ended.cause != wire.CauseTimeout || result.ended.outputHeldOpen != heldOpen ||
 			strings.Contains(text, "wait_for_children: false") != heldOpen ||
 			!strings.HasPrefix(text, "Job exceeded timeout of 0.3 seconds") {
-			t.Errorf("%s: cause %s, held %t: %s", command, result.ended.cause, result.ended.outputHeldOpen, text)
+			t.Errorf("%s: cause %s, held open %t, text %s, want a timeout, with a hint only if held open",
+				command, result.ended.cause, result.ended.outputHeldOpen, text)
 		}
 	}
 	if text := describeTermination(sessionEvent{cause: wire.CauseKill}, 0); text != "" {
-		t.Errorf("a kill says %q", text)
+		t.Errorf("text for a plain kill = %q, want none", text)
 	}
 	text := describeTermination(sessionEvent{cause: wire.CauseKill, outputHeldOpen: true}, 0)
 	if !strings.HasPrefix(text, "Job terminated by user request; the command itself had ended with code 0") {
-		t.Errorf("a kill says %q", text)
+		t.Errorf("text for a kill with output held open = %q, want the command's exit code", text)
 	}
 }
 
@@ -361,13 +365,13 @@ func TestExecutionWithoutWaitForChildren(t *testing.T) {
 	spec.WaitForChildren = false
 	result := runTestExecution(t, spec)
 	if result.ended.code != 0 || result.ended.elapsedMS > uint64(slowHostTimeout.Milliseconds()) {
-		t.Errorf("code %d after %d ms", result.ended.code, result.ended.elapsedMS)
+		t.Errorf("code %d after %d ms, want 0 within slowHostTimeout", result.ended.code, result.ended.elapsedMS)
 	}
 	if result.totalBytes != 60000 {
-		t.Errorf("%d bytes arrived, want all that lay in the pipe", result.totalBytes)
+		t.Errorf("received %d bytes, want all 60000 buffered in the pipe", result.totalBytes)
 	}
 	if len(procfs.ProcessGroupsInSession(result.started.pid)) == 0 {
-		t.Error("the child was ended too")
+		t.Error("the child was killed, want it left running")
 	}
 	_ = syscall.Kill(-result.started.pid, syscall.SIGKILL)
 }
@@ -376,7 +380,7 @@ func TestSoftTimeoutDoesNotKill(t *testing.T) {
 	spec := newSpec("sleep 0.4")
 	spec.SoftTimeout = 100 * time.Millisecond
 	if result := runTestExecution(t, spec); result.softTimeout == nil || result.ended.code != 0 {
-		t.Errorf("soft %+v, ended %+v", result.softTimeout, result.ended)
+		t.Errorf("soft timeout = %+v, ended = %+v, want a soft timeout and code 0", result.softTimeout, result.ended)
 	}
 }
 
@@ -389,7 +393,7 @@ func TestKillBeforeStart(t *testing.T) {
 	close(executor.proceed)
 	result := h.wait(t)
 	if result.declined == nil || result.declined.code != codeKilled || result.declined.cause != wire.CauseKill {
-		t.Errorf("got %+v", result.declined)
+		t.Errorf("declined = %+v, want codeKilled with CauseKill", result.declined)
 	}
 	if _, err := os.Stat(marker); err == nil {
 		t.Error("the command ran")
@@ -410,7 +414,7 @@ func (e *gatedExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec
 func TestExecutionReadsLargeOutput(t *testing.T) {
 	result := runTestExecution(t, newSpec("head -c 100000000 /dev/zero"))
 	if result.totalBytes != 100000000 || result.ended.code != 0 {
-		t.Errorf("%d bytes, code %d", result.totalBytes, result.ended.code)
+		t.Errorf("got %d bytes and code %d, want 100000000 and 0", result.totalBytes, result.ended.code)
 	}
 	t.Logf("100 MB in %d ms", result.ended.elapsedMS)
 }
@@ -437,7 +441,7 @@ func TestExecutionReportsExceededLimit(t *testing.T) {
 		spec := newSpec(tt.command)
 		spec.Cwd, spec.Limits = t.TempDir(), saltpeter.Limits{name: tt.value, "core": 0}
 		if r := runTestExecution(t, spec); r.ended == nil || !strings.HasSuffix(r.ended.text, "(limits: "+name+")") {
-			t.Errorf("%s: ended %+v, declined %+v", name, r.ended, r.declined)
+			t.Errorf("%s: ended = %+v, declined = %+v, want the end text to name the limit", name, r.ended, r.declined)
 		}
 	}
 }
@@ -463,7 +467,7 @@ func TestKillInterruptsSecretLookup(t *testing.T) {
 	defer fromChild.Close()
 	h.execution.kill(0)
 	if r := h.wait(t); r.declined == nil || r.declined.code != codeKilled || r.declined.cause != wire.CauseKill {
-		t.Errorf("got %+v", r.declined)
+		t.Errorf("declined = %+v, want codeKilled with CauseKill", r.declined)
 	}
 	if _, err := io.ReadAll(fromChild); err != nil { // returns once that child has ended
 		t.Error(err)

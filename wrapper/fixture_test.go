@@ -94,7 +94,7 @@ func (f *sessionFixture) waitForExit(t *testing.T, timeout time.Duration) {
 		t.Errorf("%d locks are still held", f.heldLocks)
 	}
 	if len(f.journal.entries) != 0 {
-		t.Errorf("the journal keeps %v", f.journal.entries)
+		t.Errorf("journal entries = %v, want none", f.journal.entries)
 	}
 }
 

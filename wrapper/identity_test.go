@@ -60,10 +60,10 @@ func TestLoadIdentityFileKey(t *testing.T) {
 	proof, err := prove([]byte("transcript"))
 	if err != nil || proof.Kind != wire.ProofFileKey ||
 		!ed25519.Verify(public, []byte("transcript"), proof.Signature) || !public.Equal(ed25519.PublicKey(proof.Key)) {
-		t.Errorf("proof %+v, %v", proof, err)
+		t.Errorf("proof = %+v, %v, want a valid signature by the file key", proof, err)
 	}
 	if prove, err := loadIdentityProver(identityToken, ""); prove != nil || err != nil {
-		t.Errorf("a proof without a key, %v", err)
+		t.Errorf("token identity: err = %v, want no prover and no error", err)
 	}
 }
 
@@ -75,15 +75,15 @@ func TestLoadIdentitySaltKey(t *testing.T) {
 	} {
 		prove, err := loadIdentityProver(identitySalt, writePEM(t, block))
 		if err != nil {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("%s: loadIdentityProver failed: %v", name, err)
 		}
 		proof, err := prove([]byte("transcript"))
 		if err != nil || proof.Kind != wire.ProofSaltKey ||
 			!wire.VerifySaltSignature(&key.PublicKey, []byte("transcript"), proof.Signature) {
-			t.Errorf("%s: proof %+v, %v", name, proof, err)
+			t.Errorf("%s: proof = %+v, %v, want a valid signature by the Salt key", name, proof, err)
 		}
 		if wire.VerifySaltSignature(&key.PublicKey, []byte("transcripT"), proof.Signature) {
-			t.Errorf("%s: the proof is for another transcript too", name)
+			t.Errorf("%s: the proof also verifies for a different transcript", name)
 		}
 	}
 }
@@ -132,7 +132,7 @@ func TestLoadIdentityRejectsBadKeys(t *testing.T) {
 		// The precheck reports most of these problems to the launcher.
 		passesPrecheck := name == "small" || name == "a curve" || name == "Ed25519" || name == "RSA as file"
 		if _, err := quickValidateKeyFile(tt.kind, tt.path); (err == nil) != passesPrecheck {
-			t.Errorf("%s: %v at the start", name, err)
+			t.Errorf("%s: precheck = %v, want it to pass only for a wrong key type or size", name, err)
 		}
 	}
 }
@@ -166,7 +166,7 @@ func TestLaunchReportsUnreadableKey(t *testing.T) {
 	want := "--key: " + key + " can't be read by user "
 	if err == nil || !strings.Contains(string(out), want) ||
 		!strings.Contains(string(out), "uid 65534): permission denied") {
-		t.Errorf("%v: %s", err, out)
+		t.Errorf("launch = %v, output %s, want a failure reporting the unreadable key", err, out)
 	}
 }
 
@@ -179,10 +179,10 @@ func TestSessionTriesOtherNodesAfterHelloRejection(t *testing.T) {
 		f.start(t)
 		f.waitForExit(t, time.Minute)
 		if target := f.firstTarget(); target.final == nil || target.final.Code != 0 {
-			t.Errorf("final %+v", target.final)
+			t.Errorf("final = %+v, want code 0", target.final)
 		}
 		if a, b := f.node("a").hellos, f.node("b").hellos; a > 1 || b > 1 {
-			t.Errorf("asked again at those that had sent it away: %d and %d hellos", a, b)
+			t.Errorf("the rejecting nodes got %d and %d hellos, want at most 1 each", a, b)
 		}
 	})
 	synctest.Test(t, func(t *testing.T) {
@@ -194,14 +194,14 @@ func TestSessionTriesOtherNodesAfterHelloRejection(t *testing.T) {
 		synctest.Wait()
 		f.state.mu.Lock()
 		if a, b := f.node("a").hellos, f.node("b").hellos; a < 2 || b < 2 || a+b > 30 {
-			t.Errorf("%d and %d hellos in 20 s", a, b)
+			t.Errorf("%d and %d hellos in 20s, want at least 2 each and at most 30 in total", a, b)
 		}
 		f.node("b").redirectHello = false
 		f.state.mu.Unlock()
 		f.waitForExit(t, time.Minute)
 		target := f.firstTarget()
 		if target.final == nil || target.final.Code != 0 || time.Since(start) > 40*time.Second {
-			t.Errorf("final %+v after %v", target.final, time.Since(start))
+			t.Errorf("final = %+v after %v, want code 0 within 40s", target.final, time.Since(start))
 		}
 	})
 }

@@ -21,7 +21,7 @@ func TestJobLogRejectsHardLink(t *testing.T) {
 		t.Error(err)
 	}
 	if text, err := os.ReadFile(victim); err != nil || string(text) != "precious" {
-		t.Errorf("the file is %q, %v", text, err)
+		t.Errorf("link target = %q, %v, want it unchanged", text, err)
 	}
 }
 
@@ -33,7 +33,7 @@ func TestJobLogIsWorldReadable(t *testing.T) {
 		t.Fatal(err)
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o644 {
-		t.Errorf("%v, %v", info.Mode(), err)
+		t.Errorf("mode = %v, %v, want 0644", info.Mode(), err)
 	}
 }
 
@@ -49,7 +49,7 @@ func TestJobLogRotatesWhenFull(t *testing.T) {
 			t.Fatal(err)
 		}
 		if current, err := os.ReadFile(path); err != nil || string(current) != "next" {
-			t.Errorf("%d bytes, %v", len(current), err)
+			t.Errorf("the current log has %d bytes, %v, want only the new record", len(current), err)
 		}
 		old, err := os.Open(path + rotatedLogSuffix)
 		if err != nil {
@@ -57,7 +57,7 @@ func TestJobLogRotatesWhenFull(t *testing.T) {
 		}
 		prefix := make([]byte, 3)
 		if _, err := old.Read(prefix); err != nil || string(prefix) != first {
-			t.Errorf("moved aside is %q, %v", prefix, err)
+			t.Errorf("the rotated log starts with %q, %v, want the previous log", prefix, err)
 		}
 		old.Close()
 	}

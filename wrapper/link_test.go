@@ -121,17 +121,17 @@ func TestWebSocketLink(t *testing.T) {
 	}
 	defer l.Close()
 	if got, want := string(l.Exporter()), string(<-gateway.exporters); got != want || len(got) != tlsExporterSize {
-		t.Errorf("both ends export different bytes: %x, %x", got, want)
+		t.Errorf("TLS exporters = %x and %x, want them equal and of tlsExporterSize", got, want)
 	}
 	msg, err := l.Recv(t.Context())
 	if err != nil || msg.Type != wire.TypeChallenge {
-		t.Fatalf("first message %+v, %v", msg, err)
+		t.Fatalf("first message = %+v, %v, want a challenge", msg, err)
 	}
 	if err := l.Send(t.Context(), &wire.Message{Type: wire.TypeHello, Nonce: make([]byte, 32)}); err != nil {
 		t.Fatal(err)
 	}
 	if msg, err = l.Recv(t.Context()); err != nil || msg.Type != wire.TypeRuns {
-		t.Fatalf("answer %+v, %v", msg, err)
+		t.Fatalf("response = %+v, %v, want a runs message", msg, err)
 	}
 }
 
@@ -158,7 +158,7 @@ func TestLinkOutlivesDialContext(t *testing.T) {
 		t.Fatal(err)
 	}
 	if msg, err := conn.link.Recv(t.Context()); err != nil || msg.N != 1 {
-		t.Errorf("got %+v, %v", msg, err)
+		t.Errorf("Recv = %+v, %v, want a message with N = 1", msg, err)
 	}
 }
 
@@ -200,7 +200,8 @@ func TestDialFirst(t *testing.T) {
 			conn, err := dialFirstUsable(t.Context(), net, strings.Fields(tt.urls), tt.validate)
 			if conn.url != tt.winner || (err != nil) != (tt.winner == "") ||
 				(err != nil && !errors.Is(err, errNoUsableGateway)) {
-				t.Errorf("%s: %q won, %v", tt.urls, conn.url, err)
+				t.Errorf("%s: connected to %q, %v, want the case's winner or errNoUsableGateway",
+					tt.urls, conn.url, err)
 			}
 			if elapsed := time.Since(start); elapsed != tt.after {
 				t.Errorf("%s: took %v, want %v", tt.urls, elapsed, tt.after)
@@ -225,7 +226,7 @@ func TestValidateChallenge(t *testing.T) {
 	}
 	for _, msg := range []*wire.Message{&other, &old, &beat} {
 		if validateChallenge(msg, testCluster) == nil {
-			t.Errorf("%+v is taken", msg)
+			t.Errorf("challenge %+v was accepted, want an error", msg)
 		}
 	}
 }
@@ -241,7 +242,7 @@ func TestDialBackoff(t *testing.T) {
 			low, high = 15*time.Second, 30*time.Second
 		}
 		if d := dialBackoff(n); d < low || d >= high {
-			t.Errorf("try %d after %v, want %v to %v", n, d, low, high)
+			t.Errorf("dialBackoff(%d) = %v, want %v to %v", n, d, low, high)
 		}
 	}
 }
@@ -275,11 +276,11 @@ func TestParseOptions(t *testing.T) {
 	}
 	if strings.Join(opts.URLs, " ") != "wss://a:8889/v1/wrapper wss://b:8889/x" || opts.Token != "-t" ||
 		!filepath.IsAbs(opts.State) || opts.LockDir != opts.State || opts.Window != time.Minute {
-		t.Errorf("options %+v", opts)
+		t.Errorf("options = %+v, want the values from the arguments", opts)
 	}
 	opts, err = ParseOptions(good)
 	if err != nil || opts.LockDir != "/tmp" || !strings.HasSuffix(opts.State, "/sp_wrapper/"+testCluster+"/m1") {
-		t.Errorf("defaults %+v, %v", opts, err)
+		t.Errorf("defaults = %+v, %v, want lock dir /tmp and a state dir per cluster and machine", opts, err)
 	}
 	for _, bad := range [][]string{
 		{"--id", "1"},
@@ -295,7 +296,7 @@ func TestParseOptions(t *testing.T) {
 		{"surplus"},
 	} {
 		if _, err := ParseOptions(append(append([]string{}, good...), bad...)); err == nil {
-			t.Errorf("%v is taken", bad)
+			t.Errorf("arguments %v were accepted, want an error", bad)
 		}
 	}
 }

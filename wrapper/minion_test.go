@@ -30,37 +30,37 @@ func TestMinionDetectsRename(t *testing.T) {
 	renamed := newTestMinion(t, dir, "key", "web-9")
 	other := newTestMinion(t, dir, "other key", "web-3")
 	if old.Renamed() != "" || old.Begin("run 0") != "" {
-		t.Error("a minion that never started a wrapper is renamed")
+		t.Error("a minion that never started a wrapper is reported as renamed")
 	}
 	old.recordMinionName(true)
 	other.recordMinionName(true)
 	if old.Renamed() != "" || other.Renamed() != "" {
-		t.Error("two minions of one host are taken for one")
+		t.Error("two minions on one host are treated as one renamed minion")
 	}
 	if got := []string{old.Begin("run 1"), old.Begin("run 1"), other.Begin("run 1")}; got[0]+got[1]+got[2] != "" {
-		t.Errorf("run 1 is taken for started: %q", got)
+		t.Errorf("Begin(run 1) = %q, want no other name for any call", got)
 	}
 	renamed.recordMinionName(true)
 	if got := old.Renamed(); got != "web-9" || renamed.Renamed() != "" {
-		t.Errorf("renamed to %q", got)
+		t.Errorf("Renamed() = %q, want web-9, and empty for the new name", got)
 	}
 	got := []string{
 		renamed.Began("run 1"), renamed.Begin("run 1"),
 		renamed.Began("run 2"), renamed.Begin("run 2"), old.Begin("run 2"),
 	}
 	if fmt.Sprint(got) != "[web-2 web-2   web-9]" {
-		t.Errorf("started under another name: %q", got)
+		t.Errorf("names that began the runs = %q, want web-2 for run 1 and web-9 for run 2", got)
 	}
 	old.recordMinionName(true) // renamed back
 	if old.Renamed() != "" || renamed.Renamed() != "web-2" {
-		t.Error("the first name is not the minion's again")
+		t.Error("renaming back to the first name was not detected")
 	}
 	if err := os.Rename(other.keyPath, renamed.keyPath); err != nil { // reinstalled with a new key
 		t.Fatal(err)
 	}
 	renamed.recordMinionName(true)
 	if old.Renamed() != "web-9" {
-		t.Error("a new key hides the new name")
+		t.Error("the rename was not detected after the key changed")
 	}
 }
 
@@ -73,7 +73,7 @@ func TestMinionDetectsSharedKey(t *testing.T) {
 		b.recordMinionName(true)
 	}
 	if a.Renamed()+b.Renamed()+a.Begin("run")+b.Begin("run") != "" {
-		t.Error("two minions with one key are taken for one that was renamed")
+		t.Error("two minions that share a key are treated as one renamed minion")
 	}
 }
 
@@ -96,14 +96,15 @@ func TestStandbyDrainsAfterRename(t *testing.T) {
 		time.Sleep(time.Second)
 		f.withLock(func() {
 			if n := len(f.node("a").standbyLinks); n != 0 {
-				t.Errorf("%d still wait", n)
+				t.Errorf("%d standby links after the rename, want 0", n)
 			}
 		})
 		target := f.waitForFinalUpdate(t, 1)
 		assertOutput(t, *target, []byte("hello"))
 		f.waitForExit(t, time.Minute)
 		if target.final.Code != 7 || f.targetByRun(2).grants != 0 || renamed.Began("job_1") != "m1" {
-			t.Errorf("%+v, the second was granted %d times", target.final, f.targetByRun(2).grants)
+			t.Errorf("final = %+v, second run granted %d times, want code 7 under m1 and no grant",
+				target.final, f.targetByRun(2).grants)
 		}
 	})
 }
@@ -136,12 +137,12 @@ func TestStandbyReleasesLockAfterRename(t *testing.T) {
 		newTestMinion(t, dir, "key", "m9").recordMinionName(true)
 		time.Sleep(2 * time.Second)
 		if after := heldLocks(); before != 1 || after != 0 {
-			t.Errorf("%d locks are held before it is renamed, and %d afterwards", before, after)
+			t.Errorf("%d locks held before the rename and %d after, want 1 and 0", before, after)
 		}
 		f.withLock(func() { node.noLeader, node.down = false, false })
 		f.waitForExit(t, 10*time.Minute)
 		if f.executor.executedCount() != 0 {
-			t.Error("it is executed without the lock")
+			t.Error("the command was executed without the lock")
 		}
 	})
 }
@@ -162,7 +163,8 @@ func TestSessionDeclinesRunStartedUnderOtherName(t *testing.T) {
 				final := f.state.targets[0].final
 				if final == nil || final.Type != wire.TypeDeclined || !final.Unmatched ||
 					f.executor.executedCount() != 0 {
-					t.Errorf("%+v, %d executions", final, f.executor.executedCount())
+					t.Errorf("final = %+v, %d executions, want declined as unmatched and none",
+						final, f.executor.executedCount())
 				}
 			})
 		})
@@ -180,6 +182,6 @@ func TestMinionFilesIgnoreStateDir(t *testing.T) {
 	t.Cleanup(func() { os.Remove(old.dir) })
 	opts.Machine, opts.State = "web-9", t.TempDir()
 	if renamed := opts.newFileMinionTracker(); renamed.dir != old.dir || renamed.dir == opts.State {
-		t.Errorf("%s and %s", old.dir, renamed.dir)
+		t.Errorf("directories = %s and %s, want them equal and not the state directory", old.dir, renamed.dir)
 	}
 }

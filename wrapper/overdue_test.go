@@ -72,7 +72,7 @@ func TestSuperviseKeepsExitBeforeLateTimeout(t *testing.T) {
 				e.startedAt = time.Now()
 				p.exit(7) // the process exits before supervise is called
 				if got := e.supervise(t.Context(), p); got != tt.cause {
-					t.Errorf("the cause is %q, not %q", got, tt.cause)
+					t.Errorf("cause = %q, want %q", got, tt.cause)
 				}
 			})
 		})
@@ -148,7 +148,7 @@ func TestSuperviseKeepsExitWithSlowReader(t *testing.T) {
 					}
 				})
 				if got := e.supervise(t.Context(), p); got != wire.CauseExit {
-					t.Errorf("the cause is %q", got)
+					t.Errorf("cause = %q, want CauseExit", got)
 				}
 			})
 		})
@@ -172,7 +172,7 @@ func TestSessionDeclinesStaleGrantAfterWindow(t *testing.T) {
 		f.waitForExit(t, time.Minute)
 		target := f.firstTarget()
 		if f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined {
-			t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
+			t.Errorf("%d executions, final = %+v, want none and declined", f.executor.executedCount(), target.final)
 		}
 	})
 }
@@ -192,7 +192,7 @@ func TestSessionDeclinesGrantCommittedAfterWindow(t *testing.T) {
 				time.Sleep(3 * time.Hour) // longer than maxStartRequestPeriod
 				synctest.Wait()
 				if !f.running() || f.heldLocks != 0 {
-					t.Errorf("it runs: %v, with %d locks", f.running(), f.heldLocks)
+					t.Errorf("running = %v with %d locks, want running with none", f.running(), f.heldLocks)
 				}
 				f.withLock(func() {
 					f.node("a").noLeader, f.node("a").isolatedAt = false, time.Time{}
@@ -204,7 +204,8 @@ func TestSessionDeclinesGrantCommittedAfterWindow(t *testing.T) {
 				target := f.firstTarget()
 				if f.executor.executedCount() != 0 ||
 					granted != (target.final != nil && target.final.Type == wire.TypeDeclined) {
-					t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
+					t.Errorf("%d executions, final = %+v, want none, and declined only if granted",
+						f.executor.executedCount(), target.final)
 				}
 			})
 		})

@@ -82,7 +82,7 @@ func TestSessionLimitsDialsWithoutLeader(t *testing.T) {
 		synctest.Wait()
 		f.withLock(func() {
 			if f.net[f.Session.current.url].noLeader {
-				t.Error("it uses a node that is cut off from the leader")
+				t.Error("the session uses a node that is cut off from the leader")
 			}
 		})
 		f.waitForExit(t, time.Hour)
@@ -106,7 +106,7 @@ func TestSessionUsesReportedGateways(t *testing.T) {
 		f.waitForExit(t, time.Hour)
 		assertOutput(t, f.firstTarget(), []byte("hello"))
 		if got := len(f.Session.urls); got != 2 {
-			t.Errorf("it knows %d gateways: %q", got, f.Session.urls)
+			t.Errorf("the session knows %d gateways, want 2: %q", got, f.Session.urls)
 		}
 	})
 }
@@ -126,14 +126,14 @@ func TestSessionUsesSharedGateways(t *testing.T) {
 		time.Sleep(time.Minute)
 		f.withLock(func() {
 			if n := f.node("b").dials; n > 0 {
-				t.Errorf("%d dials of a node that nobody named", n)
+				t.Errorf("%d dials of a node that is not yet known, want 0", n)
 			}
 		})
 		newFileGatewayCache(stateDir).Note([]string{"wss://c", "wss://b"})
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		if f.Session.current == nil {
-			t.Error("ten seconds later it has found none of them")
+			t.Error("not connected 10s after the shared gateways were recorded")
 		}
 		f.waitForExit(t, time.Hour)
 		assertOutput(t, f.firstTarget(), []byte("hello"))
@@ -144,17 +144,17 @@ func TestSessionUsesSharedGateways(t *testing.T) {
 func TestGatewaysFile(t *testing.T) {
 	file := newFileGatewayCache(t.TempDir())
 	if got := file.Known(); got != nil {
-		t.Errorf("%q before anything was noted", got)
+		t.Errorf("Known() = %q before any Note, want nil", got)
 	}
 	file.Note([]string{"wss://10.0.0.2:8889/x", "wss://10.0.0.1:8889/x"})
 	if got := file.Known(); len(got) != 2 || got[0] != "wss://10.0.0.1:8889/x" {
-		t.Errorf("%q", got)
+		t.Errorf("Known() = %q, want both URLs, sorted", got)
 	}
 	if err := os.WriteFile(string(file), []byte("http://10.0.0.1\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if got := file.Known(); got != nil {
-		t.Errorf("%q", got)
+		t.Errorf("Known() = %q for an invalid file, want nil", got)
 	}
 }
 
@@ -172,7 +172,7 @@ func TestSessionSwitchesNodeOnRepeatedGrant(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if f.Session.current.url != "wss://b" || f.firstTarget().state != saltpeter.Started {
-			t.Errorf("a minute after its node was cut off the wrapper uses %s, and its target is %s",
+			t.Errorf("a minute after the partition: node %s, target %s, want wss://b and started",
 				f.Session.current.url, f.firstTarget().state)
 		}
 		f.waitForExit(t, 2*time.Minute)
@@ -219,7 +219,7 @@ func TestExpectRewindsOnlyOneRun(t *testing.T) {
 		l.nextItem = &outboundMessage{frame: wire.Frame{Run: 1, Seq: 1}}
 		s.onInboundMessage(inboundMessage{l, &wire.Message{Type: wire.TypeExpect, Run: run, Next: 1}, nil})
 		if (l.nextItem != nil) != kept || l.runs[run].nextSeq != 1 {
-			t.Errorf("run %d is to go back: run 1 still sends %v; position %d",
+			t.Errorf("rewinding run %d: run 1's frame kept = %v, nextSeq = %d, want only that run at 1",
 				run, l.nextItem != nil, l.runs[run].nextSeq)
 		}
 	}
@@ -281,18 +281,18 @@ func runWithFaultsOnOtherNodes(t *testing.T, rnd *rand.Rand) {
 	}
 	f.waitForExit(t, 30*time.Minute)
 	if f.state.maxSilence > 45*time.Second {
-		t.Errorf("silent for %v", f.state.maxSilence)
+		t.Errorf("longest silence = %v, want at most 45s", f.state.maxSilence)
 	}
 	var written []byte
 	for i := range chunkCount {
 		written = fmt.Appendf(written, "%d ", i)
 	}
 	if n := f.executor.executedCount(); n != 2 {
-		t.Errorf("executed %d times", n)
+		t.Errorf("executed %d times, want 2", n)
 	}
 	for _, target := range f.state.targets {
 		if target.final == nil || target.final.Code != 5 {
-			t.Errorf("%s: final %+v", target.entry.Run, target.final)
+			t.Errorf("%s: final = %+v, want code 5", target.entry.Run, target.final)
 			continue
 		}
 		assertOutput(t, *target, written)

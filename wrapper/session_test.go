@@ -43,13 +43,13 @@ func TestSessionRunsCommand(t *testing.T) {
 		assertOutput(t, target, []byte("hello"))
 		if target.final == nil || target.final.Type != wire.TypeResult || target.final.Code != 7 ||
 			target.final.AtMillis != 3000 || target.final.Seq != 2 || target.final.Cause != wire.CauseExit {
-			t.Errorf("final update %+v", target.final)
+			t.Errorf("final = %+v, want a result with code 7, Seq 2 and CauseExit at 3000 ms", target.final)
 		}
 		if want := []wire.Type{wire.TypeStarted, wire.TypeResult}; !slices.Equal(target.updates, want) {
 			t.Errorf("updates %v, want %v", target.updates, want)
 		}
 		if f.journal.writes != 1 || f.executor.executedCount() != 1 {
-			t.Errorf("%d journal writes, %d executions", f.journal.writes, f.executor.executedCount())
+			t.Errorf("%d journal writes and %d executions, want 1 each", f.journal.writes, f.executor.executedCount())
 		}
 	})
 }
@@ -64,12 +64,12 @@ func TestSessionUsesSpecHeartbeat(t *testing.T) {
 		time.Sleep(time.Second)
 		f.withLock(func() {
 			if f.node("a").heartbeatInterval != spec.Heartbeat {
-				t.Errorf("told to be silent for %v", f.node("a").heartbeatInterval)
+				t.Errorf("announced heartbeat interval = %v, want the spec's", f.node("a").heartbeatInterval)
 			}
 		})
 		f.waitForExit(t, 2*time.Hour)
 		if f.state.maxSilence > spec.Heartbeat || f.state.maxSilence < spec.Heartbeat-time.Second {
-			t.Errorf("silent for %v", f.state.maxSilence)
+			t.Errorf("longest silence = %v, want up to 1s below the heartbeat interval", f.state.maxSilence)
 		}
 	})
 }
@@ -85,7 +85,7 @@ func TestSessionReportsTimeout(t *testing.T) {
 		target := f.firstTarget()
 		if target.final == nil || target.final.Cause != wire.CauseTimeout ||
 			target.final.Text != "Job exceeded timeout of 90 seconds" {
-			t.Errorf("final update %+v", target.final)
+			t.Errorf("final = %+v, want a timeout after 90 seconds", target.final)
 		}
 	})
 }
@@ -100,7 +100,7 @@ func TestSessionRunsAllRunsOfLaunch(t *testing.T) {
 		for _, target := range f.state.targets {
 			assertOutput(t, *target, []byte("x"))
 			if target.final == nil || target.final.Code != 0 {
-				t.Errorf("%s: %+v", target.entry.Run, target.final)
+				t.Errorf("%s: final = %+v, want code 0", target.entry.Run, target.final)
 			}
 		}
 	})
@@ -189,16 +189,17 @@ func runWithRandomFaults(t *testing.T, rnd *rand.Rand) {
 	if f.executor.executedCount() == 0 {
 		if target.state != saltpeter.Launched && target.state != saltpeter.NotStarted &&
 			target.state != saltpeter.Granted {
-			t.Fatalf("not executed, but %v", target.state)
+			t.Fatalf("the command was not executed, but the target is %v", target.state)
 		}
 		return
 	}
 	skipped := assertOutput(t, target, written.Bytes())
 	if limit := int(spec.OutputLimit); (skipped != 0 && written.Len() <= limit) || len(target.out) > limit*3/2 {
-		t.Errorf("%d bytes of %d are left out with a limit of %d", skipped, written.Len(), limit)
+		t.Errorf("%d of %d bytes skipped, which does not fit the limit of %d", skipped, written.Len(), limit)
 	}
 	if target.final == nil || target.final.Code != 5 || f.executor.executedCount() != 1 || target.started == 0 {
-		t.Errorf("final %+v, executed %d, started %d", target.final, f.executor.executedCount(), target.started)
+		t.Errorf("final = %+v, %d executions, started = %d, want code 5, executed once and started",
+			target.final, f.executor.executedCount(), target.started)
 	}
 }
 
@@ -214,13 +215,14 @@ func TestSessionExitsIfFinalAckIsLost(t *testing.T) {
 		f.start(t)
 		time.Sleep(5 * time.Second)
 		if target := f.firstTarget(); target.final == nil || !f.running() {
-			t.Fatalf("final update %+v, runs: %v", target.final, f.running())
+			t.Fatalf("final = %+v, running = %v, want a final update and the wrapper still running",
+				target.final, f.running())
 		}
 		f.node("a").closeLinks()
 		f.waitForExit(t, time.Second)
 		log, err := os.ReadFile(filepath.Join(spec.LogDir, "job.log"))
 		if err != nil || !strings.HasSuffix(string(log), "[job_1] Job completed: SUCCESS\n") {
-			t.Errorf("log %q, %v", log, err)
+			t.Errorf("log = %q, %v, want it to end with the success record", log, err)
 		}
 	})
 }
@@ -239,24 +241,24 @@ func TestSessionDeliversResultAfterLongOutage(t *testing.T) {
 		setAllDown(true)
 		time.Sleep(8 * time.Hour)
 		if !f.running() {
-			t.Fatal("the wrapper gave up")
+			t.Fatal("the wrapper exited during the outage")
 		}
 		f.net["wss://a"].state.mu.Lock()
 		dials := f.node("a").dials
 		f.net["wss://a"].state.mu.Unlock()
 		if dials > 10000 {
-			t.Errorf("%d dials of a node that is down, in 8 hours", dials)
+			t.Errorf("%d dials of a down node in 8 hours, want at most 10000", dials)
 		}
 		setAllDown(false)
 		before := time.Now()
 		f.waitForExit(t, time.Minute)
 		if d := time.Since(before); d > 31*time.Second {
-			t.Errorf("delivered after %v", d)
+			t.Errorf("delivered after %v, want at most 31s", d)
 		}
 		target := f.firstTarget()
 		assertOutput(t, target, []byte("hello"))
 		if target.final == nil || target.final.AtMillis != 3600000 {
-			t.Errorf("final %+v", target.final)
+			t.Errorf("final = %+v, want it timestamped at 1h", target.final)
 		}
 	})
 }
@@ -274,11 +276,11 @@ func TestSessionGivesUpAfterFinalUpdateTimeout(t *testing.T) {
 		start := time.Now()
 		f.waitForExit(t, 2*finalUpdateTimeout)
 		if d := time.Since(start); d < finalUpdateTimeout {
-			t.Errorf("gave up after %v", d)
+			t.Errorf("gave up after %v, want at least finalUpdateTimeout", d)
 		}
 		b, err := os.ReadFile(filepath.Join(spec.LogDir, "job.log"))
 		if err != nil || !strings.Contains(string(b), "Job completed: SUCCESS") {
-			t.Errorf("log %q, %v", b, err)
+			t.Errorf("log = %q, %v, want the success record", b, err)
 		}
 	})
 }
@@ -293,18 +295,18 @@ func TestSessionAvoidsPausedNode(t *testing.T) {
 		f.start(t)
 		time.Sleep(2 * time.Second)
 		if f.executor.executedCount() != 1 {
-			t.Fatalf("not started after %v beside a silent node", time.Since(start))
+			t.Fatalf("not executed after %v with one node paused", time.Since(start))
 		}
 		f.withLock(func() { f.node("a").paused, f.node("b").paused = false, true })
 		time.Sleep(20 * time.Second)
 		f.withLock(func() {
 			if len(f.node("a").links) == 0 {
-				t.Error("no other node was tried when the one in use fell silent")
+				t.Error("no other node was tried when the current one stopped responding")
 			}
 		})
 		f.waitForExit(t, 2*time.Minute)
 		if target := f.firstTarget(); target.final == nil || target.final.Code != 0 {
-			t.Errorf("final %+v", target.final)
+			t.Errorf("final = %+v, want code 0", target.final)
 		}
 	})
 }
@@ -320,19 +322,19 @@ func TestSessionSwitchesToNodeWithLeaderContact(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if current := f.Session.current; current == nil || current.url != "wss://a" {
-			t.Fatal("the only node that answers was given up")
+			t.Fatal("the session left the only node that responds")
 		}
 		f.withLock(func() { f.node("b").down, f.node("b").leaderAge = false, 30*time.Second })
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if f.Session.current.url != "wss://a" {
-			t.Error("moved to a node that is no closer to the leader")
+			t.Error("the session switched to a node without better leader contact")
 		}
 		f.withLock(func() { f.node("b").leaderAge = time.Second })
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if f.Session.current.url != "wss://b" {
-			t.Error("did not move to the node that hears the leader")
+			t.Error("the session did not switch to the node with leader contact")
 		}
 		f.waitForExit(t, 10*time.Minute)
 		assertOutput(t, f.firstTarget(), []byte("hello"))
@@ -368,7 +370,7 @@ func TestSessionUsesGrantOfNewerRequest(t *testing.T) {
 		f.start(t)
 		f.waitForExit(t, time.Minute)
 		if target := f.firstTarget(); f.executor.executedCount() != 1 || target.final == nil || target.final.Code != 3 {
-			t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
+			t.Errorf("%d executions, final = %+v, want 1 and code 3", f.executor.executedCount(), target.final)
 		}
 	})
 }
@@ -382,7 +384,7 @@ func TestSessionRepeatsUnansweredRequest(t *testing.T) {
 		f.withLock(func() { f.node("a").ignoreStarts = false })
 		time.Sleep(startRequestTimeout)
 		if f.executor.executedCount() != 1 {
-			t.Error("an ask without an answer is not repeated")
+			t.Error("an unanswered start request was not repeated")
 		}
 		f.waitForExit(t, time.Minute)
 	})
@@ -412,7 +414,8 @@ func TestSessionDeclinesAfterSuspendBeforeGrant(t *testing.T) {
 				f.waitForExit(t, time.Minute)
 				target := f.firstTarget()
 				if f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined {
-					t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
+					t.Errorf("%d executions, final = %+v, want none and declined",
+						f.executor.executedCount(), target.final)
 				}
 			})
 		})
@@ -447,7 +450,7 @@ func TestSessionLimitsUnackedFrames(t *testing.T) {
 		f.start(t)
 		f.waitForExit(t, 10*time.Minute)
 		if skipped := assertOutput(t, f.firstTarget(), written); skipped != 0 {
-			t.Errorf("%d bytes are left out", skipped)
+			t.Errorf("%d bytes skipped, want 0", skipped)
 		}
 	})
 }
@@ -463,7 +466,8 @@ func TestSessionDeclinesAfterSuspendAfterGrant(t *testing.T) {
 		target := f.firstTarget()
 		if f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined ||
 			target.final.Code != codeNotStarted {
-			t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
+			t.Errorf("%d executions, final = %+v, want none and declined with codeNotStarted",
+				f.executor.executedCount(), target.final)
 		}
 	})
 }
@@ -479,7 +483,7 @@ func TestSessionHonorsExecWithin(t *testing.T) {
 			f.start(t)
 			f.waitForExit(t, time.Minute)
 			if got := f.executor.executedCount() == 1; got != runs {
-				t.Errorf("within %s, stopped for 5 s: executed %v", within, got)
+				t.Errorf("limit %s, suspended for 5s: executed = %v, want the opposite", within, got)
 			}
 		})
 	}
@@ -508,7 +512,7 @@ func TestSessionDeclinesHungStart(t *testing.T) {
 		target := f.firstTarget()
 		if target.final == nil || target.final.Type != wire.TypeDeclined || target.final.Code != codeNotStarted ||
 			target.final.Text != errStartHung.Error() {
-			t.Errorf("final %+v", target.final)
+			t.Errorf("final = %+v, want declined with codeNotStarted and errStartHung", target.final)
 		}
 	})
 }
@@ -541,12 +545,12 @@ func TestSessionIgnoresGrantWithoutRequestNumber(t *testing.T) {
 		f.start(t)
 		time.Sleep(30 * time.Second)
 		if f.executor.executedCount() != 0 {
-			t.Fatal("executed on a grant that answers no ask")
+			t.Fatal("executed on a grant without a request number")
 		}
 		f.withLock(func() { f.node("a").omitRequestNum = false })
 		f.waitForExit(t, 2*time.Minute)
 		if f.executor.executedCount() != 1 {
-			t.Error("not executed on a grant that answers one")
+			t.Error("not executed on a grant with a request number")
 		}
 	})
 }
@@ -574,7 +578,7 @@ func TestStartWindow(t *testing.T) {
 				f.start(t)
 				f.waitForExit(t, time.Hour)
 				if d := time.Since(start); d < tt.min || d > tt.max || f.executor.executedCount() != 0 {
-					t.Errorf("gave up after %v, want %v to %v; executed %d",
+					t.Errorf("gave up after %v, want %v to %v; %d executions, want 0",
 						d, tt.min, tt.max, f.executor.executedCount())
 				}
 			})
@@ -616,7 +620,8 @@ func TestSessionStartsNothingWhenRejected(t *testing.T) {
 					want = []wire.Type{tt.wantUpdate}
 				}
 				if target := f.firstTarget(); f.executor.executedCount() != 0 || !slices.Equal(target.updates, want) {
-					t.Errorf("executed %d, updates %v, want %v", f.executor.executedCount(), target.updates, want)
+					t.Errorf("%d executions, updates %v, want none and %v",
+						f.executor.executedCount(), target.updates, want)
 				}
 			})
 		})
@@ -651,7 +656,7 @@ func TestSessionResumesLostGrantAfterRejection(t *testing.T) {
 				time.Sleep(time.Second)
 				f.withLock(func() {
 					if f.state.targets[0].state != saltpeter.Granted {
-						t.Error("not granted yet")
+						t.Error("the target is not in state Granted")
 					}
 					f.node("a").grantDelay = 0
 					tt.setup(f)
@@ -661,13 +666,13 @@ func TestSessionResumesLostGrantAfterRejection(t *testing.T) {
 				got := f.firstTarget()
 				if tt.want == "" {
 					if len(got.updates) > 0 {
-						t.Errorf("said %v", got.updates)
+						t.Errorf("updates = %v, want none", got.updates)
 					}
 				} else if got.final == nil || got.final.Type != tt.want {
-					t.Errorf("said %v, want %s", got.updates, tt.want)
+					t.Errorf("updates = %v, want a final %s", got.updates, tt.want)
 				}
 				if n := f.executor.executedCount(); (n == 1) != (tt.want == wire.TypeResult) {
-					t.Errorf("executed %d times", n)
+					t.Errorf("executed %d times, want once only if a result is expected", n)
 				}
 			})
 		})
@@ -682,7 +687,7 @@ func TestSessionSkipsLockIfOverlapAllowed(t *testing.T) {
 		f.start(t)
 		f.waitForExit(t, time.Minute)
 		if f.executor.executedCount() != 1 {
-			t.Error("not executed")
+			t.Error("the command was not executed exactly once although overlap is allowed")
 		}
 	})
 }
@@ -700,7 +705,8 @@ func TestSessionChecksOrphansAfterLocking(t *testing.T) {
 		f.waitForExit(t, time.Minute)
 		target := f.firstTarget()
 		if f.executor.executedCount() != 0 || !slices.Equal(target.updates, []wire.Type{wire.TypeLocked}) {
-			t.Errorf("executed %d, updates %v", f.executor.executedCount(), target.updates)
+			t.Errorf("%d executions, updates = %v, want none and only locked",
+				f.executor.executedCount(), target.updates)
 		}
 	})
 }
@@ -725,14 +731,14 @@ func TestSessionUnlocksBeforeReportingResult(t *testing.T) {
 		time.Sleep(500 * time.Millisecond)
 		synctest.Wait()
 		if f.heldLocks != 1 {
-			t.Fatalf("%d locks are held while the command runs", f.heldLocks)
+			t.Fatalf("%d locks held while the command runs, want 1", f.heldLocks)
 		}
 		f.node("a").closeLinks()
 		f.withLock(func() { f.node("a").down = true })
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		if f.heldLocks != 0 {
-			t.Error("the lock is held while the result waits")
+			t.Error("the lock is still held while the result is pending")
 		}
 		f.withLock(func() { f.node("a").down = false })
 		f.waitForExit(t, time.Minute)
@@ -748,7 +754,7 @@ func TestSessionKillsCommand(t *testing.T) {
 		f.waitForExit(t, time.Minute)
 		target := f.firstTarget()
 		if target.final == nil || target.final.Cause != wire.CauseKill || target.final.Code != 99 {
-			t.Errorf("final %+v", target.final)
+			t.Errorf("final = %+v, want CauseKill with code 99", target.final)
 		}
 	})
 }
@@ -771,10 +777,10 @@ func TestKillEscalatesToSIGKILL(t *testing.T) {
 		start := time.Now()
 		f.waitForExit(t, time.Minute)
 		if d := time.Since(start); d < 10*time.Second || d > 12*time.Second {
-			t.Errorf("ended after %v, want the grace of 10 s", d)
+			t.Errorf("ended after %v, want the 10s grace period", d)
 		}
 		if !slices.Equal(got, []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL}) {
-			t.Errorf("signals %v", got)
+			t.Errorf("signals = %v, want SIGTERM, then SIGKILL", got)
 		}
 	})
 }
@@ -817,10 +823,10 @@ func TestSessionLogsOutputOfUnknownRun(t *testing.T) {
 		f.node("a").closeLinks() // the wrapper has nothing to report, so it must not reconnect
 		f.waitForExit(t, time.Minute)
 		if f.node("a").dials != 2 {
-			t.Errorf("dialed %d times", f.node("a").dials)
+			t.Errorf("dialed %d times, want 2", f.node("a").dials)
 		}
 		if f.executor.procs[0].code != 0 {
-			t.Error("the command did not go on to its end")
+			t.Error("the command did not run to completion")
 		}
 		b, err := os.ReadFile(filepath.Join(dir, "job.log"))
 		if err != nil {
@@ -870,7 +876,8 @@ func TestSessionWarnsAboutHungJobLog(t *testing.T) {
 	target := f.firstTarget()
 	if !slices.Equal(target.updates, []wire.Type{wire.TypeStarted, wire.TypeRemark, wire.TypeResult}) ||
 		target.final.Code != 0 {
-		t.Errorf("updates %v, final %+v", target.updates, target.final)
+		t.Errorf("updates = %v, final = %+v, want started, remark and a result with code 0",
+			target.updates, target.final)
 	}
 	pipe, err := os.Open(path) // unblocks the first write
 	if err != nil {
@@ -878,7 +885,7 @@ func TestSessionWarnsAboutHungJobLog(t *testing.T) {
 	}
 	defer pipe.Close()
 	if first, err := io.ReadAll(pipe); err != nil || !strings.Contains(string(first), "Starting job") {
-		t.Errorf("first record %q, %v", first, err)
+		t.Errorf("first record = %q, %v, want the start record", first, err)
 	}
 	pollUntil(t, "the log to be written again",
 		func() bool { return f.logWriter.appendWithTimeout(path+".new", []byte("on")) == nil })
@@ -893,7 +900,8 @@ func TestSessionDeclinesIfJournalFails(t *testing.T) {
 		target := f.firstTarget()
 		if f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined ||
 			!strings.Contains(target.final.Text, "disk full") {
-			t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
+			t.Errorf("%d executions, final = %+v, want none and declined with \"disk full\"",
+				f.executor.executedCount(), target.final)
 		}
 	})
 }
@@ -928,7 +936,7 @@ func TestSessionSkipsDiscardedFramesAfterRestore(t *testing.T) {
 		f.node("a").closeLinks()
 		f.waitForExit(t, time.Minute)
 		if skipped := assertOutput(t, f.firstTarget(), written.Bytes()); skipped != uint64(lost) {
-			t.Errorf("%d bytes are counted as left out, want %d", skipped, lost)
+			t.Errorf("%d bytes skipped, want %d", skipped, lost)
 		}
 	})
 }
@@ -943,7 +951,7 @@ func TestStopSignalEndsRequestsButNotCommands(t *testing.T) {
 		stop <- syscall.SIGTERM
 		f.waitForExit(t, 2*time.Minute)
 		if target := f.firstTarget(); target.final == nil || target.final.AtMillis != 60000 {
-			t.Errorf("a running command was given up: %+v", target.final)
+			t.Errorf("final = %+v, want the command to run its full 60s", target.final)
 		}
 		requesting := newSessionFixture(t, 1, printThenExit("", time.Minute, 0))
 		requesting.Session.deps.Stop = stop
@@ -970,7 +978,8 @@ func TestStopSignalDeclinesPendingGrant(t *testing.T) {
 		target := f.firstTarget()
 		if f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined ||
 			target.final.Code != codeNotStarted {
-			t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
+			t.Errorf("%d executions, final = %+v, want none and declined with codeNotStarted",
+				f.executor.executedCount(), target.final)
 		}
 	})
 }
@@ -987,7 +996,7 @@ func TestHelloMessage(t *testing.T) {
 		}()
 		if msg.Proof != nil || msg.Text != "command may still be running: old_1 (PID 9)" || msg.Token != "token" ||
 			len(msg.Nonce) != 32 {
-			t.Errorf("hello %+v", msg)
+			t.Errorf("hello = %+v, want the token, a 32-byte nonce, the orphan warning and no proof", msg)
 		}
 	})
 }

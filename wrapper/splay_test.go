@@ -24,11 +24,11 @@ func TestSessionWaitsForStartDelay(t *testing.T) {
 			held := f.heldLocks
 			f.locker.mu.Unlock()
 			if held != 0 || f.executor.executedCount() != 0 {
-				t.Errorf("before: %d locks, executed %d", held, f.executor.executedCount())
+				t.Errorf("during the delay: %d locks, %d executions, want none", held, f.executor.executedCount())
 			}
 			f.waitForExit(t, time.Minute)
 			if f.executor.executedCount() != 1 {
-				t.Errorf("executed %d", f.executor.executedCount())
+				t.Errorf("%d executions after the delay, want 1", f.executor.executedCount())
 			}
 		})
 	}

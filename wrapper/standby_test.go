@@ -91,7 +91,7 @@ func (f *sessionFixture) waitForFinalUpdate(t *testing.T, num int) *fakeTarget {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	t.Fatalf("run %d does not end: %v", num, f.targetByRun(num).state)
+	t.Fatalf("run %d did not end; its state is %v", num, f.targetByRun(num).state)
 	return nil
 }
 
@@ -134,7 +134,8 @@ func TestStandbyRunsLaunches(t *testing.T) {
 			target := f.waitForFinalUpdate(t, num)
 			assertOutput(t, *target, []byte("hello"))
 			if elapsed := time.Since(start); target.final.Code != 7 || target.grants != 1 || elapsed > 2*time.Second {
-				t.Errorf("run %d: %+v, granted %d times, after %v", num, target.final, target.grants, elapsed)
+				t.Errorf("run %d: final = %+v, %d grants after %v, want code 7 and 1 grant within 2s",
+					num, target.final, target.grants, elapsed)
 			}
 			time.Sleep(4 * time.Minute) // less than standbyIdleTimeout
 		}
@@ -144,7 +145,8 @@ func TestStandbyRunsLaunches(t *testing.T) {
 		f.waitForExit(t, 2*time.Minute)
 		if f.executor.executedCount() != 3 || handover.ready.Load() == 0 || handover.started.Load() != 0 ||
 			len(f.node("a").standbyLinks) != 0 {
-			t.Errorf("%d executions, %+v, %d wait", f.executor.executedCount(), handover, len(f.node("a").standbyLinks))
+			t.Errorf("%d executions, handover %+v, %d standby links, want 3, ready with no successor, 0",
+				f.executor.executedCount(), handover, len(f.node("a").standbyLinks))
 		}
 	})
 }
@@ -182,16 +184,17 @@ func TestStandbyRunsLaunchesDespiteDisconnects(t *testing.T) {
 			for _, target := range f.state.targets {
 				assertOutput(t, *target, []byte("hello"))
 				if target.grants > 0 && (target.final == nil || target.final.Code != 7) {
-					t.Errorf("seed %d: run %d was granted and is %v", seed, target.entry.RunNum, target.state)
+					t.Errorf("seed %d: granted run %d is %v, want it ended with code 7",
+						seed, target.entry.RunNum, target.state)
 				}
 				if target.grants > 0 && nonces[target.nonce] {
-					t.Errorf("seed %d: two runs have one secret", seed)
+					t.Errorf("seed %d: two runs share a nonce", seed)
 				}
 				nonces[target.nonce] = true
 			}
 			f.waitForExit(t, 10*time.Minute)
 			if n := f.executor.executedCount(); n != len(f.state.targets) {
-				t.Errorf("seed %d: %d of %d were executed", seed, n, len(f.state.targets))
+				t.Errorf("seed %d: %d executions, want %d", seed, n, len(f.state.targets))
 			}
 		})
 	}
@@ -244,7 +247,7 @@ func TestStandbyHandover(t *testing.T) {
 				}
 				for _, target := range f.state.targets {
 					if target.final == nil || target.final.Code != 0 {
-						t.Errorf("%+v", target.final)
+						t.Errorf("final = %+v, want code 0", target.final)
 					}
 				}
 			})
@@ -275,7 +278,7 @@ func TestStandbyExitConditions(t *testing.T) {
 				}
 				f.waitForExit(t, 2*time.Hour)
 				if elapsed := time.Since(start); elapsed < tt.after || elapsed > tt.after+30*time.Second {
-					t.Errorf("left after %v, want %v", elapsed, tt.after)
+					t.Errorf("exited after %v, want %v", elapsed, tt.after)
 				}
 			})
 		})
@@ -297,7 +300,7 @@ func TestStandbyResumesOnOldNode(t *testing.T) {
 		target := f.waitForFinalUpdate(t, 1)
 		assertOutput(t, *target, []byte("hello"))
 		if target.final.Code != 3 || target.state != saltpeter.OK {
-			t.Errorf("%+v", target.final)
+			t.Errorf("final = %+v, want code 3 and the target in state OK", target.final)
 		}
 		f.waitForExit(t, 10*time.Minute)
 	})

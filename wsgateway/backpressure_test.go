@@ -31,20 +31,20 @@ func TestSessionSurvivesLeaderOutage(t *testing.T) {
 			c.expectMessage(wire.TypeBeat)
 		}
 		if s := gw.gateway.Stats(); s.QueuedUpdates != 32 || s.QueuedBytes != 32*(32<<10+updateOverhead) {
-			t.Fatalf("stats %+v", s)
+			t.Fatalf("stats = %+v, want 32 queued updates of 32 KiB each", s)
 		}
 		if calls := leader.callCount("report"); calls > 60*2*1000/100+20 {
-			t.Fatalf("%d Report calls in a minute", calls)
+			t.Fatalf("%d Report calls in a minute, want at most 1220", calls)
 		}
 		leader.setFault(nil)
 		c.expectAck(33)
 		if got := leader.targets[testRef].data.Len(); got != 1<<20 {
-			t.Fatalf("record has %d bytes", got)
+			t.Fatalf("recorded output has %d bytes, want 1 MiB", got)
 		}
 		synctest.Wait()
 		if s := gw.gateway.Stats(); s.QueuedUpdates != 0 || s.QueuedBytes != 0 ||
 			gw.gateway.batcher.readyUpdates.Load() != 0 || gw.gateway.batcher.readyBytes.Load() != 0 {
-			t.Fatalf("left behind: %+v", s)
+			t.Fatalf("stats = %+v, want the queue and the batcher empty", s)
 		}
 	})
 }
@@ -67,13 +67,13 @@ func TestClosedSessionReportsUpdatesOnce(t *testing.T) {
 		mustSignal(t, release)
 		synctest.Wait()
 		if got := leader.targets[testRef].data.String(); got != "12" {
-			t.Fatalf("record has %q", got)
+			t.Fatalf("recorded output = %q, want \"12\"", got)
 		}
 		c = gw.mustDial()
 		leader.setBeforeCommit(nil)
 		c.send(newResume(testRef, "a"))
 		if m := c.expectMessage(wire.TypeResumed); m.Next != 3 {
-			t.Fatalf("resumed %+v", m)
+			t.Fatalf("resumed = %+v, want Next 3", m)
 		}
 		leader.setFault(func(op string) (bool, bool) { return false, false })
 		c.sendOutput(3, "3")
@@ -85,7 +85,7 @@ func TestClosedSessionReportsUpdatesOnce(t *testing.T) {
 		time.Sleep(time.Minute)
 		if s := gw.gateway.Stats(); s.QueuedUpdates != 0 || s.QueuedBytes != 0 ||
 			leader.callCount("report") != calls {
-			t.Fatalf("still tried: %+v", s)
+			t.Fatalf("stats = %+v, want an empty queue and no retries for the closed session", s)
 		}
 	})
 }
@@ -115,12 +115,12 @@ func TestBackpressureBlocksOnlyOneSession(t *testing.T) {
 		}()
 		synctest.Wait()
 		if s := gw.gateway.Stats(); s.QueuedUpdates != 11 {
-			t.Fatalf("stats %+v", s)
+			t.Fatalf("stats = %+v, want 11 queued updates", s)
 		}
 		quiet.sendOutput(1, "x")
 		synctest.Wait()
 		if s := gw.gateway.Stats(); s.QueuedUpdates != 12 {
-			t.Fatalf("a session that is held back holds up another: %+v", s)
+			t.Fatalf("stats = %+v, want 12 queued updates, one from the unblocked session", s)
 		}
 		close(release)
 		quiet.expectAck(2)
@@ -146,12 +146,12 @@ func TestBackpressureTimeoutClosesSession(t *testing.T) {
 				start := time.Now()
 				c.expectClosed(websocket.StatusTryAgainLater)
 				if elapsed := time.Since(start); elapsed != 90*time.Second {
-					t.Fatalf("closed after %v", elapsed)
+					t.Fatalf("closed after %v, want 90s", elapsed)
 				}
 				time.Sleep(time.Second)
 				if s := gw.gateway.Stats(); s.QueuedBytes != 0 ||
 					!gw.gateway.queueBudget.TryAcquire(gw.gateway.limits.QueuedBytes) {
-					t.Fatalf("left behind: %+v", s)
+					t.Fatalf("stats = %+v, want no queued bytes and the queue budget released", s)
 				}
 			})
 		})
@@ -168,7 +168,7 @@ func TestUpdatesAreRateLimited(t *testing.T) {
 		}
 		c.expectAck(109)
 		if elapsed := time.Since(start); elapsed < 10*time.Second || elapsed > 12*time.Second {
-			t.Fatalf("108 messages at 10 a second took %v", elapsed)
+			t.Fatalf("108 messages at 10 per second took %v, want 10s to 12s", elapsed)
 		}
 	})
 }
@@ -200,11 +200,11 @@ func TestNonReadingPeerIsDisconnected(t *testing.T) {
 			other.expectAck(seq + 1)
 		}
 		if elapsed := time.Since(start); elapsed > time.Second {
-			t.Fatalf("100 updates took %v", elapsed)
+			t.Fatalf("100 updates took %v, want at most 1s", elapsed)
 		}
 		time.Sleep(11 * time.Second)
 		if s := gw.gateway.Stats(); s.Sessions != 1 {
-			t.Fatalf("stats %+v", s)
+			t.Fatalf("stats = %+v, want 1 session", s)
 		}
 	})
 }
@@ -265,7 +265,7 @@ func TestRepeatedUpdatesAreNotForwarded(t *testing.T) {
 		}
 		synctest.Wait()
 		if extra := leader.callCount("report") - calls; extra > 0 {
-			t.Errorf("passed on %d times more", extra)
+			t.Errorf("repeated updates caused %d more Report calls, want 0", extra)
 		}
 		leader.withTarget(testRef, func(target *fakeTarget) { target.seqLimit, target.deferOutput = 0, false })
 		time.Sleep(deferredOutputDelay)
@@ -277,7 +277,7 @@ func TestRepeatedUpdatesAreNotForwarded(t *testing.T) {
 		time.Sleep(time.Second)
 		leader.withTarget(testRef, func(target *fakeTarget) {
 			if len(target.remarks) != 1 {
-				t.Errorf("%d remarks were passed on", len(target.remarks))
+				t.Errorf("%d remarks were forwarded, want 1", len(target.remarks))
 			}
 		})
 	})

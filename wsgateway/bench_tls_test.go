@@ -105,7 +105,7 @@ func startClientsProcess(t testing.TB, addr string, pin keys.Pin, sessions, kib 
 	wait = func() {
 		line, err := bufio.NewReader(out).ReadString('\n')
 		if line != "ready\n" {
-			t.Fatalf("clients: %q, %v", line, err)
+			t.Fatalf("the clients process printed %q, %v, want \"ready\"", line, err)
 		}
 	}
 	return wait, func() { _ = in.Close(); _, _ = io.Copy(io.Discard, out); _ = cmd.Wait() }
@@ -181,7 +181,7 @@ func TestSessionMemory(t *testing.T) {
 		bare, ours := memoryPerSession(t, n, kib, "bare"), memoryPerSession(t, n, kib, "gateway")
 		t.Logf("%d KiB sent: %.1f KiB a session, bare %.1f KiB", kib, ours/1024, bare/1024)
 		if ours > 1.5*bare {
-			t.Errorf("%d KiB sent: %.1f KiB a session, more than 1.5 times the bare library's %.1f",
+			t.Errorf("%d KiB sent: %.1f KiB per session, want at most 1.5 times the bare library's %.1f",
 				kib, ours/1024, bare/1024)
 		}
 	}

@@ -70,7 +70,7 @@ func testExactlyOnceWithSeed(t *testing.T, seed uint64) {
 	time.Sleep(10 * time.Second)
 	for _, gw := range gateways {
 		if s := gw.gateway.Stats(); s != (Stats{}) {
-			t.Errorf("left behind: %+v", s)
+			t.Errorf("final stats = %+v, want all zero", s)
 		}
 	}
 }
@@ -102,7 +102,7 @@ func (w *fakeWrapper) run() {
 			return
 		}
 		if err := w.runSession(); err != nil && !errors.Is(err, errSessionBroken) {
-			w.t.Errorf("%s: %v", w.name, err)
+			w.t.Errorf("%s: session failed: %v", w.name, err)
 			return
 		}
 		time.Sleep(time.Duration(w.rng.IntN(300)) * time.Millisecond)

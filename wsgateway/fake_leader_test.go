@@ -239,7 +239,7 @@ func (l *fakeLeader) applyUpdate(target *fakeTarget, update *saltpeter.Update) {
 	l.updates++
 	if hasSequenceNumber(update.Kind) {
 		if update.Seq > target.next && !l.allowGaps {
-			l.t.Errorf("a gap was passed on: word %d, the record wants %d", update.Seq, target.next)
+			l.t.Errorf("update %d was forwarded after a gap, want %d", update.Seq, target.next)
 		}
 		if update.Seq != target.next || (target.seqLimit > 0 && update.Seq >= target.seqLimit) {
 			return
@@ -376,14 +376,14 @@ func (c *checkingLeader) beginReport(reports []saltpeter.Report) {
 	defer c.mu.Unlock()
 	c.activeCalls++
 	if c.activeCalls > maxConcurrentReports {
-		c.t.Errorf("%d Report calls in flight", c.activeCalls)
+		c.t.Errorf("%d Report calls in flight, want at most maxConcurrentReports", c.activeCalls)
 	}
 	updates, size := 0, int64(0)
 	for i := range reports {
 		// A target can be in two calls: one with the last updates of a closed session, and one from the next session.
 		c.inFlight[reports[i].Ref]++
 		if c.inFlight[reports[i].Ref] > 2 {
-			c.t.Errorf("target %v in three calls", reports[i].Ref)
+			c.t.Errorf("target %v is in more than 2 concurrent Report calls", reports[i].Ref)
 		}
 		updates += len(reports[i].Updates)
 		size += reportOverhead
@@ -392,7 +392,7 @@ func (c *checkingLeader) beginReport(reports []saltpeter.Report) {
 		}
 	}
 	if updates > 1024 || size > 192<<10 || updates == 0 {
-		c.t.Errorf("call of %d updates, %d bytes", updates, size)
+		c.t.Errorf("Report call has %d updates and %d bytes, want 1 to 1024 and at most 192 KiB", updates, size)
 	}
 }
 

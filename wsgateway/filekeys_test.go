@@ -102,6 +102,6 @@ func TestLocalMachineKeys(t *testing.T) {
 		}
 	}
 	if err := keys.Verify(t.Context(), "m", nil, transcript); !errors.Is(err, ErrIdentityRefused) {
-		t.Errorf("no proof: %v", err)
+		t.Errorf("Verify without a proof = %v, want ErrIdentityRefused", err)
 	}
 }

@@ -55,7 +55,7 @@ func FuzzSession(f *testing.F) {
 			time.Sleep(time.Minute)
 			if s := gw.gateway.Stats(); s != (Stats{}) || gw.gateway.batcher.readyUpdates.Load() != 0 ||
 				!gw.gateway.queueBudget.TryAcquire(gw.gateway.limits.QueuedBytes) {
-				t.Fatalf("left behind: %+v", s)
+				t.Fatalf("final stats = %+v, want all zero and the queue budget released", s)
 			}
 		})
 	})

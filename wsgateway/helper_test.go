@@ -211,7 +211,7 @@ func (c *testClient) nextMessage() *wire.Message {
 	case m := <-c.inbox:
 		return m
 	case <-time.After(5 * time.Minute):
-		c.t.Fatal("nothing came for five minutes")
+		c.t.Fatal("no message received within 5 minutes")
 		return nil
 	}
 }
@@ -322,7 +322,7 @@ func mustSignal(t testing.TB, c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	case <-time.After(time.Hour):
-		t.Fatal("nobody came")
+		t.Fatal("timed out sending the signal")
 	}
 }
 
@@ -331,6 +331,6 @@ func waitForSignal(t testing.TB, c <-chan struct{}) {
 	select {
 	case <-c:
 	case <-time.After(time.Hour):
-		t.Fatal("nobody came")
+		t.Fatal("timed out waiting for the signal")
 	}
 }

@@ -39,7 +39,7 @@ func TestLegacyWrapperResponses(t *testing.T) {
 		}
 		_, got, err := ws.Read(t.Context())
 		if err != nil || !json.Valid(got) || !strings.Contains(string(got), tc.want) {
-			t.Errorf("%.60s: %s, %v", tc.request, got, err)
+			t.Errorf("request %.60s: response = %s, %v, want valid JSON with the case's text", tc.request, got, err)
 		}
 	}
 }

@@ -23,7 +23,7 @@ func TestSessionLimit(t *testing.T) {
 		first := gw.mustDial()
 		gw.mustDial()
 		if _, err := gw.tryDial(); err == nil || !strings.Contains(err.Error(), "status 503") {
-			t.Fatalf("third session: %v", err)
+			t.Fatalf("third session: err = %v, want status 503", err)
 		}
 		first.disconnect()
 		synctest.Wait()
@@ -56,12 +56,12 @@ func TestHandshakeLimit(t *testing.T) {
 		}
 		synctest.Wait()
 		if s := gw.gateway.Stats(); s.Handshakes != 2 {
-			t.Fatalf("stats %+v", s)
+			t.Fatalf("stats = %+v, want 2 handshakes", s)
 		}
 		start := time.Now()
 		gw.mustDial() // blocks until the two idle connections time out
 		if elapsed := time.Since(start); elapsed != 10*time.Second {
-			t.Fatalf("served after %v", elapsed)
+			t.Fatalf("served after %v, want 10s", elapsed)
 		}
 	})
 }
@@ -95,7 +95,7 @@ func TestUpgradeRejectsInvalidRequests(t *testing.T) {
 		time.Sleep(time.Second) // net/http delays closing a connection that has unread headers
 		synctest.Wait()
 		if s := gw.gateway.Stats(); s != (Stats{}) {
-			t.Fatalf("left behind: %+v", s)
+			t.Fatalf("final stats = %+v, want all zero", s)
 		}
 	})
 }
@@ -129,7 +129,7 @@ func TestInvalidOrdinalClosesSession(t *testing.T) {
 
 func TestServeRejectsIncompleteConfig(t *testing.T) {
 	if err := New(Config{}).Serve(t.Context(), newPipeListener()); !errors.Is(err, errIncompleteConfig) {
-		t.Fatalf("got %v", err)
+		t.Fatalf("Serve = %v, want errIncompleteConfig", err)
 	}
 }
 
@@ -144,15 +144,15 @@ func TestServeReturnsListenerError(t *testing.T) {
 		gw := &testGateway{t: t, gateway: g, ln: ln}
 		c := gw.mustDial()
 		if *c.challenge.LeaderAge != -1 {
-			t.Fatalf("challenge %+v", c.challenge)
+			t.Fatalf("challenge = %+v, want LeaderAge -1", c.challenge)
 		}
 		_ = ln.Close()
 		if err := <-done; err == nil {
-			t.Fatal("no error")
+			t.Fatal("Serve = nil, want the listener's error")
 		}
 		c.expectClosed(websocket.StatusGoingAway)
 		if err := g.Serve(t.Context(), newPipeListener()); !errors.Is(err, errAlreadyServed) {
-			t.Fatalf("second time: %v", err)
+			t.Fatalf("second Serve = %v, want errAlreadyServed", err)
 		}
 	})
 }
@@ -168,7 +168,7 @@ func TestGrantRequestsAreRateLimited(t *testing.T) {
 			c.expectMessage(wire.TypeGrant)
 		}
 		if elapsed := time.Since(start); elapsed < 20*time.Second {
-			t.Errorf("%d start claims in %v", leader.callCount("start"), elapsed)
+			t.Errorf("%d start calls took %v, want at least 20s", leader.callCount("start"), elapsed)
 		}
 	})
 }
@@ -190,7 +190,7 @@ func TestMetricsCountUpdatesAndRequests(t *testing.T) {
 			}
 		}
 		if got["saltpeter_wsgateway_words_total"] != 1 || got["saltpeter_wsgateway_asks_total"] != 1 {
-			t.Fatalf("metrics %v", got)
+			t.Fatalf("metrics = %v, want words_total and asks_total to be 1", got)
 		}
 	})
 }
@@ -207,7 +207,7 @@ func TestPingsAreRateLimited(t *testing.T) {
 			}
 		}
 		if err := c.ws.Ping(ctx); !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatalf("a ping beyond the rate: %v", err)
+			t.Fatalf("Ping above the rate limit = %v, want DeadlineExceeded", err)
 		}
 	})
 }
@@ -256,7 +256,7 @@ func TestPlainHTTPFreesHandshakeSlot(t *testing.T) {
 				time.Sleep(2 * gw.gateway.limits.Handshake)
 				synctest.Wait()
 				if s := gw.gateway.Stats(); s.Handshakes != 0 {
-					t.Errorf("%+v: no wrapper gets in", s)
+					t.Errorf("stats = %+v, want no handshake slot in use", s)
 				}
 			})
 		})

@@ -237,7 +237,7 @@ func TestSaltKeysWithSeveralMasters(t *testing.T) {
 		}
 	}
 	if matching.reads == 0 || stale.reads == 0 {
-		t.Error("nobody was asked")
+		t.Error("the keys of the matching or the stale master were never read")
 	}
 }
 
@@ -260,10 +260,10 @@ func FuzzSaltKeys(f *testing.F) {
 		key, parseErr := parseSaltKey(text)
 		switch {
 		case parseErr == nil && key.N.BitLen() < wire.MinSaltKeyBits:
-			t.Fatalf("a key of %d bits is taken", key.N.BitLen())
+			t.Fatalf("a key of %d bits was accepted, want at least MinSaltKeyBits", key.N.BitLen())
 		case err == nil && key.Equal(&keys[0].PublicKey) &&
 			!wire.VerifySaltSignature(&keys[0].PublicKey, transcript, signature):
-			t.Fatal("a signature of no key is taken")
+			t.Fatal("an invalid signature was accepted")
 		case err != nil && !errors.Is(err, ErrIdentityRefused) && !errors.Is(err, ErrIdentityUnavailable):
 			t.Fatal(err)
 		}
@@ -297,7 +297,7 @@ func TestSaltKeysUsesCacheWhileMastersAreDown(t *testing.T) {
 		verify := func(machine string) error { return k.Verify(t.Context(), machine, proof, transcript) }
 		m.readErr = errors.New("silence")
 		if err := verify("web-1"); !errors.Is(err, ErrIdentityUnavailable) {
-			t.Errorf("before it ever proved itself: %v", err)
+			t.Errorf("Verify with no master and no cached key = %v, want ErrIdentityUnavailable", err)
 		}
 		m.readErr = nil
 		if err := verify("web-1"); err != nil {
@@ -305,14 +305,14 @@ func TestSaltKeysUsesCacheWhileMastersAreDown(t *testing.T) {
 		}
 		m.readErr = errors.New("silence")
 		if err := verify("web-1"); err != nil {
-			t.Errorf("without a master: %v", err)
+			t.Errorf("Verify with no master but a cached key = %v, want nil", err)
 		}
 		if err := verify("web-2"); err == nil {
-			t.Error("one machine's key proved another")
+			t.Error("the cached key of web-1 verified web-2")
 		}
 		time.Sleep(keyCacheTTL)
 		if err := verify("web-1"); !errors.Is(err, ErrIdentityUnavailable) {
-			t.Errorf("an hour later: %v", err)
+			t.Errorf("Verify after the cache expired = %v, want ErrIdentityUnavailable", err)
 		}
 		m.readErr = nil
 		if err := verify("web-1"); err != nil {
@@ -320,11 +320,11 @@ func TestSaltKeysUsesCacheWhileMastersAreDown(t *testing.T) {
 		}
 		delete(m.keys, "web-1")
 		if err := verify("web-1"); !errors.Is(err, ErrNoKey) {
-			t.Errorf("its key was deleted: %v", err)
+			t.Errorf("Verify after the key was deleted = %v, want ErrNoKey", err)
 		}
 		m.acceptKey("web-1", publicPEM(t, minionKeys()[1].Public()))
 		if err := verify("web-1"); !errors.Is(err, ErrIdentityRefused) {
-			t.Errorf("another key was accepted: %v", err)
+			t.Errorf("Verify after the key was replaced = %v, want ErrIdentityRefused", err)
 		}
 	})
 }

@@ -58,7 +58,7 @@ func TestHelloRejectsStolenCredentials(t *testing.T) {
 		hello := makeHello(c)
 		c.send(hello)
 		if resp := c.expectMessage(wire.TypeRefused); !resp.Final {
-			t.Errorf("%s: %+v", name, resp)
+			t.Errorf("%s: rejection = %+v, want it final", name, resp)
 		}
 		c.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
 		c.expectClosed(websocket.StatusPolicyViolation)
@@ -98,13 +98,13 @@ func TestHelloRejectsStolenCredentials(t *testing.T) {
 		return m
 	})
 	if leader.callCount("hello")+leader.callCount("start") != 0 {
-		t.Fatal("the leader was asked for one that proved nothing")
+		t.Fatal("the leader was called for an unauthenticated wrapper")
 	}
 	master.acceptKey("web-3", []byte("not a key"))
 	c := gw.mustDial(t)
 	c.send(gw.newSaltKeyHello(t, c, "web-3", ownKey))
 	if resp := c.expectMessage(wire.TypeRefused); resp.Final {
-		t.Errorf("a key that can't be had: %+v", resp)
+		t.Errorf("rejection for an unavailable key = %+v, want it not final", resp)
 	}
 	original.send(validHello)
 	original.expectMessage(wire.TypeRuns)
@@ -119,7 +119,7 @@ func TestWrapperAuthenticatesWithSaltKey(t *testing.T) {
 	// Build it like a release, even when this test runs with the race detector.
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("building the wrapper failed: %v: %s", err, out)
 	}
 	leader := newFakeLeaderWithTarget(t)
 	gw, master := startSaltKeyGateway(t, leader)
@@ -143,7 +143,7 @@ func TestWrapperAuthenticatesWithSaltKey(t *testing.T) {
 		cmd.Env = append(os.Environ(), "HOME="+dir, "XDG_STATE_HOME="+dir)
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: user}
 		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
+			t.Fatalf("the wrapper failed: %v: %s", err, out)
 		}
 	}
 	master.acceptKey("web-1", publicPEM(t, minionKeys()[1].Public()))
@@ -152,7 +152,7 @@ func TestWrapperAuthenticatesWithSaltKey(t *testing.T) {
 	waitForCondition(t, "the proof to be looked at", keyWasRead)
 	waitForCondition(t, "the refused wrapper's end", func() bool { return gw.gateway.Stats() == (Stats{}) })
 	if leader.callCount("hello") != 0 {
-		t.Fatal("another key than the accepted one was taken")
+		t.Fatal("a hello signed with an unaccepted key reached the leader")
 	}
 	master.acceptKey("web-1", publicPEM(t, minionKeys()[0].Public())) // the master now accepts the minion's key
 	launch(minionKeys()[0], "minion")
@@ -162,7 +162,7 @@ func TestWrapperAuthenticatesWithSaltKey(t *testing.T) {
 		return leader.targets[testRef].done
 	})
 	if got := leader.targets[testRef].result; got.Kind != saltpeter.UpdateResult || got.Code != 0 {
-		t.Errorf("result %+v", got)
+		t.Errorf("result = %+v, want code 0", got)
 	}
 	waitForCondition(t, "the wrapper's end", func() bool { return gw.gateway.Stats() == (Stats{}) })
 }

@@ -20,7 +20,7 @@ func TestSessionFromHelloToResult(t *testing.T) {
 		c := gw.mustDial()
 		if c.challenge.Cluster != clusterID || c.challenge.Node != "n1" || len(c.challenge.Challenge) != 32 ||
 			*c.challenge.LeaderAge != 42 {
-			t.Fatalf("challenge %+v", c.challenge)
+			t.Fatalf("challenge = %+v, want our cluster, node n1, 32 bytes and LeaderAge 42", c.challenge)
 		}
 		hello := newHello(testLaunch, "web-1", "a")
 		hello.Text = "command may still run: job_0"
@@ -28,15 +28,15 @@ func TestSessionFromHelloToResult(t *testing.T) {
 		runs := c.expectMessage(wire.TypeRuns).Runs
 		if len(runs) != 1 || runs[0].RunNum != 7 || runs[0].Target != 3 || runs[0].State != "launched" ||
 			runs[0].HeartbeatMS != 5000 || runs[0].StartWindowMS != 60_000 {
-			t.Fatalf("runs %+v", runs)
+			t.Fatalf("runs = %+v, want launched run 7, target 3, heartbeat 5s and start window 60s", runs)
 		}
 		c.send(&wire.Message{Type: wire.TypeStart, Ask: 4})
 		if g := c.expectMessage(wire.TypeGrant); g.Ask != 4 || g.Spec == nil || g.Spec.Command != "true" || g.Kill {
-			t.Fatalf("grant %+v", g)
+			t.Fatalf("grant = %+v, want Ask 4, command true and no kill", g)
 		}
 		c.send(&wire.Message{Type: wire.TypeStarted, PID: 12})
 		if a := c.expectMessage(wire.TypeAck); !a.Started || a.Ended {
-			t.Fatalf("ack of started: %+v", a)
+			t.Fatalf("ack = %+v, want Started and not Ended", a)
 		}
 		c.sendOutput(1, "one ")
 		c.sendOutput(2, "two\xff")
@@ -44,12 +44,12 @@ func TestSessionFromHelloToResult(t *testing.T) {
 		c.send(&wire.Message{Type: wire.TypeRemark, Text: "slow disk"})
 		c.send(&wire.Message{Type: wire.TypeResult, Seq: 7, Code: 3, Cause: "exit"})
 		if a := c.expectAck(8); !a.Ended {
-			t.Fatalf("last ack: %+v", a)
+			t.Fatalf("last ack = %+v, want Ended", a)
 		}
 		target := leader.targets[testRef]
 		if target.data.String() != "one two\xff" || target.skipped != 99 || target.result.Code != 3 ||
 			len(target.remarks) != 1 || leader.hellos[0].Remark != hello.Text {
-			t.Fatalf("record %+v", target)
+			t.Fatalf("target = %+v, want the output, 99 skipped bytes, code 3 and the remarks", target)
 		}
 	})
 }
@@ -80,7 +80,7 @@ func TestHelloRejectsInvalidFields(t *testing.T) {
 					return
 				}
 				if got := c.expectMessage(wire.TypeRefused); !got.Final {
-					t.Fatalf("refusal %+v", got)
+					t.Fatalf("rejection = %+v, want it final", got)
 				}
 				c.send(newHello(testLaunch, "web-1", "a"))
 				c.expectClosed(websocket.StatusPolicyViolation)
@@ -104,7 +104,7 @@ func TestResumeAfterRejectedHello(t *testing.T) {
 		c.expectMessage(wire.TypeRefused)
 		c.send(newResume(testRef, "a"))
 		if got := c.expectMessage(wire.TypeResumed); got.Next != 5 || got.State != "started" {
-			t.Fatalf("resumed %+v", got)
+			t.Fatalf("resumed = %+v, want Next 5 and state started", got)
 		}
 	})
 }
@@ -124,7 +124,7 @@ func TestHelloRetriesUncheckedToken(t *testing.T) {
 		c := gw.mustDial()
 		c.send(newHello(testLaunch, "web-1", "a"))
 		if m := c.expectMessage(wire.TypeRetry); m.AfterMS <= 0 {
-			t.Fatalf("retry %+v", m)
+			t.Fatalf("retry = %+v, want a positive AfterMS", m)
 		}
 		gw.gateway.cfg.Tokens = fakeTokens{}
 		c.send(newHello(testLaunch, "web-1", "a"))
@@ -140,18 +140,18 @@ func TestUnverifiedHelloDoesNotReachLeader(t *testing.T) {
 		c.send(newHello(testLaunch, "web-1", "a"))
 		c.expectMessage(wire.TypeRefused)
 		if leader.callCount("hello") != 0 {
-			t.Fatal("the leader was asked before the identity was known")
+			t.Fatal("the leader was called before the identity was verified")
 		}
 		gw.gateway.cfg.Identity = failingIdentity{ErrIdentityUnavailable}
 		c = gw.mustDial()
 		c.send(newHello(testLaunch, "web-1", "a"))
 		if m := c.expectMessage(wire.TypeRefused); m.Final {
-			t.Fatalf("refusal %+v", m)
+			t.Fatalf("rejection = %+v, want it not final", m)
 		}
 		c.send(newHello(testLaunch, "web-1", "a")) // a second hello must not cause another key lookup
 		c.expectClosed(websocket.StatusPolicyViolation)
 		if leader.callCount("hello")+leader.callCount("start") != 0 {
-			t.Fatal("the leader was asked before the identity was known")
+			t.Fatal("the leader was called before the identity was verified")
 		}
 	})
 }
@@ -186,7 +186,7 @@ func TestUnauthenticatedPeerTimesOut(t *testing.T) {
 				}
 				c.expectClosed(websocket.StatusPolicyViolation)
 				if elapsed := time.Since(start); elapsed != 10*time.Second {
-					t.Fatalf("closed after %v", elapsed)
+					t.Fatalf("closed after %v, want 10s", elapsed)
 				}
 			})
 		})
@@ -205,7 +205,7 @@ func TestIdleTimeoutScalesWithHeartbeat(t *testing.T) {
 		start := time.Now()
 		c.expectClosed(websocket.StatusPolicyViolation)
 		if elapsed := time.Since(start); elapsed > 4*time.Minute {
-			t.Fatalf("closed after %v more", elapsed)
+			t.Fatalf("closed after another %v, want at most 4m", elapsed)
 		}
 	})
 }
@@ -226,7 +226,7 @@ func TestResumeRetriesUntilLeaderReturns(t *testing.T) {
 			c.send(newResume(testRef, "a"))
 			m := c.nextMessage()
 			if m == nil {
-				t.Fatalf("closed: %v", c.readErr)
+				t.Fatalf("the session closed unexpectedly: %v", c.readErr)
 			}
 			if m.Type == wire.TypeResumed {
 				break
@@ -247,17 +247,17 @@ func TestIdleSessionTimesOut(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			c.send(&wire.Message{Type: wire.TypeBeat, N: 9})
 			if m := c.expectMessage(wire.TypeBeat); m.N != 9 || *m.LeaderAge != 42 {
-				t.Fatalf("beat %+v", m)
+				t.Fatalf("heartbeat = %+v, want N 9 and LeaderAge 42", m)
 			}
 		}
 		start := time.Now()
 		c.expectClosed(websocket.StatusPolicyViolation)
 		if elapsed := time.Since(start); elapsed < 60*time.Second || elapsed > 90*time.Second {
-			t.Fatalf("closed after %v", elapsed)
+			t.Fatalf("closed after %v, want 60s to 90s", elapsed)
 		}
 		synctest.Wait()
 		if s := gw.gateway.Stats(); s != (Stats{}) {
-			t.Fatalf("left behind: %+v", s)
+			t.Fatalf("final stats = %+v, want all zero", s)
 		}
 	})
 }
@@ -273,16 +273,16 @@ func TestHeartbeatResponseIncludesGatewayURLs(t *testing.T) {
 		}
 		gw.gateway.SetURLs([]string{"wss://a:1", "wss://b:1"})
 		if got := receivedURLs(unauthenticated); got != "" {
-			t.Errorf("a stranger is told %q", got)
+			t.Errorf("URLs sent to an unauthenticated peer = %q, want none", got)
 		}
 		for _, want := range []string{"wss://a:1,wss://b:1", ""} {
 			if got := receivedURLs(c); got != want {
-				t.Errorf("told %q, want %q", got, want)
+				t.Errorf("URLs = %q, want %q", got, want)
 			}
 		}
 		gw.gateway.SetURLs([]string{"wss://b:1"})
 		if got := receivedURLs(c); got != "wss://b:1" {
-			t.Errorf("after a change: told %q", got)
+			t.Errorf("URLs after a change = %q, want wss://b:1", got)
 		}
 	})
 }
@@ -296,7 +296,7 @@ func TestGrantRequiresLeaderResponse(t *testing.T) {
 		c := gw.dialWithGrant("a")
 		c.send(&wire.Message{Type: wire.TypeStart, Ask: 2})
 		if m := c.expectMessage(wire.TypeGrant); m.Ask != 2 || leader.callCount("start") != 2 {
-			t.Fatalf("grant %+v after %d starts", m, leader.callCount("start"))
+			t.Fatalf("grant = %+v after %d start calls, want Ask 2 after 2", m, leader.callCount("start"))
 		}
 		leader.setFault(func(string) (bool, bool) { return true, false })
 		c.send(&wire.Message{Type: wire.TypeStart, Ask: 3})
@@ -307,7 +307,7 @@ func TestGrantRequiresLeaderResponse(t *testing.T) {
 		leader.withTarget(testRef, func(target *fakeTarget) { target.state = saltpeter.Started })
 		c.send(&wire.Message{Type: wire.TypeStart, Ask: 4})
 		if m := c.expectMessage(wire.TypeRefused); !m.Final {
-			t.Fatalf("refusal %+v", m)
+			t.Fatalf("rejection = %+v, want it final", m)
 		}
 	})
 }
@@ -322,20 +322,20 @@ func TestSecondWrapperIsRejected(t *testing.T) {
 		second.expectMessage(wire.TypeRuns)
 		second.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
 		if m := second.expectMessage(wire.TypeRefused); !m.Final || m.Text == "" {
-			t.Fatalf("refusal %+v", m)
+			t.Fatalf("rejection = %+v, want it final with a reason", m)
 		}
 		// The second wrapper's heartbeats must not count for the grant holder.
 		second.send(&wire.Message{Type: wire.TypeBeat, N: 1})
 		second.expectMessage(wire.TypeBeat)
 		time.Sleep(2 * time.Second)
 		if leader.heartbeatCount(testRef) != 0 {
-			t.Fatal("the loser's heartbeat counts for the winner")
+			t.Fatal("the rejected wrapper's heartbeat was counted for the target")
 		}
 		holder.send(&wire.Message{Type: wire.TypeBeat, N: 1})
 		holder.expectMessage(wire.TypeBeat)
 		time.Sleep(2 * time.Second)
 		if got := leader.heartbeatCount(testRef); got != 1 {
-			t.Fatalf("heard %d times", got)
+			t.Fatalf("got %d heartbeats, want 1", got)
 		}
 		second.sendOutput(1, "mine")
 		second.expectClosed(websocket.StatusPolicyViolation)
@@ -435,7 +435,7 @@ func TestResume(t *testing.T) {
 					return
 				}
 				if a := c.expectMessage(wire.TypeAck); a.Next != 6 {
-					t.Fatalf("ack %+v", a)
+					t.Fatalf("ack = %+v, want Next 6", a)
 				}
 			})
 		})
@@ -461,7 +461,7 @@ func TestResumeRejectsInvalidSecretLength(t *testing.T) {
 			c.expectClosed(websocket.StatusInvalidFramePayloadData)
 		}
 		if leader.callCount("resume") != 0 {
-			t.Fatal("the leader was asked")
+			t.Fatal("a resume with an invalid secret length reached the leader")
 		}
 	})
 }
@@ -475,7 +475,7 @@ func TestFailedResumesAreLimited(t *testing.T) {
 		}
 		c.expectClosed(websocket.StatusPolicyViolation)
 		if got := leader.callCount("resume"); got != 9 {
-			t.Fatalf("%d resumes", got)
+			t.Fatalf("got %d resume calls, want 9", got)
 		}
 	})
 }
@@ -495,10 +495,10 @@ func TestResumeSupersedesOlderSession(t *testing.T) {
 		second.expectAck(3)
 		gw.gateway.Kill(testRef, time.Second)
 		if m := second.expectMessage(wire.TypeKill); m.GraceMS != 1000 {
-			t.Fatalf("kill %+v", m)
+			t.Fatalf("kill = %+v, want GraceMS 1000", m)
 		}
 		if s := gw.gateway.Stats(); s.Targets != 1 || s.Sessions != 1 {
-			t.Fatalf("stats %+v", s)
+			t.Fatalf("stats = %+v, want 1 target and 1 session", s)
 		}
 	})
 }
@@ -514,11 +514,11 @@ func TestStartAfterResume(t *testing.T) {
 		m.Launch, m.Machine = testLaunch.String(), "web-1"
 		c.send(m)
 		if g := c.expectMessage(wire.TypeGrant); g.Ask != 0 {
-			t.Fatalf("grant %+v", g)
+			t.Fatalf("grant = %+v, want Ask 0", g)
 		}
 		c.send(&wire.Message{Type: wire.TypeStart, Ask: 3})
 		if g := c.expectMessage(wire.TypeGrant); g.Ask != 3 {
-			t.Fatalf("grant %+v", g)
+			t.Fatalf("grant = %+v, want Ask 3", g)
 		}
 	})
 }
@@ -541,7 +541,7 @@ func TestDeclinedAfterRejection(t *testing.T) {
 			m := c.nextMessage()
 			gotFinalAck := m.Type == wire.TypeAck && m.Ended
 			if ended != gotFinalAck || (!ended && m.Type != wire.TypeRefused) {
-				t.Fatalf("%s: %+v", wrapperName, m)
+				t.Fatalf("wrapper %s got %+v, want a final ack for a and a rejection for b", wrapperName, m)
 			}
 		}
 	})
@@ -560,12 +560,12 @@ func TestDeclinedForwardsCause(t *testing.T) {
 			c := startGateway(t, leader, nil).dialWithGrant("a")
 			c.send(&m)
 			if m := c.expectMessage(wire.TypeAck); !m.Ended {
-				t.Fatalf("ack %+v", m)
+				t.Fatalf("ack = %+v, want Ended", m)
 			}
 			leader.withTarget(testRef, func(target *fakeTarget) {
 				if target.result.Kind != saltpeter.UpdateDeclined || target.result.Cause != want ||
 					target.result.Code != m.Code {
-					t.Errorf("the record was told %+v", target.result)
+					t.Errorf("recorded result = %+v, want declined with the expected cause and code", target.result)
 				}
 			})
 		})
@@ -585,11 +585,11 @@ func TestLockedIsForwardedToLeader(t *testing.T) {
 		leader.setFault(nil)
 		c.send(&wire.Message{Type: wire.TypeLocked, Text: "held by job_0"})
 		if m := c.expectMessage(wire.TypeAck); !m.Ended {
-			t.Fatalf("ack %+v", m)
+			t.Fatalf("ack = %+v, want Ended", m)
 		}
 		if len(leader.locks) != 1 || leader.locks[0].Ref != testRef || leader.locks[0].Text != "held by job_0" ||
 			leader.locks[0].Sight.Machine != "web-1" {
-			t.Fatalf("locks %+v", leader.locks)
+			t.Fatalf("locks = %+v, want one for the target on web-1, held by job_0", leader.locks)
 		}
 		unauthenticated := gw.mustDial()
 		unauthenticated.send(&wire.Message{Type: wire.TypeLocked})
@@ -606,7 +606,7 @@ func TestKill(t *testing.T) {
 			c.expectNoMessage()
 			gw.gateway.Kill(testRef, 2*time.Second)
 			if m := c.expectMessage(wire.TypeKill); m.GraceMS != 2000 {
-				t.Fatalf("kill %+v", m)
+				t.Fatalf("kill = %+v, want GraceMS 2000", m)
 			}
 		})
 	})
@@ -620,7 +620,7 @@ func TestKill(t *testing.T) {
 			leader.setFault(func(string) (bool, bool) { gw.gateway.Kill(testRef, 0); return true, true })
 			c.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
 			if m := c.expectMessage(wire.TypeGrant); !m.Kill {
-				t.Fatalf("grant %+v", m)
+				t.Fatalf("grant = %+v, want Kill set", m)
 			}
 		})
 	})
@@ -661,12 +661,12 @@ func TestStopClosesSessions(t *testing.T) {
 			t.Fatal(err)
 		}
 		if elapsed := time.Since(start); elapsed > time.Second {
-			t.Fatalf("took %v", elapsed)
+			t.Fatalf("stopping took %v, want at most 1s", elapsed)
 		}
 		c.expectClosed(websocket.StatusGoingAway)
 		unauthenticated.expectClosed(websocket.StatusGoingAway)
 		if s := gw.gateway.Stats(); s != (Stats{}) {
-			t.Fatalf("left behind: %+v", s)
+			t.Fatalf("final stats = %+v, want all zero", s)
 		}
 	})
 }

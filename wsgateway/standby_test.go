@@ -75,13 +75,13 @@ func startWithStandby(t *testing.T, leader Leader, configure func(*Config)) (*te
 	})
 	c := gw.mustDial()
 	if !c.challenge.Waits {
-		t.Fatal("the challenge does not say that wrappers may wait")
+		t.Fatal("the challenge does not advertise standby support")
 	}
 	c.send(newWait("web-1"))
 	c.expectMessage(wire.TypeRuns)
 	synctest.Wait()
 	if count, _ := registry.counts(); count != 1 {
-		t.Fatalf("%d wait", count)
+		t.Fatalf("%d standby wrappers registered, want 1", count)
 	}
 	return gw, c, registry
 }
@@ -131,7 +131,7 @@ func TestStandbyServesManyLaunches(t *testing.T) {
 				id, run := newLaunchedRun(num)
 				leader.addTarget(run.Ref, id, "web-1")
 				if !registry.wrappers[0].Launch(id, []saltpeter.LaunchedRun{run}) {
-					t.Fatalf("launch %d is not taken", num)
+					t.Fatalf("launch %d was not accepted", num)
 				}
 			}
 			for i := range runsPerRound {
@@ -140,7 +140,7 @@ func TestStandbyServesManyLaunches(t *testing.T) {
 					m = c.nextMessage()
 				}
 				if m == nil || len(m.Runs) != 1 || m.Runs[0].Run != fmt.Sprint("job_", m.Runs[0].RunNum) {
-					t.Fatalf("%+v", m)
+					t.Fatalf("launch = %+v, want one run named after its number", m)
 				}
 				c.send(newStandbyStart(m, round*runsPerRound+i))
 			}
@@ -151,11 +151,11 @@ func TestStandbyServesManyLaunches(t *testing.T) {
 					grant = c.nextMessage()
 				}
 				if grant == nil || grant.Type != wire.TypeGrant || grant.Ask != 1 {
-					t.Fatalf("%+v", grant)
+					t.Fatalf("message = %+v, want a grant with Ask 1", grant)
 				}
 			}
 			if elapsed := time.Since(start); elapsed > 150*time.Millisecond {
-				t.Errorf("%d runs were granted after %v", runsPerRound, elapsed)
+				t.Errorf("granting %d runs took %v, want at most 150ms", runsPerRound, elapsed)
 			}
 			for i := range runsPerRound {
 				c.send(&wire.Message{Type: wire.TypeResult, Run: round*runsPerRound + i, Seq: 1})
@@ -170,10 +170,10 @@ func TestStandbyServesManyLaunches(t *testing.T) {
 		}
 		synctest.Wait()
 		if s := gw.gateway.Stats(); s.Targets > 2*runsPerRound {
-			t.Errorf("%d runs that are over are still known", s.Targets)
+			t.Errorf("%d targets are still tracked, want at most two rounds' worth", s.Targets)
 		}
 		if target := leader.targets[saltpeter.TargetRef{Run: 7, Target: 1}]; target == nil || !target.done {
-			t.Errorf("%+v", target)
+			t.Errorf("target = %+v, want it done", target)
 		}
 	})
 }
@@ -204,11 +204,11 @@ func TestStandbyDuplicateRequestAfterStart(t *testing.T) {
 		c.send(&wire.Message{Type: wire.TypeResult, Run: 0, Seq: 1})
 		for m := c.nextMessage(); m != nil && !m.Ended; m = c.nextMessage() {
 			if m.Type != wire.TypeAck {
-				t.Fatalf("%+v", m)
+				t.Fatalf("message = %+v, want an ack", m)
 			}
 		}
 		if !target.done {
-			t.Error("the result is not there")
+			t.Error("the result was not recorded")
 		}
 	})
 }
@@ -222,12 +222,12 @@ func TestStandbyUnregistersOnDone(t *testing.T) {
 		c.expectMessage(wire.TypeLaunch) // the launch must precede the response to wait
 		c.expectMessage(wire.TypeRuns)
 		if count, _ := registry.counts(); count != 0 {
-			t.Errorf("%d wait", count)
+			t.Errorf("%d standby wrappers registered, want 0", count)
 		}
 		c.disconnect()
 		synctest.Wait()
 		if _, removed := registry.counts(); removed != 1 {
-			t.Errorf("parted %d times", removed)
+			t.Errorf("unregistered %d times, want 1", removed)
 		}
 	})
 }
@@ -243,11 +243,11 @@ func TestStandbyLockedWithoutStart(t *testing.T) {
 		m.Type, m.Text = wire.TypeLocked, "PID 7 has it"
 		c.send(m)
 		if a := c.expectMessage(wire.TypeAck); !a.Ended {
-			t.Errorf("%+v", a)
+			t.Errorf("ack = %+v, want Ended", a)
 		}
 		if lock := leader.locks[0]; lock.Sight.Launch != id || lock.Sight.Machine != "web-1" ||
 			lock.Sight.Remark != "" || lock.Ref != run.Ref || lock.Text != m.Text {
-			t.Errorf("%+v", lock)
+			t.Errorf("lock = %+v, want the run's launch, machine, ref and text, and no remark", lock)
 		}
 	})
 }
@@ -293,12 +293,13 @@ func TestStandbyKeyRevocation(t *testing.T) {
 				if m := client.nextMessage(); m == nil {
 					break
 				} else if m.Type != wire.TypeBeat || !m.Stay {
-					t.Fatalf("%+v", m)
+					t.Fatalf("message = %+v, want a heartbeat with Stay set", m)
 				}
 			}
 			synctest.Wait() // the gateway closes the connection before it unregisters the wrapper
 			if count, _ := registry.counts(); identity.calls < 2 || (count == 0) != tc.wantClosed {
-				t.Errorf("%v: looked %d times, %d wait", tc.err, identity.calls, count)
+				t.Errorf("error %v: %d key checks, %d registered, want at least 2, and 0 only if revoked",
+					tc.err, identity.calls, count)
 			}
 			if tc.wantClosed {
 				client.expectClosed(websocket.StatusPolicyViolation)
@@ -337,15 +338,15 @@ func TestStandbyGetsNoGrantAfterKeyDeletion(t *testing.T) {
 		fingerprint.Store("")
 		c.send(newStandbyStart(c.expectMessage(wire.TypeLaunch), 3))
 		if m := c.expectMessage(wire.TypeRefused); !m.Final || m.Run != 3 || callsBefore != 1 {
-			t.Errorf("%+v, after %d looks", m, callsBefore)
+			t.Errorf("rejection = %+v after %d key checks, want it final for run 3 after 1", m, callsBefore)
 		}
 		if launch, run := newLaunchedRun(4); registry.wrappers[0].Launch(launch, []saltpeter.LaunchedRun{run}) {
-			t.Error("a launch is handed to a machine without a key")
+			t.Error("a launch was dispatched to a machine without a key")
 		}
 		for n := 1; n <= 2; n++ {
 			c.send(&wire.Message{Type: wire.TypeResult, Run: n, Seq: 1, Cause: wire.CauseExit})
 			if m := c.expectMessage(wire.TypeAck); !m.Ended || m.Run != n {
-				t.Errorf("%+v", m)
+				t.Errorf("ack = %+v, want Ended for the run", m)
 			}
 		}
 		time.Sleep(keyRetryDelay)
@@ -361,12 +362,12 @@ func TestSilentStandbyGetsNoLaunch(t *testing.T) {
 		time.Sleep(maxStandbySilence + time.Second)
 		id, run := newLaunchedRun(1)
 		if registry.wrappers[0].Launch(id, []saltpeter.LaunchedRun{run}) {
-			t.Error("a silent wrapper was handed a launch")
+			t.Error("a launch was dispatched to a silent wrapper")
 		}
 		c.send(&wire.Message{Type: wire.TypeBeat})
 		c.expectMessage(wire.TypeBeat)
 		if !registry.wrappers[0].Launch(id, []saltpeter.LaunchedRun{run}) {
-			t.Error("it speaks again, and gets nothing")
+			t.Error("no launch was dispatched after the wrapper became active again")
 		}
 	})
 }
@@ -398,7 +399,7 @@ func TestWaitRejectsInvalidRequests(t *testing.T) {
 				configure := func(cfg *Config) { cfg.Waiters = registry }
 				client := startGateway(t, newFakeLeaderWithTarget(t), configure).mustDial()
 				if client.challenge.Waits == tc.disabled {
-					t.Error("the challenge is wrong")
+					t.Error("want the challenge to advertise standby support only if it is enabled")
 				}
 				if tc.before != nil {
 					client.send(tc.before)
@@ -412,7 +413,7 @@ func TestWaitRejectsInvalidRequests(t *testing.T) {
 				if tc.closeCode != -1 {
 					client.expectClosed(tc.closeCode)
 				} else if got := client.expectMessage(wire.TypeRefused); got.Final {
-					t.Errorf("%+v", got)
+					t.Errorf("rejection = %+v, want it not final", got)
 				}
 			})
 		})

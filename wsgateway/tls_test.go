@@ -126,7 +126,7 @@ func TestTLSAuthentication(t *testing.T) {
 	other := dial()
 	c.send(gw.newFileKeyHello(c, key, other.exporter)) // a proof relayed from another connection
 	if m := c.expectMessage(wire.TypeRefused); !m.Final {
-		t.Fatalf("refusal %+v", m)
+		t.Fatalf("rejection = %+v, want it final", m)
 	}
 	other.send(gw.newFileKeyHello(other, key, other.exporter))
 	other.expectMessage(wire.TypeRuns)
@@ -146,6 +146,6 @@ func TestTLSAuthentication(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := dialTLS(t, gw.addr, keys.PinnedClientTLS(otherRing.GatewayCAPin())); !errors.Is(err, keys.ErrPeer) {
-		t.Fatalf("another cluster's pin: %v", err)
+		t.Fatalf("dial with another cluster's pin = %v, want ErrPeer", err)
 	}
 }

@@ -30,7 +30,7 @@ func TestAckOnlyAfterCommit(t *testing.T) {
 		mustSignal(t, commit)
 		c.expectAck(2)
 		if got := leader.targets[testRef].data.String(); got != "one" {
-			t.Fatalf("record has %q", got)
+			t.Fatalf("recorded output = %q, want \"one\"", got)
 		}
 	})
 }
@@ -50,10 +50,10 @@ func TestAckFollowsLeaderResponse(t *testing.T) {
 		synctest.Wait()
 		close(commit)
 		if m := c.expectMessage(wire.TypeExpect); m.Next != 2 {
-			t.Fatalf("expect %+v", m)
+			t.Fatalf("expect message = %+v, want Next 2", m)
 		}
 		if m := c.expectMessage(wire.TypeAck); m.Next != 2 {
-			t.Fatalf("ack %+v", m)
+			t.Fatalf("ack = %+v, want Next 2", m)
 		}
 		time.Sleep(time.Second)
 		c.expectNoMessage()
@@ -86,7 +86,7 @@ func TestDeferredOutputIsRequestedAtHeartbeat(t *testing.T) {
 			time.Sleep(deferredOutputDelay)
 			c.send(&wire.Message{Type: wire.TypeBeat, N: 1})
 			if m := c.expectMessage(wire.TypeExpect); m.Next != 2 {
-				t.Fatalf("expect %+v", m)
+				t.Fatalf("expect message = %+v, want Next 2", m)
 			}
 			c.expectMessage(wire.TypeBeat)
 			c.sendOutput(2, "2")
@@ -117,7 +117,7 @@ func TestRemarkIsForwardedAfterDeferredOutput(t *testing.T) {
 		time.Sleep(time.Second)
 		leader.withTarget(testRef, func(target *fakeTarget) {
 			if len(target.remarks) != 1 || target.next != 1 {
-				t.Errorf("record %+v", target)
+				t.Errorf("target = %+v, want one remark and next = 1", target)
 			}
 		})
 	})
@@ -151,7 +151,7 @@ func TestResumeDropsPendingUpdates(t *testing.T) {
 		leader.withTarget(testRef, func(target *fakeTarget) { target.next = 1; target.data.Reset() })
 		c.send(newResume(testRef, "a"))
 		if m := c.expectMessage(wire.TypeResumed); m.Next != 1 {
-			t.Fatalf("resumed %+v", m)
+			t.Fatalf("resumed = %+v, want Next 1", m)
 		}
 		leader.setFault(nil)
 		time.Sleep(time.Second)
@@ -159,7 +159,7 @@ func TestResumeDropsPendingUpdates(t *testing.T) {
 		c.sendOutput(2, "2")
 		c.expectAck(3)
 		if got := leader.targets[testRef].data.String(); got != "12" {
-			t.Fatalf("record has %q", got)
+			t.Fatalf("recorded output = %q, want \"12\"", got)
 		}
 	})
 }
@@ -172,7 +172,7 @@ func TestGapIsNotForwarded(t *testing.T) {
 		c.expectAck(2)
 		c.sendOutput(3, "3")
 		if m := c.expectMessage(wire.TypeExpect); m.Next != 2 {
-			t.Fatalf("expect %+v", m)
+			t.Fatalf("expect message = %+v, want Next 2", m)
 		}
 		c.sendOutput(4, "4") // simulates a frame that was already in transit
 		c.send(&wire.Message{Type: wire.TypeResult, Seq: 5})
@@ -185,7 +185,7 @@ func TestGapIsNotForwarded(t *testing.T) {
 		}
 		c.expectAck(5)
 		if target := leader.targets[testRef]; target.data.String() != "1234" || target.done {
-			t.Fatalf("record %+v", target)
+			t.Fatalf("target = %+v, want output \"1234\" and not done", target)
 		}
 	})
 }
@@ -200,7 +200,7 @@ func TestDuplicateUpdateIsAckedAgain(t *testing.T) {
 		c.sendOutput(1, "1")
 		c.expectAck(3)
 		if got := leader.targets[testRef].data.String(); got != "12" {
-			t.Fatalf("record has %q", got)
+			t.Fatalf("recorded output = %q, want \"12\"", got)
 		}
 	})
 }
@@ -214,7 +214,7 @@ func TestSkipOverlappingCommittedUpdates(t *testing.T) {
 		c.expectAck(3)
 		c.sendFrame(wire.Frame{Kind: wire.FrameSkip, Seq: 2, Covers: 4, Skipped: 10})
 		if m := c.expectMessage(wire.TypeExpect); m.Next != 3 {
-			t.Fatalf("expect %+v", m)
+			t.Fatalf("expect message = %+v, want Next 3", m)
 		}
 		c.sendFrame(wire.Frame{Kind: wire.FrameSkip, Seq: 3, Covers: 3, Skipped: 10})
 		c.expectAck(6)
@@ -234,7 +234,7 @@ func TestExpectAfterStateRollback(t *testing.T) {
 		leader.setAllowGaps(true)
 		c.sendOutput(3, "3")
 		if m := c.expectMessage(wire.TypeExpect); m.Next != 1 {
-			t.Fatalf("expect %+v", m)
+			t.Fatalf("expect message = %+v, want Next 1", m)
 		}
 		c.expectMessage(wire.TypeAck)
 		leader.setAllowGaps(false)
@@ -242,7 +242,7 @@ func TestExpectAfterStateRollback(t *testing.T) {
 		c.sendOutput(3, "3")
 		c.expectAck(4)
 		if target := leader.targets[testRef]; target.data.String() != "3" || target.skipped != 2 {
-			t.Fatalf("record %+v", target)
+			t.Fatalf("target = %+v, want output \"3\" and 2 skipped bytes", target)
 		}
 	})
 }
@@ -254,7 +254,7 @@ func TestUpdatesForUnknownRunAreRejected(t *testing.T) {
 		leader.withTarget(testRef, func(target *fakeTarget) { target.deleted = true })
 		c.sendOutput(1, "1")
 		if m := c.expectMessage(wire.TypeRefused); m.Final || m.Text != "unknown run" {
-			t.Fatalf("refused %+v", m)
+			t.Fatalf("rejection = %+v, want a non-final \"unknown run\"", m)
 		}
 		c.sendOutput(2, "2") // a frame that was already in transit is not a violation
 		c.expectNoMessage()
@@ -262,11 +262,11 @@ func TestUpdatesForUnknownRunAreRejected(t *testing.T) {
 		c.expectMessage(wire.TypeBeat)
 		time.Sleep(time.Second)
 		if leader.heartbeatCount(testRef) != 0 {
-			t.Fatal("a session whose updates are refused counts as a sign of the winner")
+			t.Fatal("a session with rejected updates was counted as a heartbeat for the target")
 		}
 		c.send(newResume(testRef, "a"))
 		if m := c.expectMessage(wire.TypeResumed); m.State != "unknown" {
-			t.Fatalf("resumed %+v", m)
+			t.Fatalf("resumed = %+v, want state unknown", m)
 		}
 	})
 }
@@ -304,7 +304,7 @@ func TestUpdatesRequireGrant(t *testing.T) {
 				c.send(m)
 				c.expectClosed(websocket.StatusPolicyViolation)
 				if leader.callCount("report") != 0 {
-					t.Fatal("reported")
+					t.Fatal("an update without a grant reached the leader")
 				}
 			})
 		})
@@ -353,7 +353,7 @@ func TestMalformedMessageClosesSession(t *testing.T) {
 				_ = c.ws.Write(t.Context(), tc.kind, tc.payload)
 				c.expectClosed(tc.code)
 				if leader.callCount("report") != 0 {
-					t.Fatal("reported")
+					t.Fatal("a malformed message reached the leader")
 				}
 			})
 		})
@@ -382,7 +382,7 @@ func TestOneReportCallPerTarget(t *testing.T) {
 		time.Sleep(time.Second)
 		select {
 		case <-entered:
-			t.Fatal("a second call with the same target")
+			t.Fatal("a second concurrent Report call was made for the same target")
 		default:
 		}
 		mustSignal(t, release)
@@ -390,7 +390,7 @@ func TestOneReportCallPerTarget(t *testing.T) {
 		mustSignal(t, release)
 		c.expectAck(2)
 		if a := c.expectMessage(wire.TypeAck); a.Next != 4 {
-			t.Fatalf("the two that waited are acked one by one: %+v", a)
+			t.Fatalf("ack = %+v, want Next 4, covering both queued updates", a)
 		}
 	})
 }

@@ -77,10 +77,10 @@ func TestClientFailsOverToNextAddress(t *testing.T) {
 	c := newClient(t, unusedAddr(t), startServer(t, n, nil))
 	status, err := c.Status(t.Context())
 	if err != nil || status.Value.Node.Name != "sp-1" {
-		t.Fatalf("status = %+v, %v", status.Value.Node, err)
+		t.Fatalf("Status().Node = %+v, %v, want sp-1", status.Value.Node, err)
 	}
 	if _, err := c.Start(t.Context(), client.Start{Job: "backup_databases"}); err != nil {
-		t.Errorf("start without a key, the first address dead: %v", err)
+		t.Errorf("Start without a key did not fail over to the next address: %v", err)
 	}
 }
 
@@ -93,7 +93,7 @@ func TestRestoreSnapshotFailsOverToNextAddress(t *testing.T) {
 	got, err := newClient(t, unusedAddr(t), node.URL).RestoreSnapshot(t.Context(), strings.NewReader("whole"),
 		false, false)
 	if err != nil || got.Value.Cluster != "whole" {
-		t.Errorf("the second node received %q, %v", got.Value.Cluster, err)
+		t.Errorf("the second node received %q, %v, want the whole snapshot", got.Value.Cluster, err)
 	}
 }
 
@@ -105,7 +105,7 @@ func TestRequestDoesNotEscapeHTML(t *testing.T) {
 	start := client.Start{Job: "load", Parameters: map[string]string{"A": value, "B": value}}
 	_, err := newClient(t, startServer(t, n, nil)).Start(t.Context(), start)
 	if !strings.Contains(fmt.Sprint(err), "parameters has 1200015 bytes when <") {
-		t.Errorf("got %v", err)
+		t.Errorf("error = %v, want one that reports the size of the parameters", err)
 	}
 }
 
@@ -116,24 +116,24 @@ func TestStaleReadsWithoutLeader(t *testing.T) {
 	var calls atomic.Int64
 	addr := startServer(t, n, interceptFirst(&calls, 0, nil))
 	if _, err := newClient(t, addr).Jobs(t.Context(), nil, 0); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
-		t.Errorf("who does not take them: %v", err)
+		t.Errorf("error without stale reads = %v, want CodeNoLeader", err)
 	}
 	// Two of the three nodes are down.
 	c := newClientWithConfig(t, client.Config{Stale: true}, unusedAddr(t), addr, unusedAddr(t))
 	run := "backup_databases_1795399500"
 	if jobs, err := c.Jobs(t.Context(), nil, 0); err != nil || len(jobs.Items) != 3 || !c.Stale() {
-		t.Errorf("%d jobs, stale %v, %v", len(jobs.Items), c.Stale(), err)
+		t.Errorf("got %d jobs, stale %v, error %v, want 3 stale jobs", len(jobs.Items), c.Stale(), err)
 	}
 	before := calls.Load()
 	if _, err := c.Run(t.Context(), run); err != nil || calls.Load() != before+1 {
-		t.Errorf("the next read took %d requests: %v", calls.Load()-before, err)
+		t.Errorf("the next read made %d requests, error %v, want 1 request", calls.Load()-before, err)
 	}
 	if _, _, err := c.WaitRun(t.Context(), run, "", 0); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
-		t.Errorf("a run that is followed: %v", err)
+		t.Errorf("WaitRun error = %v, want CodeNoLeader", err)
 	}
 	n.InjectError(nil)
 	if _, _, err := c.WaitRun(t.Context(), run, "", 0); err != nil || c.Stale() {
-		t.Errorf("with a leader again: stale %v, %v", c.Stale(), err)
+		t.Errorf("with a leader again: stale = %v, error %v, want a fresh read", c.Stale(), err)
 	}
 }
 
@@ -148,10 +148,10 @@ func TestSaveSnapshotIsStaleOnlyOnRequest(t *testing.T) {
 	defer srv.Close()
 	c := newClientWithConfig(t, client.Config{Stale: true}, srv.URL)
 	if err := c.SaveSnapshot(t.Context(), io.Discard, false, false); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
-		t.Errorf("unasked: %v", err)
+		t.Errorf("SaveSnapshot without stale = %v, want CodeNoLeader", err)
 	}
 	if err := c.SaveSnapshot(t.Context(), io.Discard, false, true); err != nil {
-		t.Errorf("asked for: %v", err)
+		t.Errorf("SaveSnapshot with stale = %v, want nil", err)
 	}
 }
 
@@ -160,7 +160,7 @@ func TestUnreachableErrorNamesAddress(t *testing.T) {
 	_, err := newClient(t, addr).Status(t.Context())
 	e, ok := errors.AsType[*saltpeter.Error](err)
 	if !ok || e.Code != saltpeter.CodeUnavailable || !strings.Contains(e.Hint, addr) {
-		t.Errorf("error = %#v", err)
+		t.Errorf("error = %#v, want CodeUnavailable with the address in the hint", err)
 	}
 }
 
@@ -181,7 +181,7 @@ func TestSocketPermissionDeniedIsForbidden(t *testing.T) {
 		defer syscall.Setreuid(-1, 0)
 	}
 	if _, err := newClient(t, "unix://"+path).Status(t.Context()); saltpeter.CodeOf(err) != saltpeter.CodeForbidden {
-		t.Errorf("error = %v", err)
+		t.Errorf("error = %v, want CodeForbidden", err)
 	}
 }
 
@@ -295,7 +295,7 @@ func TestRetryPolicy(t *testing.T) {
 				t.Errorf("error = %v, want %s", err, test.code)
 			}
 			if calls.Load() != test.calls {
-				t.Errorf("asked %d times, want %d", calls.Load(), test.calls)
+				t.Errorf("got %d requests, want %d", calls.Load(), test.calls)
 			}
 		})
 	}
@@ -330,12 +330,13 @@ func TestNodeSpecificRequestsDoNotFailOver(t *testing.T) {
 			"leave": func(c *client.Client) error { _, err := c.LeaveCluster(t.Context(), false); return err },
 		} {
 			if err := call(newClient(t, addr, next)); err == nil || second.Load() != 0 {
-				t.Errorf("%s at %s: %v, the next node was asked %d times", name, addr, err, second.Load())
+				t.Errorf("%s at %s: error %v, %d requests to the next node, want an error and none",
+					name, addr, err, second.Load())
 			}
 		}
 	}
 	if first.Load() != 4 {
-		t.Errorf("the node that it is about was asked %d times", first.Load())
+		t.Errorf("the addressed node got %d requests, want 4", first.Load())
 	}
 }
 
@@ -391,7 +392,7 @@ func TestOutputResumesBrokenStream(t *testing.T) {
 			t.Errorf("follow %v: %d bytes that differ from the %d written", follow, got.Len(), len(want))
 		}
 		if calls.Load() < 4 {
-			t.Errorf("follow %v: only %d streams: nothing was cut", follow, calls.Load())
+			t.Errorf("follow %v: got %d streams, want at least 4", follow, calls.Load())
 		}
 	}
 }
@@ -415,7 +416,8 @@ func TestPiecesResumesBrokenStream(t *testing.T) {
 		return nil
 	})
 	if err != nil || got.String() != want || calls.Load() < 4 {
-		t.Errorf("%d bytes of %d after %d streams, %v", got.Len(), len(want), calls.Load(), err)
+		t.Errorf("got %d of %d bytes in %d streams, error %v, want all in at least 4 streams",
+			got.Len(), len(want), calls.Load(), err)
 	}
 }
 
@@ -429,7 +431,7 @@ func TestOutputStopsOnWriteError(t *testing.T) {
 	c := newClient(t, startServer(t, n, interceptFirst(&calls, 0, nil)))
 	err := c.Output(t.Context(), "backup_databases_1795399500", "db07", 0, true, failingWriter{})
 	if err == nil || !strings.Contains(err.Error(), "no space left") || calls.Load() != 1 {
-		t.Errorf("error %v after %d requests", err, calls.Load())
+		t.Errorf("error = %v after %d requests, want the write error after 1", err, calls.Load())
 	}
 }
 
@@ -442,11 +444,12 @@ func TestListFetchesAllPages(t *testing.T) {
 	c := newClient(t, startServer(t, n, nil))
 	all, err := c.Runs(t.Context(), url.Values{"job": {"j"}}, 0)
 	if err != nil || len(all.Items) != 2500 || len(all.Raw) != 2500 || all.Next != "" {
-		t.Errorf("%d items, next %q, %v", len(all.Items), all.Next, err)
+		t.Errorf("got %d items, next %q, error %v, want 2500 and no cursor", len(all.Items), all.Next, err)
 	}
 	limited, err := c.Runs(t.Context(), nil, 1200)
 	if err != nil || len(limited.Items) != 1200 || limited.Next == "" || limited.Items[1199].Num != 1301 {
-		t.Errorf("%d items, next %q, %v", len(limited.Items), limited.Next, err)
+		t.Errorf("got %d items, next %q, error %v, want the first 1200 and a cursor",
+			len(limited.Items), limited.Next, err)
 	}
 }
 

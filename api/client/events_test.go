@@ -36,7 +36,7 @@ func TestEventsResumesAndReportsGap(t *testing.T) {
 			return nil
 		})
 		if want := []string{"b", "c", "gap", "d"}; !errors.Is(err, stopErr) || !slices.Equal(got, want) {
-			t.Errorf("%v, %v, want %v", got, err, want)
+			t.Errorf("events = %v, error %v, want %v", got, err, want)
 		}
 	})
 }
@@ -58,7 +58,7 @@ func TestEventsResumesBeforeFirstEvent(t *testing.T) {
 			return stopErr
 		})
 		if !errors.Is(err, stopErr) || got != "missed" {
-			t.Errorf("%q, %v", got, err)
+			t.Errorf("first event is for run %q, error %v, want the missed event", got, err)
 		}
 	})
 }
@@ -72,12 +72,12 @@ func TestEventsReturnsAtEndOfFeedUnlessFollowing(t *testing.T) {
 			func(e client.StreamEvent) error {
 				seen++
 				if e.Event.Job != "j" {
-					t.Errorf("got %+v", e.Event)
+					t.Errorf("event = %+v, want job j", e.Event)
 				}
 				return nil
 			})
 		if err != nil || seen != 1 {
-			t.Errorf("%d events, %v", seen, err)
+			t.Errorf("got %d events, error %v, want 1 event", seen, err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -85,7 +85,7 @@ func TestEventsReturnsAtEndOfFeedUnlessFollowing(t *testing.T) {
 			return errors.New("there is nothing new")
 		})
 		if saltpeter.CodeOf(err) != saltpeter.CodeTimeout {
-			t.Errorf("followed without events: %v", err)
+			t.Errorf("following an idle feed: error = %v, want CodeTimeout", err)
 		}
 	})
 }
@@ -106,7 +106,8 @@ func TestEventsTimesOutWithoutNode(t *testing.T) {
 			}
 			if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || elapsed > maxElapsed ||
 				(follow && (errorCount == 0 || elapsed < 2*time.Minute)) {
-				t.Errorf("follow %v: %v after %v, told %d times", follow, err, elapsed, errorCount)
+				t.Errorf("follow %v: error %v after %v, %d errors reported, want CodeUnavailable on time",
+					follow, err, elapsed, errorCount)
 			}
 		}
 	})

@@ -26,6 +26,6 @@ func TestStreamLimitsEventOfManyLines(t *testing.T) {
 	defer c.Close()
 	_, err = c.streamEvents(t.Context(), "events", nil, false, func(sseEvent) error { return nil })
 	if !errors.Is(err, bufio.ErrTooLong) {
-		t.Errorf("got %v", err)
+		t.Errorf("error = %v, want bufio.ErrTooLong", err)
 	}
 }

@@ -45,10 +45,11 @@ func TestSearchResumesBrokenStream(t *testing.T) {
 			})
 		if err != nil || !slices.Equal(got, want) || end.Complete != (limit == 0) ||
 			(end.NextCursor == "") != (limit == 0) {
-			t.Errorf("at most %d: runs %v, %+v, %v", limit, got, end, err)
+			t.Errorf("limit %d: runs %v, end %+v, error %v, want each run once and a matching end",
+				limit, got, end, err)
 		}
 		if !end.Missing.AtLeast {
-			t.Errorf("at most %d: the count of missing output is reported as exact", limit)
+			t.Errorf("limit %d: the count of missing output is reported as exact", limit)
 		}
 	}
 }

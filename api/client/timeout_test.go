@@ -174,7 +174,7 @@ func TestServerKeepsIdleStreamsOpen(t *testing.T) {
 		time.AfterFunc(3*time.Hour, func() { n.FinishTarget(1, 0, saltpeter.OK, 0) })
 		got, err := io.ReadAll(resp.Body)
 		if err != nil || string(got) != "a" || resp.Trailer.Get("X-Saltpeter-Output-Final") != "true" {
-			t.Errorf("got %q, trailer %v, %v", got, resp.Trailer, err)
+			t.Errorf("got %q, trailer %v, error %v, want \"a\" and a final trailer", got, resp.Trailer, err)
 		}
 	})
 }
@@ -188,17 +188,17 @@ func TestClientFailsOverFromFrozenNode(t *testing.T) {
 			t.Errorf("status: %v", err)
 		}
 		if elapsed := time.Since(before); elapsed < 9*time.Second || elapsed > 12*time.Second {
-			t.Errorf("the other node was asked after %v", elapsed)
+			t.Errorf("failed over after %v, want 9s to 12s", elapsed)
 		}
 		before = time.Now()
 		if _, err := c.Status(t.Context()); err != nil || time.Since(before) > time.Second {
-			t.Errorf("the node that answered was not asked first: %v, %v", time.Since(before), err)
+			t.Errorf("second Status returned after %v, error %v, want success within 1s", time.Since(before), err)
 		}
 		fakeNet.frozen["b:1"] = true
 		c.Close()
 		_, err := c.Start(t.Context(), client.Start{Job: "j"})
 		if saltpeter.CodeOf(err) != saltpeter.CodeTimeout || len(n.Actors()) != 0 {
-			t.Errorf("start on frozen nodes: %v", err)
+			t.Errorf("Start on frozen nodes = %v, want CodeTimeout and no write", err)
 		}
 	})
 }
@@ -222,7 +222,7 @@ func TestSaveSnapshotTimesOutOnFrozenNode(t *testing.T) {
 		start := time.Now()
 		err := c.SaveSnapshot(t.Context(), io.Discard, false, false)
 		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || time.Since(start) > 2*time.Minute {
-			t.Errorf("%v after %v", err, time.Since(start))
+			t.Errorf("error = %v after %v, want CodeUnavailable within 2m", err, time.Since(start))
 		}
 	})
 }
@@ -236,17 +236,17 @@ func TestWaitRunOutlastsResponseTimeout(t *testing.T) {
 		before := time.Now()
 		_, same, err := c.WaitRun(t.Context(), runID, tag, 30*time.Second)
 		if err != nil || same != tag || time.Since(before) != 30*time.Second {
-			t.Errorf("nothing changed: %v after %v", err, time.Since(before))
+			t.Errorf("unchanged run: error %v after %v, want the same tag after 30s", err, time.Since(before))
 		}
 		time.AfterFunc(20*time.Second, func() { n.FinishTarget(1, 0, saltpeter.OK, 0) })
 		a, changed, err := c.WaitRun(t.Context(), runID, tag, 30*time.Second)
 		if err != nil || changed == tag || a.Value.State != "ok" {
-			t.Errorf("changed: %+v, %v", a.Value, err)
+			t.Errorf("changed run = %+v, %v, want state ok and a new tag", a.Value, err)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)
 		if _, _, err := c.WaitRun(ctx, runID, changed, 30*time.Second); !errors.Is(err, context.Canceled) {
-			t.Errorf("canceled: %v", err)
+			t.Errorf("WaitRun error = %v, want context.Canceled", err)
 		}
 	})
 }
@@ -268,7 +268,7 @@ func TestShutdownLetsRequestsFinish(t *testing.T) {
 		time.AfterFunc(time.Second, stop)
 		resp, err := (&http.Client{Transport: tr}).Get("http://a/api/v1/jobs")
 		if err != nil || resp.StatusCode != 200 {
-			t.Errorf("request in progress: %v, %v", resp, err)
+			t.Errorf("in-flight request = %v, %v, want status 200", resp, err)
 		} else {
 			resp.Body.Close()
 		}

@@ -161,7 +161,8 @@ func TestIncrementalUpdateMatchesRebuild(t *testing.T) {
 				}
 			}
 			if len(got.Fleet) != len(want.Fleet) {
-				t.Fatalf("%v, want %v", slices.Collect(maps.Keys(got.Fleet)), slices.Collect(maps.Keys(want.Fleet)))
+				t.Fatalf("machines = %v, want %v",
+					slices.Collect(maps.Keys(got.Fleet)), slices.Collect(maps.Keys(want.Fleet)))
 			}
 		}
 	}
@@ -175,15 +176,16 @@ func TestIndexDropsMachinesOfDeletedRuns(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 1))
 	tracker.Record(1, []uint64{r.mutateRandomRun(rnd, baseMillis)}, false)
 	if n := len(mustReadIndex(t, x, r, baseMillis).Fleet); n == 0 {
-		t.Fatal("no machine")
+		t.Fatal("the index has no machines before the deletion")
 	}
 	r.runs[0] = nil
 	if n := len(mustReadIndex(t, x, r, baseMillis).Fleet); n != 0 {
-		t.Errorf("%d machines of no run", n)
+		t.Errorf("got %d machines after their runs were deleted, want 0", n)
 	}
 	if n := len(mustReadIndex(t, x, r, baseMillis+61*60_000).Minutes); n != MinutesBack+1 || len(x.minutes.runs) != 0 ||
 		len(x.minutes.counts) != 0 {
-		t.Errorf("an hour later there are %d marks in %d minutes", len(x.minutes.runs), len(x.minutes.counts))
+		t.Errorf("after an hour: %d runs in %d minutes, want none and a full range of minutes",
+			len(x.minutes.runs), len(x.minutes.counts))
 	}
 }
 
@@ -205,14 +207,14 @@ func TestFleetLoadsHistoryInSteps(t *testing.T) {
 	}
 	x := New(nil, func(context.Context) (View, error) { return r, nil })
 	if err := x.Fleet(t.Context(), 0, func(*Machine) {}); err != nil || len(x.fleet) != 1 {
-		t.Fatalf("the first step finds %d machines (%v)", len(x.fleet), err)
+		t.Fatalf("the first step loaded %d machines, error %v, want 1", len(x.fleet), err)
 	}
 	if more, last := x.loadNextHistoryBatch(t.Context()), x.loadNextHistoryBatch(t.Context()); !more || last {
-		t.Errorf("more is left after the second step: %t, after the third: %t", more, last)
+		t.Errorf("more history after step 2 = %t, after step 3 = %t, want true, false", more, last)
 	}
 	if busy := x.fleet["busy"]; x.fleet["rare"] == nil || len(busy.Failed) != 1 || len(busy.Results) != maxRecent ||
 		busy.lastRunNumber() != 2*perStep+1 {
-		t.Errorf("rare is %+v, busy is %+v", x.fleet["rare"], busy)
+		t.Errorf("rare = %+v, busy = %+v, want both loaded from the whole history", x.fleet["rare"], busy)
 	}
 }
 
@@ -225,6 +227,6 @@ func TestSummarizeJobLimitsStreak(t *testing.T) {
 		})
 	}
 	if j := summarizeJob(r, "j"); j.InARow != MaxInARow || len(j.Recent) != maxRecent || j.Usual != 0 {
-		t.Errorf("%d in a row, %d recent", j.InARow, len(j.Recent))
+		t.Errorf("InARow = %d, %d recent runs, want MaxInARow, maxRecent and Usual 0", j.InARow, len(j.Recent))
 	}
 }

@@ -34,12 +34,12 @@ func newNodeWithTokens(t *testing.T) (*apitest.Node, map[string]string) {
 		var created api.Token
 		if err := json.Unmarshal(mustReadBody(t, resp), &created); err != nil || resp.StatusCode != 201 ||
 			!api.IsSecret(created.Secret) {
-			t.Fatalf("%d %+v %v", resp.StatusCode, created, err)
+			t.Fatalf("create token: status %d, %+v, %v, want 201 and a secret", resp.StatusCode, created, err)
 		}
 		tokens[name] = created.Secret
 	}
 	if resp := doRequest(h, "DELETE", "/api/v1/tokens/revoked", ""); resp.StatusCode != 200 {
-		t.Fatalf("revoke: %d", resp.StatusCode)
+		t.Fatalf("revoke token: status = %d, want 200", resp.StatusCode)
 	}
 	tokens["expired"] = "sp_" + strings.Repeat("b", 48)
 	expired := saltpeter.Token{
@@ -150,7 +150,8 @@ func TestAccessMatrix(t *testing.T) {
 				assertRejection(t, resp, want, cred, minRole, len(n.Actors()) > before)
 				if actors := n.Actors(); len(actors) > before && mode.name == "network" &&
 					(actors[before].Name != cred || actors[before].Origin == "" || actors[before].Request != "req-1") {
-					t.Errorf("%q, %s: written by %+v", cred, route.request, actors[before])
+					t.Errorf("%q, %s: actor = %+v, want the token name, origin and request ID",
+						cred, route.request, actors[before])
 				}
 			}
 		}
@@ -166,7 +167,7 @@ func assertRejection(t *testing.T, resp *http.Response, status int, cred, minRol
 	}
 	p, challenge := mustReadProblem(t, resp), resp.Header.Get("WWW-Authenticate")
 	if wrote || !strings.HasSuffix(p.Hint, "spctl token create NAME --role "+minRole) {
-		t.Errorf("%q: wrote %t, %+v", cred, wrote, p)
+		t.Errorf("%q: wrote = %t, problem %+v, want no write and a hint with the role", cred, wrote, p)
 	}
 	wantDetail := map[string]string{
 		"":         "none was given",
@@ -177,7 +178,7 @@ func assertRejection(t *testing.T, resp *http.Response, status int, cred, minRol
 		"expired":  "token expired expired at 2026",
 	}[cred]
 	if !strings.Contains(p.Detail, wantDetail) {
-		t.Errorf("%q: %q", cred, p.Detail)
+		t.Errorf("%q: detail %q lacks the reason for the rejection", cred, p.Detail)
 	}
 	wantChallenge := map[bool]string{
 		true: `Bearer realm="saltpeter"`, false: `Bearer realm="saltpeter", error="invalid_token"`,
@@ -186,7 +187,7 @@ func assertRejection(t *testing.T, resp *http.Response, status int, cred, minRol
 		wantChallenge = ""
 	}
 	if challenge != wantChallenge {
-		t.Errorf("%q: WWW-Authenticate %q", cred, challenge)
+		t.Errorf("%q: unexpected WWW-Authenticate header %q", cred, challenge)
 	}
 }
 
@@ -205,7 +206,7 @@ func TestAuthorizationHeaders(t *testing.T) {
 	} {
 		resp := doRequest(h, "GET", "/api/v1/jobs", "", "Authorization: "+test.header)
 		if resp.StatusCode != test.status {
-			t.Errorf("%.80q: %d", test.header, resp.StatusCode)
+			t.Errorf("header %.80q: unexpected status %d", test.header, resp.StatusCode)
 		}
 	}
 	r := httptest.NewRequest("GET", "/api/v1/jobs", nil)
@@ -213,7 +214,7 @@ func TestAuthorizationHeaders(t *testing.T) {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, r)
 	if w.Code != 401 {
-		t.Errorf("two headers: %d", w.Code)
+		t.Errorf("two Authorization headers: status = %d, want 401", w.Code)
 	}
 }
 
@@ -241,7 +242,7 @@ func FuzzAuthorization(f *testing.F) {
 		fields := strings.Fields(header)
 		want := len(fields) == 2 && strings.EqualFold(fields[0], "bearer") && fields[1] == good
 		if got := w.Code == 200; got != want && (got || !strings.ContainsAny(header, "\t\n\v\f\r\u0085\u00a0")) {
-			t.Fatalf("%q: %d", header, w.Code)
+			t.Fatalf("header %q: status = %d, want 200 only for the valid bearer token", header, w.Code)
 		}
 	})
 }
@@ -263,7 +264,7 @@ func TestAccessWithoutLeader(t *testing.T) {
 		method, path, _ := strings.Cut(test.request, " ")
 		resp := doRequest(h, method, path, "", "Authorization: Bearer "+tokens[test.cred])
 		if resp.StatusCode != test.status {
-			t.Errorf("%+v: %d %s", test, resp.StatusCode, mustReadBody(t, resp))
+			t.Errorf("%+v: unexpected status %d: %s", test, resp.StatusCode, mustReadBody(t, resp))
 		}
 	}
 }
@@ -282,7 +283,7 @@ func TestRateLimits(t *testing.T) {
 	if p := mustReadProblem(t, resp); code != 429 || tries < 10 || p.Code != saltpeter.CodeTooMany ||
 		!strings.Contains(p.Detail, "too many tokens from this address were refused") ||
 		resp.Header.Get("Retry-After") == "0" {
-		t.Errorf("%d after %d tries, %+v", code, tries, p)
+		t.Errorf("status %d after %d tries, %+v, want 429 after at least 10 bad tokens", code, tries, p)
 	}
 	n.InjectError(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader answered in time"))
 	for code, tries = 503, 0; code == 503 && tries < 20; tries++ { // the limiter may have refilled in the meantime
@@ -290,11 +291,11 @@ func TestRateLimits(t *testing.T) {
 	}
 	n.InjectError(nil)
 	if code != 429 {
-		t.Errorf("the leader is still asked about guesses: %d", code)
+		t.Errorf("bad token without a leader: status = %d, want 429", code)
 	}
 	resp = doRequest(h, "GET", "/api/v1/jobs", "", "Authorization: Bearer "+tokens["viewer"])
 	if resp.StatusCode != 200 {
-		t.Errorf("a good token from that address: %d", resp.StatusCode)
+		t.Errorf("valid token from the limited address: status = %d, want 200", resp.StatusCode)
 	}
 	post := func(cred string) *http.Response {
 		return doRequest(h, "POST", "/api/v1/runs/nothing/kill", "", "Authorization: Bearer "+tokens[cred])
@@ -306,14 +307,14 @@ func TestRateLimits(t *testing.T) {
 	}
 	if p := mustReadProblem(t, resp); code != 429 || tries < 2500 ||
 		!strings.Contains(p.Detail, "operator makes more than 500 changes a second") {
-		t.Errorf("%d after %d changes, %+v", code, tries, p)
+		t.Errorf("status %d after %d changes, %+v, want 429 after at least 2500", code, tries, p)
 	}
 	if resp := post("admin"); resp.StatusCode != 404 {
-		t.Errorf("another token: %d", resp.StatusCode)
+		t.Errorf("change with another token: status = %d, want 404", resp.StatusCode)
 	}
 	resp = doRequest(h, "GET", "/api/v1/jobs", "", "Authorization: Bearer "+tokens["operator"])
 	if resp.StatusCode != 200 {
-		t.Errorf("a read by the busy token: %d", resp.StatusCode)
+		t.Errorf("read with the limited token: status = %d, want 200", resp.StatusCode)
 	}
 }
 
@@ -339,7 +340,7 @@ func TestRevocationEndsStreams(t *testing.T) {
 	// Read to the end. If the stream stays open, the test times out.
 	mustReadBody(t, resp)
 	if got := resp.Trailer.Get("X-Saltpeter-Output-Final"); got != "false" {
-		t.Errorf("trailer %q", got)
+		t.Errorf("final trailer = %q, want false", got)
 	}
 }
 
@@ -358,10 +359,10 @@ func TestLoopbackRejectsForeignHost(t *testing.T) {
 		return w.Code
 	}
 	if got := statusFor("evil.example:8888", tokens["viewer"]); got != 200 {
-		t.Errorf("with a token: %d", got)
+		t.Errorf("foreign host with a token: status = %d, want 200", got)
 	}
 	if got := statusFor("evil.example:8888", ""); got != 401 {
-		t.Errorf("without a token: %d", got)
+		t.Errorf("foreign host without a token: status = %d, want 401", got)
 	}
 	for _, allowAnonymous := range []func(s *saltpeter.Settings){
 		func(s *saltpeter.Settings) { s.APIRead = "open" }, func(s *saltpeter.Settings) { s.Auth = "none" },
@@ -380,7 +381,7 @@ func TestLoopbackRejectsForeignHost(t *testing.T) {
 			"localhost.evil.example:8888": 403,
 		} {
 			if got := statusFor(host, ""); got != want {
-				t.Errorf("%s: %d, want %d", host, got, want)
+				t.Errorf("host %s: status = %d, want %d", host, got, want)
 			}
 		}
 	}
@@ -404,7 +405,7 @@ func TestCrossOriginRequests(t *testing.T) {
 	} {
 		resp := doRequest(h, "POST", "/api/v1/jobs/backup_databases/runs", "{}", test.header)
 		if resp.StatusCode != test.status {
-			t.Errorf("%s: %d", test.header, resp.StatusCode)
+			t.Errorf("%s: unexpected status %d", test.header, resp.StatusCode)
 		}
 	}
 	// A proxy may replace Host with its own name.
@@ -420,19 +421,19 @@ func TestCrossOriginRequests(t *testing.T) {
 		resp := doRequest(h, "POST", "/api/v1/jobs/backup_databases/runs", "{}", "Origin: http://sp.example:81",
 			"X-Forwarded-Host: "+test.forwarded, "Sec-Fetch-Site: "+test.site)
 		if resp.StatusCode != test.status {
-			t.Errorf("%+v: %d", test, resp.StatusCode)
+			t.Errorf("%+v: unexpected status %d", test, resp.StatusCode)
 		}
 	}
 	rejected := doRequest(h, "POST", "/api/v1/jobs/backup_databases/runs", "{}", "Origin: http://sp.example:81")
 	if p := mustReadProblem(t, rejected); !strings.Contains(p.Hint, "proxy_set_header Host $http_host;") {
-		t.Errorf("%+v", p)
+		t.Errorf("problem = %+v, want a hint about the proxy's Host header", p)
 	}
 	for _, method := range []string{"GET", "OPTIONS"} {
 		resp := doRequest(h, method, "/api/v1/jobs", "", "Origin: https://evil.example",
 			"Access-Control-Request-Method: DELETE")
 		for name := range resp.Header {
 			if strings.HasPrefix(name, "Access-Control-") || name == "Set-Cookie" {
-				t.Errorf("%s answers %s", method, name)
+				t.Errorf("the response to %s has the header %s, want no CORS or cookie headers", method, name)
 			}
 		}
 	}
@@ -462,7 +463,7 @@ func TestSocketIdentifiesPeer(t *testing.T) {
 	var identity api.Whoami
 	if err := json.Unmarshal(mustReadBody(t, resp), &identity); err != nil || identity.Role != "admin" ||
 		identity.How != "socket" || identity.Name == "unknown user" {
-		t.Errorf("%+v, %v", identity, err)
+		t.Errorf("identity = %+v, %v, want a named admin identified by the socket", identity, err)
 	}
 	httpClient.CloseIdleConnections()
 	stop()
@@ -491,7 +492,7 @@ func TestHealthShowsReasonsOnlyToReaders(t *testing.T) {
 			resp := doRequest(h, "GET", path, "", header)
 			if text := string(mustReadBody(t, resp)); resp.StatusCode != 503 ||
 				strings.Contains(text, "/var/lib") != wantReasons || !strings.HasPrefix(text, "not ok") {
-				t.Errorf("%s, %q: %d %q", path, cred, resp.StatusCode, text)
+				t.Errorf("%s, %q: got %d %q, want 503 with reasons only for readers", path, cred, resp.StatusCode, text)
 			}
 		}
 	}
@@ -529,16 +530,16 @@ func TestStreamLimitsPerCaller(t *testing.T) {
 	}
 	for _, cred := range []string{"", "viewer", "operator"} {
 		if got := [3]int{follow(cred), follow(cred), follow(cred)}; got != [3]int{200, 200, 429} {
-			t.Errorf("%q: %v", cred, got)
+			t.Errorf("%q: statuses = %v, want [200 200 429]", cred, got)
 		}
 	}
 	for range 6 {
 		if got := follow("admin"); got != 200 {
-			t.Errorf("an admin: %d", got)
+			t.Errorf("admin stream: status = %d, want 200", got)
 		}
 	}
 	if resp := doRequest(s.Handler(server.OriginSocket), "GET", "/api/v1/snapshot", ""); resp.StatusCode != 200 {
-		t.Errorf("a backup: %d", resp.StatusCode)
+		t.Errorf("snapshot download: status = %d, want 200", resp.StatusCode)
 	}
 }
 
@@ -583,7 +584,7 @@ func TestLaggingNodeConfirmsTokensWithLeader(t *testing.T) {
 		body := map[string]string{"PUT": `{"forever":true}`}[method]
 		for token, want := range map[string]int{fresh: 200, tokens["operator"]: 401} {
 			if resp := doRequest(h, method, path, body, "Authorization: Bearer "+token); resp.StatusCode != want {
-				t.Errorf("%s: %d, want %d", request, resp.StatusCode, want)
+				t.Errorf("%s: status = %d, want %d", request, resp.StatusCode, want)
 			}
 		}
 	}
@@ -613,12 +614,12 @@ func TestWriteResponseReflectsWrite(t *testing.T) {
 		h := s.Handler(server.OriginNetwork)
 		started := doRequest(h, "PUT", "/api/v1/maintenance/all", `{"forever":true}`, operator)
 		if started.StatusCode != 200 {
-			t.Fatalf("on: %d", started.StatusCode)
+			t.Fatalf("start maintenance: status = %d, want 200", started.StatusCode)
 		}
 		resp := doRequest(h, "DELETE", "/api/v1/maintenance/all", "", operator)
 		var got api.Lifted
 		if err := json.Unmarshal(mustReadBody(t, resp), &got); err != nil || resp.StatusCode != 200 {
-			t.Fatalf("off: %d, %v", resp.StatusCode, err)
+			t.Fatalf("end maintenance: status %d, error %v, want 200", resp.StatusCode, err)
 		}
 		return got, resp
 	}
@@ -628,10 +629,12 @@ func TestWriteResponseReflectsWrite(t *testing.T) {
 	}
 	if got, resp := startAndEndWindow(n); got.Lifted != 1 || len(got.Active) != 0 ||
 		resp.Header.Get("X-Saltpeter-Index") != fmt.Sprint(v.Index()+2) {
-		t.Errorf("%+v, index %s after %d", got, resp.Header.Get("X-Saltpeter-Index"), v.Index())
+		t.Errorf("got %+v at index %s, want the window lifted at index %d + 2",
+			got, resp.Header.Get("X-Saltpeter-Index"), v.Index())
 	}
 	if got, resp := startAndEndWindow(leaderLosingNode{n}); got.Lifted != 1 ||
 		resp.Header.Get("X-Saltpeter-Index") != "" {
-		t.Errorf("without a leader: %+v, index %s", got, resp.Header.Get("X-Saltpeter-Index"))
+		t.Errorf("without a leader: got %+v, index %s, want 1 lifted and no index",
+			got, resp.Header.Get("X-Saltpeter-Index"))
 	}
 }

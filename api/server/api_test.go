@@ -68,7 +68,7 @@ func mustReadProblem(t *testing.T, resp *http.Response) api.Problem {
 		t.Fatal(err)
 	}
 	if p.Status != resp.StatusCode {
-		t.Errorf("status in the problem = %d, of the answer = %d", p.Status, resp.StatusCode)
+		t.Errorf("problem status = %d, want the response status %d", p.Status, resp.StatusCode)
 	}
 	return p
 }
@@ -197,13 +197,14 @@ func TestErrorCodesMapToStatuses(t *testing.T) {
 		}
 		if p.Code != code || p.Detail != "it went wrong" || p.Hint != "mend it" || p.Title == "" ||
 			p.RequestID != "req-1" || p.Instance != "/api/v1/jobs" {
-			t.Errorf("%s: problem %+v", code, p)
+			t.Errorf("%s: problem = %+v, want the error's fields, request ID and path", code, p)
 		}
 		if p.Retryable != (resp.Header.Get("Retry-After") != "") {
-			t.Errorf("%s: retryable %v, Retry-After %q", code, p.Retryable, resp.Header.Get("Retry-After"))
+			t.Errorf("%s: retryable = %v but Retry-After = %q, want both or neither",
+				code, p.Retryable, resp.Header.Get("Retry-After"))
 		}
 		if decoded := p.Err(); decoded.Code != code || decoded.Message != "it went wrong" || decoded.Hint != "mend it" {
-			t.Errorf("%s: came back as %+v", code, decoded)
+			t.Errorf("%s: decoded error = %+v, want the original code, message and hint", code, decoded)
 		}
 	}
 }
@@ -230,11 +231,11 @@ func TestHandlerPanicIsReported(t *testing.T) {
 	h := s.Handler(server.OriginSocket)
 	p := mustReadProblem(t, doRequest(h, "GET", "/api/v1/jobs/rotate_certs", ""))
 	if p.Code != saltpeter.CodeInternal || p.RequestID != "req-1" {
-		t.Errorf("%+v", p)
+		t.Errorf("problem = %+v, want CodeInternal with the request ID", p)
 	}
 	defer func() {
 		if got := recover(); got != http.ErrAbortHandler { // this panic aborts the connection
-			t.Errorf("a stream that breaks ends with %v", got)
+			t.Errorf("stream panicked with %v, want http.ErrAbortHandler", got)
 		}
 		for _, part := range []string{"no such thing", "no such event", "request=req-1", "level=ERROR", "api_test.go"} {
 			if !strings.Contains(log.String(), part) {
@@ -269,7 +270,8 @@ func TestTimeoutIsRetryableOnlyIfIdempotent(t *testing.T) {
 		p := mustReadProblem(t, resp)
 		if p.Code != saltpeter.CodeTimeout || p.Retryable != test.retry ||
 			(resp.Header.Get("Retry-After") != "") != test.retry || (p.Hint == api.LookFirst) == test.retry {
-			t.Errorf("%s %s %s: %+v", test.method, test.path, test.header, p)
+			t.Errorf("%s %s %s: problem = %+v, want a timeout, retryable only if idempotent",
+				test.method, test.path, test.header, p)
 		}
 	}
 }
@@ -280,7 +282,7 @@ func TestInternalErrorHidesDetails(t *testing.T) {
 	resp := doRequest(newServer(t, n).Handler(server.OriginNetwork), "GET", "/api/v1/jobs", "")
 	raw := mustReadBody(t, resp)
 	if resp.StatusCode != 500 || bytes.Contains(raw, []byte("secret")) {
-		t.Errorf("answer %d %s", resp.StatusCode, raw)
+		t.Errorf("response = %d %s, want 500 without the error's details", resp.StatusCode, raw)
 	}
 }
 
@@ -364,7 +366,7 @@ func TestInvalidRequests(t *testing.T) {
 				test.method, test.path, test.body, resp.StatusCode, p.Detail, p.Errors, test.status, test.wantDetail)
 		}
 		if (test.method == "GET" || test.status == 400) && len(n.Actors()) > 0 {
-			t.Errorf("%s %s wrote something", test.method, test.path)
+			t.Errorf("%s %s was rejected but made a write", test.method, test.path)
 		}
 	}
 }
@@ -373,19 +375,19 @@ func TestHTTPMethodsAndContentTypes(t *testing.T) {
 	h := newServer(t, apitest.SampleNode()).Handler(server.OriginNetwork)
 	resp := doRequest(h, "OPTIONS", "/api/v1/maintenance/all", "")
 	if got := resp.Header.Get("Allow"); resp.StatusCode != 204 || got != "DELETE, GET, HEAD, OPTIONS, PUT" {
-		t.Errorf("OPTIONS: %d, Allow %q", resp.StatusCode, got)
+		t.Errorf("OPTIONS: status %d, Allow %q, want 204 and all five methods", resp.StatusCode, got)
 	}
 	if resp := doRequest(h, "HEAD", "/api/v1/status", ""); resp.StatusCode != 200 {
-		t.Errorf("HEAD: %d", resp.StatusCode)
+		t.Errorf("HEAD: status = %d, want 200", resp.StatusCode)
 	}
 	resp = doRequest(h, "POST", "/api/v1/jobs/backup_databases/runs", "note=x",
 		"Content-Type: application/x-www-form-urlencoded")
 	if p := mustReadProblem(t, resp); resp.StatusCode != 415 || p.Code != saltpeter.CodeInvalid {
-		t.Errorf("form: %d %+v", resp.StatusCode, p)
+		t.Errorf("form body: got %d %+v, want 415 and CodeInvalid", resp.StatusCode, p)
 	}
 	resp = doRequest(h, "POST", "/api/v1/jobs/backup_databases/runs", "{}", "Sec-Fetch-Site: cross-site")
 	if p := mustReadProblem(t, resp); resp.StatusCode != 403 || p.Code != saltpeter.CodeForbidden {
-		t.Errorf("cross origin: %d %+v", resp.StatusCode, p)
+		t.Errorf("cross-origin request: got %d %+v, want 403 and CodeForbidden", resp.StatusCode, p)
 	}
 }
 
@@ -422,7 +424,7 @@ func TestPaginationIsStable(t *testing.T) {
 					t.Fatal(err)
 				}
 				if len(page.Items) > limit {
-					t.Fatalf("%s: %d items in a page of %d", path, len(page.Items), limit)
+					t.Fatalf("%s: page has %d items, want at most %d", path, len(page.Items), limit)
 				}
 				for _, raw := range page.Items {
 					seen[string(raw)]++
@@ -441,7 +443,7 @@ func TestPaginationIsStable(t *testing.T) {
 			}
 			for item, times := range seen {
 				if times != 1 {
-					t.Errorf("%s with limit %d: %d times %s", path, limit, times, item)
+					t.Errorf("%s with limit %d: got %d copies of %s, want 1", path, limit, times, item)
 				}
 			}
 		}
@@ -461,21 +463,21 @@ func TestIdempotencyKey(t *testing.T) {
 	}
 	first := doRequest(h, "POST", path, `{"note":"a"}`, "Idempotency-Key: k1")
 	if got := first.Header.Get("Location"); got != "/api/v1/runs/backup_databases_1795417500" {
-		t.Errorf("Location = %q", got)
+		t.Errorf("Location = %q, want the path of the new run", got)
 	}
 	firstID := runID(first)
 	if again := runID(doRequest(h, "POST", path, `{"note":"a"}`, `Idempotency-Key: "k1"`)); again != firstID {
-		t.Errorf("the same key gave %s and %s", firstID, again)
+		t.Errorf("the same key started two runs: %s and %s", firstID, again)
 	}
 	if other := runID(doRequest(h, "POST", path, `{"note":"a"}`, "Idempotency-Key: k2")); other == firstID {
-		t.Errorf("another key gave the same run %s", other)
+		t.Errorf("a different key returned the same run %s", other)
 	}
 	if resp := doRequest(h, "POST", path, `{"note":"b"}`, "Idempotency-Key: k1"); resp.StatusCode != 422 {
-		t.Errorf("the same key with another note: %d", resp.StatusCode)
+		t.Errorf("same key with a different note: status = %d, want 422", resp.StatusCode)
 	}
 	for _, bad := range []string{"two words", strings.Repeat("k", 256), "ü", `""`} {
 		if resp := doRequest(h, "POST", path, "", "Idempotency-Key: "+bad); resp.StatusCode != 400 {
-			t.Errorf("key %.20q: %d", bad, resp.StatusCode)
+			t.Errorf("invalid key %.20q: status = %d, want 400", bad, resp.StatusCode)
 		}
 	}
 }
@@ -486,17 +488,17 @@ func TestReadConsistencyWithoutLeader(t *testing.T) {
 	h := newServer(t, n).Handler(server.OriginSocket)
 	resp := doRequest(h, "GET", "/api/v1/jobs", "")
 	if resp.StatusCode != 503 || resp.Header.Get("X-Saltpeter-Known-Leader") != "false" {
-		t.Errorf("strong read without a leader: %d %v", resp.StatusCode, resp.Header)
+		t.Errorf("strong read: got %d %v, want 503 and no known leader", resp.StatusCode, resp.Header)
 	}
 	resp = doRequest(h, "GET", "/api/v1/jobs?consistency=stale", "")
 	if resp.StatusCode != 200 || resp.Header.Get("X-Saltpeter-Index") == "" {
-		t.Errorf("stale read: %d %v", resp.StatusCode, resp.Header)
+		t.Errorf("stale read: got %d %v, want 200 with an index", resp.StatusCode, resp.Header)
 	}
 	var status api.Status
 	if err := json.Unmarshal(mustReadBody(t, doRequest(h, "GET", "/api/v1/status", "")), &status); err != nil {
 		t.Fatal(err)
 	}
 	if !status.Stale || status.Jobs.Total != 3 {
-		t.Errorf("status without a leader: %+v", status)
+		t.Errorf("status without a leader = %+v, want stale with 3 jobs", status)
 	}
 }

@@ -67,7 +67,7 @@ func TestConnLimiterEvictsSilentConnections(t *testing.T) {
 		resp.Body.Close()
 	}
 	if _, err := silent[0].Read(make([]byte, 1)); err == nil {
-		t.Error("the oldest silent connection is still there")
+		t.Error("the oldest silent connection was not closed")
 	}
 }
 
@@ -81,7 +81,7 @@ func TestConnLimiterEvictsIdleConnections(t *testing.T) {
 			t.Fatal(err)
 		}
 		if line, err := bufio.NewReader(conn).ReadString('\n'); err != nil || !strings.Contains(line, "204") {
-			t.Fatalf("connection %d: %q, %v", i, line, err)
+			t.Fatalf("connection %d: response = %q, %v, want 204", i, line, err)
 		}
 	}
 }
@@ -102,7 +102,7 @@ func TestConnLimiterRejectsWhenAllBusy(t *testing.T) {
 	}
 	line, err := bufio.NewReader(mustDial(t, addr)).ReadString('\n')
 	if err != nil || !strings.Contains(line, "503") {
-		t.Errorf("%q, %v", line, err)
+		t.Errorf("response = %q, %v, want 503", line, err)
 	}
 }
 
@@ -138,7 +138,7 @@ func TestServeLimitsNetworkConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := first.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("the first connection, which says nothing, is still there: %v", err)
+		t.Errorf("the first silent connection was not closed: read error = %v", err)
 	}
 	cancel()
 	if err := <-done; err != nil {

@@ -83,7 +83,7 @@ func TestEventsIncludeRequestID(t *testing.T) {
 		"/api/v1/events?follow=false&since=0", "").Body)
 	if got := string(body); err != nil || !strings.Contains(got, `"request_id":"r-1"`) ||
 		strings.Count(got, "request_id") != 1 {
-		t.Errorf("got %s, %v", got, err)
+		t.Errorf("events = %s, %v, want request ID r-1 exactly once", got, err)
 	}
 }
 
@@ -117,7 +117,7 @@ func TestEventsRejectInvalidParameters(t *testing.T) {
 	} {
 		resp := doRequest(h, "GET", "/api/v1/events?"+query, "")
 		if resp.StatusCode != http.StatusUnprocessableEntity && resp.StatusCode != http.StatusBadRequest {
-			t.Errorf("%s: status %d", query, resp.StatusCode)
+			t.Errorf("%s: status = %d, want 400 or 422", query, resp.StatusCode)
 		}
 	}
 }
@@ -152,7 +152,7 @@ func TestEventsStreamUntilNewEpoch(t *testing.T) {
 	}
 	n.BeginEpoch()
 	if got := next(); got != "end" {
-		t.Errorf("got %s after the epoch's end", got)
+		t.Errorf("got %s after a new epoch began, want the end of the stream", got)
 	}
 }
 
@@ -172,7 +172,7 @@ func TestEventStreamSendsKeepAlive(t *testing.T) {
 		for lines.Scan() && lines.Text() != ": still here" {
 		}
 		if elapsed := time.Since(start); elapsed != 15*time.Second {
-			t.Errorf("the first sign of life came after %v", elapsed)
+			t.Errorf("first keep-alive after %v, want 15s", elapsed)
 		}
 		r.Close()
 		<-ended // the handler returns when its next write fails
@@ -236,10 +236,10 @@ func TestOutputEventsResume(t *testing.T) {
 			t.Errorf("after %q: ids %q, want %q", last, got, want)
 		}
 		if !strings.Contains(body, "event: end\n") {
-			t.Errorf("after %q: no end in %q", last, body)
+			t.Errorf("after %q: no end event in %q", last, body)
 		}
 	}
 	if got := doRequest(h, "GET", path, "", "Last-Event-ID: x"); got.StatusCode == http.StatusOK {
-		t.Error("an id that is no offset is taken")
+		t.Error("a Last-Event-ID that is not an offset was accepted")
 	}
 }

@@ -16,7 +16,7 @@ func mustList[T any](t *testing.T, n *apitest.Node, path string) []T {
 	resp := doRequest(newServer(t, n).Handler(server.OriginNetwork), "GET", "/api/v1/"+path, "")
 	var page api.Page[T]
 	if err := json.Unmarshal(mustReadBody(t, resp), &page); err != nil || resp.StatusCode != 200 {
-		t.Fatalf("%s: %s %v", path, resp.Status, err)
+		t.Fatalf("%s: status %s, error %v, want 200 and a valid page", path, resp.Status, err)
 	}
 	return page.Items
 }
@@ -39,7 +39,7 @@ func TestListRunsFilters(t *testing.T) {
 			ids = append(ids, r.ID)
 		}
 		if got := strings.Join(ids, " "); got != want {
-			t.Errorf("%s: %s", path, got)
+			t.Errorf("%s: unexpected runs: %s", path, got)
 		}
 	}
 }
@@ -48,18 +48,18 @@ func TestListAllSkips(t *testing.T) {
 	n := apitest.SampleNode()
 	all := mustList[api.JobSkip](t, n, "skips")
 	if len(all) < 2 {
-		t.Fatalf("%+v", all)
+		t.Fatalf("skips = %+v, want at least 2", all)
 	}
 	for i, s := range all {
 		if (i > 0 && s.Last > all[i-1].Last) || s.Job == "" {
-			t.Errorf("%+v", all)
+			t.Errorf("skips = %+v, want newest first, each with a job", all)
 		}
 		if got := mustList[api.JobSkip](t, n, "skips?reason="+s.Reason); len(got) == 0 || got[0].Reason != s.Reason {
-			t.Errorf("%s: %+v", s.Reason, got)
+			t.Errorf("skips with reason %s = %+v, want a match", s.Reason, got)
 		}
 	}
 	if got := mustList[api.JobSkip](t, n, "skips?since=2030-01-01T00:00:00Z"); len(got) != 0 {
-		t.Errorf("%+v", got)
+		t.Errorf("skips since 2030 = %+v, want none", got)
 	}
 }
 
@@ -82,7 +82,8 @@ func TestOutputTail(t *testing.T) {
 		resp := doRequest(newServer(t, n).Handler(server.OriginNetwork), "GET",
 			"/api/v1/runs/"+r.ID+"/machines/m/output?format=raw&tail="+test.lines, "")
 		if got := string(mustReadBody(t, resp)); got != test.want {
-			t.Errorf("%d bytes, %s lines: %d bytes", len(test.out), test.lines, len(got))
+			t.Errorf("output of %d bytes, last %s lines: got the wrong tail (%d bytes)",
+				len(test.out), test.lines, len(got))
 		}
 	}
 }

@@ -53,7 +53,7 @@ func TestJobCacheInvalidation(t *testing.T) {
 			t.Fatal(err)
 		}
 		if (got == before) != step.wantCached {
-			t.Errorf("%s: taken as it was: %v, want %v", step.name, got == before, step.wantCached)
+			t.Errorf("%s: cached = %v, want %v", step.name, got == before, step.wantCached)
 		}
 		want, err := json.Marshal(summary.JobOf(&job, now, next))
 		if err != nil || string(got.json) != string(want) {
@@ -74,7 +74,7 @@ func TestJSONCacheSizeIsBounded(t *testing.T) {
 			sum += len(entry.item.json)
 		}
 		if sum != cache.bytes || sum > maxJSONCacheBytes || sum == 0 {
-			t.Fatalf("after %d items %d bytes are kept, %d are counted (allowed: %d)",
+			t.Fatalf("after %d items: %d bytes cached, %d counted, want equal and 1 to %d",
 				i+1, sum, cache.bytes, maxJSONCacheBytes)
 		}
 	}
@@ -82,7 +82,7 @@ func TestJSONCacheSizeIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := len(cache.entries); n == 0 || cache.entries[99].item.json[1] != 'y' {
-		t.Fatalf("%d items are kept, the newest not among them", n)
+		t.Fatalf("the cache has %d items but not the newest", n)
 	}
 }
 
@@ -103,16 +103,16 @@ func TestEncodedPageMatchesListPage(t *testing.T) {
 			t.Fatal(err)
 		}
 		if wanted, _, err := want.encodeWithETag(); err != nil || string(got) != string(wanted) {
-			t.Errorf("%s, want %s (%v)", got, wanted, err)
+			t.Errorf("page = %s, want %s (error %v)", got, wanted, err)
 		}
 		page.index++
 		if _, again, _ := page.encodeWithETag(); again != tag {
-			t.Errorf("a page is not recognized when only the index has grown: %s, then %s", tag, again)
+			t.Errorf("ETag changed from %s to %s when only the index grew", tag, again)
 		}
 		page.index--
 		page.nextCursor += "x"
 		if _, other, _ := page.encodeWithETag(); other == tag {
-			t.Error("another cursor has the same tag")
+			t.Error("the ETag did not change with the cursor")
 		}
 		page.nextCursor = want.NextCursor
 	}

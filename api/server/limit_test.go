@@ -57,7 +57,7 @@ func TestPeerIsAdmin(t *testing.T) {
 			false},
 	} {
 		if got := test.p.isAdmin(test.group); got != test.want {
-			t.Errorf("%+v: %t", test, got)
+			t.Errorf("%+v: isAdmin = %t, want the opposite", test, got)
 		}
 	}
 }

@@ -56,7 +56,7 @@ func TestPutMaintenanceNames(t *testing.T) {
 			s.Handler(server.OriginNetwork).ServeHTTP(w, r)
 			var got api.Maintenance
 			if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil || w.Code != test.status {
-				t.Fatalf("%d %s", w.Code, w.Body)
+				t.Fatalf("unexpected status or invalid JSON: %d %s", w.Code, w.Body)
 			}
 			var names []string
 			for _, window := range got.Windows {
@@ -65,7 +65,7 @@ func TestPutMaintenanceNames(t *testing.T) {
 			if strings.Join(names, " ") != test.windows || got.Covers.Machines != test.machines ||
 				got.Covers.Jobs != test.jobs ||
 				!strings.Contains(w.Body.String(), strings.ReplaceAll(test.warning, `"`, `\"`)) {
-				t.Errorf("%s", w.Body)
+				t.Errorf("response has the wrong windows, coverage or warning: %s", w.Body)
 			}
 			if w.Code != http.StatusOK || test.name == "planned" {
 				return
@@ -81,7 +81,7 @@ func TestPutMaintenanceNames(t *testing.T) {
 			if err := json.Unmarshal(w.Body.Bytes(), &preview); err != nil || w.Code != http.StatusOK ||
 				preview.Jobs != got.Covers.Jobs || preview.Running != got.Covers.Runs ||
 				(preview.Jobs > 0 && preview.FirstJob != got.Covers.Next[0].Job) {
-				t.Errorf("%s: %d %s, and then %+v", path, w.Code, w.Body, got.Covers)
+				t.Errorf("%s: preview = %d %s, want 200 and the same coverage as %+v", path, w.Code, w.Body, got.Covers)
 			}
 		})
 	}
@@ -106,7 +106,7 @@ func TestCoverageAcceptsUnknownNames(t *testing.T) {
 		s.Handler(server.OriginNetwork).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/api/v1/coverage/"+path, nil))
 		var got api.Impact
 		if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil || w.Code != http.StatusOK || got.Jobs != jobs {
-			t.Errorf("%s: %d %s", path, w.Code, w.Body)
+			t.Errorf("%s: got %d %s, want 200 and the expected job count", path, w.Code, w.Body)
 		}
 	}
 }

@@ -95,7 +95,7 @@ func TestSignInLimitsProviderResponses(t *testing.T) {
 		page, log := trySignIn(t, startFaultyProvider(t, test.path, test.fault))
 		for _, text := range []string{page, log} {
 			if len(text) > 1500 || !strings.Contains(text, test.want) {
-				t.Errorf("%s: %d bytes, want %q in %.600s", name, len(text), test.want, text)
+				t.Errorf("%s: got %d bytes, want at most 1500 with %q: %.600s", name, len(text), test.want, text)
 			}
 		}
 	}

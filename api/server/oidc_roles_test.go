@@ -23,10 +23,10 @@ func TestRoleForGroups(t *testing.T) {
 		{[]string{"web", "sre"}, saltpeter.RoleAdmin, nil},
 	} {
 		if role, jobs := roleForGroups(roles, test.groups); role != test.role || !slices.Equal(jobs, test.jobs) {
-			t.Errorf("%v: %s %v", test.groups, role, jobs)
+			t.Errorf("groups %v: unexpected role %s or jobs %v", test.groups, role, jobs)
 		}
 	}
 	if role, _ := roleForGroups(map[string]string{"ops": "operator"}, []string{"staff"}); role != 0 {
-		t.Errorf("who is in no group is %s", role)
+		t.Errorf("role without a matching group = %s, want none", role)
 	}
 }

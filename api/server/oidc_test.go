@@ -106,7 +106,7 @@ func signIn(t *testing.T, browser *http.Client, site, user string) (*http.Respon
 	_ = mustReadBody(t, resp)
 	form := resp.Request.URL
 	if form.Path != "/login/username" {
-		t.Fatalf("it leads to %s", form)
+		t.Fatalf("redirected to %s, want the login form", form)
 	}
 	resp, err = browser.PostForm(form.String(), url.Values{
 		"username": {user}, "password": {"verysecure"}, "id": {form.Query().Get("authRequestID")},
@@ -140,26 +140,26 @@ func TestSignInWithProvider(t *testing.T) {
 	browser := newBrowser(t)
 	resp, text := signIn(t, browser, site, "test-user2")
 	if resp.Request.URL.String() != site+"/ui/jobs?q=db" {
-		t.Fatalf("it leads to %s: %s", resp.Request.URL, text)
+		t.Fatalf("redirected to %s, want the requested page: %s", resp.Request.URL, text)
 	}
 	identity, _ := whoami(t, browser, site)
 	if identity.Role != "operator" || identity.How != "cookie" ||
 		!strings.HasPrefix(identity.Name, "test-user2@zitadel.ch-") {
-		t.Fatalf("%+v", identity)
+		t.Fatalf("identity = %+v, want test-user2 as an operator with a cookie", identity)
 	}
 	v, err := n.Read(t.Context(), true)
 	if err != nil || len(v.Tokens()) != 1 {
-		t.Fatalf("%v, %v", v.Tokens(), err)
+		t.Fatalf("tokens = %v, %v, want exactly one", v.Tokens(), err)
 	}
 	token := v.Tokens()[0]
 	if left := time.Until(time.UnixMilli(token.ExpiresMillis)); left < 11*time.Hour || left > 12*time.Hour {
-		t.Errorf("it lasts %s", left)
+		t.Errorf("token expires in %s, want 11h to 12h", left)
 	}
 	if _, err := n.RevokeToken(t.Context(), saltpeter.Actor{Name: "admin"}, token.Hash); err != nil {
 		t.Fatal(err)
 	}
 	if _, status := whoami(t, browser, site); status != http.StatusUnauthorized {
-		t.Errorf("after its token was revoked the browser gets %d", status)
+		t.Errorf("status after revoking the token = %d, want 401", status)
 	}
 }
 
@@ -170,7 +170,7 @@ func TestSignInWithProviderIsRejected(t *testing.T) {
 	browser := newBrowser(t)
 	if resp, text := signIn(t, browser, site, "test-user@127.0.0.1"); resp.StatusCode != http.StatusForbidden ||
 		!strings.Contains(text, "no group") {
-		t.Errorf("%s %s", resp.Status, text)
+		t.Errorf("got %s %s, want 403 for a user in no group", resp.Status, text)
 	}
 	var callbackURL string
 	browser.CheckRedirect = func(r *http.Request, _ []*http.Request) error {
@@ -197,10 +197,10 @@ func TestSignInWithProviderIsRejected(t *testing.T) {
 			t.Fatal(err)
 		}
 		if text := mustReadBody(t, resp); resp.StatusCode != test.status {
-			t.Errorf("%s: %s %s", test.name, resp.Status, text)
+			t.Errorf("%s: unexpected status %s: %s", test.name, resp.Status, text)
 		}
 	}
 	if v, _ := n.Read(t.Context(), true); len(v.Tokens()) != 0 {
-		t.Errorf("%v", v.Tokens())
+		t.Errorf("tokens after rejected sign-ins = %v, want none", v.Tokens())
 	}
 }

@@ -173,7 +173,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 					"Content-Type: "+contentType)
 				want, known := op.Responses[strconv.Itoa(resp.StatusCode)]
 				if !known {
-					t.Fatalf("%s %s", resp.Status, mustReadBody(t, resp))
+					t.Fatalf("status %s is not in the OpenAPI spec: %s", resp.Status, mustReadBody(t, resp))
 				}
 				if content, ok := want.Content["application/json"]; ok && content.Schema != nil {
 					pointer := "mem:///api.json#/paths/" +
@@ -189,7 +189,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 						err = schema.Validate(value)
 					}
 					if err != nil {
-						t.Errorf("%v\n%s", err, text)
+						t.Errorf("response does not match the schema: %v\n%s", err, text)
 					}
 				}
 				if contentType != "application/json" || method == "get" || method == "delete" {
@@ -200,7 +200,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 				rejected := doRequest(newFullHandler(t), strings.ToUpper(method), target, `{"no such key": 1}`)
 				p := mustReadProblem(t, rejected)
 				if len(p.Errors) != 1 || p.Errors[0].Hint != "allowed: "+strings.Join(keys, ", ") {
-					t.Errorf("it takes %+v, and described are %v", p, keys)
+					t.Errorf("problem = %+v, want the allowed keys to be the documented %v", p, keys)
 				}
 			})
 		}
@@ -232,13 +232,14 @@ func TestRoutesRejectInvalidParameters(t *testing.T) {
 					samplePathValues.Replace(target)+"?"+p.Name+"=wrong", "")
 				if body := mustReadBody(t, resp); resp.StatusCode != 400 ||
 					!bytes.Contains(body, []byte("parameter "+p.Name)) {
-					t.Errorf("%s %s?%s=wrong: %s %.200s", method, path, p.Name, resp.Status, body)
+					t.Errorf("%s %s?%s=wrong: got %s %.200s, want 400 naming the parameter",
+						method, path, p.Name, resp.Status, body)
 				}
 				checked++
 			}
 		}
 	}
 	if checked == 0 {
-		t.Error("no route has such a parameter")
+		t.Error("no parameter was checked")
 	}
 }

@@ -19,14 +19,14 @@ func FuzzCursor(f *testing.F) {
 		for _, kind := range []byte{cursorJobs, cursorRuns, cursorMachines, cursorSkips, cursorConfig} {
 			key, err := decodeCursor(kind, text)
 			if err != nil && saltpeter.CodeOf(err) != saltpeter.CodeInvalid {
-				t.Fatalf("decodeCursor(%c, %q) = %v", kind, text, err)
+				t.Fatalf("decodeCursor(%c, %q) = %v, want nil or CodeInvalid", kind, text, err)
 			}
 			if again, err2 := decodeCursor(kind, encodeCursor(kind, key)); err == nil && key != "" &&
 				(err2 != nil || again != key) {
-				t.Fatalf("key %q of %q came back as %q, %v", key, text, again, err2)
+				t.Fatalf("round trip of key %q from cursor %q = %q, %v", key, text, again, err2)
 			}
 			if n, err := decodeNumericCursor(kind, text, 63); err == nil && text != "" && n == 0 {
-				t.Fatalf("decodeNumber(%c, %q) gave 0", kind, text)
+				t.Fatalf("decodeNumericCursor(%c, %q) = 0 without an error", kind, text)
 			}
 		}
 	})
@@ -47,10 +47,10 @@ func FuzzBody(f *testing.F) {
 		}
 		err := decodeJSONObject(raw, &body)
 		if err == nil && body.For < 0 {
-			t.Fatalf("%q gave the duration %v", raw, time.Duration(body.For))
+			t.Fatalf("%q decoded to the negative duration %v", raw, time.Duration(body.For))
 		}
 		if err != nil && (saltpeter.CodeOf(err) != saltpeter.CodeInvalid || err.Error() == "") {
-			t.Fatalf("%q: %v", raw, err)
+			t.Fatalf("%q: error = %v, want CodeInvalid with a message", raw, err)
 		}
 	})
 }

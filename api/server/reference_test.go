@@ -37,7 +37,7 @@ func TestResponsesAreDocumented(t *testing.T) {
 		section, _, _ = strings.Cut(section, "\n**")
 		for _, f := range reflect.VisibleFields(reflect.TypeOf(response)) {
 			if key, _, _ := strings.Cut(f.Tag.Get("json"), ","); !strings.Contains(section, "`"+key+"`") {
-				t.Errorf("%s: the key %s is not there", heading, key)
+				t.Errorf("%s: key %s is not documented", heading, key)
 			}
 		}
 	}
@@ -45,7 +45,7 @@ func TestResponsesAreDocumented(t *testing.T) {
 		_, types, _ := strings.Cut(string(doc), "\n| `"+eventTopic(e)+"` |")
 		types, _, _ = strings.Cut(types, "\n")
 		if !strings.Contains(types, "`"+e.String()+"`") {
-			t.Errorf("%s is not among the events of %s", e, eventTopic(e))
+			t.Errorf("event %s is not documented under topic %s", e, eventTopic(e))
 		}
 	}
 }
@@ -68,7 +68,7 @@ func TestRoutesAreDescribed(t *testing.T) {
 	for path, methods := range allRoutes() {
 		for method, rt := range methods {
 			if rt.summary == "" || rt.responseType == nil {
-				t.Errorf("%s %s: say what it does and gives, in routes.go", method, path)
+				t.Errorf("%s %s: add a summary and a response type in routes.go", method, path)
 			}
 			for _, name := range rt.params {
 				if paramDocs[name].description == "" {

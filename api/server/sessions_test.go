@@ -35,7 +35,7 @@ func TestSignOutRevokesSession(t *testing.T) {
 	first := activeTokenNames(t, n)
 	signIn(t, browser, site, "test-user2")
 	if names := activeTokenNames(t, n); len(first) != 1 || len(names) != 1 || names[0] == first[0] {
-		t.Errorf("%v, and after signing in again %v", first, names)
+		t.Errorf("tokens = %v, then %v, want the second sign-in to replace the first", first, names)
 	}
 	siteURL, err := url.Parse(site)
 	if err != nil {
@@ -50,12 +50,13 @@ func TestSignOutRevokesSession(t *testing.T) {
 			t.Fatal(err)
 		}
 		if text := mustReadBody(t, resp); resp.StatusCode != http.StatusOK || len(browser.Jar.Cookies(siteURL)) != 0 {
-			t.Errorf("%s %s, cookies %v", resp.Status, text, browser.Jar.Cookies(siteURL))
+			t.Errorf("sign out: got %s %s, cookies %v, want 200 and no cookies",
+				resp.Status, text, browser.Jar.Cookies(siteURL))
 		}
 	}
 	signOut(cookies)
 	if names := activeTokenNames(t, n); len(names) != 0 {
-		t.Errorf("still valid: %v", names)
+		t.Errorf("active tokens after signing out = %v, want none", names)
 	}
 	signOut(cookies) // as from a second browser tab
 	secret := "sp_" + strings.Repeat("c", 48)
@@ -65,7 +66,7 @@ func TestSignOutRevokesSession(t *testing.T) {
 	}
 	signOut([]*http.Cookie{{Name: "saltpeter", Value: secret, Path: "/"}})
 	if names := activeTokenNames(t, n); len(names) != 1 {
-		t.Errorf("signing out of a pasted token leaves %v", names)
+		t.Errorf("active tokens = %v, want a pasted token to survive signing out", names)
 	}
 }
 
@@ -106,16 +107,16 @@ func TestOldSessionsAreEvicted(t *testing.T) {
 	socket := newServer(t, n).Handler(server.OriginSocket)
 	resp := doRequest(socket, "POST", "/api/v1/tokens", `{"name":"ops","role":"admin"}`)
 	if resp.StatusCode != http.StatusCreated {
-		t.Errorf("an admin's token: %s", resp.Status)
+		t.Errorf("create an admin token: status = %s, want 201", resp.Status)
 	}
 	if all, adminMade, _ := count(); all > saltpeter.MaxTokens || adminMade != 500 {
-		t.Errorf("%d tokens, %d of machines", all, adminMade)
+		t.Errorf("got %d tokens, %d admin-made, want at most MaxTokens and 500", all, adminMade)
 	}
 	for range 3 {
 		signIn(t, newBrowser(t), site, "test-user2")
 	}
 	if all, adminMade, own := count(); all > saltpeter.MaxTokens || adminMade != 500 || own != 20 {
-		t.Errorf("%d tokens, %d of machines, %d of the person who signs in", all, adminMade, own)
+		t.Errorf("got %d tokens, %d admin-made, %d of the user, want at most MaxTokens, 500, 20", all, adminMade, own)
 	}
 }
 
@@ -135,7 +136,7 @@ func TestAnyRoleMayRevokeOwnToken(t *testing.T) {
 		} {
 			resp := doRequest(h, "DELETE", "/api/v1/tokens/"+step.name, "", "Authorization: Bearer "+tokens[role])
 			if resp.StatusCode != step.status {
-				t.Errorf("%s revokes %s: %s", role, step.name, resp.Status)
+				t.Errorf("%s revokes %s: unexpected status %s", role, step.name, resp.Status)
 			}
 		}
 	}
@@ -173,7 +174,7 @@ func TestSignInGroupClaimFormats(t *testing.T) {
 			_, text := signIn(t, browser, site, "test-user2")
 			if identity, _ := whoami(t, browser, site); identity.Role != test.want &&
 				!strings.Contains(text, test.want) {
-				t.Errorf("role %q, %s", identity.Role, text)
+				t.Errorf("neither role %q nor the page has the expected result: %s", identity.Role, text)
 			}
 		})
 	}
@@ -186,7 +187,7 @@ func TestSignInRedirectsToConfiguredHost(t *testing.T) {
 	n.Configure(func(settings *saltpeter.Settings) { settings.OIDC.URL = site + "/" })
 	other := strings.Replace(site, "127.0.0.1", "localhost", 1)
 	if resp, text := signIn(t, newBrowser(t), other, "test-user2"); resp.Request.URL.String() != site+"/ui/jobs?q=db" {
-		t.Errorf("it leads to %s: %s", resp.Request.URL, text)
+		t.Errorf("redirected to %s, want the requested page on the configured host: %s", resp.Request.URL, text)
 	}
 	browser := newBrowser(t)
 	browser.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
@@ -207,12 +208,12 @@ func TestSignInRedirectsToConfiguredHost(t *testing.T) {
 		mustReadBody(t, resp)
 		if to := resp.Header.Get("Location"); strings.HasPrefix(to, test.url+"/ui/oidc?") != test.wantRedirect ||
 			resp.StatusCode != http.StatusSeeOther {
-			t.Errorf("with url %s, %s leads to %s", test.url, test.path, to)
+			t.Errorf("with url %s, %s: unexpected status or redirect to %s", test.url, test.path, to)
 		}
 	}
 	n.Configure(func(settings *saltpeter.Settings) { settings.OIDC.URL = "https://sp.example" })
 	resp := doRequest(newServer(t, n).Handler(server.OriginSocket), "GET", "/ui/oidc", "")
 	if !strings.Contains(resp.Header.Get("Location"), "redirect_uri=https%3A%2F%2Fsp.example") {
-		t.Errorf("by the socket it leads to %s", resp.Header.Get("Location"))
+		t.Errorf("socket: redirected to %s, want the configured URL as redirect_uri", resp.Header.Get("Location"))
 	}
 }

@@ -27,10 +27,10 @@ func TestStartingServerIsUnavailable(t *testing.T) {
 		method, path, _ := strings.Cut(test.request, " ")
 		resp := doRequest(h, method, path, "")
 		if got := string(mustReadBody(t, resp)); resp.StatusCode != test.status || !strings.Contains(got, test.body) {
-			t.Errorf("%s: %d %q", test.request, resp.StatusCode, got)
+			t.Errorf("%s: unexpected response %d %q", test.request, resp.StatusCode, got)
 		}
 		if refreshes := resp.Header.Get("Refresh") != ""; refreshes != strings.HasPrefix(path, "/ui/") {
-			t.Errorf("%s: loads again: %t", test.request, refreshes)
+			t.Errorf("%s: Refresh header set = %t, want it only under /ui/", test.request, refreshes)
 		}
 	}
 }

@@ -53,7 +53,7 @@ func TestFollowOutput(t *testing.T) {
 	n.StartTarget(run.Num, 0)
 	resp := mustGet(t, srv.URL+"/api/v1/runs/"+run.ID+"/machines/m/output?format=raw&follow&offset=2")
 	if got := resp.Header.Get("Content-Type"); got != "application/octet-stream" {
-		t.Errorf("content type = %q", got)
+		t.Errorf("content type = %q, want application/octet-stream", got)
 	}
 	var want, got []byte
 	for i := range 20 {
@@ -95,7 +95,7 @@ func TestFollowOutputWithLimit(t *testing.T) {
 		return resp.Trailer.Get("X-Saltpeter-Output-Final")
 	}
 	if got := final("&limit=100"); got != "false" {
-		t.Errorf("all that is there of a command that runs: final %s", got)
+		t.Errorf("all output so far of a running command: final = %s, want false", got)
 	}
 	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
 	for query, want := range map[string]string{
@@ -134,10 +134,10 @@ func TestRawOutput(t *testing.T) {
 			t.Errorf("%q: %d bytes, want [%d:%d]", test.query, len(got), test.from, test.to)
 		}
 		if got := resp.Header.Get("Content-Length"); got != fmt.Sprint(test.to-test.from) {
-			t.Errorf("%q: announces %s bytes", test.query, got)
+			t.Errorf("%q: Content-Length = %s, want the size of the range", test.query, got)
 		}
 		if resp.Header.Get("X-Saltpeter-Output-Final") != "false" {
-			t.Errorf("%q: says it is final", test.query)
+			t.Errorf("%q: X-Saltpeter-Output-Final is not false", test.query)
 		}
 	}
 }
@@ -156,14 +156,14 @@ func TestStreamLimit(t *testing.T) {
 	url := srv.URL + "/api/v1/runs/" + run.ID + "/machines/m/output?format=raw&follow=true"
 	first := mustGet(t, url)
 	if p := mustReadProblem(t, mustGet(t, url)); p.Code != saltpeter.CodeTooMany {
-		t.Errorf("second stream: %+v", p)
+		t.Errorf("second stream: problem = %+v, want CodeTooMany", p)
 	}
 	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
 	if _, err := io.ReadAll(first.Body); err != nil {
 		t.Fatal(err)
 	}
 	if resp := mustGet(t, url); resp.StatusCode != 200 {
-		t.Errorf("after the first ended: %d", resp.StatusCode)
+		t.Errorf("after the first stream ended: status = %d, want 200", resp.StatusCode)
 	}
 }
 
@@ -188,7 +188,7 @@ func TestLongPollRun(t *testing.T) {
 			return resp, time.Since(before)
 		}
 		if resp, elapsed := wait(); resp.StatusCode != 304 || elapsed != 45*time.Second {
-			t.Errorf("nothing changed: %d after %v", resp.StatusCode, elapsed)
+			t.Errorf("unchanged run: status %d after %v, want 304 after 45s", resp.StatusCode, elapsed)
 		}
 		go func() {
 			time.Sleep(5 * time.Second)
@@ -197,7 +197,7 @@ func TestLongPollRun(t *testing.T) {
 			n.StartTarget(run.Num, 0)
 		}()
 		if resp, elapsed := wait(); resp.StatusCode != 200 || elapsed < 10*time.Second || elapsed > 11*time.Second {
-			t.Errorf("changed after 10 s: %d after %v", resp.StatusCode, elapsed)
+			t.Errorf("changed run: status %d after %v, want 200 after 10s to 11s", resp.StatusCode, elapsed)
 		}
 	})
 }
@@ -228,7 +228,7 @@ func TestServeUnixSocket(t *testing.T) {
 	}
 	resp.Body.Close()
 	if resp.StatusCode != 201 {
-		t.Errorf("start over the socket: %d", resp.StatusCode)
+		t.Errorf("start over the socket: status = %d, want 201", resp.StatusCode)
 	}
 	currentUser, err := user.Current()
 	if err != nil {
@@ -245,11 +245,11 @@ func TestServeUnixSocket(t *testing.T) {
 	defer stream.Body.Close()
 	stop()
 	if err := <-served; err != nil {
-		t.Errorf("Serve ended with %v", err)
+		t.Errorf("Serve = %v, want nil", err)
 	}
 	_, err = io.ReadAll(stream.Body)
 	if final := stream.Trailer.Get("X-Saltpeter-Output-Final"); err == nil && final == "true" {
-		t.Error("a stream that was cut off looks complete")
+		t.Error("an interrupted stream is marked final")
 	}
 }
 
@@ -260,7 +260,7 @@ func TestServeReturnsListenerError(t *testing.T) {
 	}
 	ln.Close()
 	if err := newServer(t, apitest.New()).Serve(t.Context(), ln, server.OriginNetwork); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("Serve on a closed listener = %v", err)
+		t.Errorf("Serve on a closed listener = %v, want net.ErrClosed", err)
 	}
 }
 
@@ -297,20 +297,20 @@ func TestAccessWithoutToken(t *testing.T) {
 		method, path, _ := strings.Cut(test.request, " ")
 		resp := doRequest(s.Handler(test.origin), method, path, "")
 		if resp.StatusCode != test.status {
-			t.Errorf("%+v: status %d", test, resp.StatusCode)
+			t.Errorf("%+v: unexpected status %d", test, resp.StatusCode)
 		}
 		if got := resp.Header.Get("X-Saltpeter-Auth"); (got == "none") != (test.auth == "none") {
-			t.Errorf("%+v: X-Saltpeter-Auth = %q", test, got)
+			t.Errorf("%+v: X-Saltpeter-Auth = %q, want none only with auth none", test, got)
 		}
 		if resp.StatusCode != 401 {
 			continue
 		}
 		if p := mustReadProblem(t, resp); p.Code != saltpeter.CodeUnauthenticated ||
 			!strings.Contains(p.Hint, "unix:///tmp/x.sock") {
-			t.Errorf("%+v: problem %+v", test, p)
+			t.Errorf("%+v: problem = %+v, want CodeUnauthenticated with a socket hint", test, p)
 		}
 		if len(n.Actors()) > 0 {
-			t.Errorf("%+v: wrote something", test)
+			t.Errorf("%+v: the rejected request made a write", test)
 		}
 	}
 }
@@ -322,13 +322,13 @@ func TestAccessBeforeConfiguration(t *testing.T) {
 	s := newServer(t, n)
 	p := mustReadProblem(t, doRequest(s.Handler(server.OriginNetwork), "GET", "/api/v1/jobs", ""))
 	if p.Code != saltpeter.CodeUnavailable || !p.Retryable {
-		t.Errorf("network: %+v", p)
+		t.Errorf("network: problem = %+v, want a retryable CodeUnavailable", p)
 	}
 	if resp := doRequest(s.Handler(server.OriginSocket), "GET", "/api/v1/jobs", ""); resp.StatusCode != 200 {
-		t.Errorf("socket: %d", resp.StatusCode)
+		t.Errorf("socket: status = %d, want 200", resp.StatusCode)
 	}
 	if resp := doRequest(s.Handler(server.OriginNetwork), "GET", "/readyz?verbose", ""); resp.StatusCode != 503 {
-		t.Errorf("readyz: %d", resp.StatusCode)
+		t.Errorf("readyz: status = %d, want 503", resp.StatusCode)
 	}
 }
 
@@ -388,7 +388,7 @@ func TestHealthMethods(t *testing.T) {
 	}
 	for _, path := range []string{"/readyz?max_lag=-1", "/readyz?max_lag=much", "/readyz?lag=3"} {
 		if resp := doRequest(h, "GET", path, ""); resp.StatusCode != 400 {
-			t.Errorf("%s: %d", path, resp.StatusCode)
+			t.Errorf("%s: status = %d, want 400", path, resp.StatusCode)
 		}
 	}
 }
@@ -410,10 +410,10 @@ func TestSpecialCharactersInNames(t *testing.T) {
 		base := srv.URL + "/api/v1/runs/" + api.PathEscape(run.ID) + "/machines/" + api.PathEscape(name)
 		if resp := mustGet(t, base+"/output?format=raw"); resp.StatusCode != 200 ||
 			string(mustReadBody(t, resp)) != name {
-			t.Errorf("output of machine %q: %d", name, resp.StatusCode)
+			t.Errorf("output of machine %q: status %d, want 200 and that machine's output", name, resp.StatusCode)
 		}
 		if resp := mustGet(t, srv.URL+"/api/v1/jobs/"+api.PathEscape(name)+"/skips"); resp.StatusCode != 200 {
-			t.Errorf("skips of job %q: %d", name, resp.StatusCode)
+			t.Errorf("skips of job %q: status = %d, want 200", name, resp.StatusCode)
 		}
 	}
 }

@@ -110,15 +110,15 @@ func TestServeTLS(t *testing.T) {
 		}
 		mustReadBody(t, resp)
 		if resp.ProtoMajor != 2 {
-			t.Errorf("it speaks %s", resp.Proto)
+			t.Errorf("protocol = %s, want HTTP/2", resp.Proto)
 		}
 		return resp.TLS.PeerCertificates[0].SerialNumber.Int64()
 	}
 	if got := servedSerial(first); got != 1 {
-		t.Fatalf("certificate %d", got)
+		t.Fatalf("certificate serial = %d, want 1", got)
 	}
 	if resp, err := http.Get("http://" + addr + "/healthz"); err != nil || resp.StatusCode != http.StatusOK {
-		t.Errorf("plain HTTP of this host: %v", err)
+		t.Errorf("plain HTTP from localhost: error %v, want status 200", err)
 	} else {
 		mustReadBody(t, resp)
 	}
@@ -128,21 +128,21 @@ func TestServeTLS(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := c.Status(t.Context()); (err == nil) != (roots != nil) {
-			t.Errorf("trusted: %v, %v", roots != nil, err)
+			t.Errorf("CA trusted = %v, error = %v, want success only if trusted", roots != nil, err)
 		}
 		c.Close()
 	}
 	second := writeCert(t, files, 2)
 	s.ForceCertCheck()
 	if got := servedSerial(second); got != 2 {
-		t.Errorf("after the files were exchanged the certificate is %d", got)
+		t.Errorf("serial after replacing the files = %d, want 2", got)
 	}
 	if err := os.WriteFile(files.Cert, []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	s.ForceCertCheck()
 	if got := servedSerial(second); got != 2 {
-		t.Errorf("with a broken file the certificate is %d", got)
+		t.Errorf("serial with a broken file = %d, want it to stay 2", got)
 	}
 }
 
@@ -159,13 +159,13 @@ func TestCertificateStatus(t *testing.T) {
 		s.ForceCertCheck()
 		if cert := s.Certificate(); cert.Level != level || !strings.Contains(cert.Problem, problem) ||
 			(cert.Until == 0) != strings.Contains(problem, "no TLS") {
-			t.Errorf("%+v, want %s %q", cert, level, problem)
+			t.Errorf("certificate = %+v, want %s %q", cert, level, problem)
 		}
 	}
 	assertReady := func(status int) {
 		t.Helper()
 		if resp := doRequest(s.Handler(server.OriginNetwork), "GET", "/readyz", ""); resp.StatusCode != status {
-			t.Errorf("readyz: %s", resp.Status)
+			t.Errorf("readyz: unexpected status %s", resp.Status)
 		}
 	}
 	assertStatus("fail", "no TLS connection works")
@@ -233,7 +233,7 @@ func TestCertificateCheckFindsExpiredIntermediate(t *testing.T) {
 		}
 		if status := files.Check(time.Now()); (status.Problem == "") != (test.want == "") ||
 			!strings.Contains(status.Problem, test.want) {
-			t.Errorf("%+v, want %q", status, test.want)
+			t.Errorf("status = %+v, want problem %q", status, test.want)
 		}
 	}
 }
@@ -278,7 +278,7 @@ func TestShortLivedCertificates(t *testing.T) {
 			t.Fatal(err)
 		}
 		if status := files.Check(now); status.Level != test.level {
-			t.Errorf("%+v: %+v", test, status)
+			t.Errorf("%+v: status %+v has the wrong level", test, status)
 		}
 	}
 }
@@ -295,10 +295,10 @@ func TestExpiredCertificate(t *testing.T) {
 	defer c.Close()
 	_, err = c.Status(t.Context())
 	if e, ok := errors.AsType[*saltpeter.Error](err); !ok || !strings.Contains(e.Hint, "renew the files") {
-		t.Errorf("%+v", err)
+		t.Errorf("error = %+v, want a hint to renew the files", err)
 	}
 	if status := s.Certificate(); status.Level != "fail" || status.Until == 0 {
-		t.Errorf("%+v", status)
+		t.Errorf("certificate = %+v, want level fail and an expiry time", status)
 	}
 }
 
@@ -356,6 +356,6 @@ func TestHTTP2DoesNotDelayShutdown(t *testing.T) {
 		t.Error(err)
 	}
 	if elapsed := time.Since(start); elapsed > 4*time.Second { // the server would close the connections after 5 seconds
-		t.Errorf("it stopped after %s", elapsed)
+		t.Errorf("shutdown lasted %s, want at most 4s", elapsed)
 	}
 }

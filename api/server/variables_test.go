@@ -33,7 +33,7 @@ func TestRerunRejectsRemovedParameter(t *testing.T) {
 	handler := newServer(t, n).Handler(server.OriginSocket)
 	resp := doRequest(handler, "POST", "/api/v1/jobs/load/runs", `{"parent": "`+run.ID+`"}`)
 	if p := mustReadProblem(t, resp); !strings.Contains(p.Detail, "ROWS is not a parameter") {
-		t.Errorf("got %+v", p)
+		t.Errorf("problem = %+v, want ROWS rejected as an unknown parameter", p)
 	}
 }
 
@@ -70,13 +70,13 @@ func TestVariableSizes(t *testing.T) {
 		resp := doRequest(newServer(t, n).Handler(server.OriginSocket), "POST", path, string(text))
 		if test.want == "" {
 			if resp.StatusCode != 201 {
-				t.Errorf("%s: status %d", name, resp.StatusCode)
+				t.Errorf("%s: status = %d, want 201", name, resp.StatusCode)
 			}
 			continue
 		}
 		if p := mustReadProblem(t, resp); p.Status != 400 || !strings.Contains(p.Detail, test.want) ||
 			len(p.Detail) > 400 {
-			t.Errorf("%s: status %d: %.500s", name, p.Status, p.Detail)
+			t.Errorf("%s: got %d %.500s, want 400 and a short explanation", name, p.Status, p.Detail)
 		}
 	}
 }

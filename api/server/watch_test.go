@@ -28,11 +28,11 @@ func TestLongPollLists(t *testing.T) {
 				first := doRequest(h, "GET", "/api/v1/"+path, "")
 				tag, index := first.Header.Get("Etag"), first.Header.Get("X-Saltpeter-Index")
 				if tag == "" || index == "" {
-					t.Fatalf("etag %q, index %q", tag, index)
+					t.Fatalf("ETag = %q, index = %q, want both set", tag, index)
 				}
 				got := doRequest(h, "GET", "/api/v1/"+path, "", "If-None-Match: "+tag)
 				if got.StatusCode != http.StatusNotModified {
-					t.Errorf("the same again: status %d", got.StatusCode)
+					t.Errorf("repeated request: status = %d, want 304", got.StatusCode)
 				}
 				start := time.Now()
 				n.AddJob("other", nil) // advances the index, but changes only the list of jobs
@@ -45,11 +45,11 @@ func TestLongPollLists(t *testing.T) {
 					t.Errorf("status %d, want %d", got.StatusCode, want)
 				}
 				if elapsed := time.Since(start); want == http.StatusNotModified && elapsed != 20*time.Second {
-					t.Errorf("it waited %v, want 20 s", elapsed)
+					t.Errorf("returned after %v, want 20s", elapsed)
 				}
 				got = doRequest(h, "GET", "/api/v1/"+path+"?wait=20&index="+index, "")
 				if got.StatusCode != http.StatusOK || got.Header.Get("X-Saltpeter-Index") == index {
-					t.Errorf("newer than %s: status %d, index %s",
+					t.Errorf("newer than %s: status %d, index %s, want 200 and a new index",
 						index, got.StatusCode, got.Header.Get("X-Saltpeter-Index"))
 				}
 			})
@@ -84,7 +84,7 @@ func TestLongPollReturnsOnChange(t *testing.T) {
 		resp := doRequest(h, "GET", "/api/v1/maintenance?wait=1m", "", "If-None-Match: "+tag)
 		if elapsed := time.Since(start); resp.StatusCode != http.StatusOK || elapsed < 3*time.Second ||
 			elapsed > 4*time.Second {
-			t.Errorf("status %d after %v", resp.StatusCode, elapsed)
+			t.Errorf("status %d after %v, want 200 after 3s to 4s", resp.StatusCode, elapsed)
 		}
 	})
 }
@@ -94,7 +94,7 @@ func TestLongPollRejectsInvalidParameters(t *testing.T) {
 	for _, query := range []string{"wait=61", "wait=-1s", "wait=soon", "wait=2m", "index=-1", "index=x"} {
 		if got := doRequest(h, "GET", "/api/v1/runs?"+query, "").StatusCode; got != http.StatusBadRequest &&
 			got != http.StatusUnprocessableEntity {
-			t.Errorf("%s: status %d", query, got)
+			t.Errorf("%s: status = %d, want 400 or 422", query, got)
 		}
 	}
 }
@@ -115,17 +115,17 @@ func TestStaleReadWaitsForMinIndex(t *testing.T) {
 				"X-Saltpeter-Min-Index: "+minIndex).StatusCode, time.Since(start)
 		}
 		if status, elapsed := read(strconv.Itoa(index)); status != http.StatusOK || elapsed != 0 {
-			t.Errorf("an index that is there: status %d after %v", status, elapsed)
+			t.Errorf("current index: status %d after %v, want 200 immediately", status, elapsed)
 		}
 		time.AfterFunc(time.Second, func() { n.AddJob("j", nil) })
 		if status, elapsed := read(strconv.Itoa(index + 1)); status != http.StatusOK || elapsed != time.Second {
-			t.Errorf("an index that comes after 1 s: status %d after %v", status, elapsed)
+			t.Errorf("index reached in 1s: status %d after %v, want 200 after 1s", status, elapsed)
 		}
 		if status, elapsed := read(strconv.Itoa(index + 2)); status != http.StatusConflict || elapsed != 2*time.Second {
-			t.Errorf("an index that never comes: status %d after %v", status, elapsed)
+			t.Errorf("index never reached: status %d after %v, want 409 after 2s", status, elapsed)
 		}
 		if status, _ := read("x"); status != http.StatusBadRequest && status != http.StatusUnprocessableEntity {
-			t.Errorf("no index: status %d", status)
+			t.Errorf("invalid index: status = %d, want 400 or 422", status)
 		}
 	})
 }
@@ -139,11 +139,11 @@ func TestReadSetsLeaderHeaders(t *testing.T) {
 		got = append(got, head.Get("X-Saltpeter-"+name))
 	}
 	if text := strings.Join(got, " "); text != "sp-1 sp-1 true 40" {
-		t.Errorf("headers: %s", text)
+		t.Errorf("headers = %s, want sp-1 sp-1 true 40", text)
 	}
 	n.SetStatus(func(s *summary.NodeStatus) { s.Leader = "" })
 	header := doRequest(h, "GET", "/api/v1/runs?consistency=stale", "").Header
 	if got := header.Get("X-Saltpeter-Known-Leader"); got != "false" {
-		t.Errorf("without a leader: %q", got)
+		t.Errorf("X-Saltpeter-Known-Leader without a leader = %q, want false", got)
 	}
 }

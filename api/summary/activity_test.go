@@ -36,13 +36,14 @@ func TestActionEventCacheReadsEachEventOnceNewestFirst(t *testing.T) {
 	feed := &fakeLongFeed{next: 2*eventsPerChunk + 1000}
 	events, from, err := cache.read(t.Context(), feed, 1, time.Time{})
 	if err != nil || len(events) != 1 || from != 2*eventsPerChunk {
-		t.Fatalf("without time: %d events from %d, %v", len(events), from, err)
+		t.Fatalf("past the deadline: %d events from %d, %v, want 1 from the newest chunk", len(events), from, err)
 	}
 	for _, added := range []uint64{0, 1000} {
 		feed.next += added
 		events, from, err = cache.read(t.Context(), feed, 1, time.Now().Add(time.Hour))
 		if err != nil || len(events) != int(feed.next/1000) || from != 0 || feed.eventsRead > int(feed.next)+2 {
-			t.Errorf("%d events from %d after reading %d, %v", len(events), from, feed.eventsRead, err)
+			t.Errorf("got %d events from %d in %d reads, %v, want all, each read once",
+				len(events), from, feed.eventsRead, err)
 		}
 	}
 }

@@ -62,16 +62,16 @@ func TestAddAttemptsListsWholeRetryChain(t *testing.T) {
 	for _, id := range []string{"a", "b", "c"} {
 		if ids, combined := listAttempts(id); !slices.Equal(ids, []string{"a", "b", "c"}) ||
 			*combined != (api.Together{Machines: 12, OK: 10}) {
-			t.Errorf("from %s: %v, %+v", id, ids, combined)
+			t.Errorf("from %s: attempts %v, %+v, want [a b c] with 10 of 12 machines OK", id, ids, combined)
 		}
 	}
 	delete(runs, "a") // simulate deletion by history_age
 	if ids, _ := listAttempts("c"); !slices.Equal(ids, []string{"b", "c"}) {
-		t.Errorf("of those that are kept: %v", ids)
+		t.Errorf("attempts after deleting a = %v, want [b c]", ids)
 	}
 	for _, id := range []string{"d", "e"} {
 		if ids, _ := listAttempts(id); ids != nil {
-			t.Errorf("%s was not tried again: %v", id, ids)
+			t.Errorf("attempts of %s = %v, want none", id, ids)
 		}
 	}
 }
@@ -86,6 +86,6 @@ func TestFailedOnIncludesKilledMachines(t *testing.T) {
 		v.targets = append(v.targets, saltpeter.Target{Machine: s.String(), State: s})
 	}
 	if got := FailedMachinesOfRun(v, &saltpeter.Run{}); !slices.Equal(got, []string{"failed", "killed", "lost"}) {
-		t.Errorf("%v", got)
+		t.Errorf("failed machines = %v, want [failed killed lost]", got)
 	}
 }

@@ -112,14 +112,14 @@ func TestRankMachinesPutsIsolatedFailuresFirst(t *testing.T) {
 		}
 		text += fmt.Sprint(got.Total)
 		if text != want {
-			t.Errorf("%s, want %s", text, want)
+			t.Errorf("ranking = %s, want %s", text, want)
 		}
 	}
 	full := summary.RankMachines(v, summary.RunQuery{}, 3)
 	assertRanking(full, "1. disk 3/3 in 3; 2. often 5/5 in 1; 3. crowd 0/30 in 0; 4")
 	if job := full.Machines[1].Jobs[0]; full.CutAt != 0 || job.Job != "frequent" ||
 		job.LastRun != fmt.Sprint("frequent_", n.Now().Add(-44*time.Hour).Unix()) {
-		t.Errorf("cut at %v; %+v", full.CutAt, job)
+		t.Errorf("cut at %v, job %+v, want no cut and the last run of job frequent", full.CutAt, job)
 	}
 	assertRanking(summary.RankMachines(v, summary.RunQuery{SinceMillis: n.Now().Add(-day).UnixMilli()}, 9),
 		"1. disk 3/3 in 3; 1")
@@ -129,7 +129,7 @@ func TestRankMachinesPutsIsolatedFailuresFirst(t *testing.T) {
 	truncated := summary.RankMachinesWithBudget(v, summary.RunQuery{}, 9, 9000)
 	assertRanking(truncated, "1. disk 3/3 in 3; 1")
 	if truncated.CutAt.Time().Unix() != n.Now().Add(-44*time.Hour).Unix() {
-		t.Errorf("cut at %v", truncated.CutAt.Time())
+		t.Errorf("cut at %v, want 44 hours ago", truncated.CutAt.Time())
 	}
 }
 
@@ -202,7 +202,7 @@ func TestTimelineExcludesStartsAfterPeriod(t *testing.T) {
 	got, err := newSummarizer(t, n).Timeline(t.Context(), n.Now().Add(-21*day), n.Now().Add(-20*day),
 		summary.JobFilter{})
 	if err != nil || got.Failed != 1 || got.Skipped != 3 || len(got.Events) != 2 {
-		t.Errorf("%+v (%v)", got, err)
+		t.Errorf("timeline = %+v, %v, want 1 failed, 3 skipped and 2 events", got, err)
 	}
 }
 
@@ -213,7 +213,7 @@ func TestTargetsReportsMaintenanceByPattern(t *testing.T) {
 		Machines: []api.MatchedMachine{{Machine: "web-1"}, {Machine: "db-1"}},
 	})
 	if got.Maintenance != "" || got.Machines[0].Maintenance == "" || got.Machines[1].Maintenance != "" {
-		t.Errorf("%+v", got)
+		t.Errorf("targets = %+v, want only web-1 under maintenance", got)
 	}
 }
 
@@ -241,7 +241,7 @@ func TestTimelineOverRunLimitOmitsOnlyOldSuccesses(t *testing.T) {
 	summarizer.View = repeatingView{summarizer.View}
 	got, err := summarizer.Timeline(t.Context(), n.Now().Add(-day), n.Now(), summary.JobFilter{})
 	if err != nil || got.OK != 100_000 || got.Failed != 1 || got.CutAt == 0 {
-		t.Errorf("%+v (%v)", got, err)
+		t.Errorf("timeline = %+v, %v, want it cut with 100000 OK and 1 failed", got, err)
 	}
 }
 
@@ -250,6 +250,6 @@ func TestJobsWithLimitZeroOnlyCounts(t *testing.T) {
 	n.AddJob("backup", nil)
 	list, err := newSummarizer(t, n).Jobs(t.Context(), summary.JobFilter{}, "", 0)
 	if err != nil || len(list.Jobs) != 0 || list.Counts["all"] != 1 {
-		t.Errorf("got %+v, %v", list, err)
+		t.Errorf("Jobs = %+v, %v, want no jobs listed and a count of 1", list, err)
 	}
 }

@@ -78,11 +78,11 @@ func TestPlanFollowsDependenciesAndMaintenance(t *testing.T) {
 	}
 	if got := listStarts(p); !slices.Equal(got, want) || p.Jobs != 8 || p.Blocked != 1 || p.FrequentCount != 2 ||
 		len(p.Maintenance) != 1 {
-		t.Errorf("%q\n%+v", got, p)
+		t.Errorf("unexpected starts or counts in the plan: %q\n%+v", got, p)
 	}
 	p = mustPlan(t, n, summary.JobFilter{Group: "etl"})
 	if !slices.Equal(listStarts(p), want[2:3]) || p.CollisionCount != 0 {
-		t.Errorf("of one group: %+v", p)
+		t.Errorf("plan for group etl = %+v, want only its start and no collisions", p)
 	}
 }
 
@@ -114,7 +114,7 @@ func TestPlanFindsCollisions(t *testing.T) {
 		"machine 10:30 [a b] [m2] 0 ", "machine 10:40 [a b c] [m3] 0 ",
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("%q", got)
+		t.Errorf("unexpected collisions: %q", got)
 	}
 }
 
@@ -128,10 +128,10 @@ func TestPlanWithManyJobsIsIncomplete(t *testing.T) {
 	for _, h := range p.Hours {
 		listed += len(h.Listed)
 		if h.Starts > 0 && len(h.Listed) < 100 {
-			t.Errorf("%s lists %d of %d starts", h.From.Time(), len(h.Listed), h.Starts)
+			t.Errorf("hour %s lists %d of %d starts, want at least 100", h.From.Time(), len(h.Listed), h.Starts)
 		}
 	}
 	if listed != 1500 || !p.Incomplete {
-		t.Errorf("%d starts are listed; incomplete: %t", listed, p.Incomplete)
+		t.Errorf("%d starts listed, incomplete = %t, want 1500 and true", listed, p.Incomplete)
 	}
 }

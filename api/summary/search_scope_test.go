@@ -84,7 +84,7 @@ func TestSearchCountsJobsWithShorterHistory(t *testing.T) {
 		query := summary.RunQuery{SinceMillis: n.Now().Add(-since).UnixMilli()}
 		found, err := newSearchSummarizer(t, n).Search(t.Context(), summary.Search{RunQuery: query, Text: "x"})
 		if err != nil || found.ShorterJobs != want {
-			t.Errorf("since %s: %+v, %v", since, found.SearchEnd, err)
+			t.Errorf("since %s: end = %+v, %v, with the wrong ShorterJobs", since, found.SearchEnd, err)
 		}
 	}
 }
@@ -103,10 +103,10 @@ func TestMessagesDistinguishesMissingFromEmptyOutput(t *testing.T) {
 	n.FinishTarget(unmarked.Num, 0, saltpeter.Failed, 1)
 	got, err := newSearchSummarizer(t, n).Messages(t.Context(), summary.Search{})
 	if err != nil || len(got.Items) != 1 || got.Items[0].Examples[0].Machine != "silent" {
-		t.Fatalf("%+v, %v", got, err)
+		t.Fatalf("messages = %+v, %v, want one, from the silent machine", got, err)
 	}
 	if got.Ungrouped != 2 || got.UngroupedMissing != 1 || got.Missing != (api.MissingOutput{Deleted: 1}) {
-		t.Errorf("%+v", got)
+		t.Errorf("messages = %+v, want 2 ungrouped, 1 of them with deleted output", got)
 	}
 }
 
@@ -149,7 +149,7 @@ func TestMessagesWithFilterReadsHistoryOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		if history.runsRead > runs+100 {
-			t.Errorf("messages for %q read %d runs of %d", text, history.runsRead, runs)
+			t.Errorf("messages for %q read %d runs, want about %d", text, history.runsRead, runs)
 		}
 	}
 }
@@ -160,6 +160,6 @@ func TestSearchStopsCountingMissingOutputAtBudget(t *testing.T) {
 	summarizer.View = &longHistoryView{View: summarizer.View, runs: runs}
 	found, err := summarizer.Search(t.Context(), summary.Search{Text: "hello", Budget: 1})
 	if got := found.Missing; err != nil || !got.AtLeast || got.Deleted == 0 || got.Deleted >= runs {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("missing = %+v, %v, want a partial count marked AtLeast", got, err)
 	}
 }

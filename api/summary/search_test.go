@@ -63,7 +63,7 @@ func TestRunGroupingIgnoresNumbers(t *testing.T) {
 		sizes = append(sizes, g.Count)
 	}
 	if err != nil || !slices.Equal(sizes, []int{32, 5, 3}) {
-		t.Errorf("groups of %v, %v", sizes, err)
+		t.Errorf("group sizes = %v, %v, want [32 5 3]", sizes, err)
 	}
 }
 
@@ -80,14 +80,14 @@ func TestMessagesGroupsFailedMachines(t *testing.T) {
 		"rsync[#]: <machine> lost #|3 32 96 [sync] 1 0 1", "|3 5 15 [sync] 1 0 1", "disk full|3 3 9 [sync] 1 0 1",
 	}
 	if err != nil || !slices.Equal(got, want) || !all.Complete || all.Machines != 40 || all.ChartStepMillis != 300_000 {
-		t.Errorf("got %q, %+v, %v", got, all.SearchEnd, err)
+		t.Errorf("messages = %q, end %+v, %v, want the complete groups of 40 machines", got, all.SearchEnd, err)
 	}
 	partial, err := summarizer.Messages(t.Context(), summary.Search{
 		Budget: 1, RunQuery: summary.RunQuery{Machines: []string{"web-1"}},
 	})
 	if err != nil || partial.Complete || partial.Before != 3 || partial.Runs != 1 || len(partial.Items) != 1 ||
 		partial.Items[0].Pattern != "disk full" {
-		t.Errorf("without time: %+v, %v", partial, err)
+		t.Errorf("with budget 1: got %+v, %v, want a partial result from 1 run", partial, err)
 	}
 }
 
@@ -122,19 +122,19 @@ func TestStreamSearchDefersRunsOverMemoryLimit(t *testing.T) {
 	end, err := newSearchSummarizer(t, n).StreamSearch(t.Context(), search, func(r *api.FoundRun, _ uint64) bool {
 		if r != nil {
 			if r.Run.Num != next || r.Matches != 60 || len(r.Lines) != 50 || r.Lines[49].Line != "line 49" {
-				t.Fatalf("want run %d, got %+v", next, r)
+				t.Fatalf("want run %d with 60 matches and 50 lines, got %+v", next, r)
 			}
 			next--
 		}
 		return true
 	})
 	if err != nil || !end.Complete || next != 0 || n.scans < 2 {
-		t.Errorf("%d runs are missing after %d scans: %+v, %v", next, n.scans, end, err)
+		t.Errorf("%d runs left after %d scans, end %+v, %v, want 0 after at least 2", next, n.scans, end, err)
 	}
 	n.lines = 1
 	found, err := newSearchSummarizer(t, n).Search(t.Context(), summary.Search{Text: "line", Limit: 2})
 	if err != nil || len(found.Items) != 2 || found.Items[0].Run.Num != runs || found.Before != runs-1 {
-		t.Errorf("with a limit: %+v, %v", found, err)
+		t.Errorf("with a limit: got %+v, %v, want the 2 newest runs", found, err)
 	}
 }
 
@@ -157,18 +157,18 @@ func TestSearchLimitsConcurrency(t *testing.T) {
 					return true
 				}
 				if _, err := summarizer.StreamSearch(ctx, s, blockUntilCanceled); !errors.Is(err, context.Canceled) {
-					t.Errorf("after its client left: %v", err)
+					t.Errorf("canceled search = %v, want context.Canceled", err)
 				}
 			})
 			synctest.Wait()
 		}
 		if _, err := summarizer.Search(t.Context(), s); saltpeter.CodeOf(err) != saltpeter.CodeTooMany {
-			t.Errorf("one too many: %v", err)
+			t.Errorf("search over the limit = %v, want CodeTooMany", err)
 		}
 		cancel()
 		stalled.Wait()
 		if found, err := summarizer.Search(t.Context(), s); err != nil || len(found.Items) != 3 {
-			t.Errorf("afterwards: %+v, %v", found, err)
+			t.Errorf("search after the others ended = %+v, %v, want 3 items", found, err)
 		}
 	})
 }

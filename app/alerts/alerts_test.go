@@ -56,7 +56,7 @@ func TestDetectProblems(t *testing.T) {
 			continue
 		}
 		if len(got) != 1 || got[0].Kind != test.kind || got[0].Text != test.text {
-			t.Errorf("%+v, want %s", got, test.text)
+			t.Errorf("problems = %+v, want only %s", got, test.text)
 		}
 	}
 }
@@ -115,7 +115,7 @@ func TestWatchDebouncesAlerts(t *testing.T) {
 			time.Sleep(step.duration)
 			synctest.Wait()
 			if got := activeClusterAlerts(store.View()); (len(got) == 1) != step.wantAlert {
-				t.Errorf("down %t for %s: people are told of %v", step.down, step.duration, got)
+				t.Errorf("down = %t for %s: unexpected active alerts %v", step.down, step.duration, got)
 			}
 		}
 	})
@@ -181,7 +181,7 @@ func TestHistoryAlertIsRaisedImmediately(t *testing.T) {
 			Retention: func() []saltpeter.Alert { return []saltpeter.Alert{{Kind: saltpeter.AlertHistory}} },
 		}
 		if got := w.desiredClusterAlerts(t.Context(), store.View(), nil); len(got) != 1 {
-			t.Errorf("the first check raises %+v", got)
+			t.Errorf("alerts at the first check = %+v, want 1", got)
 		}
 	})
 }

@@ -102,13 +102,13 @@ func TestRestoreRejectedWhileMemberIsTooOld(t *testing.T) {
 		_, err := n.Backups.Restore(t.Context(), actor, bytes.NewReader(saved.Bytes()),
 			api.RestoreOptions{DryRun: dryRun})
 		if saltpeter.CodeOf(err) != saltpeter.CodeConflict || n.AppliedIndex() != index {
-			t.Errorf("dry %t: %v", dryRun, err)
+			t.Errorf("dry run %t: error = %v, want CodeConflict and nothing applied", dryRun, err)
 		}
 	}
 	n.setPeerVersion(int(fsm.NewestCode))
 	got, err := n.Backups.Restore(t.Context(), actor, &saved, api.RestoreOptions{})
 	if err != nil || got.Reached != 1 || got.Epoch != n.View().Epoch() {
-		t.Errorf("when all know it: %+v, %v", got, err)
+		t.Errorf("Restore after the upgrade = %+v, %v, want 1 node reached in the current epoch", got, err)
 	}
 }
 
@@ -129,7 +129,8 @@ func TestRestoreNeedsDiskSpaceOnEveryNode(t *testing.T) {
 				api.RestoreOptions{DryRun: dryRun})
 			if saltpeter.CodeOf(err) != saltpeter.CodeConflict || !strings.Contains(err.Error(), want) ||
 				n.AppliedIndex() != index {
-				t.Errorf("no room on %s, dry %t: %v", fullNode, dryRun, err)
+				t.Errorf("disk full on %s, dry run %t: error = %v, want CodeConflict and nothing applied",
+					fullNode, dryRun, err)
 			}
 		}
 	}
@@ -145,7 +146,7 @@ func TestLeftoverRestoreFilesAreRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(leftover); !os.IsNotExist(err) {
-		t.Errorf("%s is there still: %v", leftover, err)
+		t.Errorf("%s was not removed: Stat error = %v", leftover, err)
 	}
 }
 
@@ -173,7 +174,8 @@ func TestRestoreDryRunCountsOnlyOutputThatExists(t *testing.T) {
 		backup := bytes.NewReader(saved.Bytes())
 		got, err := target.Backups.Restore(t.Context(), saltpeter.Actor{}, backup, api.RestoreOptions{DryRun: true})
 		if err != nil || (got.Deletes.Output > 0) != hasOutput {
-			t.Errorf("the cluster has the output: %t; deletes %+v, %v", hasOutput, got.Deletes, err)
+			t.Errorf("output exists = %t: deletes %+v, %v, want output counted only if it exists",
+				hasOutput, got.Deletes, err)
 		}
 	}
 }

@@ -45,7 +45,7 @@ func TestNewCommandRequiresSupportOnAllMembers(t *testing.T) {
 			}
 			if err == nil || !strings.Contains(err.Error(), test.want) || !errors.Is(err, ErrTooOld) ||
 				saltpeter.CodeOf(err) != saltpeter.CodeConflict {
-				t.Fatalf("%v, want %q", err, test.want)
+				t.Fatalf("error = %v, want ErrTooOld with %q", err, test.want)
 			}
 		})
 	}
@@ -66,12 +66,12 @@ func TestTooOldErrorIsDocumented(t *testing.T) {
 func TestVersionInfoRoundTrip(t *testing.T) {
 	if got := DecodeVersionInfo(EncodeVersionInfo()); got != LocalVersionInfo() ||
 		got.Knows != fsm.LocalCapabilities() {
-		t.Errorf("%+v", got)
+		t.Errorf("round trip = %+v, want the local version info", got)
 	}
 	for _, b := range [][]byte{nil, {}, []byte("garbage"), {0xa1, 0x01}} {
 		if got := DecodeVersionInfo(b); got != (VersionInfo{}) || !got.Knows.Supports(fsm.BaseCode) ||
 			got.Knows.Supports(fsm.BaseCode+1) {
-			t.Errorf("%q: %+v", b, got)
+			t.Errorf("DecodeVersionInfo(%q) = %+v, want zero, supporting only BaseCode", b, got)
 		}
 	}
 }

@@ -24,7 +24,7 @@ func TestSplitKeepsOrderAndSizeLimit(t *testing.T) {
 	next := 0
 	for _, part := range Split(list, size) {
 		if len(part) > 10 {
-			t.Fatalf("a part of %d", len(part))
+			t.Fatalf("part has %d items, want at most 10", len(part))
 		}
 		for _, v := range part {
 			if v != next {
@@ -34,10 +34,10 @@ func TestSplitKeepsOrderAndSizeLimit(t *testing.T) {
 		}
 	}
 	if next != len(list) {
-		t.Fatalf("%d of %d came out", next, len(list))
+		t.Fatalf("the parts hold %d items, want %d", next, len(list))
 	}
 	if parts := Split([]int{1}, func(int) int { return 2 * maxPartBytes }); len(parts) != 1 {
-		t.Fatalf("one that is too large: %v", parts)
+		t.Fatalf("Split of an oversized item = %v, want 1 part", parts)
 	}
 }
 
@@ -64,7 +64,7 @@ func TestProposeKeepsUnknownOutcomeAfterRetry(t *testing.T) {
 				_, err := newTestCommitter(store, &p).Propose(t.Context(), cluster.High, fsm.Envelope{},
 					&fsm.LiftWindow{})
 				if !errors.Is(err, last) || errors.Is(err, cluster.ErrUnknown) != (first != nil) || len(p) != 0 {
-					t.Errorf("%v, then %v: %v", first, last, err)
+					t.Errorf("%v, then %v: error = %v, want the last, keeping any unknown outcome", first, last, err)
 				}
 			}
 		}
@@ -80,11 +80,11 @@ func TestRequestWireFormat(t *testing.T) {
 	}
 	var fields []cbor.RawMessage
 	if err := cbor.Unmarshal(b, &fields); err != nil || len(fields) != 3 {
-		t.Fatalf("%d parts, %v", len(fields), err)
+		t.Fatalf("encoded request has %d fields, error %v, want 3", len(fields), err)
 	}
 	var got Request
 	if err := cbor.Unmarshal(b, &got); err != nil || !reflect.DeepEqual(got, Request{actor: actor, command: cmd}) {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("decoded request = %+v, %v, want the original", got, err)
 	}
 	newer, err := cbor.Marshal(wireRequest{By: actor, Code: 250, Body: fields[2]})
 	if err != nil {
@@ -95,6 +95,6 @@ func TestRequestWireFormat(t *testing.T) {
 	}
 	store := apptest.NewStore(t, nil)
 	if _, err := newTestCommitter(store, store).HandleRequest(t.Context(), got); !errors.Is(err, ErrTooOld) {
-		t.Errorf("a command of a newer program: %v", err)
+		t.Errorf("command from a newer version: error = %v, want ErrTooOld", err)
 	}
 }

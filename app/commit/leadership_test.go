@@ -96,16 +96,18 @@ func TestClaimKeepsTicksOfOneJobInOrder(t *testing.T) {
 				}
 				results, err := newTestCommitter(store, p).Leadership(1).Claim(t.Context(), claims)
 				if err != nil || len(results) != len(claims) {
-					t.Fatalf("%d results of %d, %v", len(results), len(claims), err)
+					t.Fatalf("got %d results for %d claims, error %v", len(results), len(claims), err)
 				}
 				for i, r := range results {
 					if run, ok := store.View().Run(r.Run); r.Outcome != saltpeter.ClaimRun || !ok ||
 						run.Job != claims[i].Job || run.Tick != claims[i].Tick {
-						t.Fatalf("claim %d of %d: %+v is %+v", i, len(claims), r, run)
+						t.Fatalf("claim %d of %d: result %+v, run %+v, want a run of the claimed job and tick",
+							i, len(claims), r, run)
 					}
 				}
 				if p.proposals < 2 || (p.maxInFlight > 1) != test.wantConcurrent {
-					t.Errorf("%d commands, at most %d together", p.proposals, p.maxInFlight)
+					t.Errorf("%d proposals, up to %d in flight, want at least 2 and the expected concurrency",
+						p.proposals, p.maxInFlight)
 				}
 			})
 		})
@@ -125,13 +127,14 @@ func TestApplyConfigWithTenThousandJobs(t *testing.T) {
 		}
 		leadership := newTestCommitter(store, store).Leadership(1)
 		if err := leadership.ApplyConfig(t.Context(), &Revision{ID: "1", Files: files}, time.Now()); err != nil {
-			t.Fatalf("%d: %v", size, err)
+			t.Fatalf("ApplyConfig with %d jobs: %v", size, err)
 		}
 		v := store.View()
 		if fm := v.Revision().Maintenance; v.JobCount() != size || !fm.Global ||
 			!slices.Equal(fm.Machines, files.Maintenance.Machines) ||
 			v.Revision().FilesDigest != "files" || v.Settings().Heartbeat != files.Settings.Heartbeat {
-			t.Errorf("%d jobs, %d machines under maintenance, want %d", v.JobCount(), len(fm.Machines), size)
+			t.Errorf("got %d jobs, %d machines in maintenance, want %d jobs and the files' settings",
+				v.JobCount(), len(fm.Machines), size)
 		}
 	}
 }

@@ -24,7 +24,7 @@ func TestSplitRevisionLargeConfig(t *testing.T) {
 	}
 	parts, err := splitRevision(&Revision{ID: "r", Files: files, From: 7, Pushed: true, By: "ann"}, digests, false)
 	if err != nil || len(parts) < 3 {
-		t.Fatalf("%d parts: %v", len(parts), err)
+		t.Fatalf("got %d parts, error %v, want at least 3", len(parts), err)
 	}
 	var merged fsm.ApplyConfig
 	for i, p := range parts {
@@ -32,7 +32,8 @@ func TestSplitRevisionLargeConfig(t *testing.T) {
 		last := i == len(parts)-1
 		if err != nil || len(b) > 256<<10 || p.ID != "r" || p.Part != i || p.Last != last ||
 			(p.Settings != nil) != last || (p.From == 7) != last {
-			t.Errorf("part %d of %d with %d bytes: last %t, from %d: %v", i, len(parts), len(b), p.Last, p.From, err)
+			t.Errorf("part %d of %d is oversized or mislabeled: %d bytes, last %t, from %d, error %v",
+				i, len(parts), len(b), p.Last, p.From, err)
 		}
 		merged.Jobs = append(merged.Jobs, p.Jobs...)
 		merged.Maintenance.Machines = append(merged.Maintenance.Machines, p.Maintenance.Machines...)
@@ -40,6 +41,7 @@ func TestSplitRevisionLargeConfig(t *testing.T) {
 	}
 	if !slices.Equal(merged.Jobs, digests) || !slices.Equal(merged.Maintenance.Machines, files.Maintenance.Machines) ||
 		!slices.Equal(merged.Maintenance.Groups, files.Maintenance.Groups) {
-		t.Errorf("%d jobs and %d machines came out", len(merged.Jobs), len(merged.Maintenance.Machines))
+		t.Errorf("merged parts differ from the input: %d jobs, %d machines",
+			len(merged.Jobs), len(merged.Maintenance.Machines))
 	}
 }

@@ -58,7 +58,8 @@ func TestNewFeaturesRequireSupportOnAllMembers(t *testing.T) {
 		leadership.UpgradeRulesForConfig(t.Context(), &config.Result{Jobs: files.Jobs[:1]}),
 	} {
 		if err != nil || store.View().RulesActive(fsm.CodeRules1) {
-			t.Fatalf("%v, new rules are in force: %t", err, store.View().RulesActive(fsm.CodeRules1))
+			t.Fatalf("error = %v, new rules active = %t, want nil and false",
+				err, store.View().RulesActive(fsm.CodeRules1))
 		}
 	}
 	filesErr, tokenErr := tryFeatures()
@@ -67,19 +68,19 @@ func TestNewFeaturesRequireSupportOnAllMembers(t *testing.T) {
 		"node sp-2 (1.0) doesn't know a role that is bounded":     tokenErr,
 	} {
 		if err == nil || !strings.HasPrefix(err.Error(), want) || !errors.Is(err, ErrTooOld) {
-			t.Errorf("%v, want %s", err, want)
+			t.Errorf("error = %v, want ErrTooOld with %s", err, want)
 		}
 	}
 	other.Commands = int(fsm.CodeMarkKnown)
 	store.MustApply(&fsm.SetNode{Node: other})
 	if filesErr, tokenErr := tryFeatures(); filesErr != nil || tokenErr != nil ||
 		!store.View().RulesActive(fsm.CodeRules1) || store.View().RulesActive(fsm.CodeRules2) {
-		t.Errorf("after the upgrade to a version that knows the first of the new rules: %v, %v", filesErr, tokenErr)
+		t.Errorf("after the first upgrade: errors %v, %v, want none and only CodeRules1 active", filesErr, tokenErr)
 	}
 	other.Commands = int(fsm.NewestCode)
 	store.MustApply(&fsm.SetNode{Node: other})
 	if err := leadership.UpgradeToNewestRules(t.Context()); err != nil || !store.View().RulesActive(fsm.CodeRules2) {
-		t.Errorf("after the last upgrade: %v", err)
+		t.Errorf("after the last upgrade: error %v, want none and CodeRules2 active", err)
 	}
 }
 
@@ -119,7 +120,7 @@ func TestRetryAndNotifyKeysRequireSupportOnAllMembers(t *testing.T) {
 		}
 	}
 	if store.View().RulesActive(fsm.CodeRules2) {
-		t.Error("the new rules are active")
+		t.Error("CodeRules2 is active before all members support it")
 	}
 }
 
@@ -136,7 +137,7 @@ func assertKeyRejected(t *testing.T, leadership *Leadership, feature, section, k
 	}
 	files := config.Load(dir)
 	if !files.OK() {
-		t.Fatalf("%s:\n%s", text, files)
+		t.Fatalf("invalid test config %s:\n%s", text, files)
 	}
 	err := leadership.UpgradeRulesForConfig(t.Context(), files)
 	want := section + ": node sp-2 (1.0) doesn't know " + feature + " yet: upgrade it first"
@@ -145,7 +146,7 @@ func assertKeyRejected(t *testing.T, leadership *Leadership, feature, section, k
 		ok = err != nil && strings.HasPrefix(err.Error(), want) && errors.Is(err, ErrTooOld)
 	}
 	if !ok {
-		t.Errorf("%v, want %s", err, want)
+		t.Errorf("error = %v, want %s (nil if no feature is named)", err, want)
 	}
 }
 
@@ -184,6 +185,6 @@ func TestRules3KeysRequireSupportOnAllMembers(t *testing.T) {
 		assertKeyRejected(t, leadership, test.feature, test.section, test.key, test.extraYAML)
 	}
 	if store.View().RulesActive(fsm.CodeRules3) {
-		t.Error("the new rules are active")
+		t.Error("CodeRules3 is active before all members support it")
 	}
 }

@@ -51,6 +51,6 @@ func TestCheckMachineExplainsFailedPing(t *testing.T) {
 	}
 	bothKeys := map[string][]byte{"salt01": []byte("key"), "salt02": []byte("key")}
 	if master := findMasterWithSilentMinions(bothKeys, []saltclient.MasterState{silent, responsive}); master != nil {
-		t.Errorf("a minion of two masters is taken for one of %s alone", master.Name)
+		t.Errorf("a minion of two masters was attributed to %s alone", master.Name)
 	}
 }

@@ -148,7 +148,7 @@ func TestDiagnoseMachines(t *testing.T) {
 				t.Fatal(err)
 			}
 			if elapsed := time.Since(start); elapsed > diagnoseTimeout || h.Healthy {
-				t.Errorf("healthy %v after %s", h.Healthy, elapsed)
+				t.Errorf("healthy = %v after %s, want false within diagnoseTimeout", h.Healthy, elapsed)
 			}
 			version := buildinfo.Version()
 			healthyLines := checkLines(&h, "db07")
@@ -156,7 +156,7 @@ func TestDiagnoseMachines(t *testing.T) {
 				"ok wrapper: sp_wrapper "+version, "ok identity: its key", "ok gateway: reaches all gateways (2)",
 				"ok clock: agrees")
 			if len(healthyLines) != 6 {
-				t.Errorf("all is well with db07: %q", healthyLines)
+				t.Errorf("checks of healthy db07 = %q, want 6", healthyLines)
 			}
 			assertHasPrefixes(t, checkLines(&h, "web-12"),
 				"fail wrapper: minion web-12 answered ping but sp_wrapper is missing (exit 127): install with: "+
@@ -193,7 +193,7 @@ func TestDiagnoseMachines(t *testing.T) {
 			assertHasPrefixes(t, checkLines(&h, "waits"), "ok waiting: a wrapper is waiting there",
 				"fail ping: minion waits does not answer")
 			if other := checkLines(&h, "elsewhere"); len(other) != 6 {
-				t.Errorf("all is well with a machine that one of two masters remembers: %q", other)
+				t.Errorf("checks of a machine known to one of two masters = %q, want 6", other)
 			}
 			assertHasPrefixes(t, checkLines(&h, "refuses"),
 				"fail wrapper: minion refuses can't run cmd.run_all: ERROR: Unable")
@@ -215,15 +215,15 @@ func TestDiagnoseMachines(t *testing.T) {
 			assertHasPrefixes(t, checkLines(&h, "clock"), "warn clock: the clock of clock is -1m30s off",
 				"warn wrapper: sp_wrapper is version 0.0.1")
 			if text := fmt.Sprint(h); strings.Contains(text, "canary") {
-				t.Errorf("it shows a minion's environment: %s", text)
+				t.Errorf("the diagnosis leaks a minion's environment: %s", text)
 			}
 		}
 		for id, cmd := range wrappers.commands {
 			if age := time.Since(id.Time()); age < 59*time.Minute || age > 3*time.Hour {
-				t.Errorf("question %s: a launch may be given that id", id)
+				t.Errorf("probe ID %s could collide with a launch ID, want it 1h to 3h old", id)
 			}
 			if strings.Contains(cmd, "--token") || !strings.Contains(cmd, " check --json ") {
-				t.Errorf("it asks %s", cmd)
+				t.Errorf("command = %s, want check --json without a token", cmd)
 			}
 		}
 	})
@@ -251,7 +251,7 @@ func TestDiagnoseMasters(t *testing.T) {
 					"set zmq_filtering",
 				"warn identity: wrapper_identity: token", "ok clock: ")
 			if !h.Healthy {
-				t.Errorf("warnings are no failure: %q", checkLines(h, ""))
+				t.Errorf("unhealthy, want warnings not to count as failures: %q", checkLines(h, ""))
 			}
 			masters["a"].SetHealth(saltclient.Health{Minions: 603})
 			assertHasPrefixes(t, checkLines(diagnose(), ""),
@@ -265,7 +265,7 @@ func TestDiagnoseMasters(t *testing.T) {
 				"fail master: n-b: salt master can't be reached")
 			assertHasPrefixes(t, checkLines(h, "db07"), "fail key: failed to get the key status")
 			if h.Healthy {
-				t.Error("nothing can be started, and it counts as healthy")
+				t.Error("reported healthy although no master works")
 			}
 		})
 }
@@ -288,7 +288,7 @@ func TestDiagnoseManyMachinesWithHungMaster(t *testing.T) {
 			for _, id := range all {
 				for _, line := range checkLines(&h, id) {
 					if !strings.HasPrefix(line, "ok ") {
-						t.Errorf("%s: %s", id, line)
+						t.Errorf("%s: check = %s, want ok", id, line)
 					}
 				}
 			}
@@ -304,13 +304,13 @@ func TestDiagnoseMissingRunnerPermission(t *testing.T) {
 			masters["a"].InjectFault(salttest.Fault{Ops: ops, Err: denied})
 			h, err := d.Diagnose(context.Background(), []string{"db07"})
 			if err != nil || h.Healthy {
-				t.Errorf("healthy %v, %v", h.Healthy, err)
+				t.Errorf("healthy = %v, error %v, want false and no error", h.Healthy, err)
 			}
 			clusterLines := checkLines(&h, "")
 			assertHasPrefixes(t, clusterLines, "fail master: ")
 			if !strings.Contains(clusterLines[0], "Client disabled: 'runner'") ||
 				!strings.Contains(clusterLines[0], "netapi_enable_clients") {
-				t.Errorf("%s: %s", ops, clusterLines[0])
+				t.Errorf("%s: check = %s, want the Salt error and netapi_enable_clients", ops, clusterLines[0])
 			}
 			assertHasPrefixes(t, checkLines(&h, "db07"), "fail ping: it could not be pinged: ")
 		}
@@ -327,7 +327,8 @@ func TestDiagnoseMissingKeyPermission(t *testing.T) {
 				})
 				h, err := d.Diagnose(context.Background(), nil)
 				if err != nil || h.Healthy != healthy {
-					t.Errorf("%s: healthy %v, %v", identity, h.Healthy, err)
+					t.Errorf("%s: healthy = %v, error %v, want the expected health and no error",
+						identity, h.Healthy, err)
 				}
 				if !healthy {
 					assertHasPrefixes(t, checkLines(&h, ""),
@@ -341,7 +342,7 @@ func TestDiagnoseWithoutMaster(t *testing.T) {
 	runWithFleet(t, nil, nil, func(d *Doctor, _ *salttest.Fleet, _ map[string]*salttest.FakeMaster) {
 		h, err := d.Diagnose(context.Background(), []string{"db07"})
 		if err != nil || h.Healthy {
-			t.Fatalf("%+v, %v", h, err)
+			t.Fatalf("diagnosis = %+v, %v, want unhealthy and no error", h, err)
 		}
 		assertHasPrefixes(t, checkLines(&h, ""),
 			"fail launcher: no node runs on a Salt master and no salt-api endpoint is configured")
@@ -399,7 +400,7 @@ func TestCheckGatewayURLs(t *testing.T) {
 			got := checkLines(&api.Health{Checks: f.Findings}, "")
 			assertHasPrefixes(t, got, tt.want...)
 			if len(got) != len(tt.want) {
-				t.Errorf("%q", got)
+				t.Errorf("wrong number of findings: %q", got)
 			}
 		})
 	}
@@ -425,11 +426,11 @@ func TestDiagnoseFleet(t *testing.T) {
 			for more := true; more; more = after != "" {
 				got, err := d.DiagnoseFleet(context.Background(), after)
 				if err != nil || got.Total != 1203 {
-					t.Fatalf("%+v, %v", got, err)
+					t.Fatalf("DiagnoseFleet = %+v, %v, want a total of 1203", got, err)
 				}
 				for _, check := range got.Checks {
 					if check.Level == api.LevelOK {
-						t.Errorf("it tells what is well: %+v", check)
+						t.Errorf("a passing check is listed: %+v", check)
 					}
 					if check.Machine != "" {
 						unhealthy = append(unhealthy, check.Machine)
@@ -441,15 +442,16 @@ func TestDiagnoseFleet(t *testing.T) {
 			}
 			if want := []string{"m0003", "m0999", "web-12"}; checked != 1203 || batches != 3 ||
 				!slices.Equal(unhealthy, want) {
-				t.Errorf("looked at %d in %d parts: %q, want %q", checked, batches, unhealthy, want)
+				t.Errorf("checked %d in %d batches, unhealthy %q, want 1203 in 3 and %q",
+					checked, batches, unhealthy, want)
 			}
 			masters["a"].InjectFault(salttest.Fault{Err: saltclient.ErrUnreachable})
 			if got, err := d.DiagnoseFleet(context.Background(), ""); err != nil || got.Healthy || got.Machines > 0 {
-				t.Errorf("without a master: %+v, %v", got, err)
+				t.Errorf("without a master: got %+v, %v, want unhealthy and no machines", got, err)
 			}
 			got, err := d.DiagnoseFleet(context.Background(), "m0003")
 			if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
-				t.Errorf("in the middle: %+v, %v", got, err)
+				t.Errorf("later batch without a master: got %+v, %v, want CodeUnavailable", got, err)
 			}
 		})
 }

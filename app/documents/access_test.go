@@ -54,7 +54,7 @@ func TestHTTPClientUsesProxy(t *testing.T) {
 			_ = resp.Body.Close()
 		}
 		if got := fmt.Sprintf("%s%v", text, err); !strings.Contains(got, want) || strings.Contains(got, "hunter2") {
-			t.Errorf("%s: %s, want %s", address, got, want)
+			t.Errorf("%s: got %s, want %s and no password", address, got, want)
 		}
 	}
 	for _, address := range []string{
@@ -62,7 +62,7 @@ func TestHTTPClientUsesProxy(t *testing.T) {
 	} {
 		proxyURL, err := client.Transport.(*http.Transport).Proxy(httptest.NewRequest(http.MethodGet, address, nil))
 		if proxyURL != nil || err != nil {
-			t.Errorf("%s is reached through %v, %v", address, proxyURL, err)
+			t.Errorf("proxy for %s = %v, %v, want none", address, proxyURL, err)
 		}
 	}
 }

@@ -127,7 +127,7 @@ func TestLeadFollowsDestinationChanges(t *testing.T) {
 			case run = <-secondRuns:
 				return run, true
 			case <-timeout:
-				t.Fatal("no document came")
+				t.Fatal("timed out waiting for a document")
 			}
 		}
 	}
@@ -136,7 +136,7 @@ func TestLeadFollowsDestinationChanges(t *testing.T) {
 	setServer("1", first)
 	firstRun := startRun("one")
 	if run, fromSecond := next(); run != firstRun || fromSecond {
-		t.Fatalf("the first document is of %s, want %s", run, firstRun)
+		t.Fatalf("the first document is for run %s, want %s on the first server", run, firstRun)
 	}
 	setServer("2", second)
 	// The first reader stops within settingsPollInterval.
@@ -149,7 +149,7 @@ func TestLeadFollowsDestinationChanges(t *testing.T) {
 	}
 	setServer("3", "")
 	if w.destinationOfFeedReader(saltpeter.ReaderOpensearch) != nil || len(store.View().Readers()) != 0 {
-		t.Errorf("without a server there are readers: %v", store.View().Readers())
+		t.Errorf("readers without a server = %v, want none and no destination", store.View().Readers())
 	}
 }
 
@@ -204,7 +204,7 @@ func TestLeadNotifiesChannelOnce(t *testing.T) {
 		done := make(chan error, 1)
 		go func() { done <- w.Lead(ctx, proposed) }()
 		if title := <-got; title != want {
-			t.Errorf("told %q, want %q", title, want)
+			t.Errorf("title = %q, want %q", title, want)
 		}
 		store.MustApply(<-proposed) // apply the cursor update
 		cancel()
@@ -214,9 +214,9 @@ func TestLeadNotifiesChannelOnce(t *testing.T) {
 		store.MustApply(&fsm.ApplyConfig{ID: "2", Last: true, Settings: settings})
 	}
 	if err := w.sendTestMessage(t.Context(), "ops"); err != nil || <-got != "Test of ops from node n" {
-		t.Errorf("test: %v", err)
+		t.Errorf("the test message failed or has the wrong title: error = %v", err)
 	}
 	if err := w.sendTestMessage(t.Context(), "other"); err == nil {
-		t.Error("a channel that is none was tested")
+		t.Error("a test message to an unknown channel succeeded")
 	}
 }

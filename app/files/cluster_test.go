@@ -26,10 +26,10 @@ func TestActivateStoresDefinitionsFirst(t *testing.T) {
 	}
 	err := leader.Activate(t.Context(), &config.Result{Jobs: []*saltpeter.Job{job}}, 0, "")
 	if !errors.Is(err, scheduler.ErrNotLeading) {
-		t.Fatalf("there is no loop, and yet: %v", err)
+		t.Fatalf("Activate without a scheduler loop = %v, want ErrNotLeading", err)
 	}
 	enc, _ := job.Encode()
 	if _, ok := store.View().Definition(saltpeter.DigestOf(enc)); !ok {
-		t.Error("the definition waits for the loop")
+		t.Error("the definition was not stored before calling the scheduler")
 	}
 }

@@ -67,7 +67,7 @@ func TestProblemsOnFreshInstall(t *testing.T) {
 		n := &config.Node{ConfigDir: filepath.Join(dir, "config"), DataDir: dir, NodePort: 1, GossipPort: 2}
 		problems := Open(n, true, slog.New(slog.DiscardHandler), nil).Problems()
 		if len(problems) != 1 {
-			t.Fatalf("%v", problems)
+			t.Fatalf("problems = %v, want 1", problems)
 		}
 		return problems[0].Level + " " + problems[0].Message
 	}
@@ -75,11 +75,11 @@ func TestProblemsOnFreshInstall(t *testing.T) {
 	for _, files := range []map[string]string{nil, {"notes.txt": "x"}, {"a.yaml": "saltpeter_config: {}\n"}} {
 		startWithFiles(t, dir, files)
 		if got := problem(dir); got != "note contains no jobs yet" {
-			t.Errorf("%v: %s", files, got)
+			t.Errorf("%v: problem = %s, want a note that there are no jobs yet", files, got)
 		}
 	}
 	startWithFiles(t, dir, map[string]string{"notes.txt": "x"})
 	if got := problem(dir); got != "error contains no *.yaml file" {
-		t.Errorf("files are gone: %s", got)
+		t.Errorf("after deleting the files: problem = %s, want a missing-files error", got)
 	}
 }

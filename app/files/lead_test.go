@@ -186,7 +186,7 @@ func (n *testNode) assertActive(leader *fakeLeadership, step string, want bool) 
 	n.t.Helper()
 	time.Sleep(10 * time.Second)
 	if (leader.Active().FilesDigest == n.Digest()) != want {
-		n.t.Errorf("%s: the files of this node are active: %t", step, !want)
+		n.t.Errorf("%s: node's files active = %t, want the opposite", step, !want)
 	}
 }
 
@@ -218,7 +218,7 @@ func TestLeadKeepsActiveConfigOnLeaderChange(t *testing.T) {
 		n.assertActive(leader, "files of before", false)
 		if p := n.Problems(); len(p) != 1 || p[0].Level != config.LevelWarning ||
 			!strings.Contains(p[0].Message, "change j, saltpeter_config; remove new") {
-			t.Errorf("problems %+v", p)
+			t.Errorf("problems = %+v, want one warning that lists the changes", p)
 		}
 		link := filepath.Join(n.dir, "unreadable.yaml")
 		if err := os.Symlink("nowhere", link); err != nil {
@@ -253,7 +253,7 @@ func TestLeadKeepsActiveConfigOnLeaderChange(t *testing.T) {
 		stop = n.startLeading(leader, false)
 		n.assertActive(leader, "most nodes have files of before", false)
 		if n.Digest() != firstDigest {
-			t.Error("they are others")
+			t.Error("the digest differs from that of the first files")
 		}
 		stop()
 		stop = n.startLeading(leader, true)
@@ -293,7 +293,7 @@ func TestLeadHoldsFilesThatRevertChanges(t *testing.T) {
 			n.assertActive(leader, strings.Join(step.jobs, " "), step.wantProblem == "")
 			if p := n.Problems(); (len(p) == 0) != (step.wantProblem == "") ||
 				(len(p) > 0 && !strings.Contains(p[0].Message, step.wantProblem)) {
-				t.Errorf("%v: %+v", step.jobs, p)
+				t.Errorf("jobs %v: unexpected problems %+v", step.jobs, p)
 			}
 		}
 		stop()
@@ -340,21 +340,21 @@ func TestLeadIgnoresFilesAfterPush(t *testing.T) {
 		n.writeJob("k")
 		n.assertActive(leader, "changed", false)
 		if p := n.Problems(); len(p) != 0 {
-			t.Errorf("problems %+v", p)
+			t.Errorf("problems = %+v, want none", p)
 		}
 		got, err := n.Reload(n.t.Context(), ReloadRequest{})
 		if p := got.Problems; err != nil || got.InForce || len(p) != 1 || p[0].Level != config.LevelNote ||
 			!strings.Contains(p[0].Message, "pushed by ann, and these files would add k; ") {
-			t.Errorf("%+v, %v", got, err)
+			t.Errorf("Reload = %+v, %v, want inactive with a note about the push", got, err)
 		}
 		n.writeText("k: {schedule: never, targets: m1}\n")
 		got, err = n.Reload(n.t.Context(), ReloadRequest{Source: true})
 		if err != nil || got.InForce || got.Changes != nil || len(got.Problems) == 0 ||
 			got.Problems[0].Level != config.LevelError || !leader.Active().Pushed {
-			t.Errorf("broken files: %+v, %v", got, err)
+			t.Errorf("Reload of broken files = %+v, %v, want an error and the push still active", got, err)
 		}
 		if p := n.Problems(); len(p) == 0 || p[0].Level != config.LevelWarning {
-			t.Errorf("problems %+v", p)
+			t.Errorf("problems = %+v, want a warning first", p)
 		}
 		n.writeJob("k")
 		for _, dryRun := range []bool{true, false} {
@@ -363,19 +363,19 @@ func TestLeadIgnoresFilesAfterPush(t *testing.T) {
 			})
 			if err != nil || got.InForce == dryRun || len(got.Problems) != 0 ||
 				!slices.Equal(got.Changes.Added, []string{"k"}) || leader.Active().Pushed != dryRun {
-				t.Errorf("dry run %t: %+v, %v", dryRun, got, err)
+				t.Errorf("dry run %t: got %+v, %v, want k added, active unless a dry run", dryRun, got, err)
 			}
 		}
 		if leader.activatedBy != "bob" {
-			t.Errorf("by %q", leader.activatedBy)
+			t.Errorf("activated by %q, want bob", leader.activatedBy)
 		}
 		leader.addRevision(n.Digest(), true, "j") // push the same files that the node has
 		if got, err := n.Reload(n.t.Context(), ReloadRequest{}); err != nil || !got.InForce || !leader.Active().Pushed {
-			t.Errorf("%+v, %v", got, err)
+			t.Errorf("Reload = %+v, %v, want active and still pushed", got, err)
 		}
 		if got, err := n.Reload(n.t.Context(), ReloadRequest{Source: true}); err != nil || !got.InForce ||
 			leader.Active().Pushed {
-			t.Errorf("%+v, %v", got, err)
+			t.Errorf("Reload with Source = %+v, %v, want active and no longer pushed", got, err)
 		}
 		stop()
 	})
@@ -394,10 +394,10 @@ func TestStartSettingsFollowPush(t *testing.T) {
 		leader.active.Settings.APIPort = 7002
 		n.compareWithActive(leader.Active())
 		if got := portAfterRestart(); got != 7002 {
-			t.Errorf("after a push it starts on %d", got)
+			t.Errorf("port after a push = %d, want 7002", got)
 		}
 		if p := n.Problems(); len(p) != 1 || !strings.Contains(p[0].Message, "7002") {
-			t.Errorf("problems %+v", p)
+			t.Errorf("problems = %+v, want one that names port 7002", p)
 		}
 		if _, err := n.watcher.Reload(n.t.Context()); err != nil {
 			t.Fatal(err)
@@ -405,7 +405,7 @@ func TestStartSettingsFollowPush(t *testing.T) {
 		leader.addRevision("files", false, "j")
 		n.compareWithActive(leader.Active())
 		if got := portAfterRestart(); got != 7001 {
-			t.Errorf("when files count again it starts on %d", got)
+			t.Errorf("port after switching back to the files = %d, want 7001", got)
 		}
 	})
 }
@@ -418,14 +418,14 @@ func TestProblemsReportsActivationFailure(t *testing.T) {
 		n.assertActive(leader, "while it fails", false)
 		if p := n.Problems(); len(p) != 1 || p[0].Message != "not active: too large" ||
 			p[0].Level != config.LevelError {
-			t.Errorf("problems %+v", p)
+			t.Errorf("problems = %+v, want one activation error", p)
 		}
 		leader.setResults(MembersWithSameFiles{}, scheduler.ErrNotLeading)
 		time.Sleep(10 * time.Second)
 		leader.setResults(MembersWithSameFiles{}, nil)
 		n.assertActive(leader, "after that", true)
 		if p := n.Problems(); len(p) != 0 {
-			t.Errorf("problems %+v", p)
+			t.Errorf("problems = %+v, want none", p)
 		}
 		stop()
 	})
@@ -448,7 +448,7 @@ func TestLeadAppliesMaintenance(t *testing.T) {
 		got, err := n.Reload(n.t.Context(), ReloadRequest{})
 		if err != nil || !got.InForce || len(got.Problems) != 1 ||
 			!strings.Contains(got.Problems[0].Message, "n2 is too old") {
-			t.Errorf("%+v %v", got, err)
+			t.Errorf("got %+v, %v, want active with one problem saying n2 is too old", got, err)
 		}
 		leader.mu.Lock()
 		leader.maintainErr = nil
@@ -468,7 +468,7 @@ func TestLeadAppliesMaintenance(t *testing.T) {
 			leader.mu.Lock()
 			slices.Sort(leader.inMaintenance)
 			if got := slices.Compact(leader.inMaintenance); !slices.Equal(got, step.want) {
-				t.Errorf("%+v: %v", step, got)
+				t.Errorf("%+v: unexpected maintenance %v", step, got)
 			}
 			leader.mu.Unlock()
 		}
@@ -491,7 +491,8 @@ func TestReload(t *testing.T) {
 			got, err := n.Reload(n.t.Context(), ReloadRequest{Actor: saltpeter.Actor{Name: "ann"}, Force: force})
 			if err != nil || got.Node != "n" || got.InForce != force || len(got.Problems) == 0 != force ||
 				time.Since(start) > time.Second {
-				t.Errorf("force %t: %+v, %v after %s", force, got, err, time.Since(start))
+				t.Errorf("force %t: got %+v, %v after %s, want active only if forced, within 1s",
+					force, got, err, time.Since(start))
 			}
 		}
 		stop()
@@ -510,7 +511,7 @@ func TestFilesAreRereadOnRequest(t *testing.T) {
 			requests <- struct{}{}
 			synctest.Wait()
 			if n.Digest() == before || time.Since(start) > 0 {
-				n.t.Errorf("%q was not read at once", text)
+				n.t.Errorf("%q was not read immediately", text)
 			}
 		}
 		cancel()
@@ -526,7 +527,7 @@ func TestTruncateProblems(t *testing.T) {
 	for n, want := range map[int]int{0: 0, 200: 200, 201: 201, 5000: 201} {
 		got := f.truncateProblems(slices.Repeat([]saltpeter.Problem{p}, n))
 		if len(got) != want || (n > 200 && got[200].Message != fmt.Sprintf("%d more problems", n-200)) {
-			t.Errorf("%d of %d", len(got), n)
+			t.Errorf("got %d problems from %d, want up to 200 plus a count of the rest", len(got), n)
 		}
 	}
 }
@@ -538,7 +539,7 @@ func TestTruncateChanges(t *testing.T) {
 	got := truncateChanges(all)
 	if n := len(got.Removed); n < 2000 || n > 2100 || got.LeftOut != 5000-n || len(got.Added) != 1 || !got.Settings ||
 		len(all.Removed) != 5000 {
-		t.Errorf("%d named, %d left out", n, got.LeftOut)
+		t.Errorf("%d removals listed, %d left out, want 2000 to 2100 of 5000 listed", n, got.LeftOut)
 	}
 	if text := got.String(); !strings.HasSuffix(text, fmt.Sprintf("; and %d more", got.LeftOut)) {
 		t.Error(text)
@@ -558,7 +559,7 @@ func TestStartupActivatesFilesChangedWhileDown(t *testing.T) {
 		leader.addRevision("later", false, "j")
 		n.ActivateAtStartup(n.t.Context(), leader)
 		if leader.Active().FilesDigest != "later" {
-			t.Error("another leadership changed what is active")
+			t.Error("a second ActivateAtStartup changed the active config")
 		}
 	})
 	runWithNode(t, func(n *testNode) {
@@ -568,7 +569,8 @@ func TestStartupActivatesFilesChangedWhileDown(t *testing.T) {
 		n.ActivateAtStartup(n.t.Context(), leader)
 		if elapsed := time.Since(start); leader.Active().FilesDigest != "before" || elapsed < startupAgreementTimeout ||
 			elapsed > 2*startupAgreementTimeout {
-			t.Errorf("files that other nodes don't have: %s is active after %s", leader.Active().FilesDigest, elapsed)
+			t.Errorf("files differ on other nodes: %s active after %s, want no change after the timeout",
+				leader.Active().FilesDigest, elapsed)
 		}
 	})
 	runWithNode(t, func(n *testNode) {
@@ -577,7 +579,7 @@ func TestStartupActivatesFilesChangedWhileDown(t *testing.T) {
 		leader.addRevision("before", false, "deleted", "j")
 		n.ActivateAtStartup(n.t.Context(), leader)
 		if leader.Active().FilesDigest != "before" {
-			t.Error("a node that has run for long changed what is active")
+			t.Error("a node past its startup period changed the active config")
 		}
 	})
 }

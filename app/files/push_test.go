@@ -8,6 +8,6 @@ import (
 func TestDifferingKeysIgnoresEscaping(t *testing.T) {
 	got := differingKeys([]byte(`{"command":"a \u0026\u0026 b"}`), []byte(`{"command":"a && b","timeout":"5m"}`))
 	if !slices.Equal(got, []string{"timeout"}) {
-		t.Errorf("these keys differ: %q", got)
+		t.Errorf("differing keys = %q, want only timeout", got)
 	}
 }

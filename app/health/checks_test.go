@@ -92,15 +92,15 @@ func TestCheckCluster(t *testing.T) {
 			h := CheckCluster(status, reports, nil)
 			worst := h.Checks[0]
 			if worst.Level != test.level || h.Healthy != (test.level != api.LevelFail) {
-				t.Errorf("healthy %t, worst %+v", h.Healthy, worst)
+				t.Errorf("healthy = %t, worst check = %+v, with the wrong health or level", h.Healthy, worst)
 			}
 			want := strings.SplitN(test.want, "/", 3)
 			if test.want != "" &&
 				(worst.Check != want[0] || worst.Node != want[1] || !strings.Contains(worst.Text, want[2])) {
-				t.Errorf("%+v, want %s", worst, test.want)
+				t.Errorf("worst check = %+v, want %s", worst, test.want)
 			}
 			if test.want == "" && len(h.Checks) != 6 {
-				t.Errorf("%+v", h.Checks)
+				t.Errorf("checks = %+v, want 6", h.Checks)
 			}
 		})
 	}
@@ -110,7 +110,7 @@ func TestCheckCluster(t *testing.T) {
 func TestCheckClusterOnJoiningNode(t *testing.T) {
 	h := CheckCluster(&api.Cluster{Forming: "refused by 10.0.1.11:8890"}, nil, nil)
 	if h.Healthy || len(h.Checks) != 1 || h.Checks[0].Check != "member" {
-		t.Errorf("%+v", h)
+		t.Errorf("health = %+v, want unhealthy with only the member check", h)
 	}
 }
 
@@ -122,7 +122,7 @@ func TestCheckClusterWithoutLeader(t *testing.T) {
 	status.Members[0].State = "unreachable"
 	for _, c := range CheckCluster(status, reports, nil).Checks {
 		if strings.Contains(c.Text, "agrees") || strings.Contains(c.Hint, "cluster remove") {
-			t.Errorf("%+v", c)
+			t.Errorf("check = %+v, want no claim of agreement and no removal hint", c)
 		}
 	}
 }
@@ -140,6 +140,6 @@ func TestCheckClusterAfterPush(t *testing.T) {
 	if h.Checks[0].Level != api.LevelOK || last.Check != "files" ||
 		!strings.HasSuffix(last.Text, " differ from it on "+status.Members[1].Name) ||
 		!strings.HasSuffix(last.Hint, "spctl config source files") {
-		t.Errorf("%+v", h.Checks)
+		t.Errorf("checks = %+v, want the first OK and the last to report differing files", h.Checks)
 	}
 }

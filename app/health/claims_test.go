@@ -12,7 +12,7 @@ func TestClaimLagStats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var stats ClaimStats
 		if _, _, _, isLeader := stats.Stats(); isLeader {
-			t.Error("it leads before it does")
+			t.Error("isLeader = true before leadership began")
 		}
 		stats.Begin()
 		claim := func(lag int64, run uint64) {
@@ -25,7 +25,7 @@ func TestClaimLagStats(t *testing.T) {
 		time.Sleep(time.Minute)
 		if leaderFor, n, p99, isLeader := stats.Stats(); leaderFor != time.Minute || n != 200 ||
 			p99 != 197 || !isLeader {
-			t.Errorf("%s, %d claims, p99 %d, %v", leaderFor, n, p99, isLeader)
+			t.Errorf("Stats = %s, %d claims, p99 %d, %v, want 1m, 200, 197, true", leaderFor, n, p99, isLeader)
 		}
 		// Fill the window, which pushes out the earlier samples.
 		for range maxClaimSamples {
@@ -33,15 +33,15 @@ func TestClaimLagStats(t *testing.T) {
 		}
 		claim(-300, 1)
 		if _, n, p99, _ := stats.Stats(); n != maxClaimSamples || p99 != 7 {
-			t.Errorf("%d claims, p99 %d", n, p99)
+			t.Errorf("got %d claims, p99 %d, want maxClaimSamples and 7", n, p99)
 		}
 		stats.End()
 		if _, _, _, isLeader := stats.Stats(); isLeader {
-			t.Error("it leads afterwards")
+			t.Error("isLeader = true after leadership ended")
 		}
 		stats.Begin()
 		if _, n, _, _ := stats.Stats(); n != 0 {
-			t.Errorf("%d claims of another leadership", n)
+			t.Errorf("got %d claims from the previous leadership, want 0", n)
 		}
 	})
 }

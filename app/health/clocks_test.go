@@ -27,7 +27,7 @@ func TestOffsetFromMedian(t *testing.T) {
 	for name, tt := range tests {
 		got, err := offsetFromMedian(tt.offsets, tt.voters)
 		if got != tt.want || (err != nil) != tt.wantErr {
-			t.Errorf("%s: %s, %v", name, got, err)
+			t.Errorf("%s: unexpected offset %s or error %v", name, got, err)
 		}
 	}
 }

@@ -22,7 +22,7 @@ func TestReserveCreatedAndReleased(t *testing.T) {
 		go func() { _ = g.Watch(ctx) }()
 		time.Sleep(2 * diskCheckInterval)
 		if f, err := os.Stat(g.reserveFilePath()); err != nil || f.Size() != 2<<20 {
-			t.Errorf("the reserve is not held back: %v", err)
+			t.Errorf("the reserve file is missing or not 2 MiB: Stat error = %v", err)
 		}
 		cancel()
 		synctest.Wait()
@@ -31,10 +31,10 @@ func TestReserveCreatedAndReleased(t *testing.T) {
 			t.Error(err)
 		}
 		if _, err := os.Stat(g.reserveFilePath()); !os.IsNotExist(err) {
-			t.Errorf("the reserve is still held back: %v", err)
+			t.Errorf("the reserve file was not removed: Stat error = %v", err)
 		}
 		if err := g.ReleaseReserve(); err != nil {
-			t.Errorf("without a reserve: %v", err)
+			t.Errorf("ReleaseReserve without a reserve = %v, want nil", err)
 		}
 	})
 }
@@ -75,7 +75,7 @@ func TestWatchDetectsNearlyFullDisk(t *testing.T) {
 			time.Sleep(2 * diskCheckInterval)
 			synctest.Wait()
 			if g.NearlyFull() != tt.wantNearlyFull {
-				t.Errorf("%d bytes are free: short is %t", tt.free, g.NearlyFull())
+				t.Errorf("with %d bytes free: NearlyFull = %t, want the opposite", tt.free, g.NearlyFull())
 			}
 		}
 	})
@@ -102,7 +102,7 @@ func TestStorageLimitsRaisedByLargeDisks(t *testing.T) {
 		"nobody answers":    {nil, 8 * gib, ""},
 	} {
 		if output, _, node := StorageLimits(tt.hosts, &settings, true); output != tt.output || node != tt.node {
-			t.Errorf("%s: %d MiB of output, by %q", name, output/mib, node)
+			t.Errorf("%s: unexpected output limit %d MiB or limiting node %q", name, output/mib, node)
 		}
 	}
 }
@@ -134,7 +134,8 @@ func TestStorageLimitsLoweredBySmallestDisk(t *testing.T) {
 	} {
 		output, feed, node := StorageLimits(tt.hosts, &settings, false)
 		if output/mib != tt.output || feed/mib != tt.feed || node != tt.node {
-			t.Errorf("%s: %d MiB of output, %d MiB of events, by %q", name, output/mib, feed/mib, node)
+			t.Errorf("%s: unexpected limits: %d MiB of output, %d MiB of events, node %q",
+				name, output/mib, feed/mib, node)
 		}
 	}
 }

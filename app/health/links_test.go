@@ -25,7 +25,7 @@ func TestCheckLinksSuggestsMultiplier(t *testing.T) {
 		f.checkNetworkLinks(map[string]HostReport{"a": {Slow: test.host.Slow}, "b": test.host})
 		warned := len(f) == 1 && f[0].Level == api.LevelWarn && strings.Contains(f[0].Hint, test.want)
 		if (test.want == "" && len(f) > 0) || (test.want != "" && !warned) {
-			t.Errorf("%s: %+v", name, f)
+			t.Errorf("%s: unexpected findings %+v", name, f)
 		}
 	}
 }

@@ -85,7 +85,7 @@ func TestClockCheckAtTakeover(t *testing.T) {
 				transferred := clocks.TransferIfSkewed(t.Context())
 				if fake.newLeader != tt.newLeader || transferred != (tt.newLeader != "") ||
 					time.Since(fake.start) != tt.wantDelay || (clocks.Problem() != "") != tt.wantProblem {
-					t.Errorf("handed to %q after %v, problem %q",
+					t.Errorf("unexpected takeover result: new leader %q after %v, problem %q",
 						fake.newLeader, time.Since(fake.start), clocks.Problem())
 				}
 			})

@@ -48,15 +48,15 @@ func TestSpecUsesTimingsOfRun(t *testing.T) {
 		ID: "2", Last: true, Jobs: jobs, Settings: []byte(`{"heartbeat":1000000000,"lost_after":3000000000}`),
 	})
 	if got := store.View().Settings().LostAfter; got != 3*time.Second {
-		t.Fatalf("lost_after is %s", got)
+		t.Fatalf("lost_after = %s, want 3s", got)
 	}
 	if spec := leader.buildCommandSpec(ref); spec.Heartbeat != 5*time.Second || spec.ExecWithin != 20*time.Second {
-		t.Errorf("a grant says %s, %s", spec.Heartbeat, spec.ExecWithin)
+		t.Errorf("Heartbeat = %s, ExecWithin = %s, want 5s and 20s", spec.Heartbeat, spec.ExecWithin)
 	}
 	target, _ := store.View().Target(ref)
 	runs, err := leader.Hello(t.Context(), saltpeter.WrapperInfo{Launch: target.Launch, Machine: "m"})
 	if err != nil || len(runs) != 1 || runs[0].Heartbeat != 5*time.Second {
-		t.Errorf("%+v, %v", runs, err)
+		t.Errorf("runs = %+v, %v, want one with a 5s heartbeat", runs, err)
 	}
 }
 
@@ -77,14 +77,14 @@ func TestReportDefersOutputWhenDiskIsLow(t *testing.T) {
 		got, err := leader.Report(t.Context(), reports)
 		if err != nil || len(got) != 1 || got[0].Later != want.Later || got[0].Next != want.Next ||
 			got[0].Done != want.Done {
-			t.Fatalf("short %t: %+v, %v", diskShort, got, err)
+			t.Fatalf("disk low = %t: got %+v, %v, want the report deferred only if low", diskShort, got, err)
 		}
 		if len(reports[0].Updates) != len(updates) {
-			t.Fatal("the caller's report was cut")
+			t.Fatal("the caller's report was truncated")
 		}
 		diskShort = false
 	}
 	if got, _ := store.View().Target(ref); got.Text != "said once" || got.Stored != 1 {
-		t.Errorf("%+v", got)
+		t.Errorf("target = %+v, want the remark and 1 stored byte", got)
 	}
 }

@@ -42,14 +42,14 @@ func TestReportThrottlesSmallChunks(t *testing.T) {
 			next, later = send()
 		}
 		if next != chunksExemptFromLimit+chunkBurst+1 {
-			t.Errorf("%d pieces at once", next-1)
+			t.Errorf("accepted %d chunks before throttling, want the exempt ones plus the burst", next-1)
 		}
 		if got, _ := store.View().Target(ref); got.Text != "told once" {
-			t.Errorf("the remark behind them was left out: %q", got.Text)
+			t.Errorf("text = %q, want the remark sent after the throttled chunks", got.Text)
 		}
 		time.Sleep(time.Second)
 		if nextAfterPause, _ := send(); nextAfterPause != next+uint64(time.Second/chunkInterval) {
-			t.Errorf("%d pieces in a second", nextAfterPause-next)
+			t.Errorf("accepted %d chunks after 1s, want one per chunkInterval", nextAfterPause-next)
 		}
 	})
 }
@@ -71,7 +71,7 @@ func TestReportDoesNotThrottleNormalOutput(t *testing.T) {
 			})
 			seq++
 			if err != nil || got[0].Later || got[0].Next != seq {
-				t.Fatalf("piece %d: %+v, %v", seq-1, got, err)
+				t.Fatalf("chunk %d: response = %+v, %v, want it accepted", seq-1, got, err)
 			}
 		}
 		for range 10 * 600 {
@@ -97,14 +97,15 @@ func TestReportSkipsOutputBeyondStorageLimit(t *testing.T) {
 	for i, update := range leader.throttleReport(store.View(), &report).updates {
 		if len(update.Data) > 250 || (len(update.Data) == 0 && update.Skipped != 60_000) ||
 			update.Seq != report.Updates[i].Seq {
-			t.Errorf("update %d: %d bytes, %d left out", i, len(update.Data), update.Skipped)
+			t.Errorf("update %d: %d bytes, %d skipped, want the same Seq and only the excess skipped",
+				i, len(update.Data), update.Skipped)
 		}
 	}
 	if got, err := leader.Report(t.Context(), []saltpeter.Report{report}); err != nil || got[0].Next != 4 {
-		t.Fatalf("%+v, %v", got, err)
+		t.Fatalf("Report = %+v, %v, want Next 4", got, err)
 	}
 	if got, _ := store.View().Target(report.Ref); got.Stored != 251 || got.LeftOut != 60_000 {
-		t.Errorf("%d bytes are stored, %d left out", got.Stored, got.LeftOut)
+		t.Errorf("%d bytes stored, %d left out, want 251 and 60000", got.Stored, got.LeftOut)
 	}
 }
 
@@ -137,28 +138,28 @@ func TestNoOpRequestsShareBarriers(t *testing.T) {
 					req := saltpeter.GrantRequest{Sight: info, Ref: ref, Nonce: saltpeter.Nonce{2}, Ask: 1}
 					resp, err := leader.Start(t.Context(), req)
 					if err != nil || resp.Granted || resp.Refusal == "" {
-						t.Errorf("a second wrapper: %+v, %v", resp, err)
+						t.Errorf("Start by a second wrapper = %+v, %v, want a refusal", resp, err)
 					}
 					req = saltpeter.GrantRequest{Sight: info, Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 2}
 					resp, err = leader.Start(t.Context(), req)
 					if err != nil || !resp.Granted || resp.Spec == nil {
-						t.Errorf("the winner again: %+v, %v", resp, err)
+						t.Errorf("repeated Start by the winner = %+v, %v, want a grant with a spec", resp, err)
 					}
 					_, err = leader.RefuseLock(t.Context(), saltpeter.LockRefusal{Sight: info, Ref: ref})
 					if err != nil {
-						t.Errorf("a lock after the grant: %v", err)
+						t.Errorf("RefuseLock after the grant = %v, want nil", err)
 					}
 					resumed, err := leader.Resume(t.Context(),
 						saltpeter.ResumeRequest{Ref: ref, Nonce: saltpeter.Nonce{3}})
 					if err != nil || resumed.Winner {
-						t.Errorf("a stranger resumes: %+v, %v", resumed, err)
+						t.Errorf("Resume by another wrapper = %+v, %v, want it not to be the winner", resumed, err)
 					}
 				})
 			}
 			wg.Wait()
 		}
 		if n, limit := barriers.Load(), int32(time.Since(start)/minBarrierInterval)+1; n > limit {
-			t.Errorf("%d barriers in %s", n, time.Since(start))
+			t.Errorf("got %d barriers in %s, want at most one per minBarrierInterval", n, time.Since(start))
 		}
 	})
 }
@@ -201,7 +202,7 @@ func TestSharedBarrierLateCallerGetsNextRound(t *testing.T) {
 		synctest.Wait()
 		time.Sleep(500 * time.Millisecond)
 		if err := wait(t.Context()); err != nil || calls.Load() != 2 {
-			t.Errorf("%d barriers, %v", calls.Load(), err)
+			t.Errorf("got %d barriers, error %v, want 2", calls.Load(), err)
 		}
 	})
 }

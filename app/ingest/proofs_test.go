@@ -41,13 +41,14 @@ func TestProofsRequiresKindFromSettings(t *testing.T) {
 			err := newTestProofs(&settings, nopBarrier).Verify(t.Context(), "m", offered, nil)
 			wantOK := tc.proof == "" || (offered != nil && offered.Kind == tc.proof)
 			if wantOK != (err == nil) || (!wantOK && !errors.Is(err, wsgateway.ErrIdentityRefused)) {
-				t.Errorf("launcher %s, wrapper_identity %s, offered %+v: %v", tc.launcher, tc.identity, offered, err)
+				t.Errorf("launcher %s, wrapper_identity %s, offered %+v: unexpected result %v",
+					tc.launcher, tc.identity, offered, err)
 			}
 		}
 	}
 	settings := saltpeter.DefaultSettings()
 	if newTestProofs(&settings, nopBarrier).activeVerifier() != fakeIdentity(wire.ProofSaltKey) {
-		t.Error("the default is not the Salt key")
+		t.Error("the default verifier is not the Salt key verifier")
 	}
 }
 
@@ -59,14 +60,14 @@ func TestProofsRejectsOnlyAfterBarrier(t *testing.T) {
 	failingBarrier := func(context.Context) error { return barrierErr }
 	err := newTestProofs(&settings, failingBarrier).Verify(t.Context(), "m", proof, nil)
 	if !errors.Is(err, wsgateway.ErrIdentityUnavailable) || !errors.Is(err, barrierErr) {
-		t.Errorf("cut off from the leader: %v", err)
+		t.Errorf("Verify with a failing barrier = %v, want ErrIdentityUnavailable and its cause", err)
 	}
 	catchUp := func(context.Context) error { settings.Launcher = "salt"; return nil }
 	if err := newTestProofs(&settings, catchUp).Verify(t.Context(), "m", proof, nil); err != nil {
-		t.Errorf("behind: %v", err)
+		t.Errorf("Verify on a lagging node = %v, want nil after the barrier", err)
 	}
 	err = newTestProofs(&settings, catchUp).Verify(t.Context(), "m", &wire.IdentityProof{Kind: wire.ProofFileKey}, nil)
 	if !errors.Is(err, wsgateway.ErrIdentityRefused) {
-		t.Errorf("a kind that is asked for no more: %v", err)
+		t.Errorf("Verify with an outdated proof kind = %v, want ErrIdentityRefused", err)
 	}
 }

@@ -29,18 +29,18 @@ func TestSplayDelaysGrant(t *testing.T) {
 			want := job.SplayDelay("m").Truncate(time.Millisecond) - time.Second
 			if err != nil || runs[0].After.Truncate(time.Millisecond) != want ||
 				runs[0].StartWindow != runs[0].After+time.Minute {
-				t.Fatalf("%+v, %v, want %s", runs, err, want)
+				t.Fatalf("runs = %+v, %v, want a delay of %s and a start window 1m longer", runs, err, want)
 			}
 			req := saltpeter.GrantRequest{
 				Sight: info, Ref: saltpeter.TargetRef{Run: 1}, Nonce: saltpeter.Nonce{1}, Ask: 1,
 			}
 			early, err := leader.Start(t.Context(), req)
 			if err != nil || early.Granted || early.After <= 0 || early.After > min(runs[0].After, maxOldWrapperDelay) {
-				t.Fatalf("%+v, %v", early, err)
+				t.Fatalf("early Start = %+v, %v, want no grant and a bounded delay", early, err)
 			}
 			time.Sleep(early.After + time.Millisecond)
 			if got, err := leader.Start(t.Context(), req); err != nil || !got.Granted {
-				t.Errorf("at its moment: %+v, %v", got, err)
+				t.Errorf("Start after the delay = %+v, %v, want a grant", got, err)
 			}
 		})
 	}

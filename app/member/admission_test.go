@@ -48,14 +48,15 @@ func TestAdmitterRejectsDuplicateName(t *testing.T) {
 			ID: req.id, Name: req.name, Program: commit.EncodeVersionInfo(),
 		})
 		if err != nil || (reason == "") != (req.takenBy == "") || !strings.Contains(reason, req.takenBy) {
-			t.Errorf("%s as %s: %q, %v; the name is that of %q", req.id, req.name, reason, err, req.takenBy)
+			t.Errorf("join of %s as %s: reason %q, error %v, want the name's owner to be %q",
+				req.id, req.name, reason, err, req.takenBy)
 		}
 		if req.id == "2" && reason == "" && len(node.members) == 1 {
 			node.members = append(node.members, cluster.Member{ID: "2", Addr: "b:1"})
 		}
 	}
 	if got := []string{roster.NameOf("2"), roster.NameOf("3")}; got[0] != "sp-2" || got[1] != "sp-3" {
-		t.Errorf("the records say %q", got)
+		t.Errorf("recorded names = %q, want sp-2 and sp-3", got)
 	}
 }
 
@@ -93,7 +94,7 @@ func TestAdmitterTransfersLeadership(t *testing.T) {
 		_, err := admitter.TransferLeadership(t.Context(), AdminRequest{Node: test.to})
 		if got := fmt.Sprint(err); (err == nil && test.want != "") ||
 			(err != nil && (test.want == "" || !strings.Contains(got, test.want))) {
-			t.Errorf("to %q: %s, want %q", test.to, got, test.want)
+			t.Errorf("transfer to %q: error = %s, want %q", test.to, got, test.want)
 		}
 	}
 }

@@ -14,19 +14,19 @@ func TestLoadIdentityPersistsInDataDir(t *testing.T) {
 	dir := t.TempDir()
 	first, err := loadOrCreateIdentity(dir, "", "", false)
 	if err != nil || len(first.NodeID) != 36 || first.NodeID == first.ClusterID {
-		t.Fatalf("%+v, %v", first, err)
+		t.Fatalf("identity = %+v, %v, want a 36-character node ID unlike the cluster ID", first, err)
 	}
 	if again, err := loadOrCreateIdentity(dir, "", "", false); err != nil || again != first {
-		t.Fatalf("%+v, %v", again, err)
+		t.Fatalf("reloaded identity = %+v, %v, want it unchanged", again, err)
 	}
 	if _, err := loadOrCreateIdentity(dir, "another", first.ClusterID, false); err == nil {
-		t.Fatal("another node was let into the directory")
+		t.Fatal("the data directory was accepted for a different node ID")
 	}
 	if err := os.WriteFile(filepath.Join(dir, "node.json"), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := loadOrCreateIdentity(dir, "", "", false); err == nil || !strings.Contains(err.Error(), "node.json") {
-		t.Fatalf("a torn file: %v", err)
+		t.Fatalf("corrupt identity file: error = %v, want it to name node.json", err)
 	}
 }
 
@@ -44,7 +44,7 @@ func TestIdentityState(t *testing.T) {
 	}
 	for name, tt := range tests {
 		if got := tt.id.state(); got != tt.want {
-			t.Errorf("%s: %d, want %d", name, got, tt.want)
+			t.Errorf("%s: state = %d, want %d", name, got, tt.want)
 		}
 	}
 }
@@ -66,6 +66,6 @@ func TestUpdateIdentityConcurrently(t *testing.T) {
 	wg.Wait()
 	if saved, _, err := readIdentity(m.opts.Node.DataDir); err != nil || saved != m.identity() ||
 		saved.Epoch != 2*updatesPerGoroutine {
-		t.Errorf("%+v, %+v, %v", saved, m.identity(), err)
+		t.Errorf("saved %+v, in memory %+v, error %v, want both equal with every update", saved, m.identity(), err)
 	}
 }

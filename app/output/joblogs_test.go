@@ -83,13 +83,13 @@ func TestJobLogsIndependentOfWriteTime(t *testing.T) {
 		want := readFast()
 		late := n.startJobLogs(ctx, filepath.Join(dir, "late"))()
 		if late != want {
-			t.Errorf("late:\n%s\nfast:\n%s", late, want)
+			t.Errorf("log written late:\n%s\nwant the same as written immediately:\n%s", late, want)
 		}
 		if !strings.Contains(early, "BEGIN\n\n[7 bytes left out]\n") || strings.Contains(early, "[9 bytes") ||
 			!strings.HasPrefix(want, early) ||
 			!strings.Contains(want[len(early):],
 				"**** Exit Code 3 ******\nBEGIN\n\n[7 bytes left out]\n\n[9 bytes left out]\nend\n") {
-			t.Errorf("first:\n%s\nthen:\n%s", early, want)
+			t.Errorf("early log:\n%s\nwant it a prefix of the final log, with each gap marked:\n%s", early, want)
 		}
 	})
 }
@@ -135,13 +135,13 @@ func TestJobLogsAfterRestore(t *testing.T) {
 		after := readLog()
 		appended, ok := strings.CutPrefix(after, before)
 		if !ok || strings.Count(before, "**** Exit Code 0 ******\nbegin\nend\n") != 1 {
-			t.Fatalf("what was written changed:\n%s\nbefore:\n%s", after, before)
+			t.Fatalf("log after the restore:\n%s\nwant it to start with the earlier output:\n%s", after, before)
 		}
 		if strings.Count(appended, "**** Exit Code 253 ******") != 1 || strings.Count(appended, "begin\n") != 1 ||
 			strings.Contains(appended, "end\n") ||
 			!strings.Contains(appended, "restored") || strings.Count(appended, "###### Finished") != 1 ||
 			strings.Contains(appended, "###### Starting") {
-			t.Errorf("after the restore:\n%s", appended)
+			t.Errorf("appended after the restore:\n%s\nwant one entry that ends the run with code 253", appended)
 		}
 	})
 }

@@ -118,10 +118,10 @@ func TestPackerPacksOldAndNewRuns(t *testing.T) {
 		leader.beforePropose = func() { n.reportLate(slow[0]) }
 		packAndAssertKeys(7)
 		packAndAssertKeys(3)
-		leader.beforePropose = func() { t.Error("a proposal with nothing left to pack") }
+		leader.beforePropose = func() { t.Error("Pack made a proposal with nothing left to pack") }
 		packAndAssertKeys(3)
 		if len(packer.newQueue)+len(packer.oldQueue) > 0 || packer.oldRunsBelow != 0 {
-			t.Errorf("runs %v and %v, and those below %d, are looked at again",
+			t.Errorf("queues = %v and %v, oldRunsBelow = %d, want nothing left to check",
 				packer.newQueue, packer.oldQueue, packer.oldRunsBelow)
 		}
 		for _, ref := range slices.Concat(old, slow[1:], fresh) {
@@ -151,7 +151,7 @@ func TestReaderReportsDroppedOutput(t *testing.T) {
 		log := n.startJobLogs(ctx, dir)()
 		if strings.Count(log, "[3001 bytes deleted to make room for newer output]") != 3 ||
 			strings.Count(log, "output]\nlate") != 1 || strings.Contains(log, "can't be read") {
-			t.Errorf("the job's log:\n%s", log)
+			t.Errorf("job log:\n%s\nwant 3 deletion markers, the late output and no read error", log)
 		}
 	})
 }
@@ -173,7 +173,7 @@ func TestShouldSnapshot(t *testing.T) {
 		{maxRetiredBytes, 500 * mib, time.Second, false, true}, // compaction is paused until the snapshot
 	} {
 		if got := shouldSnapshotToFreeSpace(tt.retired, tt.snapshot, tt.since, tt.lowOnSpace); got != tt.want {
-			t.Errorf("%+v: %t", tt, got)
+			t.Errorf("%+v: shouldSnapshotToFreeSpace = %t, want the opposite", tt, got)
 		}
 	}
 }

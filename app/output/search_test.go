@@ -155,7 +155,7 @@ func TestSearchFindsAllPrintedLines(t *testing.T) {
 		for page := q; pages == 0 || page.Before != 0; pages++ {
 			found, err := s.summarizer().Search(t.Context(), page)
 			if err != nil || found.Complete != (found.Before == 0) || (q.Limit > 0 && len(found.Items) > q.Limit) {
-				t.Fatalf("seed %d, %+v: %+v, %v", seed, page, found, err)
+				t.Fatalf("seed %d, %+v: got %+v, %v, want a consistent page within the limit", seed, page, found, err)
 			}
 			for _, r := range found.Items {
 				for _, l := range r.Lines {
@@ -170,7 +170,7 @@ func TestSearchFindsAllPrintedLines(t *testing.T) {
 		for page := q; ; {
 			messages, err := s.summarizer().Messages(t.Context(), page)
 			if err != nil || len(messages.Items) > 1 {
-				t.Fatalf("seed %d: %+v, %v", seed, messages, err)
+				t.Fatalf("seed %d: messages = %+v, %v, want at most 1", seed, messages, err)
 			}
 			for _, m := range messages.Items {
 				grouped += m.Lines
@@ -181,7 +181,7 @@ func TestSearchFindsAllPrintedLines(t *testing.T) {
 			}
 		}
 		if grouped != len(want) {
-			t.Errorf("seed %d, %+v: messages have %d lines of %d", seed, q, grouped, len(want))
+			t.Errorf("seed %d, %+v: messages cover %d lines, want %d", seed, q, grouped, len(want))
 		}
 	}
 }
@@ -195,10 +195,10 @@ func TestSearchRejectedWhileSegmentsMissing(t *testing.T) {
 	}
 	_, err := incomplete.summarizer().StreamSearch(t.Context(), summary.Search{Text: "timeout"},
 		func(*api.FoundRun, uint64) bool {
-			t.Error("the answer has begun, so a client would not turn to another node")
+			t.Error("the response began before the error, which prevents client failover")
 			return true
 		})
 	if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
-		t.Errorf("got %v", err)
+		t.Errorf("StreamSearch = %v, want CodeUnavailable", err)
 	}
 }

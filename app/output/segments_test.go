@@ -39,7 +39,7 @@ func TestFetchMissingRetriesReindex(t *testing.T) {
 	s, store := SegmentReplicator{log: slog.New(slog.DiscardHandler)}, &unreadableStore{failuresLeft: 1}
 	if s.fetchMissingSegments(t.Context(), store, false) || !s.fetchMissingSegments(t.Context(), store, false) ||
 		store.failuresLeft >= 0 {
-		t.Errorf("not tried again: %+v", store)
+		t.Errorf("store = %+v, want a failed fetch followed by a successful retry", store)
 	}
 }
 
@@ -47,7 +47,7 @@ func TestIntersect(t *testing.T) {
 	x := []fsm.LostSegment{{No: 1, Last: 1}, {No: 2, Last: 4, Gen: 1}, {No: 5, Last: 5}}
 	y := []fsm.LostSegment{{No: 5, Last: 5}, {No: 2, Last: 4}, {No: 1, Last: 1}}
 	if got := intersectSegments(x, y); !slices.Equal(got, []fsm.LostSegment{{No: 1, Last: 1}, {No: 5, Last: 5}}) {
-		t.Errorf("%+v", got)
+		t.Errorf("intersection = %+v, want segments 1 and 5", got)
 	}
 }
 
@@ -101,17 +101,17 @@ func TestStoreReadsFromPeerUntilFetched(t *testing.T) {
 		}
 		got, err := io.ReadAll(io.NewSectionReader(r, 0, r.Size()))
 		if err != nil || !bytes.Equal(got, text) {
-			t.Fatalf("%d bytes of %d, %v", len(got), len(text), err)
+			t.Fatalf("read %d bytes, want the %d written, error %v", len(got), len(text), err)
 		}
 	}
 	if !s.Incomplete() {
-		t.Fatal("nothing is lacking: this shows nothing")
+		t.Fatal("test setup: no segment is missing")
 	}
 	assertReadable()
 	segments := NewSegments(incomplete.Store.Store, peers, commit.Roster{}, slog.New(slog.DiscardHandler))
 	if !segments.fetchMissingSegments(t.Context(), localStore, false) || s.Incomplete() ||
 		segments.MissingCount() != 0 {
-		t.Fatalf("%d segments are lacking still", segments.MissingCount())
+		t.Fatalf("the fetch did not complete: %d segments are missing", segments.MissingCount())
 	}
 	assertReadable()
 }

@@ -60,14 +60,14 @@ func TestKindNumbersAreStable(t *testing.T) {
 		ReloadFiles, UpdateStandbys, FinishPush,
 	} {
 		if int(k.Number) != i+1 {
-			t.Errorf("kind %d of the leader is %+v", i+1, k)
+			t.Errorf("leader request kind %d = %+v, want its number unchanged", i+1, k)
 		}
 	}
 	for i, k := range []Kind{
 		Segment, Output, Status, Health, MissingSegments, Salt, SaltMasters, ListStandbys, DispatchLaunch, TestChannel,
 	} {
 		if int(k.Number) != i+1 {
-			t.Errorf("kind %d is %+v", i+1, k)
+			t.Errorf("request kind %d = %+v, want its number unchanged", i+1, k)
 		}
 	}
 }
@@ -89,22 +89,22 @@ func TestAskLeaderResponses(t *testing.T) {
 		}
 		c := NewClient(fake, alwaysMember)
 		if got, err := AskLeader[int](t.Context(), c, Hello, 21); got != 42 || err != nil {
-			t.Errorf("link %t: %d, %v", remote, got, err)
+			t.Errorf("remote %t: AskLeader = %d, %v, want 42", remote, got, err)
 		}
 		if got, err := AskLeader[int64](t.Context(), c, Hello, uint8(21)); got != 42 || err != nil {
-			t.Errorf("link %t: as other types %d, %v", remote, got, err)
+			t.Errorf("remote %t: AskLeader with other integer types = %d, %v, want 42", remote, got, err)
 		}
 		_, err := AskLeader[int](t.Context(), c, Start, 1)
 		if e, ok := errors.AsType[*saltpeter.Error](err); !ok || e.Code != userErr.Code ||
 			e.Message != userErr.Message || e.Hint != userErr.Hint || e.Err != nil {
-			t.Errorf("link %t: an error for people came as %#v", remote, err)
+			t.Errorf("remote %t: error = %#v, want the user error without its cause", remote, err)
 		}
 		if _, err := AskLeader[int](t.Context(), c, Resume, 1); !errors.Is(err, otherErr) {
-			t.Errorf("link %t: another error came as %v", remote, err)
+			t.Errorf("remote %t: error = %v, want the handler's error", remote, err)
 		}
 		if _, err := AskLeader[int](t.Context(), c, Report, 1); err == nil ||
 			!strings.Contains(err.Error(), "does not support") {
-			t.Errorf("link %t: a kind that nobody answers: %v", remote, err)
+			t.Errorf("remote %t: error = %v, want an unknown-kind error", remote, err)
 		}
 	}
 }
@@ -128,19 +128,19 @@ func TestAskLeaderSkipsEncodingOnLeader(t *testing.T) {
 		}),
 	}, nil)
 	if got, err := AskLeader[unencodable](t.Context(), c, Hello, unencodable{1}); err != nil || got.n != 30 {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("AskLeader on the leader = %+v, %v, want 30 without encoding", got, err)
 	}
 	fake.remote = true
 	if _, err := AskLeader[unencodable](t.Context(), c, Hello, unencodable{1}); err == nil ||
 		!strings.Contains(err.Error(), "it was encoded") {
-		t.Errorf("over a link: %v", err)
+		t.Errorf("remote AskLeader = %v, want an encoding error", err)
 	}
 }
 
 func TestAskErrorIncludesNodeID(t *testing.T) {
 	_, err := Ask[int](t.Context(), NewClient(new(fakeCluster), alwaysMember), "b", Status, nil)
 	if err == nil || !strings.Contains(err.Error(), "ask b") {
-		t.Errorf("%v", err)
+		t.Errorf("error = %v, want it to name node b", err)
 	}
 }
 
@@ -172,7 +172,8 @@ func TestRetryReportsUnknownOutcome(t *testing.T) {
 				ok = saltpeter.CodeOf(err) == test.wantCode
 			}
 			if !ok || retried != test.wantRetried {
-				t.Errorf("after %v: %d, repeated %t, %v", test.callErrs, got, retried, err)
+				t.Errorf("after errors %v: unexpected result %d, retried %t, error %v",
+					test.callErrs, got, retried, err)
 			}
 		}
 	})
@@ -185,17 +186,17 @@ func TestNonMemberDoesNotWaitForLeader(t *testing.T) {
 	for name, err := range map[string]error{"change": err, "barrier": c.Barrier(t.Context())} {
 		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || err.Error() != "it waits to be admitted" ||
 			fake.handled > 0 {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: error = %v, want CodeUnavailable without calling the leader", name, err)
 		}
 	}
 	if err := NewClient(fake, alwaysMember).Barrier(t.Context()); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
-		t.Errorf("a barrier without a leader: %v", err)
+		t.Errorf("Barrier without a leader = %v, want CodeNoLeader", err)
 	}
 }
 
 func TestOtherNodesStartWithLeader(t *testing.T) {
 	fake := &fakeCluster{members: []cluster.Member{{ID: "a", Self: true}, {ID: "b"}, {ID: "c", Leader: true}}}
 	if got := NewClient(fake, alwaysMember).OtherNodeIDs(); !slices.Equal(got, []string{"c", "b"}) {
-		t.Errorf("got %v", got)
+		t.Errorf("OtherNodeIDs = %v, want [c b]", got)
 	}
 }

@@ -39,7 +39,7 @@ func TestMasterStatus(t *testing.T) {
 		flagMastersWithSilentMinions(got)
 		if m := got[0]; !strings.HasPrefix(m.Problem, test.problem) || (m.Problem == "") != (test.problem == "") ||
 			m.Notes != test.notes {
-			t.Errorf("%s: problem %q, notes %q", name, m.Problem, m.Notes)
+			t.Errorf("%s: unexpected problem %q or notes %q", name, m.Problem, m.Notes)
 		}
 	}
 }

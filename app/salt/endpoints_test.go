@@ -13,10 +13,10 @@ func TestEndpointPoolReusesConnections(t *testing.T) {
 	first := pool.syncConnections([]saltpeter.SaltAPI{one, two})
 	second := pool.syncConnections([]saltpeter.SaltAPI{two, one})
 	if first[0] != second[1] || first[1] != second[0] || first[0].Name() != "http://a" {
-		t.Error("not the same ways")
+		t.Error("connections were not reused after reordering the endpoints")
 	}
 	one.User = "y"
 	if changed := pool.syncConnections([]saltpeter.SaltAPI{one}); changed[0] == first[0] || len(pool.conns) != 1 {
-		t.Error("a changed entry has the old session")
+		t.Error("the old connections were not dropped after the endpoint changed")
 	}
 }

@@ -22,13 +22,13 @@ func TestLocalLauncherIsCachedPerSettings(t *testing.T) {
 	c := &Connections{opts: Options{Node: &config.Node{}}}
 	settings := &saltpeter.Settings{Launcher: saltpeter.LauncherLocal, LocalMinions: []string{"a"}}
 	if c.Launcher(settings) != c.Launcher(settings) {
-		t.Error("one launcher each time")
+		t.Error("the launcher was rebuilt for the same settings")
 	}
 	for _, machine := range []string{"b", "a"} {
 		settings := &saltpeter.Settings{Launcher: saltpeter.LauncherLocal, LocalMinions: []string{machine}}
 		if up, err := c.Launcher(settings).Ping(t.Context(), []string{"a", "b"}); err != nil || len(up) != 1 ||
 			up[0] != machine {
-			t.Errorf("%v, %v; want %s", up, err, machine)
+			t.Errorf("Ping = %v, %v, want only %s", up, err, machine)
 		}
 	}
 }

@@ -159,21 +159,22 @@ func TestHandDeliversToStandbyWrappers(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 		synctest.Wait()
 		if !r.Waits("a", "p") || r.Waits("a", "q") || r.Waits("nobody", "p") {
-			t.Error("the register is wrong")
+			t.Error("Waits is not true for just the registered machine and place")
 		}
 		missed := r.Hand(t.Context(), "p", newLaunch("b", "nobody", "a", "deaf"), saltpeter.LaunchedRun{})
 		if !slices.Equal(missed, []uint32{1, 3}) || !slices.Equal(a.receivedTargets(), []uint32{2}) ||
 			!slices.Equal(b.receivedTargets(), []uint32{0}) {
-			t.Errorf("left %v, a took %v, b took %v", missed, a.receivedTargets(), b.receivedTargets())
+			t.Errorf("missed %v, a got %v, b got %v, want [1 3], [2] and [0]",
+				missed, a.receivedTargets(), b.receivedTargets())
 		}
 		if missed := r.Hand(t.Context(), "q", newLaunch("a"), saltpeter.LaunchedRun{}); len(missed) != 1 {
-			t.Error("a launch of another place was handed over")
+			t.Error("a launch for another place was delivered")
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		slices.Sort(c.connected)
 		if !slices.Equal(c.connected, []string{"a", "b", "deaf"}) {
-			t.Errorf("came: %v", c.connected)
+			t.Errorf("connected = %v, want [a b deaf]", c.connected)
 		}
 	})
 }
@@ -194,7 +195,7 @@ func TestHandPicksNewestWrapperPerHost(t *testing.T) {
 			r.Hand(t.Context(), "p", newLaunch("a"), saltpeter.LaunchedRun{})
 			got := []int{len(older.receivedTargets()), len(newer.receivedTargets()), len(otherHost.receivedTargets())}
 			if !slices.Equal(got, want) {
-				t.Errorf("taken %v, want %v", got, want)
+				t.Errorf("delivered %v, want %v", got, want)
 			}
 		}
 		c.registries["n1"].Came(newer)
@@ -221,19 +222,19 @@ func TestNewLeaderLearnsStandbyWrappers(t *testing.T) {
 		synctest.Wait()
 		missed := r.Hand(t.Context(), "p", newLaunch("a", "b"), saltpeter.LaunchedRun{})
 		if !slices.Equal(missed, []uint32{1}) {
-			t.Errorf("left %v", missed)
+			t.Errorf("missed = %v, want [1]", missed)
 		}
 		c.setPartitioned("n2", false)
 		time.Sleep(2 * keepaliveInterval)
 		missed = r.Hand(t.Context(), "p", newLaunch("a", "b"), saltpeter.LaunchedRun{})
 		if len(missed) != 0 || !c.registries["n2"].Stay() {
-			t.Errorf("left %v, stay %t", missed, c.registries["n2"].Stay())
+			t.Errorf("missed = %v, Stay = %t, want none and true", missed, c.registries["n2"].Stay())
 		}
 		c.registries["n2"].Gone(b)
 		time.Sleep(10 * time.Millisecond)
 		synctest.Wait()
 		if r.Waits("b", "p") || !r.Waits("a", "p") {
-			t.Error("who left is still known, or another is not")
+			t.Error("after b disconnected, a is not the only wrapper waiting")
 		}
 	})
 }
@@ -251,7 +252,7 @@ func TestHandRemovesUnresponsiveNode(t *testing.T) {
 			missed := r.Hand(t.Context(), "p", newLaunch("a"), saltpeter.LaunchedRun{})
 			if elapsed := time.Since(start); len(missed) != want || elapsed > dispatchTimeout ||
 				(i == 1 && elapsed > initialSyncTimeout) {
-				t.Errorf("launch %d: left %v after %v", i, missed, elapsed)
+				t.Errorf("launch %d: missed %v after %v, wrong count or too slow", i, missed, elapsed)
 			}
 		}
 	})
@@ -284,7 +285,7 @@ func TestRegistriesConvergeAfterLostUpdates(t *testing.T) {
 		for i := range 40 {
 			name := fmt.Sprint("m", i)
 			if r.Waits(name, "p") != (connected[name] != nil) {
-				t.Errorf("%s waits: %t", name, connected[name] != nil)
+				t.Errorf("Waits(%s) disagrees with connected = %t", name, connected[name] != nil)
 			}
 		}
 		c.mu.Lock()
@@ -294,7 +295,7 @@ func TestRegistriesConvergeAfterLostUpdates(t *testing.T) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if n := c.updateCount - before; n > 31 {
-			t.Errorf("%d words in a quiet minute", n)
+			t.Errorf("got %d updates in an idle minute, want at most 31", n)
 		}
 	})
 }

@@ -127,7 +127,7 @@ func (tc *testCluster) waitForPeer(desc string, g *Gossip, id string, ok func(*P
 			return
 		}
 	}
-	tc.t.Fatalf("%s: not in 20 s, seen: %+v", desc, last)
+	tc.t.Fatalf("%s: timed out after 20s, last seen: %+v", desc, last)
 }
 
 func isAlive(p *Peer) bool { return p != nil && p.State == Alive }
@@ -192,12 +192,12 @@ func TestOtherKeyOrClusterIsIgnored(t *testing.T) {
 	for _, id := range []string{"other key", "other cluster"} {
 		for _, p := range append(a.Peers(), b.Peers()...) {
 			if p.ID == id {
-				t.Errorf("%s is known: %+v", id, p)
+				t.Errorf("outsider %s is listed as a peer: %+v", id, p)
 			}
 		}
 	}
 	if seen := append(otherKey.Peers(), otherCluster.Peers()...); len(seen) != 0 {
-		t.Errorf("strangers hear %+v", seen)
+		t.Errorf("nodes with another key or cluster see peers %+v, want none", seen)
 	}
 }
 
@@ -214,7 +214,7 @@ func TestPeersListsOnlyMembers(t *testing.T) {
 	for range 100 {
 		for _, p := range append(a.Peers(), b.Peers()...) {
 			if p.ID == "x" {
-				t.Fatalf("x is no member: %+v", p)
+				t.Fatalf("non-member x is listed as a peer: %+v", p)
 			}
 		}
 		time.Sleep(10 * time.Millisecond)
@@ -248,11 +248,11 @@ func TestTransportLimitsConnectionsAndBytes(t *testing.T) {
 		}
 	}
 	if closed < maxStreams {
-		t.Errorf("%d of %d silent connections were closed", closed, len(conns))
+		t.Errorf("%d of %d silent connections were closed, want at least maxStreams", closed, len(conns))
 	}
 	s := &limitedConn{Conn: endlessConn{}, remaining: maxStreamBytes, release: func() {}}
 	if n, err := io.Copy(io.Discard, s); n != maxStreamBytes || err == nil {
-		t.Errorf("%d bytes were read, %v", n, err)
+		t.Errorf("read %d bytes, error %v, want maxStreamBytes and an error", n, err)
 	}
 }
 
@@ -266,10 +266,10 @@ func TestAboutFitsInMetadata(t *testing.T) {
 	a := NodeMetadata{long, long, long, long}
 	b := a.encode()
 	if len(b) > memberlist.MetaMaxSize {
-		t.Fatalf("%d bytes", len(b))
+		t.Fatalf("metadata has %d bytes, want at most MetaMaxSize", len(b))
 	}
 	if got := decodeNodeMetadata(b); got != a.truncated() {
-		t.Errorf("%+v", got)
+		t.Errorf("decoded metadata = %+v, want the truncated original", got)
 	}
 }
 
@@ -278,7 +278,7 @@ func FuzzAbout(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		a := decodeNodeMetadata(b)
 		if got := decodeNodeMetadata(a.encode()); got != a {
-			t.Errorf("%+v became %+v", a, got)
+			t.Errorf("round trip of %+v = %+v", a, got)
 		}
 	})
 }

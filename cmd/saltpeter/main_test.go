@@ -20,7 +20,7 @@ func TestHelpGoesToStandardOutput(t *testing.T) {
 		code := runMain()
 		out.Close()
 		if text, _ := os.ReadFile(path); code != 0 || !strings.Contains(string(text), "port") {
-			t.Errorf("%s: exit %d, %q", line, code, text)
+			t.Errorf("%s: exit %d, stdout %q, want 0 and the help text", line, code, text)
 		}
 	}
 }

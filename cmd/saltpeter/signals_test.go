@@ -30,7 +30,7 @@ func TestHandleSignals(t *testing.T) {
 			t.Fatal(err)
 		}
 		if line := <-logged; !strings.Contains(line, want) {
-			t.Errorf("%v: logged %s", s, line)
+			t.Errorf("%v: unexpected log line %s", s, line)
 		}
 	}
 	send(syscall.SIGHUP, "SIGHUP")
@@ -38,7 +38,7 @@ func TestHandleSignals(t *testing.T) {
 	send(syscall.SIGHUP, "SIGHUP")
 	send(syscall.SIGHUP, "SIGHUP") // must not block although the previous reload was never received
 	if ctx.Err() != nil {
-		t.Error("SIGHUP ends the node")
+		t.Error("SIGHUP stopped the node")
 	}
 	send(syscall.SIGTERM, "stopping: SIGTERM")
 	<-ctx.Done()
@@ -76,6 +76,7 @@ func TestLogWithoutReader(t *testing.T) {
 	// Check only SIGPIPE, because the process that started the tests may ignore other signals.
 	mask, parseErr := strconv.ParseUint(ignored, 16, 64)
 	if err != nil || parseErr != nil || mask>>(syscall.SIGPIPE-1)&1 != 0 {
-		t.Errorf("%v; %s", errors.Join(err, parseErr), out.String())
+		t.Errorf("child: error %v, want success with SIGPIPE not ignored; output: %s",
+			errors.Join(err, parseErr), out.String())
 	}
 }

@@ -24,11 +24,11 @@ func TestAsyncWriterWithStalledReader(t *testing.T) {
 			synctest.Wait()
 		}
 		if elapsed := time.Since(start); elapsed != writeTimeout {
-			t.Errorf("the node waited for %v", elapsed)
+			t.Errorf("writes blocked for %v, want writeTimeout", elapsed)
 		}
 		writer.flush()
 		if elapsed := time.Since(start); elapsed > 2*time.Second {
-			t.Errorf("the node ends after %v", elapsed)
+			t.Errorf("flush returned after %v, want at most 2s", elapsed)
 		}
 		scanner := bufio.NewScanner(r)
 		expectLine := func(want string) {

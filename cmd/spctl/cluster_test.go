@@ -190,7 +190,7 @@ func TestClusterStatusFitsIn80Columns(t *testing.T) {
 	c.showCluster(&cluster)
 	for line := range strings.Lines(out.String()) {
 		if len([]rune(line)) > 81 || strings.HasPrefix(line, "!") { // 80 columns and the newline
-			t.Errorf("%d columns: %s", len([]rune(line))-1, line)
+			t.Errorf("line has %d columns, want at most 80 and no leading !: %s", len([]rune(line))-1, line)
 		}
 	}
 }
@@ -198,7 +198,7 @@ func TestClusterStatusFitsIn80Columns(t *testing.T) {
 func TestFormatMillis(t *testing.T) {
 	for ms, want := range map[int64]string{0: "0 ms", 999: "999 ms", 2138: "2.1 s", 69014: "1m", 7_200_000: "2h"} {
 		if got := formatMillis(ms, " "); got != want {
-			t.Errorf("%d: %s, want %s", ms, got, want)
+			t.Errorf("formatMillis(%d) = %s, want %s", ms, got, want)
 		}
 	}
 }

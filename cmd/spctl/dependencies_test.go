@@ -15,10 +15,10 @@ func TestJobShowsPendingDependencies(t *testing.T) {
 		Schedule: api.Schedule{Words: "after copy and dump and scan", Written: "never", Expr: "0 0 0 30 2 * *"},
 	}
 	if got, want := pendingDependenciesLine(j), "a success of dump and scan (already succeeded: copy)"; got != want {
-		t.Errorf("missing: %q, want %q", got, want)
+		t.Errorf("pendingDependenciesLine = %q, want %q", got, want)
 	}
 	if got := scheduleText(&j.Schedule); got != j.Schedule.Words {
-		t.Errorf("schedule: %q, want only the words", got)
+		t.Errorf("scheduleText = %q, want only the schedule's words", got)
 	}
 }
 
@@ -34,6 +34,6 @@ c: {after: [a, b], targets: m, command: 'true'}
 	}
 	code, out, errs := runSpctl(t.Context(), apitest.New(), "", nil, "jobs", "explain", "--job", "c", "--files", dir)
 	if want := "it has no scheduled time, and starts after a and b\n"; code != 0 || out != want {
-		t.Errorf("exit %d with %q and %q, want %q", code, out, errs, want)
+		t.Errorf("exit %d, stdout %q, stderr %q; want exit 0 and stdout %q", code, out, errs, want)
 	}
 }

@@ -44,7 +44,7 @@ func TestCommandsHaveExamples(t *testing.T) {
 	}
 	for path, text := range examples {
 		if all[path] == nil {
-			t.Errorf("there is no command %s", path)
+			t.Errorf("examples exist for unknown command %s", path)
 		}
 		for _, args := range extractCommands(t, text) {
 			assertValidCommand(t, "examples.go", args)
@@ -106,7 +106,7 @@ func TestCommandsInDocuments(t *testing.T) {
 		}
 	}
 	if seen < 100 {
-		t.Fatalf("only %d commands were found", seen)
+		t.Fatalf("found %d commands in the documents, want at least 100", seen)
 	}
 }
 
@@ -153,7 +153,7 @@ func assertValidCommand(t *testing.T, source string, args []string) {
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	if code, _, errs := runSpctl(ctx, n, serve(t, n), nil, args...); code == exitUsage {
-		t.Errorf("%s: spctl %s: %s", source, line, errs)
+		t.Errorf("%s: spctl %s is a usage error: %s", source, line, errs)
 	}
 }
 

@@ -45,7 +45,7 @@ func TestExecAcceptsClearArguments(t *testing.T) {
 		"web-1 df_-h --timeout 5m -y -q": "glob [web-1] 5m0s: df -h",
 	} {
 		if code, started, printed := runExec(t, words); code != 0 || started != want {
-			t.Errorf("%s: exit %d, started %q, want %q\n%s", words, code, started, want, printed)
+			t.Errorf("%s: exit %d, started %q; want exit 0 and %q\n%s", words, code, started, want, printed)
 		}
 	}
 }
@@ -71,7 +71,8 @@ func TestExecRejectsAmbiguousArguments(t *testing.T) {
 	} {
 		code, started, printed := runExec(t, words)
 		if code != exitUsage || started != "" || !strings.Contains(printed, want) {
-			t.Errorf("%s: exit %d, started %q, want %q in\n%s", words, code, started, want, printed)
+			t.Errorf("%s: exit %d, started %q; want no start and a usage error with %q in\n%s",
+				words, code, started, want, printed)
 		}
 	}
 }
@@ -79,7 +80,7 @@ func TestExecRejectsAmbiguousArguments(t *testing.T) {
 func TestExecHelpAfterTargets(t *testing.T) {
 	code, started, printed := runExec(t, "web-1 --help")
 	if code != 0 || started != "" || !strings.Contains(printed, "Usage:") {
-		t.Errorf("exit %d, started %q\n%s", code, started, printed)
+		t.Errorf("exit %d, started %q; want exit 0, no start and the usage text\n%s", code, started, printed)
 	}
 }
 
@@ -88,7 +89,7 @@ func TestExecRejectsMachineAsCommand(t *testing.T) {
 	for _, word := range []string{"db07", "db07,db08"} {
 		code, _, errs := runSpctl(t.Context(), n, addr, nil, "exec", "--background", "db19", word, "uptime")
 		if code != exitUsage || !strings.Contains(errs, word+`" could be a machine`) {
-			t.Errorf("exit %d: %s", code, errs)
+			t.Errorf("exit %d, want a usage error saying the word could be a machine: %s", code, errs)
 		}
 	}
 }

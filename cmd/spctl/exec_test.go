@@ -17,18 +17,18 @@ func TestExecQuotesCommand(t *testing.T) {
 		"systemctl restart x": {"systemctl", "restart", "x"},
 	} {
 		if got := shellCommand(words); got != want {
-			t.Errorf("%q gives %s, want %s", words, got, want)
+			t.Errorf("shellCommand(%q) = %s, want %s", words, got, want)
 		}
 	}
 	n := apitest.New()
 	code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "exec", "web-*", "--note", "ticket 4711",
 		"--background", "--", "systemctl", "restart", "nginx")
 	if code != 0 || !strings.Contains(out, "started exec_") {
-		t.Errorf("exit %d: %s%s", code, out, errs)
+		t.Errorf("exit %d, want 0 and a started exec run: %s%s", code, out, errs)
 	}
 	code, _, errs = runSpctl(t.Context(), n, serve(t, n), nil, "exec", "web-*")
 	if code != exitUsage || !strings.Contains(errs, "COMMAND is missing") {
-		t.Errorf("without a command: exit %d: %s", code, errs)
+		t.Errorf("without a command: exit %d, want a usage error saying it is missing: %s", code, errs)
 	}
 }
 
@@ -49,12 +49,12 @@ func TestStartWithParameters(t *testing.T) {
 		_, out, errs := runSpctl(t.Context(), n, addr, nil,
 			append([]string{"start", "deploy"}, strings.Fields(args)...)...)
 		if !strings.Contains(out+errs, want) {
-			t.Errorf("%q: %s%s, want %q", args, out, errs, want)
+			t.Errorf("%q: output = %s%s, want it to contain %q", args, out, errs, want)
 		}
 	}
 	_, out, _ := runSpctl(t.Context(), n, addr, nil, "runs", "show", "deploy_1795417500")
 	if !strings.Contains(out, "Parameters COLOR=green VERSION=1.2") {
-		t.Errorf("the run shows\n%s", out)
+		t.Errorf("output does not list the run's parameters:\n%s", out)
 	}
 }
 
@@ -67,10 +67,10 @@ func TestWaitingRunsAndResourcesAreShown(t *testing.T) {
 	addr := serve(t, n)
 	_, out, errs := runSpctl(t.Context(), n, addr, nil, "resources")
 	if !strings.Contains(out, "1 of 1  "+waiting.ID+"  2         waiting") {
-		t.Errorf("%s%s", out, errs)
+		t.Errorf("output does not list the run waiting for the resource:\n%s%s", out, errs)
 	}
 	_, out, errs = runSpctl(t.Context(), n, addr, nil, "runs", "show", waiting.ID)
 	if !strings.Contains(out, "oracle (1 before it)") {
-		t.Errorf("%s%s", out, errs)
+		t.Errorf("output does not show the run's queue position for oracle:\n%s%s", out, errs)
 	}
 }

@@ -14,7 +14,7 @@ func TestExplainWarnsAboutIgnoredScheduleOptions(t *testing.T) {
 	n.AddJob("j", nil)
 	code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "jobs", "explain", "--job", "j", "--except", "1 jan")
 	if code != 0 || !strings.Contains(errs, "are ignored with --job") {
-		t.Errorf("exit %d: %s", code, errs)
+		t.Errorf("exit %d, want 0 and a warning about options ignored with --job: %s", code, errs)
 	}
 }
 
@@ -47,7 +47,7 @@ func TestExplainFiles(t *testing.T) {
 			"jobs", "explain", "--job", tc.job, "--files", dir, "--after", "2031-04-30T12:00:00Z", "-n", "1")
 		outOK := strings.Contains(out, tc.out) && (out == "") == (tc.out == "")
 		if code != tc.code || !outOK || !strings.Contains(errs, tc.errs) {
-			t.Errorf("%+v: exit %d\n%s%s", tc, code, out, errs)
+			t.Errorf("%+v: unexpected exit code or output: exit %d\n%s%s", tc, code, out, errs)
 		}
 	}
 }

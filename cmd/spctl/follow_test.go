@@ -22,7 +22,7 @@ func waitFor(t *testing.T, what string, condition func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(10 * time.Second); !condition(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("timeout: %s", what)
+			t.Fatalf("timed out waiting for: %s", what)
 		}
 	}
 }
@@ -70,7 +70,7 @@ func TestStartFollow(t *testing.T) {
 		"db07  started\n", "db19  ✗ failed 28 0.0s\n", "✗ failed: 1 of 2 succeeded in 0.0s\n",
 	} {
 		if !strings.Contains(r.errs.String(), line) {
-			t.Errorf("no %q in\n%s", line, &r.errs)
+			t.Errorf("stderr does not contain %q:\n%s", line, &r.errs)
 		}
 	}
 }
@@ -89,14 +89,14 @@ func TestStartFollowSucceeds(t *testing.T) {
 		n.AppendOutput(num, 0, []byte("a\x00b")) // a single machine's output is printed unchanged
 		n.FinishTarget(num, 0, saltpeter.OK, 0)
 		if code := <-r.code; code != 0 {
-			t.Errorf("%s: exit %d, %s", format, code, &r.errs)
+			t.Errorf("%s: exit %d, want 0: %s", format, code, &r.errs)
 		}
 		if format == "table" && r.out.String() != "a\x00b" {
-			t.Errorf("output %q", &r.out)
+			t.Errorf("stdout = %q, want the command's output unchanged", &r.out)
 		}
 		if format == "json" &&
 			(!strings.Contains(r.out.String(), `"state":"ok"`) || r.errs.String() != authWarningLine) {
-			t.Errorf("json: %q, %q", &r.out, &r.errs)
+			t.Errorf("json: stdout %q, stderr %q; want state ok and only the auth warning", &r.out, &r.errs)
 		}
 	}
 }
@@ -119,7 +119,7 @@ func TestFollowEndsLastLineOnTerminal(t *testing.T) {
 			want += "\n"
 		}
 		if err := w.flush(); err != nil || out.String() != want {
-			t.Errorf("terminal %t: %q, %v", tty, &out, err)
+			t.Errorf("terminal %t: flush left %q, %v; want a final newline only on a terminal", tty, &out, err)
 		}
 	}
 }
@@ -132,7 +132,7 @@ func TestStartFollowWithoutMachines(t *testing.T) {
 	n.EndRun(1, saltpeter.RunNoTargets, "nothing matched")
 	if code := <-r.code; code != exitFailed ||
 		!strings.Contains(r.errs.String(), "✗ no-targets — nothing matched in 0.0s\n") {
-		t.Errorf("exit %d\n%s", code, &r.errs)
+		t.Errorf("exit %d, want a failure that reports no-targets\n%s", code, &r.errs)
 	}
 }
 
@@ -148,7 +148,7 @@ func TestStartFollowInterrupted(t *testing.T) {
 	cancel()
 	if code := <-r.code; code != exitInterrupted || !strings.HasSuffix(r.errs.String(),
 		"the run continues; kill it with: spctl kill 'j j_1795417500'\n"+authWarningLine) {
-		t.Errorf("exit %d\n%s", code, &r.errs)
+		t.Errorf("exit %d, want exitInterrupted and a hint on how to kill the run\n%s", code, &r.errs)
 	}
 }
 
@@ -170,11 +170,11 @@ func TestFollowEndsWhileLostMachineRuns(t *testing.T) {
 	})
 	if code := <-r.code; code != exitFailed ||
 		!strings.Contains(r.errs.String(), "✗ lost 253 0.0s (assumed · came back, still running)") {
-		t.Errorf("exit %d\n%s", code, &r.errs)
+		t.Errorf("exit %d, want a failure that reports the lost machine as still running\n%s", code, &r.errs)
 	}
 	code, out, errs := runSpctl(t.Context(), n, addr, nil, "logs", "j", "-f")
 	if code != 0 || out != "one\n" || !strings.HasSuffix(errs, " is failed\n") {
-		t.Errorf("logs -f afterwards: exit %d, %q, %q", code, out, errs)
+		t.Errorf("later logs -f: exit %d, %q, %q; want exit 0, the output and the failed state", code, out, errs)
 	}
 }
 
@@ -188,7 +188,7 @@ func TestLogsBeforeFirstRun(t *testing.T) {
 		const want = "error: the history has no run of job long\n" +
 			"  it has not run yet, or its runs were deleted; see: spctl why long\n"
 		if code != exitNotFound || errs != want {
-			t.Errorf("logs %s: exit %d, %q, want %q", name, code, errs, want)
+			t.Errorf("logs %s: exit %d, stderr %q; want exitNotFound and %q", name, code, errs, want)
 		}
 	}
 	r := startSpctl(t.Context(), n, addr, "logs", "long", "-f")
@@ -198,7 +198,7 @@ func TestLogsBeforeFirstRun(t *testing.T) {
 	n.AppendOutput(run.Num, 0, []byte("one\n"))
 	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
 	if code := <-r.code; code != 0 || r.out.String() != "one\n" {
-		t.Errorf("exit %d, %q\n%s", code, &r.out, &r.errs)
+		t.Errorf("exit %d, stdout %q; want exit 0 and the line \"one\"\n%s", code, &r.out, &r.errs)
 	}
 }
 
@@ -215,7 +215,7 @@ func TestLogsFollowEndsWithSelectedMachine(t *testing.T) {
 	n.AppendOutput(run.Num, 0, []byte("two\n"))
 	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
 	if code := <-r.code; code != 0 || r.out.String() != "one\ntwo\n" {
-		t.Errorf("exit %d, %q, %s", code, &r.out, &r.errs)
+		t.Errorf("exit %d, stdout %q; want exit 0 and the selected machine's two lines\n%s", code, &r.out, &r.errs)
 	}
 }
 
@@ -225,7 +225,7 @@ func TestStartFollowTimeout(t *testing.T) {
 	code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "start", "j", "--follow", "--timeout", "300ms")
 	if code != exitTimeout || !strings.Contains(errs, "the run continues") ||
 		!strings.Contains(errs, "error: gave up waiting") {
-		t.Errorf("exit %d\n%s", code, errs)
+		t.Errorf("exit %d, want exitTimeout and a note that the run continues\n%s", code, errs)
 	}
 }
 
@@ -247,13 +247,13 @@ func TestLogsRaw(t *testing.T) {
 	}
 	n.FinishTarget(run.Num, 0, saltpeter.Failed, 1)
 	if code := <-followed.code; code != 0 {
-		t.Errorf("logs -f of a run that failed: exit %d, %s", code, &followed.errs)
+		t.Errorf("logs -f of a failed run: exit %d, want 0: %s", code, &followed.errs)
 	}
 	code, out, _ := runSpctl(t.Context(), n, addr, nil, "logs", run.ID, "-m", "m", "--raw")
 	sum := sha256.Sum256(want.Bytes())
 	for name, got := range map[string]string{"followed": followed.out.String(), "at once": out} {
 		if sha256.Sum256([]byte(got)) != sum {
-			t.Errorf("%s: %d bytes that differ from the %d written (exit %d)", name, len(got), want.Len(), code)
+			t.Errorf("%s: got %d bytes that differ from the %d written (exit %d)", name, len(got), want.Len(), code)
 		}
 	}
 }
@@ -280,14 +280,15 @@ func TestLogsJSON(t *testing.T) {
 	}
 	n.FinishTarget(run.Num, 2, saltpeter.Unreachable, 255)
 	if code := <-followed.code; code != 0 {
-		t.Errorf("exit %d, %s", code, &followed.errs)
+		t.Errorf("exit %d, want 0: %s", code, &followed.errs)
 	}
 	_, out, _ := runSpctl(t.Context(), n, addr, nil, "logs", run.ID, "-o", "json")
 	for mode, lines := range map[string]string{"followed": followed.out.String(), "at once": out} {
 		for machine, output := range want {
 			if got := joinChunks(t, lines, machine); got != output ||
 				!strings.Contains(lines, `"machine":"`+machine+`"`) {
-				t.Errorf("%s: %d bytes of %s that differ from the %d written", mode, len(got), machine, len(output))
+				t.Errorf("%s: got %d bytes for %s, want the %d written, labeled with the machine",
+					mode, len(got), machine, len(output))
 			}
 		}
 	}
@@ -300,7 +301,7 @@ func joinChunks(t *testing.T, lines, machine string) string {
 	for line := range strings.Lines(lines) {
 		var p api.OutputPiece
 		if err := json.Unmarshal([]byte(line), &p); err != nil {
-			t.Fatalf("%v: %.100s", err, line)
+			t.Fatalf("invalid JSON line: %v: %.100s", err, line)
 		}
 		if p.Machine != machine {
 			continue
@@ -311,7 +312,7 @@ func joinChunks(t *testing.T, lines, machine string) string {
 		}
 		out = append(out, data...)
 		if int64(len(out)) != p.Next {
-			t.Fatalf("%s: %d bytes where next_offset is %d", machine, len(out), p.Next)
+			t.Fatalf("%s: got %d bytes so far, want next_offset = %d", machine, len(out), p.Next)
 		}
 	}
 	return string(out)
@@ -336,13 +337,13 @@ func TestFollowManyMachines(t *testing.T) {
 		n.FinishTarget(run.Num, i, saltpeter.OK, 0)
 	}
 	if code := <-r.code; code != 0 {
-		t.Fatalf("exit %d, %s", code, &r.errs)
+		t.Fatalf("exit %d, want 0: %s", code, &r.errs)
 	}
 	next := map[string]int{}
 	for line := range strings.Lines(r.out.String()) {
 		name, text, _ := strings.Cut(line, " │ ")
 		if want := fmt.Sprintf("line %d\n", next[name]); text != want {
-			t.Fatalf("%s: %q, want %q", name, text, want)
+			t.Fatalf("%s: line = %q, want %q", name, text, want)
 		}
 		next[name]++
 	}
@@ -395,7 +396,7 @@ func TestFollowRetriesWithoutLeader(t *testing.T) {
 	n.AppendOutput(1, 0, []byte("there\n"))
 	n.FinishTarget(1, 0, saltpeter.OK, 0)
 	if code := <-r.code; code != 0 || r.out.String() != "there\n" {
-		t.Errorf("exit %d, %q\n%s", code, &r.out, &r.errs)
+		t.Errorf("exit %d, stdout %q; want exit 0 and the line \"there\"\n%s", code, &r.out, &r.errs)
 	}
 }
 
@@ -422,6 +423,7 @@ func TestFollowPrintsResultAfterOutput(t *testing.T) {
 		t.Fatal(err)
 	}
 	if text := both.String(); strings.Count(text, "line\n") != 50_000 || !strings.HasSuffix(text, "line\nm  ✓ ok\n") {
-		t.Errorf("%d bytes that end with %q", len(text), text[max(0, len(text)-40):])
+		t.Errorf("got %d bytes ending in %q, want 50,000 lines and then the result",
+			len(text), text[max(0, len(text)-40):])
 	}
 }

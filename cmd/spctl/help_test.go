@@ -14,7 +14,7 @@ func TestHelpShowsPages(t *testing.T) {
 		t.Helper()
 		code, out, errs := runSpctl(t.Context(), n, "", nil, strings.Fields(line)...)
 		if code != 0 {
-			t.Errorf("spctl %s: exit %d, %s", line, code, errs)
+			t.Errorf("spctl %s: exit %d, want 0: %s", line, code, errs)
 		}
 		return out
 	}

@@ -21,25 +21,25 @@ func TestImportCrontab(t *testing.T) {
 		"web-2="+crontabPath)
 	if code != 0 || !strings.Contains(out, "targets:\n    - web-1\n    - web-2\n") ||
 		strings.Count(out, "/usr/bin/tidy") != 1 {
-		t.Errorf("code %d, output:\n%s", code, out)
+		t.Errorf("exit %d, want 0 and one tidy job targeting web-1 and web-2:\n%s", code, out)
 	}
 	for _, want := range []string{
 		"left out: web-1:" + crontabPath + ":3: @reboot", "no longer mailed", "1 job from 2 crontabs; 2 lines left out",
 	} {
 		if !strings.Contains(errs, want) {
-			t.Errorf("%q is missing in:\n%s", want, errs)
+			t.Errorf("stderr does not contain %q:\n%s", want, errs)
 		}
 	}
 
 	_, same, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "--write", "-", "web-1="+crontabPath,
 		"web-2="+crontabPath)
 	if same != out {
-		t.Errorf("to standard output:\n%s%s", same, errs)
+		t.Errorf("import to standard output differs from the first import:\n%s%s", same, errs)
 	}
 	// The test's standard input is empty.
 	_, _, errs = runSpctl(t.Context(), nil, "", nil, "import", "crontab", "web-1=-")
 	if !strings.Contains(errs, "from 1 crontab") {
-		t.Errorf("from standard input: %s", errs)
+		t.Errorf("import from stdin: stderr = %s, want it to report 1 crontab", errs)
 	}
 
 	outputDir := filepath.Join(dir, "jobs")
@@ -49,14 +49,14 @@ func TestImportCrontab(t *testing.T) {
 	mustWriteFile(t, filepath.Join(outputDir, "old.yaml"), "tidy: {schedule: never, targets: a, command: b}\n")
 	code, _, errs = runSpctl(t.Context(), nil, "", nil, "import", "crontab", "--write", outputDir, crontabPath)
 	if code != 0 {
-		t.Fatalf("code %d: %s", code, errs)
+		t.Fatalf("exit %d, want 0: %s", code, errs)
 	}
 	if r := config.Load(outputDir); !r.OK() || len(r.Jobs) != 2 {
-		t.Errorf("what was written is not a configuration: %s", r)
+		t.Errorf("written files are not a valid configuration with 2 jobs: %s", r)
 	}
 	code, _, errs = runSpctl(t.Context(), nil, "", nil, "import", "crontab", "--write", outputDir, crontabPath)
 	if code != exitConflict || !strings.Contains(errs, "nothing was written") {
-		t.Errorf("written twice: code %d: %s", code, errs)
+		t.Errorf("second import: exit %d, want a conflict with nothing written: %s", code, errs)
 	}
 }
 
@@ -73,7 +73,8 @@ func TestImportCrontabDirectory(t *testing.T) {
 		if code != 0 || strings.Count(out, "command: ") != want ||
 			strings.Contains(errs, "sweep.off: Debian's cron ignores") != (want == 1) ||
 			!strings.Contains(errs, "old: is a subdirectory") {
-			t.Errorf("%s: code %d, %s%s", cron, code, out, errs)
+			t.Errorf("%s: exit %d, want 0, only the jobs this cron runs, and notes on the rest: %s%s",
+				cron, code, out, errs)
 		}
 	}
 }
@@ -94,7 +95,7 @@ printf '{"web-1": "%s", "web-2": "%s"}' "$answer" "$answer"
 	code, out, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "--minions", "web-*")
 	if code != 0 || !strings.Contains(out, "timezone: Europe/Zurich") || !strings.Contains(out, "- web-2") ||
 		!strings.Contains(out, "user: root") {
-		t.Errorf("code %d, %s\n%s", code, errs, out)
+		t.Errorf("exit %d, want 0 and jobs with the minion's zone, name and user: %s\n%s", code, errs, out)
 	}
 }
 
@@ -117,7 +118,7 @@ echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1},'
 	code, out, errs := runSpctl(t.Context(), nil, "", nil, "import", "salt", "--minions", "web-*", "--timezone",
 		"Europe/Zurich")
 	if code != 0 || !strings.Contains(out, "timezone: Europe/Zurich") || !strings.Contains(out, "targets: web-1") {
-		t.Errorf("code %d, %s\n%s", code, errs, out)
+		t.Errorf("exit %d, want 0 and a job for web-1 in Europe/Zurich: %s\n%s", code, errs, out)
 	}
 	for _, want := range []string{
 		"off: is disabled", "web-2: has no schedule",
@@ -125,7 +126,7 @@ echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1},'
 		"1 job; 2 left out",
 	} {
 		if !strings.Contains(errs, want) {
-			t.Errorf("%q is missing in:\n%s", want, errs)
+			t.Errorf("stderr does not contain %q:\n%s", want, errs)
 		}
 	}
 	pillar := filepath.Join(bin, "schedule.sls")
@@ -136,14 +137,14 @@ echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1},'
 	}
 	code, _, errs = runSpctl(t.Context(), nil, "", nil, "import", "salt", "--write", outputDir, "db-*="+pillar)
 	if code != 0 {
-		t.Fatalf("code %d: %s", code, errs)
+		t.Fatalf("exit %d, want 0: %s", code, errs)
 	}
 	if r := config.Load(outputDir); !r.OK() || len(r.Jobs) != 1 || r.Jobs[0].Targets[0] != "db-*" {
-		t.Errorf("what was written is not a configuration: %s", r)
+		t.Errorf("written files are not a valid configuration with one job for db-*: %s", r)
 	}
 	code, _, errs = runSpctl(t.Context(), nil, "", nil, "import", "salt", pillar)
 	if code != 0 || !strings.Contains(errs, "1 job will run on all machines") {
-		t.Errorf("without targets: code %d: %s", code, errs)
+		t.Errorf("without targets: exit %d, want 0 and 1 job on all machines: %s", code, errs)
 	}
 }
 
@@ -166,18 +167,18 @@ func TestImportSaltpeter(t *testing.T) {
 		"3 jobs: 1 as before, 1 different, 1 refused",
 	} {
 		if !strings.Contains(out, want) {
-			t.Errorf("%q is missing in:\n%s%s", want, out, errs)
+			t.Errorf("stdout does not contain %q:\n%s%s", want, out, errs)
 		}
 	}
 	if code != exitInvalidConfig {
-		t.Errorf("code %d", code)
+		t.Errorf("exit %d, want exitInvalidConfig", code)
 	}
 }
 
 func TestParseScriptOutputRejectsMinionWithoutBase64(t *testing.T) {
 	_, err := new(crontabImportOptions).parseHostReport("web-1", "zone UTC\nfile  \n")
 	if err == nil || !strings.Contains(err.Error(), "web-1 sent a crontab without its name") {
-		t.Errorf("got %v", err)
+		t.Errorf("err = %v, want it to report a crontab without a name from web-1", err)
 	}
 }
 
@@ -197,6 +198,6 @@ func TestDescribeHostReadsLimitsDirectory(t *testing.T) {
 	}
 	_, limits, _ := strings.Cut(string(output), "\nlimits")
 	if got := slices.Sorted(strings.FieldsSeq(limits)); !slices.Equal(got, []string{"*", "postgres"}) {
-		t.Errorf("got limits for %q", got)
+		t.Errorf("got limits for %q, want * and postgres", got)
 	}
 }

@@ -36,7 +36,7 @@ func TestJobsFilterByName(t *testing.T) {
 			code, out, errs := runSpctl(t.Context(), n, srv.URL, nil, "jobs", text, "-o", "json")
 			if code != 0 || strings.Count(out, `"schedule":`) != 1 ||
 				!strings.Contains(out, `{"items":[{"name":"rotate_certs"`) || (listRequests != 1 && !oldNode) {
-				t.Errorf("%s of an older node %v: exit %d, %d lists, %s%s",
+				t.Errorf("%s, old node %v: exit %d, %d list requests; want only rotate_certs: %s%s",
 					text, oldNode, code, listRequests, out, errs)
 			}
 		}

@@ -16,6 +16,6 @@ func TestMaintenanceAnnouncesDroppedRun(t *testing.T) {
 	n.BlockOnResource(waiting, holder, "oracle")
 	code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "maintenance", "on", "--job", "report", "--for", "1h")
 	if code != 0 || !strings.Contains(errs, "1 waiting run will be dropped") || strings.Contains(errs, "continues") {
-		t.Errorf("exit %d: %s", code, errs)
+		t.Errorf("exit %d, want 0 and only a notice that 1 waiting run will be dropped: %s", code, errs)
 	}
 }

@@ -103,7 +103,7 @@ func TestNotifyScreens(t *testing.T) {
 	)
 	_, out, errs := runSpctl(t.Context(), failing, serve(t, failing), nil, "status")
 	if !strings.Contains(out, "ops was not notified of 1 change; last error: the receiver answers 400") {
-		t.Errorf("%s%s", out, errs)
+		t.Errorf("output does not report the undelivered change and its error:\n%s%s", out, errs)
 	}
 	failing.SetReaders(
 		saltpeter.FeedReader{
@@ -121,10 +121,10 @@ func TestNotifyScreens(t *testing.T) {
 		!strings.Contains(out,
 			"notifications to chat are failing: hooks.slack.com does not answer: EOF; see: spctl notify") ||
 		strings.Contains(out, "notifications to ops") {
-		t.Errorf("%s%s", out, errs)
+		t.Errorf("want a warning only that notifications to chat are failing; got\n%s%s", out, errs)
 	}
 	n := apitest.SampleNode()
 	if code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "notify"); code != 0 || out != "" || errs == "" {
-		t.Errorf("without channels: exit %d, %q, %q", code, out, errs)
+		t.Errorf("without channels: exit %d, %q, %q; want exit 0 and a note on stderr only", code, out, errs)
 	}
 }

@@ -36,7 +36,7 @@ func TestWriteErrorFailsCommand(t *testing.T) {
 		}
 		code := run(t.Context(), env, append([]string{"--addr", addr}, strings.Fields(line)...))
 		if code != exitFailed || !strings.Contains(errs.String(), "no space left") {
-			t.Errorf("spctl %s: exit %d, %s", line, code, errs.String())
+			t.Errorf("spctl %s: exit %d, want a failure with \"no space left\": %s", line, code, errs.String())
 		}
 	}
 	if after, err := n.Read(t.Context(), true); err != nil || after.Revision().Number != revision {

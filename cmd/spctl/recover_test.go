@@ -16,7 +16,7 @@ func TestClusterRecoverRunsNodeBinary(t *testing.T) {
 	n := apitest.New()
 	code, _, errs := runSpctl(t.Context(), n, "http://127.0.0.1:1", nil, "cluster", "recover", "/var/lib/sp")
 	if code != exitUsage || !strings.Contains(errs, "saltpeter recover --data-dir /var/lib/sp") {
-		t.Errorf("without the program: exit %d, %s", code, errs)
+		t.Errorf("without the node binary: exit %d, want a usage error naming the command: %s", code, errs)
 	}
 	script := "#!/bin/sh\necho \"$@\"\necho oh >&2\nexit 3\n"
 	if err := os.WriteFile(filepath.Join(dir, "saltpeter"), []byte(script), 0o755); err != nil {
@@ -25,9 +25,9 @@ func TestClusterRecoverRunsNodeBinary(t *testing.T) {
 	code, out, errs := runSpctl(t.Context(), n, "http://127.0.0.1:1", nil, "cluster", "recover", "/var/lib/sp",
 		"--dry-run", "-y")
 	if code != 3 || out != "recover --data-dir /var/lib/sp --yes --dry-run\n" || errs != "oh\n" {
-		t.Errorf("exit %d, %q, %q", code, out, errs)
+		t.Errorf("exit %d, stdout %q, stderr %q; want the node binary's exit code and output", code, out, errs)
 	}
 	if code, _, _ := runSpctl(t.Context(), n, "http://127.0.0.1:1", nil, "cluster", "recover"); code != exitUsage {
-		t.Errorf("without a directory: exit %d", code)
+		t.Errorf("without a data directory: exit %d, want exitUsage", code)
 	}
 }

@@ -35,7 +35,7 @@ func TestSanitizeLine(t *testing.T) {
 	}
 	for in, want := range tests {
 		if got := sanitizeLine(in); got != want {
-			t.Errorf("%q: got %q, want %q", in, got, want)
+			t.Errorf("sanitizeLine(%q) = %q, want %q", in, got, want)
 		}
 	}
 }
@@ -56,7 +56,7 @@ func TestSanitizeLineTellsConcealFromColorEight(t *testing.T) {
 		"58;5;38;5;8":  false,
 	} {
 		if got := sanitizeLine("\x1b[" + params + "mx"); (got != "x") != wantKept {
-			t.Errorf("%s: got %q", params, got)
+			t.Errorf("parameters %s: got %q, want the sequence removed only if it conceals text", params, got)
 		}
 	}
 }
@@ -73,7 +73,7 @@ func FuzzSanitizeLine(f *testing.F) {
 		}); !isPlainASCII(rest) {
 			for _, r := range rest {
 				if (r < ' ' && r != '\t') || (r >= 0x7f && r < 0xa0) {
-					t.Fatalf("%q gives %q", in, out)
+					t.Fatalf("sanitizeLine(%q) = %q, want no control characters", in, out)
 				}
 			}
 		}

@@ -72,7 +72,7 @@ func TestShadowReport(t *testing.T) {
 	} {
 		code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, append([]string{"shadow", "report"}, args...)...)
 		if code == 0 || !strings.Contains(errs, name) {
-			t.Errorf("%q: exit %d, %s", args, code, errs)
+			t.Errorf("%q: exit %d, want a failure with the expected message: %s", args, code, errs)
 		}
 	}
 }
@@ -100,6 +100,6 @@ func TestShadowSkipsAreNotProblems(t *testing.T) {
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
 	if err != nil || !strings.Contains(string(text), `"skipped":[],`) {
-		t.Errorf("%s %v", text, err)
+		t.Errorf("JSON = %s, err = %v; want an empty \"skipped\" list", text, err)
 	}
 }

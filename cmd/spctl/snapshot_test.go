@@ -70,13 +70,13 @@ func TestSnapshotSaveDestinations(t *testing.T) {
 
 	t.Chdir(dir)
 	if out, errs := save(0, "-"); out != string(want) || !strings.Contains(errs, "wrote to standard output") {
-		t.Errorf("-: %d bytes on standard output, %q on the other", len(out), errs)
+		t.Errorf("save -: %d bytes on stdout, stderr %q; want the snapshot and a confirmation", len(out), errs)
 	}
 	if out, errs := save(0, "-", "-o", "json"); out != string(want) || !strings.Contains(errs, `"sha256"`) {
-		t.Errorf("- as JSON: %d bytes on standard output, %q on the other", len(out), errs)
+		t.Errorf("save - as JSON: %d bytes on stdout, stderr %q; want the snapshot and its sha256", len(out), errs)
 	}
 	if list, _ := os.ReadDir(dir); len(list) > 0 {
-		t.Errorf("- made a file: %v", list)
+		t.Errorf("save - created files: %v", list)
 	}
 
 	must(os.Mkdir(inDir("disk"), 0o700))
@@ -108,18 +108,18 @@ func TestSnapshotSaveDestinations(t *testing.T) {
 	}()
 	save(0, "pipe")
 	if got := <-read; !bytes.Equal(got, want) {
-		t.Errorf("%d bytes came through the pipe, want %d", len(got), len(want))
+		t.Errorf("read %d bytes from the pipe, want the %d of the snapshot", len(got), len(want))
 	}
 	// Use new device files, because a bug could replace those in /dev.
 	if makeMemoryDevice(t, inDir("null"), 3) && makeMemoryDevice(t, inDir("full"), 7) {
 		save(0, "null")
 		if _, errs := save(exitFailed, "--force", "full"); !strings.Contains(errs, "write full: no space left") {
-			t.Errorf("a full device: %s", errs)
+			t.Errorf("save to a full device: stderr = %s, want \"no space left\"", errs)
 		}
 	}
 	for _, name := range []string{"null", "full", "pipe"} {
 		if info, err := os.Lstat(inDir(name)); err == nil && info.Mode().IsRegular() {
-			t.Errorf("%s was replaced", name)
+			t.Errorf("%s was replaced by a regular file", name)
 		}
 	}
 }
@@ -159,10 +159,11 @@ func TestSnapshotFromStandardInput(t *testing.T) {
 	}
 	code, out, errs := runWithStdin("inspect", "-")
 	if code != 0 || !strings.Contains(out, "Holds     "+formatSize(uint64(len(data)))+",") {
-		t.Errorf("inspect: exit %d, %s%s", code, out, errs)
+		t.Errorf("inspect: exit %d, want 0 and the snapshot's size: %s%s", code, out, errs)
 	}
 	if code, _, errs := runWithStdin("restore", "-", "-y"); code != 0 || !bytes.Equal(received.Bytes(), data) {
-		t.Errorf("restore: exit %d, the node got %d of %d bytes; %s", code, received.Len(), len(data), errs)
+		t.Errorf("restore: exit %d, node received %d bytes; want exit 0 and all %d: %s",
+			code, received.Len(), len(data), errs)
 	}
 }
 

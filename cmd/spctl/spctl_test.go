@@ -342,7 +342,7 @@ func TestExitCodes(t *testing.T) {
 		saltpeter.CodeInternal:        1,
 	}
 	if len(want) != len(exitCodes) {
-		t.Errorf("the table has %d codes, the test %d", len(exitCodes), len(want))
+		t.Errorf("exitCodes has %d entries, but the test covers %d", len(exitCodes), len(want))
 	}
 	for code, exit := range want {
 		t.Run(string(code), func(t *testing.T) {
@@ -352,13 +352,15 @@ func TestExitCodes(t *testing.T) {
 			addr := serve(t, n)
 			got, out, errs := runSpctl(t.Context(), n, addr, nil, "config", "reload")
 			if got != exit || out != "" || errs != "error: it went wrong\n  mend it\n" {
-				t.Errorf("exit %d, stdout %q, stderr %q; want exit %d", got, out, errs, exit)
+				t.Errorf("exit %d, stdout %q, stderr %q; want exit %d and the error and hint on stderr",
+					got, out, errs, exit)
 			}
 			got, out, errs = runSpctl(t.Context(), n, addr, nil, "config", "reload", "-o", "json")
 			var p api.Problem
 			if err := json.Unmarshal([]byte(errs), &p); err != nil || got != exit || out != "" || p.Code != code ||
 				p.Hint != "mend it" {
-				t.Errorf("json: exit %d, stdout %q, stderr %q (%v)", got, out, errs, err)
+				t.Errorf("json: exit %d, stdout %q, stderr %q (%v); want the code and hint on stderr",
+					got, out, errs, err)
 			}
 		})
 	}
@@ -376,7 +378,7 @@ func TestStartTimeoutPrintsRetryCommand(t *testing.T) {
 		"  the run may or may not have started; this command retries without starting a second run:\n" +
 		"  spctl start 'a b' --idempotency-key " + key + " -m 'x,y' --note 'why not'\n"
 	if code != exitTimeout || errs != want {
-		t.Errorf("exit %d\n%s\nwant\n%s", code, errs, want)
+		t.Errorf("exit %d, stderr\n%s\nwant exitTimeout and\n%s", code, errs, want)
 	}
 }
 
@@ -390,11 +392,11 @@ func TestUnreachable(t *testing.T) {
 	n := apitest.New()
 	code, _, errs := runSpctl(t.Context(), n, "http://"+addr, nil, "status")
 	if code != exitUnreachable || !strings.HasPrefix(errs, "error: http://"+addr+" does not answer: ") {
-		t.Errorf("exit %d, %q", code, errs)
+		t.Errorf("exit %d, stderr %q; want exitUnreachable and \"does not answer\"", code, errs)
 	}
 	code, out, _ := runSpctl(t.Context(), n, "http://"+addr, nil, "version")
 	if code != 0 || !strings.Contains(out, "does not answer") {
-		t.Errorf("version: exit %d, %q", code, out)
+		t.Errorf("version: exit %d, stdout %q; want exit 0 and \"does not answer\"", code, out)
 	}
 }
 
@@ -404,11 +406,11 @@ func TestNotAuthenticated(t *testing.T) {
 	code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "jobs")
 	if code != exitForbidden ||
 		!strings.Contains(errs, "\n  SPCTL_ADDR=unix:///run/saltpeter/admin.sock spctl token create") {
-		t.Errorf("exit %d, %q", code, errs)
+		t.Errorf("exit %d, stderr %q; want exitForbidden and a hint to create a token", code, errs)
 	}
 	// The node responds, but requires a token.
 	if _, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "version"); !strings.Contains(out, "none was given") {
-		t.Errorf("version: %q", out)
+		t.Errorf("version output = %q, want it to say that no token was given", out)
 	}
 }
 
@@ -451,7 +453,7 @@ func TestStatusFailsWithoutLeader(t *testing.T) {
 	code, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "status")
 	if code != exitFailed || !strings.Contains(out, "no leader") ||
 		!strings.Contains(out, "! this is the node's local view") {
-		t.Errorf("exit %d\n%s", code, out)
+		t.Errorf("exit %d, want a failure that reports no leader and a local view\n%s", code, out)
 	}
 }
 
@@ -482,7 +484,7 @@ func TestJobsUnderMaintenance(t *testing.T) {
 		}
 		_, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, args...)
 		if strings.Contains(errs, "! maintenance of group db since") != covered || strings.Contains(errs, "server01") {
-			t.Errorf("%q: %s", job, errs)
+			t.Errorf("job %q: stderr = %s, want only the maintenance that covers the job", job, errs)
 		}
 	}
 }
@@ -496,7 +498,7 @@ func TestStatusLimitsMachineWindows(t *testing.T) {
 	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "status")
 	if strings.Count(out, "! maintenance of ") != 7 || !strings.Contains(out, "\n! maintenance of job backup") ||
 		!strings.Contains(out, "\n! maintenance of 9995 more machines: see spctl maintenance\n") {
-		t.Errorf("%s", out)
+		t.Errorf("want 7 maintenance lines, including backup and 9995 more machines; got\n%s", out)
 	}
 }
 
@@ -527,7 +529,7 @@ func TestReloadWithInvalidFiles(t *testing.T) {
 	want := "a.yaml:2:3: error: no\nb.yaml: error: neither\n" +
 		"the files of sp-1 are not active: revision 7 stays, with 3 jobs, since 2026-11-23 05:05:00 UTC\n"
 	if code != exitInvalidConfig || out != want {
-		t.Errorf("exit %d\n%s", code, out)
+		t.Errorf("exit %d, want exitInvalidConfig and the list of problems\n%s", code, out)
 	}
 }
 
@@ -540,7 +542,7 @@ func TestStatusLimitsProblems(t *testing.T) {
 	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "status")
 	if !strings.Contains(out, "! 4980 more problems with the files; see: spctl config check\n") ||
 		strings.Count(out, "a.yaml") != 20 {
-		t.Errorf("%.3000s", out)
+		t.Errorf("want 20 problems and a count of 4980 more; got\n%.3000s", out)
 	}
 }
 
@@ -590,11 +592,11 @@ func TestAddressPrecedence(t *testing.T) {
 	}
 	for _, test := range tests {
 		if code := pauseJob(test.vars, test.socket, test.args...); code != 0 {
-			t.Errorf("%s: exit %d", test.name, code)
+			t.Errorf("%s: exit %d, want 0", test.name, code)
 		}
 		actors := n.Actors()
 		if last := actors[len(actors)-1]; !strings.HasPrefix(last.Origin, test.origin) {
-			t.Errorf("%s: came from %q, want %q", test.name, last.Origin, test.origin)
+			t.Errorf("%s: request origin = %q, want prefix %q", test.name, last.Origin, test.origin)
 		}
 	}
 }
@@ -624,7 +626,7 @@ func TestAddressFallsBackToPort(t *testing.T) {
 			got <- c.nodeAddrs()
 		}()
 		if got := <-got; got != want {
-			t.Errorf("mode %o: %s, want %s", mode, got, want)
+			t.Errorf("mode %o: got %s, want %s", mode, got, want)
 		}
 	}
 }
@@ -651,7 +653,7 @@ func TestColor(t *testing.T) {
 			color:       test.flag,
 		}
 		if got := c.colorize(red, "x") != "x"; got != test.want {
-			t.Errorf("%+v: painted %v", test, got)
+			t.Errorf("%+v: colorized = %v, want the opposite", test, got)
 		}
 	}
 }
@@ -689,10 +691,10 @@ func TestConfigCheckValidatesCertificate(t *testing.T) {
 		return code, out
 	}
 	if code, out := check("/nowhere.pem"); code != 0 {
-		t.Errorf("exit %d, %s", code, out)
+		t.Errorf("certificate file absent: exit %d, want 0: %s", code, out)
 	}
 	code, out := check(filepath.Join(dir, "a.yaml"))
 	if code != exitInvalidConfig || !strings.Contains(out, "a.yaml:2:17: error: saltpeter_config.api_tls_cert: ") {
-		t.Errorf("exit %d, %s", code, out)
+		t.Errorf("exit %d, want exitInvalidConfig and an error at api_tls_cert: %s", code, out)
 	}
 }

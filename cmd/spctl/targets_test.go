@@ -232,10 +232,10 @@ func TestStartConfirmation(t *testing.T) {
 			code := run(t.Context(), env, append([]string{"--addr", srv.URL, "start"}, strings.Fields(tt.args)...))
 			if asked := strings.Contains(errs.String(), "Start all on 11 machines? [y/N] "); asked != tt.wantPrompt ||
 				code != tt.code {
-				t.Errorf("asked %v, exit %d: %s", asked, code, &errs)
+				t.Errorf("unexpected prompt or exit code: prompted %v, exit %d: %s", asked, code, &errs)
 			}
 			if started := len(n.Actors()) > 0; started != (code != exitConflict) {
-				t.Errorf("started: %v", started)
+				t.Errorf("started = %v, want a start unless the exit code is exitConflict", started)
 			}
 		})
 	}
@@ -267,7 +267,7 @@ func TestConfirmationInterrupted(t *testing.T) {
 	waitFor(t, "the question", func() bool { return strings.Contains(errs.String(), "[y/N]") })
 	cancel()
 	if got := <-code; got != exitInterrupted || len(n.Actors()) > 0 {
-		t.Errorf("exit %d, %s", got, &errs)
+		t.Errorf("exit %d, want exitInterrupted and no changes: %s", got, &errs)
 	}
 }
 

@@ -45,12 +45,13 @@ func TestConfirmationPrompts(t *testing.T) {
 			n := apitest.SampleNode()
 			code, _, errs := runOnTerminal(t, n, typed, test.args...)
 			if code != want || !strings.Contains(errs, test.question) || (len(n.Actors()) > 0) != (want == 0) {
-				t.Errorf("%v, %q: exit %d, %d changes, %s", test.args, typed, code, len(n.Actors()), errs)
+				t.Errorf("%v, answer %q: exit %d, %d changes; want a prompt, and changes only on yes: %s",
+					test.args, typed, code, len(n.Actors()), errs)
 			}
 		}
 		code, _, errs := runOnTerminal(t, apitest.SampleNode(), "", append(test.args, "-y")...)
 		if code != 0 || strings.Contains(errs, "[y/N]") {
-			t.Errorf("%v -y: exit %d, %s", test.args, code, errs)
+			t.Errorf("%v -y: exit %d, want 0 and no prompt: %s", test.args, code, errs)
 		}
 	}
 }
@@ -68,11 +69,11 @@ func TestLogsSanitizesOutputOnTerminal(t *testing.T) {
 	}
 	_, out, _ = runOnTerminal(t, n, "", "logs", r.ID, "-m", "a")
 	if out != "100%\n\x1b[31mred\x1b[0m\nnot red\n" {
-		t.Errorf("of one machine: %q", out)
+		t.Errorf("single machine: stdout = %q, want sanitized lines without a prefix", out)
 	}
 	_, out, _ = runOnTerminal(t, n, "", "logs", r.ID, "-m", "a", "--raw")
 	if out != printed {
-		t.Errorf("raw: %q", out)
+		t.Errorf("raw: stdout = %q, want the output unchanged", out)
 	}
 }
 
@@ -81,7 +82,7 @@ func TestTablesFitTerminal(t *testing.T) {
 		_, out, _ := runOnTerminal(t, apitest.SampleNode(), "", args...)
 		for line := range strings.Lines(out) {
 			if n := len([]rune(line)); n > 90 { // 80 columns, plus slack for wide cells and lines of prose
-				t.Errorf("%v: %d columns: %s", args, n, line)
+				t.Errorf("%v: line is %d columns wide, want at most 90: %s", args, n, line)
 			}
 		}
 	}
@@ -98,7 +99,7 @@ func TestKeygenMakesOutputFilePrivate(t *testing.T) {
 		out: f, errOut: io.Discard, now: apitest.New().Now, getenv: func(string) string { return "" },
 	}, []string{"keygen"})
 	if info, err := f.Stat(); err != nil || code != 0 || info.Mode().Perm() != 0o600 || info.Size() == 0 {
-		t.Errorf("exit %d, %v %v", code, info.Mode(), err)
+		t.Errorf("exit %d, mode %v, err = %v; want exit 0 and a nonempty file with mode 0600", code, info.Mode(), err)
 	}
 }
 
@@ -111,7 +112,7 @@ func TestAuthWarningShownOncePerUser(t *testing.T) {
 			return map[string]string{"SPCTL_ADDR": addr, "HOME": home}[name]
 		}}, []string{"jobs"})
 		if strings.Contains(e.String(), api.Banner) != want {
-			t.Errorf("call %d: %s", i+1, e.String())
+			t.Errorf("call %d: stderr = %s, want the auth warning on the first call only", i+1, e.String())
 		}
 	}
 }
@@ -121,6 +122,6 @@ func TestStatusFailsWithInvalidFiles(t *testing.T) {
 	n := apitest.SampleNode()
 	n.SetStatus(func(s *summary.NodeStatus) { s.Problems = []saltpeter.Problem{{Level: "error", Message: "broken"}} })
 	if code, _, _ := runSpctl(t.Context(), n, serve(t, n), nil, "status"); code != exitFailed {
-		t.Errorf("exit %d", code)
+		t.Errorf("exit %d, want exitFailed", code)
 	}
 }

@@ -21,7 +21,7 @@ func TestTableLongNameDoesNotPadOtherRows(t *testing.T) {
 		}
 		c.printTable(jobs)
 		if got := out.String(); got != "JOB     STATE\nbackup  ok\n"+want+"\nvacuum  ok\n" {
-			t.Errorf("%d columns:\n%s", width, got)
+			t.Errorf("width %d: want the short rows not padded to the long name; got\n%s", width, got)
 		}
 	}
 }

@@ -40,13 +40,13 @@ func TestTokenCommands(t *testing.T) {
 	secret = strings.TrimSuffix(secret, "\n")
 	if code != 0 || !api.IsSecret(secret) ||
 		errs != "token ci, role viewer, until 2027-02-21 07:05:00 UTC; it is not shown again:\n" {
-		t.Fatalf("exit %d, %q, %q", code, secret, errs)
+		t.Fatalf("create: exit %d, stdout %q, stderr %q; want exit 0, a secret and its summary", code, secret, errs)
 	}
 	code, out, errs := runWithToken(socket, "", "token", "create", "boss", "--role", "admin", "-o", "json")
 	var admin api.Token
 	if err := json.Unmarshal([]byte(out), &admin); err != nil || code != 0 || errs != "" ||
 		!api.IsSecret(admin.Secret) || admin.Role != "admin" || admin.Expires != 0 {
-		t.Fatalf("exit %d, %q, %q, %v", code, out, errs, err)
+		t.Fatalf("create as JSON: exit %d, %q, %q, %v; want an admin token without expiry", code, out, errs, err)
 	}
 	file := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(file, []byte(secret+"\n"), 0o600); err != nil {
@@ -97,12 +97,12 @@ func TestTokenCommands(t *testing.T) {
 			t.Errorf("%v: exit %d, %q, %q; want exit %d, %q, %q", s.args, code, out, errs, s.code, s.out, s.errs)
 		}
 		if strings.Contains(out+errs, secret) || strings.Contains(out+errs, admin.Secret) {
-			t.Errorf("%v: shows a secret: %q, %q", s.args, out, errs)
+			t.Errorf("%v: output contains a secret: %q, %q", s.args, out, errs)
 		}
 	}
 	_, out, _ = runWithToken(socket, "", "token", "list")
 	if strings.Contains(out, "ci") || !strings.Contains(out, "boss") {
-		t.Errorf("list: %q", out)
+		t.Errorf("list = %q, want boss but not ci", out)
 	}
 }
 
@@ -128,7 +128,8 @@ func TestTokenCreateIntoFile(t *testing.T) {
 		text, err := os.ReadFile(f.Name())
 		if info, statErr := f.Stat(); code != 0 || err != nil || statErr != nil || info.Mode().Perm() != 0o600 ||
 			!strings.Contains(string(text), "sp_") {
-			t.Errorf("-o %s: exit %d, %v, %q, %q", format, code, info.Mode(), text, errs)
+			t.Errorf("-o %s: exit %d, mode %v, file %q, stderr %q; want a token in a 0600 file",
+				format, code, info.Mode(), text, errs)
 		}
 	}
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
@@ -146,7 +147,8 @@ func TestTokenCreateIntoFile(t *testing.T) {
 		for _, format := range []string{"table", "json"} {
 			code, errs := create(out, "lost", "-o", format)
 			if code != 1 || !strings.Contains(errs, "the token was revoked") {
-				t.Errorf("%s, -o %s: exit %d, %q", out.Name(), format, code, errs)
+				t.Errorf("%s, -o %s: exit %d, stderr %q; want exit 1 and the token revoked",
+					out.Name(), format, code, errs)
 			}
 		}
 	}
@@ -174,10 +176,11 @@ func TestAuthWarning(t *testing.T) {
 		run(t.Context(), env, append([]string{"--addr", addr}, test.args...))
 		if strings.HasSuffix(errs.String(), authWarningLine) != test.endsWithWarning ||
 			strings.Count(out.String()+errs.String(), api.Banner) > 2 {
-			t.Errorf("%v: %q, %q", test.args, out.String(), errs.String())
+			t.Errorf("%v: auth warning is missing, misplaced or repeated: stdout %q, stderr %q",
+				test.args, out.String(), errs.String())
 		}
 		if test.args[0] == "status" && !strings.Contains(out.String(), api.Banner) {
-			t.Errorf("%v: %q", test.args, out.String())
+			t.Errorf("%v: stdout = %q, want it to contain the auth warning", test.args, out.String())
 		}
 	}
 }

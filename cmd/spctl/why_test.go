@@ -26,15 +26,15 @@ func TestWhyShowsBlockingRun(t *testing.T) {
 		"waiting on 1 machine: web2", "spctl doctor web1", "spctl kill " + run.ID,
 	} {
 		if !strings.Contains(out, want) {
-			t.Errorf("no %q", want)
+			t.Errorf("output does not contain %q", want)
 		}
 	}
 	if code != 0 || strings.Contains(out, "spctl logs") {
-		t.Errorf("exit %d\n%s%s", code, out, errs)
+		t.Errorf("exit %d, want 0 and no spctl logs hint\n%s%s", code, out, errs)
 	}
 	_, out, _ = runSpctl(t.Context(), n, addr, nil, "why", "sync", "-o", "json")
 	if !strings.Contains(out, `"blocker":{`) {
-		t.Errorf("%s", out)
+		t.Errorf("JSON output has no blocker: %s", out)
 	}
 }
 
@@ -56,13 +56,13 @@ func TestWhyExplainsDayOff(t *testing.T) {
 	} {
 		code, out, errs := runSpctl(t.Context(), n, addr, nil, "why", "patch", "--at", at)
 		if code != 0 || !strings.Contains(out, want) {
-			t.Errorf("%s: exit %d, no %q in\n%s%s", at, code, want, out, errs)
+			t.Errorf("%s: exit %d, want 0 and %q in\n%s%s", at, code, want, out, errs)
 		}
 	}
 	code, out, errs := runSpctl(t.Context(), n, addr, nil, "jobs", "explain", "--job", "patch", "-n", "2", "--after",
 		"2026-11-10T00:00:00Z")
 	if code != 0 || !strings.Contains(out, "2026-12-05 03:00:00") || !strings.Contains(out, "not on 2026-11-21") {
-		t.Errorf("exit %d\n%s%s", code, out, errs)
+		t.Errorf("exit %d, want 0, the start on 2026-12-05 and the day off 2026-11-21\n%s%s", code, out, errs)
 	}
 }
 
@@ -83,12 +83,12 @@ func TestOpenFailureShownAfterSuccessElsewhere(t *testing.T) {
 	} {
 		code, out, errs := runSpctl(t.Context(), n, addr, nil, append(strings.Fields(command), "sync")...)
 		if code != 0 || !strings.Contains(out, want) {
-			t.Errorf("%s: exit %d, no %q in\n%s%s", command, code, want, out, errs)
+			t.Errorf("%s: exit %d, want 0 and %q in\n%s%s", command, code, want, out, errs)
 		}
 	}
 	_, out, _ := runSpctl(t.Context(), n, addr, nil, "jobs", "show", "sync", "-o", "json")
 	if !strings.Contains(out, `"fails_on":["web2"]`) {
-		t.Errorf("%s", out)
+		t.Errorf("JSON output does not list web2 in fails_on: %s", out)
 	}
 }
 
@@ -101,7 +101,7 @@ func TestLogsWhenNoMachineStarted(t *testing.T) {
 	n.FinishTarget(run.Num, 1, saltpeter.NotStarted, 254)
 	code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "logs", "sync")
 	if code != 0 || out != "" || !strings.HasSuffix(errs, "started on none of these machines; see: spctl why sync\n") {
-		t.Errorf("exit %d\n%s%s", code, out, errs)
+		t.Errorf("exit %d, want 0, no output and a hint to run spctl why\n%s%s", code, out, errs)
 	}
 }
 

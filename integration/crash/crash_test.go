@@ -131,10 +131,10 @@ func TestProductHasNoCrashPoints(t *testing.T) {
 	mustRun(t, root, append([]string{"go", "build", "-o", dir + "/"}, products...)...)
 	for name, function := range map[string]string{"saltpeter": "crash/seams.", "sp_wrapper": "crash/wrapperseams."} {
 		if binaryContains(t, filepath.Join(dir, name), function) {
-			t.Errorf("%s as it is shipped has crash points", name)
+			t.Errorf("the release build of %s contains crash points", name)
 		}
 		if !binaryContains(t, filepath.Join(binDir, name), function) {
-			t.Errorf("%s with the tag has no crash points: this test looks for the wrong thing", name)
+			t.Errorf("the tagged build of %s has no crash points; this test looks for the wrong symbol", name)
 		}
 	}
 }

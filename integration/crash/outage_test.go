@@ -102,7 +102,7 @@ func runOutageTest(t *testing.T, nodeCount, seconds int) {
 		}
 	}
 	if succeeded != 40 {
-		t.Errorf("%d of 40 commands have their result", succeeded)
+		t.Errorf("%d commands succeeded, want 40", succeeded)
 	}
 }
 
@@ -160,7 +160,7 @@ func TestStoppedWrapperDoesNotExecute(t *testing.T) {
 		t.Error(err)
 	}
 	if executions, err := rig.ReadExecutions(cluster.ExecutionLogDir()); err != nil || len(executions) > 0 {
-		t.Errorf("commands were executed: %v, %v", executions, err)
+		t.Errorf("executions = %v, %v, want none", executions, err)
 	}
 }
 

@@ -69,9 +69,9 @@ func TestRandomOutputSurvivesTwoKills(t *testing.T) {
 	out, err := shell.Output() // spctl prints its warnings to stderr
 	sums := strings.Split(strings.TrimSpace(string(out)), "\n")
 	if err != nil || len(sums) != 2 || sums[0] != sums[1] || len(sums[0]) < 64 {
-		t.Errorf("the output is not what was written: %v\n%s", err, out)
+		t.Errorf("the output's checksum differs from the source's (error %v):\n%s", err, out)
 	}
 	if info, err := os.Stat(source); err != nil || info.Size() != 900_000 {
-		t.Errorf("%v, %v", info, err)
+		t.Errorf("Stat(source) = %v, %v, want 900,000 bytes", info, err)
 	}
 }

@@ -9,11 +9,11 @@ func TestSampleHasValidUniqueCases(t *testing.T) {
 			t.Error(err)
 		}
 		if seen[c] {
-			t.Errorf("%s comes twice", c)
+			t.Errorf("duplicate case %s", c)
 		}
 		seen[c] = true
 	}
 	if n := len(Sample(60)); n < 8 {
-		t.Errorf("%d cases in a minute", n)
+		t.Errorf("Sample(60) has %d cases, want at least 8", n)
 	}
 }

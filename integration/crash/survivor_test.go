@@ -68,7 +68,7 @@ func TestRecoverSurvivorWithMissingOutput(t *testing.T) {
 		t.Error(v.Summary())
 	}
 	if len(originalNodes) != 3 || len(cluster.Nodes) != 1 || ch.missingBytes == 0 {
-		t.Errorf("%d of %d nodes are left, %d bytes of output are said to be lacking",
+		t.Errorf("%d of %d nodes remain, %d output bytes missing; want 1 of 3 and some missing",
 			len(cluster.Nodes), len(originalNodes), ch.missingBytes)
 	}
 	t.Logf("%d bytes of output are said to be lacking", ch.missingBytes)

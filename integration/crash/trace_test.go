@@ -184,7 +184,7 @@ func assertGrantsFollowSyncs(t *testing.T, trace []traceEvent) {
 			proposals[fields[1]] = &proposal{claim: fields[3]}
 		case fields[0] == "outcome" && fields[2] == "StartTarget" && fields[3] == "ok":
 			if p := proposals[fields[1]]; p == nil || !p.synced {
-				t.Errorf("start claim %s had its outcome without a sync after its proposal", fields[4])
+				t.Errorf("start claim %s completed without a sync after its proposal", fields[4])
 			}
 		case fields[0] == "grant":
 			if !committed[fields[1]] {
@@ -194,7 +194,7 @@ func assertGrantsFollowSyncs(t *testing.T, trace []traceEvent) {
 		}
 	}
 	if len(granted) < 5 {
-		t.Errorf("only %d grants in the trace", len(granted))
+		t.Errorf("the trace has %d grants, want at least 5", len(granted))
 	}
 	t.Logf("%d grants, each after a sync that followed the proposal of its claim", len(granted))
 }
@@ -233,7 +233,7 @@ func TestFailedSyncStopsNode(t *testing.T) {
 	select {
 	case <-node.Exited:
 	case <-time.After(30 * time.Second):
-		t.Error("the node goes on though every sync fails")
+		t.Error("the node is still running after 30 s of failing syncs")
 		_ = node.Stop(syscall.SIGKILL, 10*time.Second)
 	}
 	// strace also traces the wrappers that the node started. They outlive the node, so strace does not exit by itself.
@@ -242,7 +242,7 @@ func TestFailedSyncStopsNode(t *testing.T) {
 	stop()
 	<-requestsDone
 	if code := node.Proc.ProcessState.ExitCode(); code == 0 {
-		t.Error("the node ended with success")
+		t.Error("exit code = 0, want nonzero")
 	}
 	assertNothingAckedAfterFailure(t, readTrace(t, trace))
 	if err := cluster.StartAll(t.Context()); err != nil {
@@ -251,7 +251,7 @@ func TestFailedSyncStopsNode(t *testing.T) {
 	history.RecordNodeOutage(from, time.Now())
 	drainAndCheck(t, cluster, history, operator)
 	if len(history.StartedRuns) == 0 {
-		t.Error("nothing was acknowledged before")
+		t.Error("no run was acknowledged")
 	}
 }
 
@@ -282,7 +282,8 @@ func assertNothingAckedAfterFailure(t *testing.T, trace []traceEvent) {
 		}
 	}
 	if !syncFailed || storedBefore == 0 {
-		t.Errorf("the trace shows no failure after success: failed %v, stored before %d", syncFailed, storedBefore)
+		t.Errorf("sync failed = %v, %d entries stored before; want a failure after some were stored",
+			syncFailed, storedBefore)
 	}
 	t.Logf("%d entries stored before the failure; %d proposals after it, none with an outcome",
 		storedBefore, len(lateProposals))

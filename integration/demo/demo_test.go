@@ -20,17 +20,17 @@ func TestDemoPrintedCommands(t *testing.T) {
 	d.waitUntilReady()
 	if out := d.mustRunPrinted("spctl status"); !strings.Contains(out, "3 nodes · leader n") ||
 		!strings.Contains(out, "6 · 0 paused") {
-		t.Errorf("status: %s", out)
+		t.Errorf("status output lacks 3 nodes, a leader or \"6 · 0 paused\": %s", out)
 	}
 	if out := d.mustRunPrinted("spctl cluster status"); !strings.Contains(out, "(3 voters) · HEALTHY") {
-		t.Errorf("cluster status: %s", out)
+		t.Errorf("cluster status does not show 3 healthy voters: %s", out)
 	}
 	if out := d.mustRunPrinted("spctl start hello --follow"); strings.Count(out, "hello from local-") != 3 {
-		t.Errorf("start --follow: %s", out)
+		t.Errorf("start --follow does not show output from 3 machines: %s", out)
 	}
 	d.mustRunPrinted("spctl start long")
 	if out := d.mustRunPrinted("spctl runs"); !strings.Contains(out, "long_") || !strings.Contains(out, "hello_") {
-		t.Errorf("runs: %s", out)
+		t.Errorf("runs does not list both long and hello: %s", out)
 	}
 	follow := d.startInBackground(d.printedCommand("spctl logs long -f"))
 	follow.waitForOutput("step 2")
@@ -43,18 +43,18 @@ func TestDemoPrintedCommands(t *testing.T) {
 	d.mustRunPrinted("spctl kill")
 	follow.waitForExit()
 	if out := follow.output(); !stepsInOrder(out) {
-		t.Errorf("what was followed is not every step, once, in order:\n%s", out)
+		t.Errorf("followed output does not have every step once and in order:\n%s", out)
 	}
 	d.mustRunPrinted("spctl maintenance on --all")
 	if out, code := d.runInShell("spctl start hello"); code == 0 || !strings.Contains(out, "maintenance") {
-		t.Errorf("a start under maintenance: exit code %d, %s", code, out)
+		t.Errorf("start under maintenance: exit code %d, %s; want a maintenance error", code, out)
 	}
 	d.mustRunPrinted("spctl maintenance off --all")
 	for _, badCommand := range []string{
 		"spctl kill nothing_1", "spctl start nothing", "spctl logs nothing", "spctl maintenance on", "spctl statsu",
 	} {
 		if out, code := d.runInShell(badCommand); code == 0 || !strings.HasPrefix(out, "error: ") {
-			t.Errorf("%s: exit code %d, %s", badCommand, code, out)
+			t.Errorf("%s: exit code %d, %s; want a failure with an error message", badCommand, code, out)
 		}
 	}
 	d.mustRunPrinted("spctl start long")
@@ -102,7 +102,7 @@ func TestDemoInterruptWithoutMajority(t *testing.T) {
 	d.waitFor("commands", func() bool { return len(d.pidsMatching("sp_wrapper")) > 0 })
 	nodes := d.pidsMatching("/saltpeter -c ")
 	if len(nodes) != 3 {
-		t.Fatalf("nodes: %v", nodes)
+		t.Fatalf("nodes = %v, want 3", nodes)
 	}
 	for _, pid := range nodes[:2] {
 		if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
@@ -127,7 +127,7 @@ func TestDemoPortInUse(t *testing.T) {
 		d.assertExitCode(1)
 		if out := d.output(); !strings.Contains(out, "n2 did not start; its log:") ||
 			!strings.Contains(out, "address already in use") || !strings.Contains(out, port) {
-			t.Errorf("port %s is taken: %s", port, out)
+			t.Errorf("the output does not report that n2 failed because port %s is in use: %s", port, out)
 		}
 		d.assertCleanedUp()
 		t.Logf("port %s: %s", port, time.Since(startTime).Round(time.Millisecond))
@@ -152,7 +152,7 @@ func TestStepsInOrder(t *testing.T) {
 		"m1 step 1\nm1 step 1\n":            false,
 	} {
 		if stepsInOrder(text) != want {
-			t.Errorf("%q: %v", text, !want)
+			t.Errorf("stepsInOrder(%q) = %v, want the opposite", text, !want)
 		}
 	}
 }

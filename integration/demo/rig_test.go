@@ -96,7 +96,7 @@ func (p *process) waitFor(description string, condition func() bool) {
 	p.t.Helper()
 	for deadline := time.Now().Add(40 * time.Second); !condition(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			p.t.Fatalf("no %s within 40 s; it wrote:\n%s", description, p.output())
+			p.t.Fatalf("timed out after 40 s waiting for %s; output:\n%s", description, p.output())
 		}
 	}
 }
@@ -106,7 +106,7 @@ func (p *process) waitForExit() {
 	select {
 	case <-p.exited:
 	case <-time.After(40 * time.Second):
-		p.t.Fatalf("%s does not end; it wrote:\n%s", p.cmd, p.output())
+		p.t.Fatalf("%s did not exit within 40 s; output:\n%s", p.cmd, p.output())
 	}
 }
 
@@ -129,7 +129,7 @@ func startDemoOn(t *testing.T, subnet string) *demo {
 	d := &demo{startProcess(t, cmd), dir}
 	t.Cleanup(func() {
 		for _, pid := range d.livePIDs() {
-			t.Errorf("process %d is left: %s", pid, commandLine(pid))
+			t.Errorf("process %d is still running: %s", pid, commandLine(pid))
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 		os.RemoveAll(dir)
@@ -229,7 +229,7 @@ func (d *demo) assertExitCode(code int) {
 	d.t.Helper()
 	d.process.waitForExit()
 	if got := d.cmd.ProcessState.ExitCode(); got != code {
-		d.t.Errorf("it ended with %s, want exit code %d; it wrote:\n%s", d.cmd.ProcessState, code, d.output())
+		d.t.Errorf("process ended with %s, want exit code %d; output:\n%s", d.cmd.ProcessState, code, d.output())
 	}
 }
 
@@ -237,11 +237,11 @@ func (d *demo) assertExitCode(code int) {
 func (d *demo) assertCleanedUp() {
 	d.t.Helper()
 	if files, err := os.ReadDir(d.dir); err != nil || len(files) > 0 {
-		d.t.Errorf("files are left: %v, %v", files, err)
+		d.t.Errorf("remaining files = %v, %v, want none", files, err)
 	}
 	if remaining := d.livePIDs(); len(remaining) > 0 {
 		for _, pid := range remaining {
-			d.t.Errorf("process %d is left: %s", pid, commandLine(pid))
+			d.t.Errorf("process %d is still running: %s", pid, commandLine(pid))
 		}
 	}
 }

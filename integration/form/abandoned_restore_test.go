@@ -56,30 +56,31 @@ func TestRestoreIgnoresAbandonedUploads(t *testing.T) {
 
 	got, err := tc.nodes[leader].RestoreSnapshot(t.Context(), bytes.NewReader(newerBackup), false, false)
 	if err != nil || got.Value.Epoch != 2 || got.Value.LeftOut != 0 || got.Value.Reached != 3 {
-		t.Fatalf("restore: %+v, %v", got.Value, err)
+		t.Fatalf("restore = %+v, %v, want epoch 2 on 3 nodes with nothing left out", got.Value, err)
 	}
 	go func() {
 		_, err := pipeWriter.Write(secondHalf)
 		_ = pipeWriter.CloseWithError(err) // a nil error ends the body normally
 	}()
 	if err := <-slowErr; saltpeter.CodeOf(err) != saltpeter.CodeConflict {
-		t.Errorf("the slow restore: %v", err)
+		t.Errorf("slow restore = %v, want CodeConflict", err)
 	}
 	for i := 1; i <= 3; i++ {
 		if _, err := tc.nodes[i].Run(t.Context(), markerRun); err != nil {
-			t.Errorf("n%d lacks what only the newer backup has: %v", i, err)
+			t.Errorf("n%d lacks the run from the newer backup: %v", i, err)
 		}
 		for _, machine := range []string{"m1", "m2", "m3"} {
 			var output bytes.Buffer
 			err := tc.nodes[i].Output(t.Context(), bulkRun, machine, 0, false, &output)
 			if err != nil || !bytes.Equal(output.Bytes(), expectedBulkOutput(machine)) {
-				t.Errorf("output of %s on n%d: %d bytes, %v", machine, i, output.Len(), err)
+				t.Errorf("output of %s on n%d differs from the original (%d bytes, error %v)",
+					machine, i, output.Len(), err)
 			}
 		}
 	}
 	got, err = tc.nodes[follower].RestoreSnapshot(t.Context(), bytes.NewReader(newerBackup), true, false)
 	if err != nil || got.Value.Epoch != 2 {
-		t.Errorf("in the end: %+v, %v", got.Value, err)
+		t.Errorf("final restore = %+v, %v, want epoch 2", got.Value, err)
 	}
 }
 
@@ -158,7 +159,7 @@ func (tc *testCluster) abandonRestore(i int, backup []byte) {
 	}
 	cancel()
 	if err := <-restoreErr; !errors.Is(err, context.Canceled) {
-		tc.t.Fatalf("the restore was over before its client left: %v", err)
+		tc.t.Fatalf("restore = %v, want it canceled before it finished", err)
 	}
 	tc.waitFor("the abandoned backup to go", func(context.Context) (bool, error) {
 		got, err := tc.spooledBytes(i)
@@ -167,7 +168,7 @@ func (tc *testCluster) abandonRestore(i int, backup []byte) {
 	entries, parts := tc.appliedIndex(i)-before, uint64(len(backup)/(96<<10))
 	tc.t.Logf("left after %d entries, for %d parts", entries, parts)
 	if entries >= parts {
-		tc.t.Fatal("it was not left in the middle")
+		tc.t.Fatal("the restore was not abandoned partway through")
 	}
 }
 
@@ -183,6 +184,6 @@ func (tc *testCluster) appliedIndex(i int) uint64 {
 			return *m.Applied
 		}
 	}
-	tc.t.Fatalf("n%d is no member: %+v", i, got.Value)
+	tc.t.Fatalf("n%d is not in the member list: %+v", i, got.Value)
 	return 0
 }

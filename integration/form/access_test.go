@@ -72,7 +72,7 @@ func TestTokensApplyOnEveryNode(t *testing.T) {
 		for i := 1; i <= 3; i++ {
 			identity, err := tc.tokenClient(i, secret).Whoami(t.Context())
 			if err != nil || identity.Value.Name != name || identity.Value.Role != "viewer" {
-				t.Fatalf("round %d, n%d: %+v, %v", round, i, identity.Value, err)
+				t.Fatalf("round %d, n%d: identity = %+v, %v, want the new viewer token", round, i, identity.Value, err)
 			}
 		}
 		if _, err := tc.nodes[(round+1)%3+1].RevokeToken(t.Context(), name); err != nil {
@@ -81,14 +81,15 @@ func TestTokensApplyOnEveryNode(t *testing.T) {
 		for i := 1; i <= 3; i++ {
 			identity, err := tc.tokenClient(i, secret).Whoami(t.Context())
 			if saltpeter.CodeOf(err) != saltpeter.CodeUnauthenticated {
-				t.Fatalf("round %d, n%d: a revoked token is %+v, %v", round, i, identity.Value, err)
+				t.Fatalf("round %d, n%d: revoked token = %+v, %v, want CodeUnauthenticated",
+					round, i, identity.Value, err)
 			}
 		}
 	}
 	viewer, operator := tc.createToken(1, "eye", "viewer"), tc.createToken(1, "ci", "operator")
 	_, err := tc.tokenClient(follower, viewer).Start(t.Context(), client.Start{Job: "long"})
 	if saltpeter.CodeOf(err) != saltpeter.CodeForbidden {
-		t.Errorf("a viewer's start: %v", err)
+		t.Errorf("start as a viewer = %v, want CodeForbidden", err)
 	}
 	tc.assertActorsRecorded(leader, follower, operator)
 	tc.assertTokenWorksWithoutLeader(operator)
@@ -115,7 +116,8 @@ func (tc *testCluster) assertActorsRecorded(leader, follower int, token string) 
 		}
 		got, err := tc.nodes[leader].Run(tc.t.Context(), run.Value.ID)
 		if err != nil || got.Value.Actor != test.name || !strings.HasPrefix(got.Value.Origin, test.origin) {
-			tc.t.Errorf("%s: by %q from %q, %v", test.name, got.Value.Actor, got.Value.Origin, err)
+			tc.t.Errorf("%s: actor %q, origin %q, error %v; want the caller's name and origin",
+				test.name, got.Value.Actor, got.Value.Origin, err)
 		}
 	}
 }
@@ -132,11 +134,11 @@ func (tc *testCluster) assertTokenWorksWithoutLeader(token string) {
 		return err == nil && got.Value.Cluster.Leader == "", err
 	})
 	if _, err := isolated.Runs(tc.t.Context(), url.Values{"consistency": {"stale"}}, 1); err != nil {
-		tc.t.Errorf("a stale read: %v", err)
+		tc.t.Errorf("stale read without a leader failed: %v", err)
 	}
 	_, err := isolated.Start(tc.t.Context(), client.Start{Job: "long"})
 	if saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
-		tc.t.Errorf("a write: %v", err)
+		tc.t.Errorf("write without a leader = %v, want CodeNoLeader", err)
 	}
 	for i := 2; i <= 3; i++ {
 		tc.startNode(i, tc.addr(1))
@@ -144,6 +146,6 @@ func (tc *testCluster) assertTokenWorksWithoutLeader(token string) {
 	tc.waitHealthy(3)
 	identity, err := tc.tokenClient(3, token).Whoami(tc.t.Context())
 	if err != nil || identity.Value.Role != "operator" {
-		tc.t.Errorf("after a restart: %+v, %v", identity.Value, err)
+		tc.t.Errorf("identity after a restart = %+v, %v, want role operator", identity.Value, err)
 	}
 }

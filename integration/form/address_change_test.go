@@ -44,7 +44,7 @@ func TestAllNodesGetNewAddresses(t *testing.T) {
 	if err != nil || slices.ContainsFunc(got.Value.Members, func(m api.ClusterMember) bool {
 		return !strings.HasPrefix(m.Address, tc.Subnet+".1") || len(m.Address) < len(tc.addr(1))
 	}) {
-		t.Errorf("%+v, %v", got.Value.Members, err)
+		t.Errorf("members = %+v, %v, want all at their new addresses", got.Value.Members, err)
 	}
 	tc.assertLongRunOutput(run)
 }
@@ -66,7 +66,7 @@ func TestCopiedDataDirCannotFormMajority(t *testing.T) {
 	for deadline := time.Now().Add(5 * time.Second); time.Now().Before(deadline); {
 		for _, i := range []int{other, 4} {
 			if got, err := tc.nodes[i].Status(t.Context()); err == nil && got.Value.Node.Role == "leader" {
-				t.Fatalf("n%d leads", i)
+				t.Fatalf("n%d became leader with the vote of a copied data directory", i)
 			}
 		}
 	}

@@ -60,10 +60,10 @@ func TestAlertmanagerFiresAndResolves(t *testing.T) {
 		case n := <-notifications:
 			if n.Status != status || len(n.Alerts) != 1 || n.Alerts[0].Labels["alertname"] != "SaltpeterJobFailed" ||
 				n.Alerts[0].Labels["job_name"] != "fail" || n.Alerts[0].Annotations["summary"] == "" {
-				t.Fatalf("want %s, got %+v", status, n)
+				t.Fatalf("want one %s SaltpeterJobFailed alert for job fail with a summary, got %+v", status, n)
 			}
 		case <-time.After(2 * time.Minute):
-			t.Fatalf("no word that it is %s", status)
+			t.Fatalf("no %s notification within 2 minutes", status)
 		}
 	}
 	expectNotification("firing")

@@ -33,13 +33,13 @@ func TestThreeNodeClusterLifecycle(t *testing.T) {
 	}
 	initialized, err := tc.nodes[1].InitCluster(t.Context())
 	if err != nil || initialized.Value.ID == "" || initialized.Value.Address != tc.addr(1) {
-		t.Fatalf("%+v, %v", initialized.Value, err)
+		t.Fatalf("InitCluster = %+v, %v, want a cluster ID and n1's address", initialized.Value, err)
 	}
 	initializedAt := time.Now()
 	leader := tc.waitHealthy(2)
 	t.Logf("three voters after init: %s", time.Since(initializedAt).Round(time.Millisecond))
 	if _, err := tc.nodes[3].InitCluster(t.Context()); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
-		t.Errorf("init on a member: %v", err)
+		t.Errorf("init on a member = %v, want CodeConflict", err)
 	}
 	tc.waitForFirstTick()
 	from := time.Now()
@@ -81,7 +81,7 @@ func (tc *testCluster) startLongRunViaFollower(leader int) (run string) {
 	}
 	for _, i := range []int{other, leader} {
 		if got, err := tc.nodes[i].Run(tc.t.Context(), started.Value.ID); err != nil {
-			tc.t.Errorf("n%d: %+v, %v", i, got.Value, err)
+			tc.t.Errorf("n%d cannot read the run that was just started: %+v, %v", i, got.Value, err)
 		}
 	}
 	return started.Value.ID
@@ -94,10 +94,10 @@ func (tc *testCluster) replaceNode(i int, join string) {
 	name := fmt.Sprintf("n%d", i)
 	other := tc.nodes[i%3+1]
 	if _, err := other.RemoveMember(tc.t.Context(), name, false); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
-		tc.t.Errorf("removing one of three without force: %v", err)
+		tc.t.Errorf("removing 1 of 3 members without force = %v, want CodeConflict", err)
 	}
 	if got, err := other.RemoveMember(tc.t.Context(), name, true); err != nil || got.Value.Voters != 2 {
-		tc.t.Fatalf("%+v, %v", got.Value, err)
+		tc.t.Fatalf("forced RemoveMember = %+v, %v, want 2 voters", got.Value, err)
 	}
 	tc.waitFor("the removed node says so", func(ctx context.Context) (bool, error) {
 		got, err := tc.nodes[i].Status(ctx)
@@ -119,7 +119,7 @@ func (tc *testCluster) transferLeadershipToEach() {
 	for _, name := range []string{"n1", "n2", "n3"} {
 		got, err := tc.nodes[2].TransferLeader(tc.t.Context(), name)
 		if err != nil || got.Value.To != name {
-			tc.t.Fatalf("to %s: %+v, %v", name, got.Value, err)
+			tc.t.Fatalf("transfer to %s = %+v, %v, want that node as the leader", name, got.Value, err)
 		}
 	}
 }
@@ -133,7 +133,7 @@ func (tc *testCluster) assertLongRunOutput(run string) {
 	})
 	for i, n := range tc.nodes {
 		if got, err := n.Run(tc.t.Context(), run); err != nil || got.Value.State != "ok" {
-			tc.t.Errorf("n%d: %s, %v", i, got.Value.State, err)
+			tc.t.Errorf("run state on n%d = %s, %v, want ok", i, got.Value.State, err)
 		}
 		for _, machine := range []string{"m2", "m3"} {
 			var want, got bytes.Buffer
@@ -142,7 +142,8 @@ func (tc *testCluster) assertLongRunOutput(run string) {
 			}
 			err := n.Output(tc.t.Context(), run, machine, 0, false, &got)
 			if err != nil || !bytes.Equal(got.Bytes(), want.Bytes()) {
-				tc.t.Errorf("output of %s on n%d: %d bytes of %d, %v", machine, i, got.Len(), want.Len(), err)
+				tc.t.Errorf("output of %s on n%d differs: got %d bytes, want %d (error %v)",
+					machine, i, got.Len(), want.Len(), err)
 			}
 		}
 	}
@@ -169,13 +170,13 @@ func (tc *testCluster) assertOneRunPerTick(from time.Time) {
 		return last >= to.Unix(), nil
 	})
 	if skips, err := tc.nodes[2].Skips(tc.t.Context(), "tick", 1000); err != nil || len(skips.Items) > 0 {
-		tc.t.Errorf("skipped: %+v, %v", skips.Items, err)
+		tc.t.Errorf("skips = %+v, %v, want none", skips.Items, err)
 	}
 	seconds := 0
 	for at := from.Unix() + 1; at < to.Unix(); at++ {
 		seconds++
 		if runsByTick[at] != 1 {
-			tc.t.Errorf("second %s has %d runs", time.Unix(at, 0).UTC().Format(time.TimeOnly), runsByTick[at])
+			tc.t.Errorf("tick %s has %d runs, want 1", time.Unix(at, 0).UTC().Format(time.TimeOnly), runsByTick[at])
 		}
 	}
 	tc.t.Logf("%d seconds", seconds)
@@ -228,7 +229,7 @@ func TestStandaloneNodeBecomesFirstMember(t *testing.T) {
 	tc.startNode(3, tc.addr(2)) // node 2 may not be a member yet
 	tc.waitHealthy(3)
 	if got, err := tc.nodes[3].Run(t.Context(), earlierRun); err != nil || got.Value.State != "ok" {
-		t.Errorf("the run from before, on the third node: %+v, %v", got.Value, err)
+		t.Errorf("standalone run on n3 = %+v, %v, want state ok", got.Value, err)
 	}
 }
 
@@ -274,7 +275,7 @@ func TestFormerStandaloneNodesWaitForInit(t *testing.T) {
 	time.Sleep(3 * time.Second)
 	for i := 1; i <= 2; i++ {
 		if newest := tc.newestTickRun(i); newest != last[i] {
-			t.Errorf("n%d began %s after %s", i, newest, last[i])
+			t.Errorf("n%d started run %s after %s, want no new runs before init", i, newest, last[i])
 		}
 	}
 
@@ -287,7 +288,7 @@ func TestFormerStandaloneNodesWaitForInit(t *testing.T) {
 	})
 	waitForFormingStatus(2, "its data directory belongs to cluster")
 	if got, err := tc.nodes[2].InitCluster(t.Context()); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
-		t.Errorf("a second cluster: %+v, %v", got.Value, err)
+		t.Errorf("second InitCluster = %+v, %v, want CodeConflict", got.Value, err)
 	}
 	tc.stopNode(2, syscall.SIGTERM)
 	if err := os.RemoveAll(tc.dataDir(2)); err != nil {
@@ -322,13 +323,14 @@ func TestNodeWithRolledBackDiskExits(t *testing.T) {
 	select {
 	case <-n.process.Exited:
 	case <-time.After(20 * time.Second):
-		t.Fatal("it goes on")
+		t.Fatal("the node with the rolled-back disk did not exit within 20 s")
 	}
 	delete(tc.nodes, i)
 	n.Close()
 	log, err := os.ReadFile(fmt.Sprintf("%s/n%d.log", tc.dir, i))
 	if err != nil || n.process.Proc.ProcessState.ExitCode() == 0 ||
 		!bytes.Contains(log, []byte("an older copy of this node's data directory")) {
-		t.Errorf("it ended with %d, %v", n.process.Proc.ProcessState.ExitCode(), err)
+		t.Errorf("exit code %d, log error %v; want a failure that reports the older data directory",
+			n.process.Proc.ProcessState.ExitCode(), err)
 	}
 }

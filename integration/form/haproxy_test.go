@@ -72,18 +72,18 @@ func TestHAProxyFailover(t *testing.T) {
 			return err == nil, err
 		})
 		if _, err := apiClient.Run(t.Context(), started.Value.ID); err != nil {
-			t.Errorf("start %d is not there: %v", i, err)
+			t.Errorf("the run from start %d cannot be read: %v", i, err)
 		}
 	}
 	if err := <-followErr; err != nil {
-		t.Errorf("followed output: %v", err)
+		t.Errorf("following the output failed: %v", err)
 	}
 	var want bytes.Buffer
 	for k := 1; k <= 80; k++ {
 		fmt.Fprintf(&want, "line %d of m2\n", k)
 	}
 	if !bytes.Equal(output.Bytes(), want.Bytes()) {
-		t.Errorf("followed output: %d bytes of %d", output.Len(), want.Len())
+		t.Errorf("followed output differs: got %d bytes, want %d", output.Len(), want.Len())
 	}
 	events.assertComplete(t, apiClient, run)
 }
@@ -117,7 +117,7 @@ func TestHAProxyDropsNoRequests(t *testing.T) {
 				if problem := probeHTTP(t, http.MethodGet, url+"/runs?limit=5", ""); problem == retryLater {
 					retryableReads.Add(1)
 				} else if problem != "" {
-					t.Errorf("read %d: %s", reads.Load(), problem)
+					t.Errorf("read %d failed: %s", reads.Load(), problem)
 				}
 				reads.Add(1)
 				if k%10 != 0 {
@@ -128,7 +128,7 @@ func TestHAProxyDropsNoRequests(t *testing.T) {
 				if problem := probeHTTP(t, http.MethodPost, url+"/jobs/often/runs", key); problem == retryLater {
 					retryableWrites.Add(1)
 				} else if problem != "" {
-					t.Errorf("change: %s", problem)
+					t.Errorf("write failed: %s", problem)
 				}
 			}
 		})
@@ -155,12 +155,12 @@ func TestHAProxyDropsNoRequests(t *testing.T) {
 				// The node needed more than 250 ms to respond to a health check, so this host is overloaded.
 				hostOverloaded = true
 			} else {
-				t.Errorf("n%d was taken out, and nothing was wrong with it: %s", i, line)
+				t.Errorf("HAProxy marked healthy node n%d as down: %s", i, line)
 			}
 		}
 	}
 	if n := retryableReads.Load(); n > 0 && !hostOverloaded {
-		t.Errorf("%d reads were told to come again", n)
+		t.Errorf("%d reads got a retry-later response, want 0", n)
 	}
 
 	hung := leader%3 + 1
@@ -177,11 +177,11 @@ func TestHAProxyDropsNoRequests(t *testing.T) {
 		problem := probeHTTP(t, http.MethodGet, url+"/jobs", "")
 		isTolerated := problem == retryLater && hostOverloaded
 		if problem != "" && !isTolerated {
-			t.Errorf("beside a node that hangs: %s", problem)
+			t.Errorf("read failed while a node was hung: %s", problem)
 		}
 	}
 	if elapsed := time.Since(hungAt); elapsed > time.Minute {
-		t.Errorf("beside a node that hangs 30 reads took %s", elapsed)
+		t.Errorf("30 reads took %s while a node was hung, want at most 1m", elapsed)
 	}
 	if err := tc.nodes[hung].process.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
@@ -317,7 +317,7 @@ func (rec *eventRecorder) assertComplete(t *testing.T, c *client.Client, run str
 		return nil
 	})
 	if err != nil || !finished {
-		t.Fatalf("read events: %v, the run's end among them: %v", err, finished)
+		t.Fatalf("read events: error %v, run-finished seen = %v; want nil and true", err, finished)
 	}
 	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(50 * time.Millisecond) {
 		rec.mu.Lock()
@@ -326,14 +326,14 @@ func (rec *eventRecorder) assertComplete(t *testing.T, c *client.Client, run str
 		if len(got) >= len(want) {
 			for i := range want {
 				if got[i] != want[i] || gaps > 0 {
-					t.Fatalf("event %d was %s in the stream and is %s; %d gaps", i, got[i], want[i], gaps)
+					t.Fatalf("streamed event %d = %s, want %s; %d gaps, want 0", i, got[i], want[i], gaps)
 				}
 			}
 			t.Logf("%d events through the balancer, over the death of the leader", len(want))
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("the stream brought %d events of %d", len(got), len(want))
+			t.Fatalf("the stream delivered %d events, want %d", len(got), len(want))
 		}
 	}
 }

@@ -148,7 +148,7 @@ func (tc *testCluster) stopNode(i int, sig syscall.Signal) {
 		tc.t.Error(err, n.process.Stop(syscall.SIGKILL, 10*time.Second))
 	}
 	if code := n.process.Proc.ProcessState.ExitCode(); sig == syscall.SIGTERM && code != 0 {
-		tc.t.Errorf("n%d ended with %d", i, code)
+		tc.t.Errorf("n%d exited with %d after SIGTERM, want 0", i, code)
 	}
 }
 
@@ -186,7 +186,7 @@ func (tc *testCluster) waitFor(description string, check func(ctx context.Contex
 			return
 		}
 	}
-	tc.t.Fatalf("%s: not in %s, last: %v", description, waitTimeout, err)
+	tc.t.Fatalf("waiting for %s: timed out after %s, last error: %v", description, waitTimeout, err)
 }
 
 // waitHealthy waits until node i reports three healthy voters and a leader, and returns the leader's number.
@@ -201,7 +201,7 @@ func (tc *testCluster) waitHealthy(i int) (leader int) {
 		return err == nil && last.Healthy && last.Voters == 3 && last.CanLose == 1 && knowsLeaderName, err
 	})
 	if _, err := fmt.Sscanf(last.Leader, "n%d", &leader); err != nil {
-		tc.t.Fatalf("leader %q", last.Leader)
+		tc.t.Fatalf("leader = %q, want a name like n1", last.Leader)
 	}
 	return leader
 }

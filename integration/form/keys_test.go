@@ -68,7 +68,7 @@ func (tc *testCluster) waitForSuccess(run string) {
 	tc.waitFor("the end of "+run, func(ctx context.Context) (bool, error) {
 		got, err := tc.nodes[2].Run(ctx, run)
 		if err == nil && got.Value.Final() && got.Value.State != "ok" {
-			tc.t.Fatalf("%s ended %s", run, got.Value.State)
+			tc.t.Fatalf("run %s ended as %s, want ok", run, got.Value.State)
 		}
 		return err == nil && got.Value.Final(), err
 	})
@@ -114,7 +114,7 @@ func TestKeyRotationDuringRun(t *testing.T) {
 	var out bytes.Buffer
 	err = tc.nodes[1].Output(t.Context(), run, "m2", 0, false, &out)
 	if err != nil || !strings.HasSuffix(out.String(), "waiting\nthrough\n") {
-		t.Errorf("output %q, %v", out.String(), err)
+		t.Errorf("output = %q, %v, want it to end with the lines \"waiting\" and \"through\"", out.String(), err)
 	}
 	tc.restartAllWithKeys(newKey)
 	lastRun, err := tc.nodes[1].Start(t.Context(), client.Start{Job: job, Key: "after"})
@@ -135,7 +135,7 @@ func (tc *testCluster) assertExitsWithoutOldKey(i int, run string, remainingKey 
 	select {
 	case <-n.process.Exited:
 	case <-time.After(15 * time.Second):
-		tc.t.Fatalf("n%d works without a key that it needs", i)
+		tc.t.Fatalf("n%d did not exit although a required key is missing", i)
 	}
 	delete(tc.nodes, i)
 	n.Close()
@@ -145,7 +145,8 @@ func (tc *testCluster) assertExitsWithoutOldKey(i int, run string, remainingKey 
 	}
 	code := n.process.Proc.ProcessState.ExitCode()
 	if code != 1 || !strings.Contains(string(text), "does not list the key") || !strings.Contains(string(text), run) {
-		tc.t.Errorf("n%d ended with %d:\n%s", i, code, text[max(0, len(text)-2000):])
+		tc.t.Errorf("n%d exited with %d, want 1 and a log about the missing key and the run:\n%s",
+			i, code, text[max(0, len(text)-2000):])
 	}
 }
 

@@ -68,7 +68,7 @@ func TestNewFeaturesWaitForOlderNode(t *testing.T) {
 	tc.waitFor("a shadow is refused, as n3 does not know it", func(ctx context.Context) (bool, error) {
 		got, err := tc.nodes[1].Reload(ctx, true)
 		if err == nil && got.Value.InForce {
-			t.Fatal("files were taken that a member does not know")
+			t.Fatal("a configuration that an older member does not support was activated")
 		}
 		text := fmt.Sprint(got.Value.Problems)
 		namesOldNode := strings.Contains(text, "node n3 ") && strings.Contains(text, "doesn't know shadow yet")
@@ -90,7 +90,7 @@ func TestNewFeaturesWaitForOlderNode(t *testing.T) {
 	select {
 	case <-documents:
 	case <-time.After(time.Minute):
-		t.Error("no document comes after the upgrade")
+		t.Error("no document was indexed within a minute after the upgrade")
 	}
 	tc.assertSameEvents()
 }
@@ -123,6 +123,7 @@ func (tc *testCluster) assertSameEvents() {
 		})
 	}
 	if eventsByNode[1] == "" || eventsByNode[1] != eventsByNode[2] || eventsByNode[1] != eventsByNode[3] {
-		tc.t.Errorf("the nodes tell different events:\n%s\n%s\n%s", eventsByNode[1], eventsByNode[2], eventsByNode[3])
+		tc.t.Errorf("the nodes' events are empty or differ:\n%s\n%s\n%s",
+			eventsByNode[1], eventsByNode[2], eventsByNode[3])
 	}
 }

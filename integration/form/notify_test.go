@@ -29,7 +29,7 @@ func TestNotificationSurvivesTwoLeaderKills(t *testing.T) {
 		err := json.NewDecoder(r.Body).Decode(&message)
 		changes := message.Changes
 		if err != nil || len(changes) != 1 || changes[0].Job != "fail" || changes[0].Kind != "failed" {
-			t.Errorf("%v: %+v", err, message)
+			t.Errorf("decode error %v, message %+v; want one \"failed\" change for job fail", err, message)
 			return
 		}
 		select {
@@ -69,13 +69,14 @@ func TestNotificationSurvivesTwoLeaderKills(t *testing.T) {
 		select {
 		case id = <-received:
 		case <-time.After(time.Minute):
-			t.Fatalf("nothing came after %d leaders died", killedLeaders)
+			t.Fatalf("no notification within a minute after %d leader kills", killedLeaders)
 		}
 		elapsed := time.Since(start)
 		isLate := killedLeaders > 0 && elapsed > 30*time.Second
 		hasNewID := firstID != "" && id != firstID
 		if isLate || hasNewID {
-			t.Errorf("after %d leaders died it came after %s, as %s, first %s", killedLeaders, elapsed, id, firstID)
+			t.Errorf("after %d leader kills: notified after %s with ID %s, want within 30s with ID %s",
+				killedLeaders, elapsed, id, firstID)
 		} else {
 			t.Logf("after %d leaders died it came after %s", killedLeaders, elapsed.Round(time.Millisecond))
 		}

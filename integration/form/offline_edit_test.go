@@ -61,7 +61,7 @@ func TestConfigEditWhileAllNodesStopped(t *testing.T) {
 			for _, job := range []string{"gone", "moved"} {
 				last := newestTick(job)
 				if last.After(stoppedAt) {
-					t.Errorf("%s was started for %s, and the files changed at %s", job, last, stoppedAt)
+					t.Errorf("%s ran for tick %s, after the files changed at %s", job, last, stoppedAt)
 				}
 				skips, err := tc.nodes[1].Skips(t.Context(), job, 10)
 				if err != nil {
@@ -71,7 +71,8 @@ func TestConfigEditWhileAllNodesStopped(t *testing.T) {
 				if len(series) != 1 || series[0].Reason != "changed" ||
 					!series[0].First.Time().Equal(last.Add(time.Second)) ||
 					series[0].Last.Time().Before(stoppedAt.Add(time.Second)) {
-					t.Errorf("%s ran last at %s, and then there is: %+v", job, last, series)
+					t.Errorf("%s last ran at %s; skips = %+v, want one \"changed\" series from the next tick",
+						job, last, series)
 				}
 			}
 			list, err := tc.nodes[1].Runs(t.Context(), url.Values{"job": {"tick"}}, 100)
@@ -85,7 +86,7 @@ func TestConfigEditWhileAllNodesStopped(t *testing.T) {
 				}
 			}
 			if caughtUp == 0 {
-				t.Error("nothing was caught up of the job that stayed")
+				t.Error("the unchanged job caught up on no ticks")
 			}
 		})
 	}

@@ -48,19 +48,19 @@ func TestRecoverFromLostMajority(t *testing.T) {
 		}
 	}
 	if got := tc.runRecover(3, 1, "-y"); !strings.Contains(got, "in use by another process") {
-		t.Errorf("recover of a running node: %s", got)
+		t.Errorf("recover on a running node = %s, want \"in use by another process\"", got)
 	}
 	tc.stopNode(3, syscall.SIGKILL)
 	tc.runRecover(3, 1) // fails because there is no terminal for the confirmation
 	dryRun := tc.runRecover(3, 0, "--dry-run")
 	if !strings.Contains(dryRun, "3 members") || !strings.Contains(dryRun, "Nothing was changed") {
-		t.Errorf("dry run: %s", dryRun)
+		t.Errorf("dry run output = %s, want \"3 members\" and \"Nothing was changed\"", dryRun)
 	}
 	if got := tc.runRecover(3, 0, "-y"); !strings.Contains(got, "Recovered.") {
-		t.Errorf("recover: %s", got)
+		t.Errorf("recover output = %s, want \"Recovered.\"", got)
 	}
 	if got := tc.runRecover(3, 0, "-y"); !strings.Contains(got, "already recovered") {
-		t.Errorf("recover again: %s", got)
+		t.Errorf("second recover output = %s, want \"already recovered\"", got)
 	}
 	tc.assertRecoverRejectsEmptyDirs()
 
@@ -87,7 +87,7 @@ func TestRecoverFromLostMajority(t *testing.T) {
 	tc.startNode(3, allAddrs...)
 	tc.waitHealthy(3)
 	if list, err := tc.nodes[3].Maintenance(t.Context()); err != nil || len(list.Items) != 0 {
-		t.Errorf("a restart began another epoch: %+v, %v", list.Items, err)
+		t.Errorf("maintenance after a restart = %+v, %v, want none (no new epoch)", list.Items, err)
 	}
 }
 
@@ -100,7 +100,7 @@ func (tc *testCluster) assertRecoverRejectsEmptyDirs() {
 		tc.t.Fatal(err)
 	}
 	if got := tc.runRecover(3, 1, "-y", "--data-dir", empty); !strings.Contains(got, "not a node's data directory") {
-		tc.t.Errorf("an empty directory: %s", got)
+		tc.t.Errorf("recover in an empty directory = %s, want \"not a node's data directory\"", got)
 	}
 	text, err := os.ReadFile(tc.dataDir(3) + "/node.json")
 	if err == nil {
@@ -110,6 +110,6 @@ func (tc *testCluster) assertRecoverRejectsEmptyDirs() {
 		tc.t.Fatal(err)
 	}
 	if got := tc.runRecover(3, 1, "-y", "--data-dir", empty); !strings.Contains(got, "no raft state") {
-		tc.t.Errorf("a directory without a log: %s", got)
+		tc.t.Errorf("recover without a log = %s, want \"no raft state\"", got)
 	}
 }

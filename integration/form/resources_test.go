@@ -90,7 +90,7 @@ func (tc *testCluster) checkResourceLimit(disturb func(leader int, awaitCommands
 		maxRunning = max(maxRunning, running)
 	}
 	if maxRunning != 2 {
-		t.Errorf("up to %d commands ran at once, of two that may:\n%s", maxRunning, text)
+		t.Errorf("maximum concurrent commands = %d, want 2:\n%s", maxRunning, text)
 	}
 	ended := 0
 	for i, job := range names {
@@ -98,7 +98,8 @@ func (tc *testCluster) checkResourceLimit(disturb func(leader int, awaitCommands
 	}
 	t.Logf("%d commands, %d at once", ended, maxRunning)
 	if ended != len(lineCounts)/2 {
-		t.Errorf("%d commands ended in %d lines:\n%s", ended, len(lineCounts), text)
+		t.Errorf("%d commands ended, %d distinct log lines; want 2 lines per command:\n%s",
+			ended, len(lineCounts), text)
 	}
 }
 
@@ -129,7 +130,8 @@ func (tc *testCluster) assertEachTickRanOnce(job string, interval int64, lineCou
 			case machine.State == "ok" && lineCounts["begin "+id] == 1 && lineCounts["end "+id] == 1:
 				ended++
 			case machine.State != "maintenance" || lineCounts["begin "+id] != 0:
-				tc.t.Errorf("%s is %s, and its command began %d times", id, machine.State, lineCounts["begin "+id])
+				tc.t.Errorf("%s is %s with %d starts, want ok with 1 or maintenance with 0",
+					id, machine.State, lineCounts["begin "+id])
 			}
 		}
 	}
@@ -140,7 +142,8 @@ func (tc *testCluster) assertEachTickRanOnce(job string, interval int64, lineCou
 			}
 		}
 		if decisionsByTick[at] != 1 {
-			tc.t.Errorf("%s has %d runs and skips for %s", job, decisionsByTick[at], time.Unix(at, 0).UTC())
+			tc.t.Errorf("%s has %d runs and skips for tick %s, want 1",
+				job, decisionsByTick[at], time.Unix(at, 0).UTC())
 		}
 	}
 	return ended

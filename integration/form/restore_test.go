@@ -65,12 +65,12 @@ func TestSaveAndRestore(t *testing.T) {
 	})
 	file := tc.dir + "/sp.backup"
 	if got := tc.spctl(follower, 0, "snapshot", "save", file, "--with-output"); !strings.Contains(got, "wrote "+file) {
-		t.Errorf("save: %s", got)
+		t.Errorf("save output = %s, want it to name the written file", got)
 	}
 	tc.spctl(follower, 5, "snapshot", "save", file) // fails because the file exists
 	out := tc.spctl(follower, 0, "snapshot", "inspect", file)
 	if !strings.Contains(out, "epoch 1") || !strings.Contains(out, "2 jobs") {
-		t.Errorf("inspect: %s", out)
+		t.Errorf("inspect output = %s, want \"epoch 1\" and \"2 jobs\"", out)
 	}
 	var laterRun client.Answer[api.Run]
 	tc.waitFor("a run after the backup", func(ctx context.Context) (bool, error) {
@@ -82,22 +82,22 @@ func TestSaveAndRestore(t *testing.T) {
 
 	out = tc.spctl(follower, 0, "snapshot", "restore", file, "--dry-run")
 	if !strings.Contains(out, "Nothing was changed") {
-		t.Errorf("dry run: %s", out)
+		t.Errorf("dry run output = %s, want \"Nothing was changed\"", out)
 	}
 	if _, err := tc.nodes[leader].Run(t.Context(), laterRun.Value.ID); err != nil {
-		t.Fatalf("a dry run changed something: %v", err)
+		t.Fatalf("the later run cannot be read after a dry run: %v", err)
 	}
 	tc.spctl(follower, 5, "snapshot", "restore", file) // fails because there is no terminal for the confirmation
 	out = tc.spctl(follower, 0, "snapshot", "restore", file, "-y")
 	if !strings.Contains(out, "restored on 2/3 nodes (epoch 2") {
-		t.Errorf("restore: %s", out)
+		t.Errorf("restore output = %s, want 2/3 nodes restored in epoch 2", out)
 	}
 	if _, err := tc.nodes[leader].Run(t.Context(), laterRun.Value.ID); saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
-		t.Errorf("a run of after the backup: %v", err)
+		t.Errorf("reading a run newer than the backup = %v, want CodeNotFound", err)
 	}
 	got, err := tc.nodes[leader].Run(t.Context(), run)
 	if err != nil || got.Value.Ended == 0 {
-		t.Fatalf("the run that went on: %+v, %v", got.Value, err)
+		t.Fatalf("run in progress at the backup = %+v, %v, want it ended", got.Value, err)
 	}
 	tc.assertNoNewRuns(leader)
 	tc.startNode(down, tc.addr(1), tc.addr(2), tc.addr(3))
@@ -142,7 +142,7 @@ func (tc *testCluster) waitForLateResults(run string) {
 		for i := range tc.nodes {
 			var output bytes.Buffer
 			if err := tc.nodes[i].Output(tc.t.Context(), run, machine, 0, false, &output); err != nil {
-				tc.t.Errorf("n%d: %v", i, err)
+				tc.t.Errorf("read output on n%d: %v", i, err)
 			}
 			if want.Len() == 0 {
 				want = output
@@ -150,7 +150,8 @@ func (tc *testCluster) waitForLateResults(run string) {
 			hasFirstLine := strings.HasPrefix(output.String(), "line 1 of "+machine)
 			hasLastLine := strings.HasSuffix(output.String(), "line 80 of "+machine+"\n")
 			if !bytes.Equal(output.Bytes(), want.Bytes()) || !hasFirstLine || !hasLastLine {
-				tc.t.Errorf("output of %s on n%d: %q", machine, i, output.String())
+				tc.t.Errorf("output of %s on n%d = %q, want the expected text with its first and last lines",
+					machine, i, output.String())
 			}
 		}
 		text, _ := json.Marshal(target)

@@ -55,7 +55,7 @@ func TestUpgradeOneByOne(t *testing.T) {
 	for i := 1; i <= 3; i++ {
 		got, err := tc.nodes[i].Tokens(t.Context(), false)
 		if err != nil || len(got.Items) != 1 {
-			t.Errorf("n%d: %+v, %v", i, got.Items, err)
+			t.Errorf("list on n%d = %+v, %v, want 1 item", i, got.Items, err)
 		}
 	}
 	tc.assertOlderBinaryRejected(olderBinary)
@@ -103,7 +103,7 @@ func (tc *testCluster) assertNewCommandRejected(i int, oldNodes ...string) {
 	tc.waitFor("the refusal names one of "+strings.Join(oldNodes, ", "), func(ctx context.Context) (bool, error) {
 		_, err := tc.nodes[i].CreateToken(ctx, "ci", "viewer", 0)
 		if err == nil {
-			tc.t.Fatal("a command that a member does not know was taken")
+			tc.t.Fatal("a command that an older member does not support was accepted")
 		}
 		namesOldNode := slices.ContainsFunc(oldNodes, func(n string) bool {
 			return strings.HasPrefix(err.Error(), "node "+n+" (0.9) doesn't know ") &&
@@ -123,14 +123,15 @@ func (tc *testCluster) assertOlderBinaryRejected(olderBinary string) {
 	select {
 	case <-n.process.Exited:
 	case <-time.After(30 * time.Second):
-		tc.t.Fatal("the older program goes on with a log that it does not know")
+		tc.t.Fatal("the older binary did not exit on a log with newer commands")
 	}
 	delete(tc.nodes, 3)
 	n.Close()
 	text, err := os.ReadFile(tc.dir + "/n3.log")
 	if err != nil || n.process.Proc.ProcessState.Success() ||
 		!strings.Contains(string(text), "it is older than what the cluster has used") {
-		tc.t.Errorf("the older program ended with %v, %v", n.process.Proc.ProcessState, err)
+		tc.t.Errorf("the older binary ended with %v (log error %v), want a failure saying it is too old",
+			n.process.Proc.ProcessState, err)
 	}
 	tc.Nodes[3-1].Bin = ""
 	tc.startNode(3, tc.addr(1))

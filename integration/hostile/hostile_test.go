@@ -158,7 +158,7 @@ func runFloodTest(t *testing.T, dir string) {
 	t.Logf("%d runs sent %d messages, %d MiB, on %d connections in %s",
 		numHostileRuns, messages, bytes>>20, connections, end.Sub(start).Round(time.Millisecond))
 	if messages < 10_000 {
-		t.Error("that is no flood")
+		t.Error("fewer than 10,000 messages were sent, too few for a flood")
 	}
 	assertTicksSucceeded(t, cluster, start, end)
 	// docs/limits.md allows three times output_limit, in 1,500 chunks plus 20 per second. Each chunk takes another 45
@@ -169,7 +169,7 @@ func runFloodTest(t *testing.T, dir string) {
 		growth := size - sizesBefore[name]
 		t.Logf("%s: its output takes %d KiB of at most %d", name, growth>>10, maxGrowth>>10)
 		if growth > maxGrowth+seconds*1000 { // allow for the other machine's output
-			t.Errorf("%s: the machine's output takes %d bytes, more than %d", name, growth, maxGrowth)
+			t.Errorf("%s: stored output grew by %d bytes, want at most %d", name, growth, maxGrowth)
 		}
 	}
 	for _, node := range cluster.Nodes {

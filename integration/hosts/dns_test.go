@@ -93,7 +93,7 @@ func TestClusterSurvivesDNSOutage(t *testing.T) {
 			var operatorGroup errgroup.Group
 			operatorGroup.Go(func() error { return operator.RunActions(ctx) })
 			if id, err := operator.StartManualRun(ctx, blockingJob); err != nil || id == "" {
-				t.Fatalf("start what lasts through all this: %q, %v", id, err)
+				t.Fatalf("start the long-running job: %q, %v", id, err)
 			}
 			cluster.waitFor("it to run", func(context.Context) error {
 				n, err := cluster.CountRunning(blockingJob)
@@ -124,7 +124,7 @@ func (c *dnsCluster) formCluster() {
 	c.waitForStatusText(c.Nodes[0], "not part of a cluster")
 	_, err := c.clients[c.Nodes[0]].InitCluster(c.t.Context())
 	if err == nil || !strings.Contains(err.Error(), c.Nodes[2].Addr+":8890 does not answer") {
-		c.t.Errorf("a cluster is begun while n3 is away: %v", err)
+		c.t.Errorf("InitCluster with n3 down = %v, want an error that n3 does not answer", err)
 	}
 	c.startNodes(c.Nodes[2])
 	c.initCluster(c.Nodes[0], false)
@@ -133,7 +133,7 @@ func (c *dnsCluster) formCluster() {
 	c.history.JobsActiveAt = time.Now()
 	for _, n := range c.Nodes[1:] {
 		if _, err := c.clients[n].InitCluster(c.t.Context()); err == nil {
-			c.t.Errorf("a second cluster begins on %s", n.Name)
+			c.t.Errorf("a second InitCluster succeeded on %s", n.Name)
 		}
 	}
 }

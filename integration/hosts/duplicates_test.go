@@ -81,14 +81,14 @@ func TestCopiedNodeStaysOutOfCluster(t *testing.T) {
 	cluster.stopNodes(syscall.SIGKILL, leader)
 	cluster.waitFor("another leader", func(ctx context.Context) error {
 		if clone.IsLeader(ctx) {
-			cluster.t.Fatal("the copy leads")
+			cluster.t.Fatal("the copied node became leader")
 		}
 		_, err := cluster.Leader(ctx)
 		return err
 	})
 	for deadline := time.Now().Add(time.Second); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
 		if clone.IsLeader(cluster.t.Context()) {
-			cluster.t.Fatal("the copy leads beside another")
+			cluster.t.Fatal("the copied node became leader after another node was elected")
 		}
 	}
 	cluster.startNodes(leader)

@@ -46,7 +46,7 @@ func (c *testCluster) waitForStableLeader(duration time.Duration) {
 			changes++
 		}
 		if time.Now().After(deadline) {
-			c.t.Fatalf("no leader lasts for %s: term %d, %d changes", duration, last.Term, changes)
+			c.t.Fatalf("no leader was stable for %s: term %d, %d changes", duration, last.Term, changes)
 		}
 	}
 	c.t.Logf("%s leads for %s, after %d changes", last.Leader, duration, changes-1)

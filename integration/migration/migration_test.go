@@ -148,7 +148,8 @@ func (h *testHost) waitFor(description string, check func() error) {
 	if err := rig.WaitFor(h.t.Context(), 2*time.Minute, description, check); err != nil {
 		oldLog, _ := os.ReadFile(filepath.Join(h.dir, "old.log"))
 		newLog, _ := os.ReadFile(filepath.Join(h.dir, "new.log"))
-		h.t.Fatalf("%v\n%s\n%s", err, oldLog[max(0, len(oldLog)-3000):], newLog[max(0, len(newLog)-3000):])
+		h.t.Fatalf("%v\nold program's log:\n%s\nnew program's log:\n%s",
+			err, oldLog[max(0, len(oldLog)-3000):], newLog[max(0, len(newLog)-3000):])
 	}
 }
 

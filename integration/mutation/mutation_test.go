@@ -152,7 +152,7 @@ func TestPatchesApply(t *testing.T) {
 		}
 		for _, test := range m.tests {
 			if !testExists(t, test) {
-				t.Errorf("%s names %s of %s, which is not there", m.name, test.name, test.pkg)
+				t.Errorf("%s names test %s in %s, which does not exist", m.name, test.name, test.pkg)
 			}
 		}
 	}
@@ -228,7 +228,7 @@ func TestMutations(t *testing.T) {
 		t.Skip("make mutations runs this")
 	}
 	if _, err := os.Stat(selected + ".patch"); selected != "all" && err != nil {
-		t.Fatalf("no bug is called %q; use one of %s", selected, strings.Join(requiredMutations, ", "))
+		t.Fatalf("unknown mutation %q; use one of %s", selected, strings.Join(requiredMutations, ", "))
 	}
 	tree := t.TempDir()
 	copyTree(t, tree)
@@ -243,7 +243,7 @@ func TestMutations(t *testing.T) {
 func checkMutation(t *testing.T, tree string, m *mutation) {
 	for _, test := range m.tests {
 		if out, failed := runTest(t, tree, test); failed {
-			t.Fatalf("%s fails without the bug:\n%s", test.name, out)
+			t.Fatalf("%s fails without the mutation:\n%s", test.name, out)
 		}
 	}
 	changed, err := m.apply(tree, map[string][]byte{})
@@ -268,7 +268,7 @@ func checkMutation(t *testing.T, tree string, m *mutation) {
 	for _, test := range m.tests {
 		out, failed := runTest(t, tree, test)
 		if !failed {
-			t.Errorf("%s: %s does not notice it:\n%s", m.description, test.name, out)
+			t.Errorf("%s: %s does not detect the mutation:\n%s", m.description, test.name, out)
 			continue
 		}
 		t.Logf("%s: noticed by %s of %s", m.description, test.name, test.pkg)

@@ -77,7 +77,7 @@ func validEvidence() Evidence {
 
 func TestCheckAcceptsValidEvidence(t *testing.T) {
 	if violations := Check(validEvidence()); len(violations) > 0 {
-		t.Fatalf("found %v", violations)
+		t.Fatalf("violations = %v, want none", violations)
 	}
 }
 
@@ -187,7 +187,7 @@ func TestCheckReportsViolations(t *testing.T) {
 			tt.corrupt(&e)
 			violations := Check(e)
 			if !slices.ContainsFunc(violations, func(v Violation) bool { return v.Promise == tt.promise }) {
-				t.Errorf("no broken %s among %v", tt.promise, violations)
+				t.Errorf("want a violation of %s, got %v", tt.promise, violations)
 			}
 		})
 	}
@@ -199,7 +199,7 @@ func TestMissedSkipIsValidAfterLateClaim(t *testing.T) {
 		c := checker{Evidence: validEvidence()}
 		c.runs = append(c.runs, Run{ID: "c_20", Job: "c", Scheduled: atSecond(20), Claimed: atSecond(20 + delay)})
 		if got := c.isValidSkipReason(c.jobs[0], *atSecond(20), "missed"); got != want {
-			t.Errorf("another run was claimed %g s late: missed holds is %t", delay, got)
+			t.Errorf("with another run claimed %g s late, missed is valid = %t; want true only above 60 s", delay, got)
 		}
 	}
 }
@@ -207,12 +207,12 @@ func TestMissedSkipIsValidAfterLateClaim(t *testing.T) {
 func TestExecutionLogRejectsMalformedLines(t *testing.T) {
 	for _, bad := range []string{"", "start", "begin a a_1 m1 1 2 3 0", "start a a_1 m1 1 2 3"} {
 		if l, err := parseLogLine(bad); err == nil {
-			t.Errorf("%q is taken as %+v", bad, l)
+			t.Errorf("parseLogLine(%q) = %+v, want an error", bad, l)
 		}
 	}
 	executions := map[TargetKey][]Execution{}
 	if err := addLogLine(executions, logLine{instance: "a_1", machine: "m1", pid: 1, isEnd: true}); err == nil {
-		t.Error("an end without a start is taken")
+		t.Error("an end without a start was accepted")
 	}
 }
 
@@ -224,7 +224,7 @@ func TestCheckAcceptsRetryThatSkipsMachine(t *testing.T) {
 		e.Targets["a_10"][0] = Target{Machine: "m1", State: "not-started", Text: text}
 		violations := Check(e)
 		if slices.ContainsFunc(violations, func(v Violation) bool { return v.Promise == "start" }) == isValid {
-			t.Errorf("%q: %v", text, violations)
+			t.Errorf("text %q: violations = %v, want a start violation only without a valid reason", text, violations)
 		}
 	}
 }

@@ -48,13 +48,13 @@ func addUnrecordedExecution(e *Evidence, at float64) {
 
 func TestCheckAcceptsValidRestore(t *testing.T) {
 	if violations := Check(evidenceWithRestore()); len(violations) > 0 {
-		t.Fatalf("found %v", violations)
+		t.Fatalf("violations = %v, want none", violations)
 	}
 	e := evidenceWithRestore()
 	e.skips = nil
 	e.history.epochs[0].activateAcked, e.history.epochs[0].window.startAcked = *atSecond(21), *atSecond(21)
 	if violations := Check(e); len(violations) > 0 {
-		t.Fatalf("tick 20 may be forgotten: found %v", violations)
+		t.Fatalf("violations = %v, want none because the restore may drop tick 20", violations)
 	}
 }
 
@@ -95,7 +95,7 @@ func TestCheckReportsViolationsAfterRestore(t *testing.T) {
 			tt.corrupt(&e)
 			violations := Check(e)
 			if !slices.ContainsFunc(violations, func(v Violation) bool { return v.Promise == tt.promise }) {
-				t.Errorf("no broken %s among %v", tt.promise, violations)
+				t.Errorf("want a violation of %s, got %v", tt.promise, violations)
 			}
 		})
 	}
@@ -106,11 +106,11 @@ func TestLockHeldFromEarlierEpoch(t *testing.T) {
 	c := &checker{Evidence: e}
 	laterRun := &Run{ID: "b_3", Claimed: atSecond(18), Ended: atSecond(19)}
 	if c.lockHeldFromEarlierEpoch("b", "m1", laterRun) {
-		t.Error("the forgotten run was over")
+		t.Error("the lock counts as held although the earlier epoch's run had ended")
 	}
 	e.executions[TargetKey{"b_9", "m1"}][0].end = &logLine{unixNano: atSecond(18).Add(time.Millisecond).UnixNano()}
 	if !c.lockHeldFromEarlierEpoch("b", "m1", laterRun) || c.lockHeldFromEarlierEpoch("b", "m2", laterRun) ||
 		c.lockHeldFromEarlierEpoch("a", "m2", laterRun) {
-		t.Error("the forgotten run held the lock of b on m1")
+		t.Error("want the earlier epoch's run to hold only the lock of b on m1")
 	}
 }

@@ -26,6 +26,6 @@ func TestRigImportsNoProductCode(t *testing.T) {
 		}
 	}
 	if selfCount != 1 {
-		t.Fatal("the package was not listed")
+		t.Fatal("the rig package was not listed exactly once")
 	}
 }

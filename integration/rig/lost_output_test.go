@@ -24,18 +24,18 @@ func TestCheckAcceptsGapsFromDeletedOutput(t *testing.T) {
 	e := evidenceWithLostOutput()
 	e.jobs[0].OutputBytes = 20
 	if n := e.deletedBytes[TargetKey{"a_10", "m1"}]; n != 10 {
-		t.Fatalf("%d bytes were taken", n)
+		t.Fatalf("deleted bytes = %d, want 10", n)
 	}
 	e.output[TargetKey{"a_10", "m1"}] = ExpectedOutput("a_10", "m1", 20)[:10]
 	e.history.lostFiles = nil
 	e.history.RecordLostOutput(ExpectedOutput("a_10", "m1", 20)[10:])
 	if violations := Check(e); len(violations) > 0 {
-		t.Errorf("found %v", violations)
+		t.Errorf("violations = %v, want none", violations)
 	}
 	laterRun := Run{Claimed: atSecond(27)}
 	e.history.lostFiles[0].deletedAt = *atSecond(26)
 	if n := e.countDeletedBytes(&laterRun, TargetKey{"a_10", "m1"}, 20); n != 0 {
-		t.Errorf("%d bytes of a run that was claimed later", n)
+		t.Errorf("deleted bytes of a run claimed after the deletion = %d, want 0", n)
 	}
 }
 
@@ -59,7 +59,7 @@ func TestCheckReportsUnexplainedGaps(t *testing.T) {
 			tt.corrupt(&e)
 			violations := Check(e)
 			if !slices.ContainsFunc(violations, func(v Violation) bool { return v.Promise == "G3" }) {
-				t.Errorf("found %v", violations)
+				t.Errorf("violations = %v, want one of G3", violations)
 			}
 		})
 	}
@@ -84,7 +84,7 @@ func evidenceWithRemoval() Evidence {
 
 func TestCheckAcceptsValidRemoval(t *testing.T) {
 	if violations := Check(evidenceWithRemoval()); len(violations) > 0 {
-		t.Errorf("found %v", violations)
+		t.Errorf("violations = %v, want none", violations)
 	}
 }
 
@@ -113,7 +113,7 @@ func TestCheckReportsRemovalViolations(t *testing.T) {
 			tt.corrupt(&e)
 			violations := Check(e)
 			if !slices.ContainsFunc(violations, func(v Violation) bool { return v.Promise == "members" }) {
-				t.Errorf("found %v", violations)
+				t.Errorf("violations = %v, want a members violation", violations)
 			}
 		})
 	}

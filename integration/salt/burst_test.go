@@ -61,7 +61,7 @@ func (e *testEnv) measurePlainSaltBurst() (lastStart float64) {
 	e.must(json.Unmarshal(out, &result))
 	// Under load, Salt itself loses some returns. That only makes its last start look earlier.
 	if result.Count < burstJobs*9/10 {
-		e.t.Fatalf("%d of %d returns came back to bare Salt", result.Count, burstJobs)
+		e.t.Fatalf("plain Salt received %d of %d returns, want at least nine tenths", result.Count, burstJobs)
 	}
 	e.t.Logf("LocalClient in a loop: last publish after %.2f s, last start after %.2f s, %d returns lost",
 		result.Published, result.Last, burstJobs-result.Count)
@@ -133,7 +133,7 @@ func (e *testEnv) measureBurst(round int) (lastStart float64) {
 	var launched, started []float64
 	for _, run := range e.waitForRuns(name, burstJobs, time.Until(tick)+2*time.Minute) {
 		if run.State != "ok" || len(run.Machines) != 1 || run.Scheduled == nil || !run.Scheduled.Equal(tick) {
-			e.t.Errorf("%s is %s for %v with %d machines: %s",
+			e.t.Errorf("%s is %s for %v on %d machines (%s), want ok for the tick on 1 machine",
 				run.ID, run.State, run.Scheduled, len(run.Machines), run.Text)
 			continue
 		}
@@ -141,7 +141,7 @@ func (e *testEnv) measureBurst(round int) (lastStart float64) {
 		started = append(started, run.Machines[0].Started.Sub(tick).Seconds())
 	}
 	if len(started) != burstJobs {
-		e.t.Fatalf("%d of %d were executed", len(started), burstJobs)
+		e.t.Fatalf("%d commands were executed, want %d", len(started), burstJobs)
 	}
 	slices.Sort(started)
 	e.t.Logf(
@@ -182,7 +182,7 @@ func TestThreeHundredJobsInOneSecond(t *testing.T) {
 			burstJobs, standby, burstRounds, delays[burstRounds/2], plainSaltDelays[burstRounds/2], ratio,
 			maxDelayRatio[standby])
 		if ratio > maxDelayRatio[standby] {
-			t.Errorf("waiting_wrappers: %t: the last start came after %.3f times bare Salt's, at most %.2f",
+			t.Errorf("waiting_wrappers %t: last start delay is %.3f times plain Salt's, want at most %.2f",
 				standby, ratio, maxDelayRatio[standby])
 		}
 	}

@@ -78,7 +78,7 @@ func recordBus(t *testing.T, salt *saltrig.Rig, master saltrig.Master) *busRecor
 	select {
 	case <-recorder.connected:
 	case <-time.After(2 * time.Minute):
-		t.Fatalf("the bus of %s is not connected", master.Name)
+		t.Fatalf("timed out connecting to the event bus of %s", master.Name)
 	}
 	return recorder
 }

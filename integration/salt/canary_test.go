@@ -77,44 +77,44 @@ func TestSecretsDoNotLeak(t *testing.T) {
 	for _, id := range env.salt.IDs() {
 		got := env.waitForState(run, id, "ok", "failed", "lost", "unreachable", "not-started")
 		if got.State != "ok" || got.Stored != len("it is known\n") {
-			t.Errorf("%s: %+v", id, got)
+			t.Errorf("target on %s = %+v, want ok with the expected output size", id, got)
 		}
 	}
 	noUserTarget := env.waitForState(noUserRun, "m3", "ok", "failed", "not-started")
 	if noUserTarget.State != "not-started" && noUserTarget.State != "failed" {
-		t.Errorf("without the user: %+v", noUserTarget)
+		t.Errorf("target with an unknown user = %+v, want not-started or failed", noUserTarget)
 	}
 	for _, id := range []string{"m1", "m2"} {
 		got := env.waitForState(noWrapperRun, id, "ok", "failed", "not-started", "unreachable")
 		if got.State != "not-started" {
-			t.Errorf("without the wrapper, %s: %+v", id, got)
+			t.Errorf("target on %s without a wrapper = %+v, want not-started", id, got)
 		}
 	}
 	found, allowedHits, scans := secretWatcher.stop()
 	t.Logf("%d looks at all processes; the commands' own had the secret %d times", scans, allowedHits)
 	if len(found) > 0 || allowedHits == 0 {
-		t.Errorf("the secret was seen %d times in the commands' own processes, and elsewhere: %s",
+		t.Errorf("secret seen %d times in the commands (want > 0) and elsewhere (want none): %s",
 			allowedHits, strings.Join(found, "\n"))
 	}
 	if found, _, _ := markerWatcher.stop(); len(found) == 0 {
-		t.Error("a word that Salt was given was seen in no command line")
+		t.Error("the marker passed to Salt was not seen in any command line")
 	}
 	env.assertSecretNotOnDisk(secret, "afterwards")
 	for _, id := range []string{"m1", "m2"} {
 		got := env.waitForState(localSecretRun, id, "ok", "failed", "not-started")
 		if got.State != "ok" || got.Stored != len("it is ***\n") {
-			t.Errorf("what tells a secret, on %s: %+v", id, got)
+			t.Errorf("target on %s = %+v, want ok with the secret masked", id, got)
 		}
 	}
 	// The local secret must not even be in Saltpeter's own state and configuration.
 	for _, dir := range []string{env.salt.Dir, env.cluster.Dir} {
 		if found, _, err := newSearcher(localSecret).searchDir(dir); err != nil || len(found) > 0 {
-			t.Errorf("the secret of a machine is in %s (%v)", strings.Join(found, "\n"), err)
+			t.Errorf("the machine's local secret was found in %s (error %v)", strings.Join(found, "\n"), err)
 		}
 	}
 	for i, bus := range buses {
 		if text := bus.contents(); newSearcher(secret).foundIn(text) || !newSearcher(marker).foundIn(text) {
-			t.Errorf("the bus of %s: the secret %v, the planted word %v",
+			t.Errorf("event bus of %s: has secret = %v, has marker = %v; want false, true",
 				env.salt.Masters[i].Name, newSearcher(secret).foundIn(text), newSearcher(marker).foundIn(text))
 		}
 	}
@@ -147,7 +147,7 @@ func (e *testEnv) assertSecretNotOnDisk(secret, when string) {
 		e.must(err)
 		total += files
 		if len(found) > 0 {
-			e.t.Errorf("%s the secret is in %s", when, strings.Join(found, "\n"))
+			e.t.Errorf("%s, the secret was found in %s", when, strings.Join(found, "\n"))
 		}
 	}
 	e.t.Logf("%s: searched %d files", when, total)
@@ -167,7 +167,7 @@ func (e *testEnv) assertMarkerOnDisk(marker string) {
 	}
 	for description, dir := range dirs {
 		if found, _, err := newSearcher(marker).searchDir(dir); err != nil || len(found) == 0 {
-			e.t.Errorf("a planted word is not found in the %s (%s): %v", description, dir, err)
+			e.t.Errorf("the marker was not found in the %s (%s): %v", description, dir, err)
 		}
 	}
 	journal := filepath.Join(e.salt.Dir, "mn01", "sp_wrapper")

@@ -216,7 +216,7 @@ func (e *testEnv) injectDuringPublish(standby bool, injectFault func(names ...st
 		}
 		time.Sleep(time.Millisecond)
 	}
-	e.t.Fatal("nothing is published")
+	e.t.Fatal("no publish was seen in flight")
 	return ""
 }
 

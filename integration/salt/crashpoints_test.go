@@ -119,14 +119,14 @@ func TestMinionRestartedBetweenPublishes(t *testing.T) {
 	waitForLines("wrappers", 2)
 	target := env.waitForState(run, "m1", "ok", "failed", "not-started", "unreachable", "lost")
 	if target.State != "ok" {
-		t.Errorf("by the second wrapper: %+v", target)
+		t.Errorf("target after the second wrapper ran = %+v, want ok", target)
 	}
 	env.must(os.WriteFile(pathOf("go"), nil, 0o644))
 	waitForLines("refused", 1)
 	waitForLines("ran", 1)
 	target = env.getTarget(run, "m1")
 	if target.State != "ok" || target.Presumed || target.TwoHosts {
-		t.Errorf("after the first wrapper came, too: %+v", target)
+		t.Errorf("target after the first wrapper connected = %+v, want ok, not presumed, one host", target)
 	}
 	env.must(env.cluster.StopAll())
 }

@@ -134,7 +134,7 @@ func (e *testEnv) assertRunResult(runID, wantState string, wantMachines int, tar
 	}
 	for _, target := range targets {
 		if target.Code == nil || !targetOK(target) {
-			e.t.Errorf("%s: %+v", runID, target)
+			e.t.Errorf("%s: target %+v has no exit code or an unexpected result", runID, target)
 		}
 	}
 }

@@ -52,7 +52,7 @@ func TestDoctorDiagnosesCommonProblems(t *testing.T) {
 	fleetFindings := env.runDoctor("--all")
 	for _, id := range []string{"m1", "m2", "m3", "m5"} {
 		if fleetFindings[id] != findings[id] {
-			t.Errorf("of the whole fleet it says about %s: %q, want %q", id, fleetFindings[id], findings[id])
+			t.Errorf("fleet-wide finding for %s = %q, want %q", id, fleetFindings[id], findings[id])
 		}
 	}
 	env.runSaltCommand(env.ctx, env.salt.Masters[0], "salt", "m5", "saltutil.refresh_pillar")
@@ -184,7 +184,7 @@ func (e *testEnv) assertFindings(findings map[string]string, machine string, wan
 	e.t.Helper()
 	for _, text := range want {
 		if !strings.Contains(findings[machine], text) || (text == "" && findings[machine] != "") {
-			e.t.Errorf("of %q it says %q, want %q", machine, findings[machine], text)
+			e.t.Errorf("finding for %q = %q, want %q", machine, findings[machine], text)
 		}
 	}
 }

@@ -34,7 +34,7 @@ func TestDownMinionDoesNotDelayOthers(t *testing.T) {
 	t.Logf("the last start after the tick: all up %v; one of %d down %v, the fastest may take %s",
 		allUpDelays, numMinions, oneDownDelays, limit)
 	if allUpDelays[0] < 0 || oneDownDelays[0] < 0 || oneDownDelays[0] > limit {
-		t.Errorf("the last of the others started %v after the tick", oneDownDelays)
+		t.Errorf("start delays with one minion down = %v, want the shortest between 0 and the limit", oneDownDelays)
 	}
 	env.must(env.cluster.StopAll())
 }
@@ -75,7 +75,7 @@ func (e *testEnv) measureStartDelay(downMachine, name string) (delay time.Durati
 			wantExecutions, wantCode = 0, 255
 		}
 		if len(executed) != wantExecutions || target.Code == nil || *target.Code != wantCode {
-			e.t.Errorf("%s on %s: executed %d times, wanted %d; state %+v, wanted code %d",
+			e.t.Errorf("%s on %s: executed %d times, want %d; target %+v, want code %d",
 				run.ID, target.Machine, len(executed), wantExecutions, target.Target, wantCode)
 			continue
 		}
@@ -90,14 +90,14 @@ func (e *testEnv) measureStartDelay(downMachine, name string) (delay time.Durati
 		}
 	}
 	if len(run.Machines) != numMinions || run.State != wantState || lastEnd.IsZero() {
-		e.t.Fatalf("%s is %s with %d machines, the last command ended at %s",
+		e.t.Fatalf("%s has the wrong state (%s) or machine count (%d), or no last end time (%s)",
 			run.ID, run.State, len(run.Machines), lastEnd)
 	}
 	delay, endDelay := lastStart.Sub(tick), run.Ended.Sub(lastEnd)
 	e.t.Logf("last start %.2f s after the tick, the run's end %.2f s after the slowest command's (at most %s)",
 		delay.Seconds(), endDelay.Seconds(), maxRunEndDelay)
 	if endDelay < 0 || endDelay > maxRunEndDelay {
-		e.t.Errorf("%s ended %s after its slowest command", run.ID, endDelay)
+		e.t.Errorf("%s ended %s after its slowest command, want 0 to maxRunEndDelay", run.ID, endDelay)
 	}
 	return delay
 }

@@ -71,18 +71,18 @@ func newPendingLaunch(t *testing.T) *pendingLaunch {
 func (p *pendingLaunch) resumeAndVerify() {
 	p.t.Helper()
 	if target := p.getTarget(p.runID, "m1"); target.State != "launched" || target.TwoHosts || target.Text != "" {
-		p.t.Errorf("before the minion's wrapper: %+v", target)
+		p.t.Errorf("target before the minion resumed = %+v, want launched with no text or second host", target)
 	}
 	if _, err := os.Stat(p.executionLog); err == nil {
-		p.t.Error("the command ran for one that may not run it")
+		p.t.Error("the command ran for an unauthorized wrapper")
 	}
 	p.must(p.salt.Resume("mn01"))
 	target := p.waitForState(p.runID, "m1", "ok", "failed", "not-started", "unreachable", "lost")
 	if target.State != "ok" || target.Text != "" || target.TwoHosts {
-		p.t.Errorf("the minion's own wrapper: %+v", target)
+		p.t.Errorf("target after the minion resumed = %+v, want ok with no text or second host", target)
 	}
 	if text, err := os.ReadFile(p.executionLog); err != nil || strings.Count(string(text), "\n") != 1 {
-		p.t.Errorf("the command ran %q, %v", text, err)
+		p.t.Errorf("execution log = %q, %v, want exactly one execution", text, err)
 	}
 }
 
@@ -142,7 +142,7 @@ func (p *pendingLaunch) assertWrapperRejected(name, machine string, identity []s
 	text, _ := os.ReadFile(logFile)
 	p.t.Logf("%s: %s", name, text)
 	if entries, err := os.ReadDir(filepath.Join(stateDir, "journal")); err == nil && len(entries) > 0 {
-		p.t.Errorf("%s: it has a journal", name)
+		p.t.Errorf("%s: the rejected wrapper wrote a journal", name)
 	}
 }
 
@@ -157,16 +157,16 @@ func TestReplayedHelloIsRejected(t *testing.T) {
 		conn := pending.connect(url)
 		conn.mustSend(hello)
 		if resp := conn.mustReceive(); resp.Type != wire.TypeRefused || !resp.Final || resp.Text != "identity refused" {
-			t.Errorf("the replayed hello at %s: %+v", url, resp)
+			t.Errorf("response to the replayed hello at %s = %+v, want a final \"identity refused\"", url, resp)
 		}
 		conn.mustSend(&wire.Message{Type: wire.TypeStart, Ask: 1})
 		if resp, err := conn.receive(); err == nil {
-			t.Errorf("a start after it at %s: %+v", url, resp)
+			t.Errorf("start after the replay at %s = %+v, want the connection closed", url, resp)
 		}
 	}
 	originalConn.mustSend(hello)
 	if resp := originalConn.mustReceive(); resp.Type != wire.TypeRuns || len(resp.Runs) != 1 {
-		t.Errorf("the hello on its own connection: %+v", resp)
+		t.Errorf("response to the hello on its original connection = %+v, want 1 run", resp)
 	}
 	originalConn.ws.CloseNow() //nolint:errcheck // the connection is open
 	pending.resumeAndVerify()
@@ -211,7 +211,7 @@ func (p *pendingLaunch) newHello(c *wrapperConn) *wire.Message {
 	p.must(err)
 	block, _ := pem.Decode(text)
 	if block == nil {
-		p.t.Fatal("the minion's key is no PEM")
+		p.t.Fatal("the minion's key is not PEM")
 	}
 	key, err := x509.ParsePKCS1PrivateKey(block.Bytes)
 	p.must(err)

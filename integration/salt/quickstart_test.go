@@ -68,13 +68,13 @@ func TestQuickstart(t *testing.T) {
 		return
 	}
 	if out, err := exec.Command("bash", "-c", isolateHostScript, "ownHost", dir).CombinedOutput(); err != nil {
-		t.Fatalf("make a host: %v: %s", err, out)
+		t.Fatalf("isolate the host: %v: %s", err, out)
 	}
 	saltRig := saltrig.Start(t, saltrig.Options{
 		Masters: 1, Minions: 3, IDs: []string{"web-1", "web-2", "db-1"}, States: "/srv/salt",
 	})
 	if out, err := exec.Command("mount", "--bind", saltRig.Masters[0].Conf, "/etc/salt").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("bind-mount /etc/salt: %v: %s", err, out)
 	}
 	t.Cleanup(func() { stopNodes(t) })
 	transcript := runDocumentCommands(t, saltRig, "docs/quickstart.md", os.Getenv("QUICKSTART_PACKAGES"))
@@ -91,12 +91,12 @@ func TestQuickstart(t *testing.T) {
 		{"disk of ", 2}, {"ok     wrapper", 2}, {"ok     gateway", 2},
 	} {
 		if n := strings.Count(transcript, want.text); n < want.times {
-			t.Errorf("%q is said %d times", want.text, n)
+			t.Errorf("%q appears only %d times in the transcript", want.text, n)
 		}
 	}
 	for _, unwanted := range []string{"fail ", "warning:", "error:"} {
 		if after := transcript[strings.Index(transcript, "spctl doctor"):]; strings.Contains(after, unwanted) {
-			t.Errorf("%q is said", unwanted)
+			t.Errorf("the transcript contains %q after spctl doctor", unwanted)
 		}
 	}
 }
@@ -172,7 +172,7 @@ func stopNodes(t *testing.T) {
 			deadline := time.Now().Add(20 * time.Second)
 			for syscall.Kill(pid, 0) == nil && !hasExited(procDir) {
 				if time.Now().After(deadline) {
-					t.Errorf("node %d does not end", pid)
+					t.Errorf("node process %d did not exit", pid)
 					break
 				}
 				time.Sleep(50 * time.Millisecond)

@@ -38,7 +38,7 @@ func TestRenamedMinionRunsEachJobOnce(t *testing.T) {
 	env.waitForExecutions("queue", "m7", 4)
 	target := env.waitForState(longRun, "m2", "ok", "failed", "lost", "not-started", "unreachable")
 	if target.State != "ok" {
-		t.Errorf("the long command: %+v", target)
+		t.Errorf("target of the long command = %+v, want ok", target)
 	}
 	text, err := os.ReadFile(filepath.Join(env.cluster.Dir, "ran"))
 	env.must(err)
@@ -47,7 +47,7 @@ func TestRenamedMinionRunsEachJobOnce(t *testing.T) {
 		run := strings.Fields(line)[0]
 		executions[run]++
 		if executions[run] > 1 {
-			t.Errorf("%s was executed %d times:\n%s", run, executions[run], text)
+			t.Errorf("%s was executed %d times, want at most once:\n%s", run, executions[run], text)
 		}
 	}
 	env.must(env.cluster.StopAll())
@@ -79,7 +79,7 @@ func (e *testEnv) renameMinion(minion saltrig.Minion, newID string) {
 	e.must(err)
 	oldSetting := fmt.Appendf(nil, "%q: %q", "id", minion.ID)
 	if !bytes.Contains(text, oldSetting) {
-		e.t.Fatalf("%s names no %s", conf, oldSetting)
+		e.t.Fatalf("%s does not contain %s", conf, oldSetting)
 	}
 	e.must(e.salt.Stop(minion.Name))
 	e.must(os.WriteFile(conf, bytes.Replace(text, oldSetting, fmt.Appendf(nil, "%q: %q", "id", newID), 1), 0o600))

@@ -75,11 +75,11 @@ func TestStandbyWrappersSurviveMasterOutage(t *testing.T) {
 			}
 			ticks++
 			if run.State != "ok" {
-				t.Errorf("%s is %s without a master: %s", run.ID, run.State, run.Text)
+				t.Errorf("%s is %s without a master (%s), want ok", run.ID, run.State, run.Text)
 			}
 		}
 		if minTicks := int(outage/interval) - 1; ticks < minTicks {
-			t.Errorf("%d runs of %s in %s without a master, of one every %s", ticks, job, outage, interval)
+			t.Errorf("only %d runs of %s in %s without a master, want one every %s", ticks, job, outage, interval)
 		}
 	}
 	env.stopAndVerify()

@@ -91,7 +91,7 @@ func TestTargetSelection(t *testing.T) {
 			case "unreachable":
 				unreachable = append(unreachable, target.Machine)
 			default:
-				t.Errorf("%s: %s is %s: %s", job, target.Machine, target.State, target.Text)
+				t.Errorf("%s: %s is %s (%s), want ok or unreachable", job, target.Machine, target.State, target.Text)
 			}
 		}
 		return ok, unreachable
@@ -101,7 +101,7 @@ func TestTargetSelection(t *testing.T) {
 		ok, down int
 	}{{"one-master", 1, 0}, {"some", 2, 0}, {"tenth", 5, 0}, {"ghosts", 2, 1}} {
 		if ok, down := machinesByState(tc.job); len(ok) != tc.ok || len(down) != tc.down {
-			t.Errorf("%s: ok %v, unreachable %v; wanted %d and %d", tc.job, ok, down, tc.ok, tc.down)
+			t.Errorf("%s: ok %v, unreachable %v; want %d and %d", tc.job, ok, down, tc.ok, tc.down)
 		}
 	}
 	tenth := env.waitForRunEnd(runs["tenth"]).Machines
@@ -119,16 +119,16 @@ func TestTargetSelection(t *testing.T) {
 	t.Logf("spctl config check --online: %v\n%s", err, output)
 	for _, name := range []string{"nodegroup", "compound", "range"} {
 		if run := env.waitForRunEnd(runs[name]); run.State != "launch-failed" || run.Text == "" {
-			t.Errorf("%s is %s: %q", name, run.State, run.Text)
+			t.Errorf("%s is %s with text %q, want launch-failed with a reason", name, run.State, run.Text)
 		} else {
 			t.Logf("%s: %s", name, run.Text)
 		}
 		if !strings.Contains(string(output), name) {
-			t.Errorf("config check --online says nothing of %s", name)
+			t.Errorf("config check --online does not mention %s", name)
 		}
 	}
 	if cmd.ProcessState.ExitCode() != 8 {
-		t.Errorf("config check --online ended with %d", cmd.ProcessState.ExitCode())
+		t.Errorf("config check --online exited with %d, want 8", cmd.ProcessState.ExitCode())
 	}
 	env.must(env.cluster.StopAll())
 }

@@ -54,7 +54,7 @@ func TestMinionRechecksTargetsAgainstOwnData(t *testing.T) {
 	for name, run := range runs {
 		target := env.waitForState(run, "m2", "ok", "failed", "lost", "not-started", "unreachable", "unmatched")
 		if target.State != "ok" {
-			t.Errorf("%s on m2: %+v", name, target)
+			t.Errorf("%s on m2 = %+v, want ok", name, target)
 		}
 		want := "unmatched"
 		// With a nodegroup, m1 ignores the publication, so nothing runs there that could report the mismatch.
@@ -67,14 +67,14 @@ func TestMinionRechecksTargetsAgainstOwnData(t *testing.T) {
 		target = env.waitForState(run, "m1", "ok", "failed", "lost", "not-started", "unreachable", "unmatched")
 		lacksReason := !strings.HasPrefix(name, "nodegroup") && !strings.Contains(target.Text, "own data")
 		if target.State != want || lacksReason {
-			t.Errorf("%s on m1: %+v", name, target)
+			t.Errorf("%s on m1 has the wrong state or lacks the \"own data\" reason: %+v", name, target)
 		}
 	}
 	text, err := os.ReadFile(executionLog)
 	env.must(err)
 	for name := range jobs {
 		if n := bytes.Count(text, []byte(name+" {{ 1 }}\n")); n != 1 {
-			t.Errorf("%s ran %d times", name, n)
+			t.Errorf("%s ran %d times, want 1", name, n)
 		}
 	}
 	// Refresh the cache, as the unmatched target's message advises.

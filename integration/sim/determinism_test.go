@@ -84,7 +84,7 @@ func TestSameSeedSameRun(t *testing.T) {
 		case 1:
 			matchedFirstTry++
 		case 5:
-			t.Errorf("seed %d: of five plays no two are equal", seed)
+			t.Errorf("seed %d: five runs produced five different histories", seed)
 		}
 	}
 	t.Logf("%d of %d seeds were the same run the second time", matchedFirstTry, numSeeds)
@@ -128,7 +128,7 @@ func buildDeterministicBinary(t *testing.T) (binary string) {
 		}
 		for _, patch := range patches {
 			if n := bytes.Count(text, []byte(patch[0])); n != 1 {
-				t.Fatalf("%s of this Go version (%s) has %d times %q", name, runtime.Version(), n, patch[0])
+				t.Fatalf("%s in Go version %s has %d occurrences of %q, want 1", name, runtime.Version(), n, patch[0])
 			}
 			text = bytes.Replace(text, []byte(patch[0]), []byte(patch[1]), 1)
 		}
@@ -148,7 +148,7 @@ func buildDeterministicBinary(t *testing.T) (binary string) {
 	cmd := exec.CommandContext(t.Context(), "go", "test", "-overlay", filepath.Join(dir, "overlay.json"), "-c", "-o",
 		binary, ".")
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("build with another runtime: %v\n%s", err, out)
+		t.Fatalf("build with the patched runtime: %v\n%s", err, out)
 	}
 	return binary
 }
@@ -164,7 +164,7 @@ func runSeedInSubprocess(t *testing.T, binary string, seed uint64) []byte {
 	out, err := cmd.CombinedOutput()
 	lines := bytes.Join(historyLinePattern.FindAll(out, -1), nil)
 	if err != nil || len(lines) == 0 {
-		t.Errorf("seed %d: %v\n%s", seed, err, out)
+		t.Errorf("seed %d failed or printed no history: %v\n%s", seed, err, out)
 	}
 	return lines
 }

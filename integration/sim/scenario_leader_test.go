@@ -68,7 +68,7 @@ func TestSkewedNodeGivesUpLeadership(t *testing.T) {
 				}
 				w.sleep(15 * time.Second)
 				if n := w.countClaims(skewed, startIndex); n != 0 || w.lastLeader.Load() == skewed {
-					t.Errorf("%s has claimed %d runs with a clock that is %s off; %s leads",
+					t.Errorf("%s claimed %d runs with a skew of %s, leader is %s; want 0 and another leader",
 						skewed.name, n, skew, w.lastLeader.Load().name)
 				}
 				totalClaims := 0
@@ -76,7 +76,7 @@ func TestSkewedNodeGivesUpLeadership(t *testing.T) {
 					totalClaims += w.countClaims(n, startIndex)
 				}
 				if totalClaims < 5 {
-					t.Errorf("%d runs were claimed in 15 s", totalClaims)
+					t.Errorf("%d runs were claimed in 15 s, want at least 5", totalClaims)
 				}
 				w.clocks.shift(skewed, -skew)
 			})
@@ -100,7 +100,7 @@ func TestLeaderStepsDownOnClockDrift(t *testing.T) {
 		startIndex := w.lastIndex()
 		w.sleep(10 * time.Second)
 		if n := w.countClaims(skewed, startIndex); n != 0 || w.lastLeader.Load() == skewed {
-			t.Errorf("%s has claimed %d runs with a clock that is 7.5 s behind", skewed.name, n)
+			t.Errorf("%s claimed %d runs with its clock 7.5 s behind, want 0 and another leader", skewed.name, n)
 		}
 		w.clocks.shift(skewed, 7500*time.Millisecond)
 	})
@@ -134,11 +134,11 @@ func TestLeaderClockJumpSkipsNoTicks(t *testing.T) {
 				// There are 20 ticks, but the first and the last may still be in flight when the measurement starts or
 				// ends.
 				if runs < 18 {
-					t.Errorf("%d runs in 40 s", runs)
+					t.Errorf("got %d runs in 40 s, want at least 18", runs)
 				}
 				w.lastLeader.Load().proc.Load().state.View().Jobs("", func(j saltpeter.JobStatus) bool {
 					if j.Skipped != 0 {
-						t.Errorf("%d ticks of %s were skipped", j.Skipped, j.Job.Name)
+						t.Errorf("%d ticks of %s were skipped, want 0", j.Skipped, j.Job.Name)
 					}
 					return true
 				})
@@ -174,11 +174,11 @@ func TestOutdatedFilesDoNotRevertConfig(t *testing.T) {
 			}
 			w.sleep(20 * time.Second)
 			if w.lastLeader.Load() != outdated || revision() != initialRevision+1 {
-				t.Errorf("%s leads, revision %d is active after %d",
+				t.Errorf("leader = %s, revision = %d; want the outdated node and revision %d",
 					w.lastLeader.Load().name, revision(), initialRevision+1)
 			}
 			if len(w.configProblems(outdated)) == 0 {
-				t.Errorf("%s shows no problem of its files, broken: %t", outdated.name, broken)
+				t.Errorf("%s reports no problem with its configuration files (broken = %t)", outdated.name, broken)
 			}
 		}
 		// A node's files can only undo a setting that they once contained, so add the maintenance before removing it.
@@ -235,7 +235,7 @@ func TestOutputReadIsForwardedWhenSegmentsAreMissing(t *testing.T) {
 			w.sleep(time.Millisecond)
 		}
 		if !missingOutput() {
-			t.Error("the node has never lacked output")
+			t.Error("the restarted node never had missing segments")
 			return
 		}
 		for key, exec := range w.executionsByTarget() {
@@ -247,7 +247,7 @@ func TestOutputReadIsForwardedWhenSegmentsAreMissing(t *testing.T) {
 				return c.Output(ctx, key.run, key.machine, 0, false, &got)
 			})
 			if err != nil || !bytes.Equal(got.Bytes(), exec.output) {
-				t.Errorf("%d bytes of %d (%v)", got.Len(), len(exec.output), err)
+				t.Errorf("output differs: got %d bytes, want %d (error %v)", got.Len(), len(exec.output), err)
 			}
 		}
 	})

@@ -196,7 +196,7 @@ func TestWrapperPausedAfterGrantDoesNotExecute(t *testing.T) {
 		w.operator.startJob(event{kind: "start"})
 		w.sleep(90 * time.Second)
 		if got, ok := w.latestTarget("late"); !ok || got.State != saltpeter.Lost || !got.Presumed {
-			t.Errorf("after 90 s: %+v", got)
+			t.Errorf("target after 90 s = %+v, want presumed lost", got)
 		}
 		w.net.Resume("m1")
 		w.machineByName("m1").gate.open()
@@ -205,7 +205,7 @@ func TestWrapperPausedAfterGrantDoesNotExecute(t *testing.T) {
 			return got.State == saltpeter.NotStarted && !got.Presumed && got.Replaced
 		})
 		if n := len(w.executionsByTarget()); n != 0 {
-			t.Errorf("%d commands were executed", n)
+			t.Errorf("%d commands were executed, want 0", n)
 		}
 	})
 }
@@ -232,18 +232,18 @@ func TestLostTargetReconnectsAndIsLostAgain(t *testing.T) {
 		}
 		w.operator.startJob(event{kind: "start"})
 		if n := w.countRuns("again"); n != 1 {
-			t.Errorf("%d runs while the first may still run", n)
+			t.Errorf("got %d runs while the first may still be running, want 1", n)
 		}
 		w.sleep(2 * time.Minute)
 		if !target().Back {
-			t.Error("back no more, though it reports")
+			t.Error("Back was cleared although the wrapper is still reporting")
 		}
 		m.reboot(time.Second)
 		rebootedAt := time.Now()
 		w.waitFor(90*time.Second, "its silence to be noticed", func() bool { return !target().Back })
 		if d := time.Since(rebootedAt); d < 50*time.Second || target().State != saltpeter.Lost ||
 			!target().Presumed {
-			t.Errorf("after %s: %+v", d, target())
+			t.Errorf("after %s: target = %+v, want presumed lost after at least 50s", d, target())
 		}
 		w.operator.startJob(event{kind: "start"})
 		w.waitFor(30*time.Second, "another run",
@@ -273,7 +273,7 @@ func TestManualRunStartsOnceAfterUnknownOutcome(t *testing.T) {
 		}
 		w.sleep(5 * time.Second)
 		if n := w.countRuns("once"); n != 1 || proposals.Load() < 4 {
-			t.Errorf("%d runs after %d proposals", n, proposals.Load())
+			t.Errorf("got %d runs after %d proposals, want 1 run after at least 4", n, proposals.Load())
 		}
 	})
 }
@@ -307,7 +307,8 @@ func TestFileMaintenanceIsReplicated(t *testing.T) {
 		before := len(w.executionsByTarget())
 		w.sleep(20 * time.Second)
 		if n := len(w.executionsByTarget()) - before; n != 0 || w.lastLeader.Load() == leader {
-			t.Errorf("%d commands were executed under %s", n, w.lastLeader.Load().name)
+			t.Errorf("%d commands were executed under leader %s, want 0 under a new leader",
+				n, w.lastLeader.Load().name)
 		}
 		leader.start()
 	})
@@ -332,7 +333,7 @@ func TestResumeRejectsWrongSecret(t *testing.T) {
 			}
 			response := resumeWithWrongSecret(t, w.ctx, conn.(*link), target)
 			if response.Type != wire.TypeRefused || !response.Final {
-				t.Errorf("node %s answers a stranger: %+v", n.name, response)
+				t.Errorf("node %s answered a wrong secret with %+v, want a final refusal", n.name, response)
 			}
 			conn.Close()
 		}
@@ -374,7 +375,8 @@ func TestKillReachesCommand(t *testing.T) {
 				})
 				for _, exec := range w.executionsByTarget() {
 					if d := exec.endedAt.Sub(killedAt); exec.endedBy != "timeout or kill" || d > timeout {
-						t.Errorf("it ended by %s, %s after the kill", exec.endedBy, d)
+						t.Errorf("the command ended by %s, %s after the kill; want it killed within the timeout",
+							exec.endedBy, d)
 					}
 				}
 			})
@@ -471,7 +473,7 @@ func TestStrongReadSeesAckedWriteOnEveryNode(t *testing.T) {
 				err := w.operator.withClient(other, requestTimeout, func(ctx context.Context, c *client.Client) error {
 					windows, err := c.Maintenance(ctx)
 					if err == nil && (len(windows.Items) == 1) != enable {
-						t.Errorf("write %d (on: %v) on %s: %s shows %d windows",
+						t.Errorf("after write %d (enable = %v) on %s, %s shows %d windows, want the write visible",
 							i, enable, n.name, other.name, len(windows.Items))
 					}
 					return err

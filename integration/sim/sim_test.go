@@ -156,7 +156,7 @@ func (w *world) run() {
 func (w *world) reportResult() {
 	violations, lines := w.history.results()
 	if len(violations) > 0 || w.t.Failed() {
-		w.t.Errorf("seed %d: %d broken:\n  %s\nhistory (play it again with SIM_SEED=%d):\n%s",
+		w.t.Errorf("seed %d: %d violations:\n  %s\nhistory (replay with SIM_SEED=%d):\n%s",
 			w.seed, len(violations), strings.Join(violations, "\n  "), w.seed, strings.Join(lines, "\n"))
 	} else if os.Getenv("SIM_LOG") != "" {
 		w.t.Logf("history:\n%s", strings.Join(lines, "\n"))

@@ -21,7 +21,7 @@ func TestPlanIsRepeatableAndCoversBothRoles(t *testing.T) {
 		for range 2 * len(faultKinds) {
 			f := first.next()
 			if g := sameSeed.next(); f != g {
-				t.Fatalf("one seed gives %+v and %+v", f, g)
+				t.Fatalf("the same seed produced different faults: %+v and %+v", f, g)
 			}
 			differs = differs || f != otherSeed.next()
 			if f.onLeader {
@@ -32,17 +32,17 @@ func TestPlanIsRepeatableAndCoversBothRoles(t *testing.T) {
 			isTooLong := f.kind == faultShortFreeze && f.duration > 9*time.Second
 			isTooShort := f.kind == faultLongFreeze && f.duration < 12*time.Second
 			if isTooLong || isTooShort {
-				t.Errorf("%s for %s, the watchdog waits 10 s", f.kind, f.duration)
+				t.Errorf("%s lasts %s, want it clearly on its side of the 10 s watchdog timeout", f.kind, f.duration)
 			}
 		}
 		for _, kind := range faultKinds {
 			if roles[kind] != 101 {
-				t.Errorf("%s: %d", kind, roles[kind])
+				t.Errorf("%s: role count = %d, want 101 (once in each role)", kind, roles[kind])
 			}
 		}
 	}
 	if !differs {
-		t.Error("another seed gives the same plan")
+		t.Error("a different seed produced the same plan")
 	}
 }
 
@@ -64,7 +64,7 @@ func TestViolationAttributionAndReport(t *testing.T) {
 		{rig.Violation{At: at(11), Text: "n1: level=ERROR"}, false},
 	} {
 		if got := isExpectedLogError(results, c.v); got != c.want {
-			t.Errorf("%+v: excused %v", c.v, got)
+			t.Errorf("isExpectedLogError(%+v) = %v, want the opposite", c.v, got)
 		}
 	}
 	attributeViolations(results, []rig.Violation{
@@ -72,16 +72,16 @@ func TestViolationAttributionAndReport(t *testing.T) {
 		{Promise: "G3", At: at(21)}, {Promise: "G4", At: at(40)},
 	})
 	if a, b := len(results[0].violations), len(results[1].violations); a != 2 || b != 2 {
-		t.Errorf("charged %d and %d", a, b)
+		t.Errorf("attributed violations = %d and %d, want 2 and 2", a, b)
 	}
 	results[1].injected = false
 	var table strings.Builder
 	if failures := printReport(&table, options{seed: 7}, results); failures != 5 {
-		t.Errorf("%d broken: %s", failures, table.String())
+		t.Errorf("failures = %d, want 5: %s", failures, table.String())
 	}
 	if !slices.ContainsFunc(strings.Split(table.String(), "\n"), func(l string) bool {
 		return strings.Contains(l, "disk full") && strings.Contains(l, "0 of 1")
 	}) {
-		t.Errorf("the fault that was not done is not shown:\n%s", table.String())
+		t.Errorf("the report does not show the fault that was not injected:\n%s", table.String())
 	}
 }

@@ -22,7 +22,7 @@ func TestTorture(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "torture")
 	build := exec.Command("go", "build", "-o", program, ".")
 	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("build: %v\n%s", err, out)
 	}
 	runtime.LockOSThread() // Pdeathsig fires when the parent thread exits, not the parent process
 	defer runtime.UnlockOSThread()
@@ -35,7 +35,7 @@ func TestTorture(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !strings.Contains(string(out), "13 faults of 13 kinds, 13 hits, 0 violations") {
-		t.Error("not every kind of fault came once")
+		t.Error("the summary does not report 13 faults of 13 kinds, 13 hits and 0 violations")
 	}
 }
 
@@ -56,7 +56,7 @@ func TestDiskFillAndFreeze(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := os.WriteFile(file, make([]byte, 8192), 0o644); err == nil {
-		t.Error("there is room on a full disk")
+		t.Error("a write to a full disk succeeded")
 	}
 	if err := d.free(); err != nil {
 		t.Fatal(err)
@@ -73,7 +73,7 @@ func TestDiskFillAndFreeze(t *testing.T) {
 			t.Error(err)
 		}
 		if elapsed := time.Since(start); !thawEarly && elapsed < 250*time.Millisecond {
-			t.Errorf("a write to a frozen disk took %s", elapsed)
+			t.Errorf("a write to a frozen disk took %s, want at least 250ms", elapsed)
 		}
 	}
 }

@@ -91,7 +91,7 @@ func TestRetryAndNotificationPages(t *testing.T) {
 	page.waitForText("main", "Tried twice")
 	page.waitForText("#words", "http://127.0.0.1:9/… is called")
 	if strings.Contains(eval[string](page, "document.documentElement.innerHTML"), "secret") {
-		t.Error("the page tells the heartbeat's whole address")
+		t.Error("the page reveals the full heartbeat URL")
 	}
 
 	page.navigate(nodeURL(cluster.Nodes[2], "/ui/cluster"))

@@ -151,7 +151,7 @@ func (p *tab) assertNoErrors() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.consoleErrors) > 0 {
-		p.t.Errorf("the browser complains: %s", strings.Join(p.consoleErrors, "\n"))
+		p.t.Errorf("browser console errors: %s", strings.Join(p.consoleErrors, "\n"))
 		p.consoleErrors = nil
 	}
 }
@@ -161,7 +161,7 @@ func (p *tab) runActions(actions ...chromedp.Action[chromedp.Void]) {
 	ctx, cancel := context.WithTimeout(p.ctx, pageTimeout)
 	defer cancel()
 	if err := chromedp.Do(ctx, actions...); err != nil {
-		p.t.Fatalf("%v", err)
+		p.t.Fatalf("run browser actions: %v", err)
 	}
 }
 
@@ -204,7 +204,7 @@ func (p *tab) waitFor(description, expression string) {
 			return
 		}
 		if time.Now().After(deadline) {
-			p.t.Fatalf("not within %s: %s (%v); the page says:\n%s",
+			p.t.Fatalf("timed out after %s waiting for %s (%v); page text:\n%s",
 				pageTimeout, description, err, eval[string](p, "document.body.innerText.slice(0, 2000)"))
 		}
 	}
@@ -282,7 +282,7 @@ func (p *tab) tabTo(selector string) {
 		}
 		p.pressKeys("\t")
 	}
-	p.t.Fatalf("the tabulator does not come to %s", selector)
+	p.t.Fatalf("the Tab key never reaches %s", selector)
 }
 
 // hover moves the mouse pointer onto an element.

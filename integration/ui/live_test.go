@@ -21,7 +21,7 @@ func assertConsecutiveLines(t *testing.T, lines []string) {
 	t.Helper()
 	for i, line := range lines {
 		if line != fmt.Sprint("line ", i+1) {
-			t.Fatalf("line %d is %q, after %q", i+1, line, lines[max(i-1, 0)])
+			t.Fatalf("line %d is %q after %q, want consecutive line numbers", i+1, line, lines[max(i-1, 0)])
 		}
 	}
 }
@@ -43,7 +43,8 @@ func TestLiveOutputSurvivesLeaderChange(t *testing.T) {
 	lines := eval[[]string](page, outputLinesJS)
 	assertConsecutiveLines(t, lines)
 	if len(lines) != 500 || !eval[bool](page, "!!window.marked") {
-		t.Errorf("%d lines; the page was loaded anew: %t", len(lines), !eval[bool](page, "!!window.marked"))
+		t.Errorf("got %d lines, page reloaded = %t; want 500 and false",
+			len(lines), !eval[bool](page, "!!window.marked"))
 	}
 }
 
@@ -65,7 +66,8 @@ func TestLiveOutputThroughLoadBalancer(t *testing.T) {
 	lines := eval[[]string](page, outputLinesJS)
 	assertConsecutiveLines(t, lines)
 	if len(lines) != 500 || !eval[bool](page, "!!window.marked") {
-		t.Errorf("%d lines; the page was loaded anew: %t", len(lines), !eval[bool](page, "!!window.marked"))
+		t.Errorf("got %d lines, page reloaded = %t; want 500 and false",
+			len(lines), !eval[bool](page, "!!window.marked"))
 	}
 }
 
@@ -120,6 +122,6 @@ func postJobAction(t *testing.T, n *rig.Node, job, action string) {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		t.Fatalf("%s %s: %s", action, job, resp.Status)
+		t.Fatalf("%s %s: status %s, want 200", action, job, resp.Status)
 	}
 }

@@ -91,7 +91,7 @@ func TestPagesFitAndAreAccessible(t *testing.T) {
 					continue
 				}
 				if found := axeViolations(page, string(axe)); found != "" {
-					t.Errorf("%s: %s", path, found)
+					t.Errorf("%s has accessibility violations: %s", path, found)
 				}
 				page.assertNoErrors()
 			}

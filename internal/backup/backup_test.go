@@ -55,7 +55,7 @@ func TestRoundTrip(t *testing.T) {
 	var frames []Frame
 	about, totals, err := Read(bytes.NewReader(newSampleBackup(t)), func(k PartKind, body []byte) error {
 		if len(body) >= MaxPartSize {
-			t.Errorf("a part of %d bytes", len(body))
+			t.Errorf("part size = %d, want less than MaxPartSize", len(body))
 		}
 		if k == KindSnapshot {
 			snapshot = append(snapshot, body...)
@@ -70,10 +70,11 @@ func TestRoundTrip(t *testing.T) {
 	}
 	if !bytes.Equal(snapshot, bytes.Repeat([]byte("record"), 50_000)) || len(frames) != 6 || frames[5].Skipped != 77 ||
 		len(frames[4].Data) != 40_000 {
-		t.Fatalf("%d bytes of record, %d frames", len(snapshot), len(frames))
+		t.Fatalf("read %d snapshot bytes and %d frames, want the written snapshot and 6 frames",
+			len(snapshot), len(frames))
 	}
 	if totals.Frames != 6 || totals.Output != 200_000 || totals.Record != 300_000 || len(totals.SHA256) != 64 {
-		t.Fatalf("%+v", totals)
+		t.Fatalf("totals = %+v, want 6 frames, 200,000 output and 300,000 record bytes, a SHA-256", totals)
 	}
 }
 
@@ -84,21 +85,21 @@ func TestReadDetectsDamage(t *testing.T) {
 		for damage, b := range map[string][]byte{"cut": intact[:n], "flipped": flipBit(intact, n)} {
 			_, _, err := Read(bytes.NewReader(b), nil)
 			if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrNotBackup) && !errors.Is(err, ErrNewerFormat) {
-				t.Fatalf("%s at %d: %v", damage, n, err)
+				t.Fatalf("%s at %d: Read = %v, want ErrDamaged, ErrNotBackup or ErrNewerFormat", damage, n, err)
 			}
 		}
 	}
 	if _, _, err := Read(bytes.NewReader(append(slices.Clone(intact), 0)), nil); !errors.Is(err, ErrDamaged) {
-		t.Fatalf("longer: %v", err)
+		t.Fatalf("Read with a trailing byte = %v, want ErrDamaged", err)
 	}
 	newer := slices.Clone(intact)
 	newer[len(magic)] = formatVersion + 1
 	if _, _, err := Read(bytes.NewReader(newer), nil); !errors.Is(err, ErrNewerFormat) {
-		t.Fatalf("newer: %v", err)
+		t.Fatalf("Read of a newer format = %v, want ErrNewerFormat", err)
 	}
 	for _, b := range [][]byte{nil, []byte("saltpeter snapshot\n\x01"), make([]byte, 4096)} {
 		if _, _, err := Read(bytes.NewReader(b), nil); !errors.Is(err, ErrNotBackup) {
-			t.Fatalf("foreign: %v", err)
+			t.Fatalf("Read of another file type = %v, want ErrNotBackup", err)
 		}
 	}
 }
@@ -169,7 +170,7 @@ func FuzzRead(f *testing.F) {
 		parts := 0
 		_, totals, err := Read(bytes.NewReader(b), func(PartKind, []byte) error { parts++; return nil })
 		if err == nil && totals.Parts != parts {
-			t.Fatalf("%d parts of %d", parts, totals.Parts)
+			t.Fatalf("read %d parts, but the totals count %d", parts, totals.Parts)
 		}
 	})
 }

@@ -22,7 +22,8 @@ func TestReadAllAtTheLimit(t *testing.T) {
 			iotest.DataErrReader(strings.NewReader(text)),
 		} {
 			if got, err := ReadAll(r, 10); len(got) != min(size, 10) || !errors.Is(err, wantErr) {
-				t.Errorf("%d bytes from %T: read %d, error %v", size, r, len(got), err)
+				t.Errorf("%d bytes from %T: read %d, error %v; want up to 10, and an error only above that",
+					size, r, len(got), err)
 			}
 		}
 	}
@@ -43,33 +44,33 @@ func TestTransportLimitsDecompressedBody(t *testing.T) {
 	defer resp.Body.Close()
 	got, err := io.ReadAll(resp.Body)
 	if len(got) != 4<<10 || fmt.Sprint(err) != "the answer is too large (limit 4 KiB)" {
-		t.Errorf("read %d bytes, error %v", len(got), err)
+		t.Errorf("read %d bytes, error %v; want 4 KiB and a too-large error", len(got), err)
 	}
 }
 
 func TestOutputKillsCommandAboveLimit(t *testing.T) {
 	if out, err := Output(exec.Command("sh", "-c", "printf 1234; exit 3"), 4); string(out) != "1234" || err == nil {
-		t.Errorf("at the limit: %q, %v", out, err)
+		t.Errorf("Output at the limit = %q, %v, want \"1234\" and the exit error", out, err)
 	}
 	cmd := exec.CommandContext(t.Context(), "sh", "-c", "printf 12345; exec sleep 600")
 	if out, err := Output(cmd, 4); out != nil || !errors.Is(err, ErrTooLarge) {
-		t.Errorf("above the limit: %q, %v", out, err)
+		t.Errorf("Output above the limit = %q, %v, want nil and ErrTooLarge", out, err)
 	}
 }
 
 func TestCombinedOutputKeepsTheEnd(t *testing.T) {
 	out, err := CombinedOutput(exec.Command("sh", "-c", "printf %0100000d 0; printf reason >&2"))
 	if len(out) != maxTailBytes || !strings.HasSuffix(string(out), "0reason") || err != nil {
-		t.Errorf("%d bytes, error %v", len(out), err)
+		t.Errorf("got %d bytes, error %v; want the last maxTailBytes and no error", len(out), err)
 	}
 }
 
 func TestErrorIsOneShortLine(t *testing.T) {
 	err := ShortenError(fmt.Errorf("%w:\n\x1b[31m%s", io.EOF, strings.Repeat("x", 1<<20)))
 	if want := "EOF: " + strings.Repeat("x", maxErrorBytes-5) + "…"; err.Error() != want || !errors.Is(err, io.EOF) {
-		t.Errorf("%.400q", err)
+		t.Errorf("error = %.400q, want it cut to maxErrorBytes and wrapping io.EOF", err)
 	}
 	if ShortenError(nil) != nil {
-		t.Error("nil became an error")
+		t.Error("ShortenError(nil) is not nil")
 	}
 }

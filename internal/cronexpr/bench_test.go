@@ -49,7 +49,7 @@ func BenchmarkNever(b *testing.B) {
 			s := mustCompile(b, expr, Options{})
 			for b.Loop() {
 				if _, ok := s.NextUnix(benchStart); ok {
-					b.Fatal("due")
+					b.Fatal("a schedule that is never due has a next time")
 				}
 			}
 		})

@@ -23,24 +23,25 @@ func TestOfUsesAllScheduleFields(t *testing.T) {
 		return n.UTC().Format(time.RFC3339)
 	}
 	if got := next(); got != "2026-02-13T10:00:00Z" {
-		t.Errorf("a Friday 13th: %s", got)
+		t.Errorf("next Friday the 13th = %s, want 2026-02-13T10:00:00Z", got)
 	}
 	s.MatchAny = true
 	if got := next(); got != "2026-01-02T10:00:00Z" {
-		t.Errorf("a Friday or 13th: %s", got)
+		t.Errorf("next Friday or 13th = %s, want 2026-01-02T10:00:00Z", got)
 	}
 	for _, bad := range []saltpeter.Schedule{
 		{Sec: "0", Min: "61", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"}, {Timezone: "Mars/Olympus"},
 	} {
 		compiled := CompileCached(&bad)
 		if compiled.Err() == nil {
-			t.Errorf("%+v was compiled", bad)
+			t.Errorf("invalid schedule %+v compiled without an error", bad)
 		}
 		if next, due := compiled.Next(time.Unix(0, 0)); due || compiled.Due(0) || compiled.Description() != "" {
-			t.Errorf("%+v is due at %v: %s", bad, next, compiled.Description())
+			t.Errorf("invalid schedule %+v: next %v, description %s; want never due and no description",
+				bad, next, compiled.Description())
 		}
 		if e := compiled.Explain(start, 1); e.Valid || len(e.Errors) == 0 {
-			t.Errorf("%+v is explained as %+v", bad, e)
+			t.Errorf("invalid schedule %+v: Explain = %+v, want it invalid with errors", bad, e)
 		}
 	}
 }
@@ -57,6 +58,6 @@ func TestOfCachesSchedules(t *testing.T) {
 		CompileCached(&saltpeter.Schedule{Timezone: fmt.Sprint(i)})
 	}
 	if n := len(scheduleCache.entries); n > maxCachedSchedules {
-		t.Errorf("%d are kept", n)
+		t.Errorf("the cache has %d entries, want at most maxCachedSchedules", n)
 	}
 }

@@ -24,7 +24,7 @@ func dueDates(t *testing.T, expr string, opts Options, start string, n int) stri
 			break
 		}
 		if !s.Due(next.Unix()) {
-			t.Errorf("%s: %s is next, and not due", expr, next)
+			t.Errorf("%s: Next returned %s, which is not due", expr, next)
 		}
 		list = append(list, strings.TrimPrefix(next.Format(time.DateOnly), start[:5]))
 		at = next
@@ -78,7 +78,7 @@ func TestDayFilterUsesScheduleZone(t *testing.T) {
 			t.Fatal(err)
 		}
 		if next, _ := s.Next(mustParseTime(t, "2026-09-05T12:00:00-04:00")); next.Format(time.RFC3339) != want {
-			t.Errorf("without %q it is due at %s, want %s", except, next.Format(time.RFC3339), want)
+			t.Errorf("except %q: next = %s, want %s", except, next.Format(time.RFC3339), want)
 		}
 	}
 	berlin := mustLoadLocation(t, "Europe/Berlin")
@@ -112,11 +112,11 @@ func TestSkipReasonNamesCalendar(t *testing.T) {
 		"2026-12-26": "holidays",
 	} {
 		if got := s.SkipReason(mustParseTime(t, day+"T12:00:00Z")); got != want {
-			t.Errorf("on %s it says %q, want %q", day, got, want)
+			t.Errorf("SkipReason(%s) = %q, want %q", day, got, want)
 		}
 	}
 	if want := "Sat 03:00, every 2 weeks from 2026-01-10, except holidays, 2026-02-07"; s.Description() != want {
-		t.Errorf("in words it is %q, want %q", s.Description(), want)
+		t.Errorf("Description = %q, want %q", s.Description(), want)
 	}
 }
 

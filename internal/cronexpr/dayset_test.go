@@ -26,7 +26,7 @@ func TestFormatSpansPacksManyDays(t *testing.T) {
 	}
 	text := FormatDateSpans(spans)
 	if !HasCompressedDays(text) || len(text) > 9000 {
-		t.Fatalf("%d bytes: %.40s", len(text), text)
+		t.Fatalf("FormatSpans returned %d bytes (%.40s), want at most 9000, compressed", len(text), text)
 	}
 	_, s, err := Parse("0 0 * * *", Options{Except: "off(" + text + ")"})
 	if err != nil {
@@ -41,7 +41,7 @@ func TestFormatSpansPacksManyDays(t *testing.T) {
 	}
 	for _, bad := range []string{text, "off(" + text[:100] + ")", strings.Repeat("off("+text+"),", maxPackedSets+1)} {
 		if _, err := ParseCalendars(bad); err == nil {
-			t.Errorf("%.40s (%d bytes) is accepted", bad, len(bad))
+			t.Errorf("ParseCalendars(%.40s) (%d bytes) succeeded, want an error", bad, len(bad))
 		}
 	}
 }

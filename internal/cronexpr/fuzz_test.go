@@ -28,21 +28,21 @@ func FuzzParse(f *testing.F) {
 		}
 		recompiled, err := Compile(fields, Options{Or: or, Location: loc})
 		if err != nil {
-			t.Fatalf("%q is accepted, its fields %+v are not: %v", expr, fields, err)
+			t.Fatalf("%q parses, but its fields %+v do not compile: %v", expr, fields, err)
 		}
 		start := time.Now()
 		next, ok := s.NextUnix(after)
 		if elapsed := time.Since(start); elapsed > time.Second {
-			t.Fatalf("%q: next took %v", expr, elapsed)
+			t.Fatalf("%q: NextUnix took %v, want at most 1s", expr, elapsed)
 		}
 		if ok && (next <= after || !s.Due(next)) {
-			t.Fatalf("%q: next after %d is %d, due %v", expr, after, next, s.Due(next))
+			t.Fatalf("%q: next after %d = %d (due %v), want a later time that is due", expr, after, next, s.Due(next))
 		}
 		if next2, ok2 := recompiled.NextUnix(after); next2 != next || ok2 != ok {
-			t.Fatalf("%q: %d %v, compiled from its fields %d %v", expr, next, ok, next2, ok2)
+			t.Fatalf("%q: next = %d, %v, but %d, %v when compiled from its fields", expr, next, ok, next2, ok2)
 		}
 		if s.Description() == "" {
-			t.Fatalf("%q: no words", expr)
+			t.Fatalf("%q: the description is empty", expr)
 		}
 	})
 }
@@ -50,14 +50,14 @@ func FuzzParse(f *testing.F) {
 func assertErrorsWellFormed(t *testing.T, expr string, err error) {
 	var errs Errors
 	if !errors.As(err, &errs) || len(errs) == 0 {
-		t.Fatalf("%q: the error is %T", expr, err)
+		t.Fatalf("%q: error type = %T, want a nonempty Errors", expr, err)
 	}
 	for _, e := range errs {
 		if e.Offset < 0 || e.Len < 0 || e.Offset+e.Len > len(expr) || e.Msg == "" || e.Hint == "" || e.Field == "" {
-			t.Fatalf("%q: %+v", expr, e)
+			t.Fatalf("%q: error = %+v, want a valid position, a message, a hint and a field", expr, e)
 		}
 		if text := expr[e.Offset : e.Offset+e.Len]; truncateText(text) != e.Text {
-			t.Fatalf("%q: %q stands at %d+%d, not %q", expr, text, e.Offset, e.Len, e.Text)
+			t.Fatalf("%q has %q at %d+%d, but the error's text is %q", expr, text, e.Offset, e.Len, e.Text)
 		}
 		if utf8.ValidString(expr) && !utf8.ValidString(e.Error()) {
 			t.Fatalf("%q: the error is not UTF-8: %q", expr, e.Error())

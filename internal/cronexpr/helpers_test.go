@@ -22,7 +22,7 @@ func mustCompile(t testing.TB, expr string, o Options) *Schedule {
 	t.Helper()
 	f, ok := splitSevenFields(expr)
 	if !ok {
-		t.Fatalf("%q has not seven fields", expr)
+		t.Fatalf("%q does not have seven fields", expr)
 	}
 	s, err := Compile(f, o)
 	if err != nil {

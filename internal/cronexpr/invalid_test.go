@@ -150,14 +150,15 @@ func TestCompileRejectsInvalidFields(t *testing.T) {
 		e := errs[0]
 		if e.Field != c.field || e.Offset < 0 || e.Offset+e.Len > len(c.text) ||
 			c.text[e.Offset:e.Offset+e.Len] != c.errText {
-			t.Errorf("%s %q: points at %d+%d (%q), want %q", c.field, c.text, e.Offset, e.Len, e.Text, c.errText)
+			t.Errorf("%s %q: the error points at %d+%d (%q), want %q",
+				c.field, c.text, e.Offset, e.Len, e.Text, c.errText)
 		}
 		if !strings.Contains(e.Hint, c.hint) || e.Hint == "" || e.Msg == "" {
 			t.Errorf("%s %q: %v, want a hint with %s", c.field, c.text, e, c.hint)
 		}
 		if m := hintPattern.FindStringSubmatch(e.Hint); m != nil {
 			if _, err := Compile(fieldsWith(c.field, m[1]), Options{}); err != nil {
-				t.Errorf("%s %q: the advice %q is refused itself: %v", c.field, c.text, m[1], err)
+				t.Errorf("%s %q: the suggested value %q is also rejected: %v", c.field, c.text, m[1], err)
 			}
 		}
 	}
@@ -187,6 +188,6 @@ func TestCompileReportsAllErrors(t *testing.T) {
 	}
 	var first FieldError
 	if !errors.As(err, &first) || first.Field != "sec" {
-		t.Errorf("errors.As finds %v", first)
+		t.Errorf("errors.As found %v, want the error for field sec", first)
 	}
 }

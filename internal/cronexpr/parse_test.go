@@ -35,7 +35,7 @@ func TestParse(t *testing.T) {
 	} {
 		got, s, err := Parse(c.expr, c.opts)
 		if err != nil {
-			t.Errorf("%q: %v", c.expr, err)
+			t.Errorf("Parse(%q): %v", c.expr, err)
 			continue
 		}
 		if got != c.want || s.Fields() != c.want {
@@ -105,7 +105,7 @@ func TestDayMatch(t *testing.T) {
 	}
 	star := mustCompile(t, "0 0 0 */2 * 5 *", Options{Or: true})
 	if next, _ := star.Next(after); next.Format(time.DateOnly) != "2026-03-13" {
-		t.Errorf("a day field that begins with * is ANDed by Vixie's rule; next %v", next)
+		t.Errorf("next = %v, want 2026-03-13: a day field starting with * is ANDed (Vixie's rule)", next)
 	}
 }
 
@@ -119,7 +119,7 @@ func TestNeverDueAgain(t *testing.T) {
 		"0 0 0 31W 4 * *":    true,
 	} {
 		if got := mustCompile(t, expr, Options{}).IsNeverDueAfter(now); got != want {
-			t.Errorf("%q: never is %v", expr, got)
+			t.Errorf("%q: IsNeverDueAfter = %v, want the opposite", expr, got)
 		}
 	}
 }
@@ -196,7 +196,7 @@ func TestExplainJSON(t *testing.T) {
 func TestLoadLocation(t *testing.T) {
 	for _, name := range []string{"", "UTC"} {
 		if loc, err := LoadLocation(name); err != nil || loc != time.UTC {
-			t.Errorf("%q: %v, %v", name, loc, err)
+			t.Errorf("LoadLocation(%q) = %v, %v, want UTC", name, loc, err)
 		}
 	}
 	for name, hint := range map[string]string{
@@ -228,7 +228,7 @@ func TestNextUnixAndDueDoNotAllocate(t *testing.T) {
 		s := mustCompile(t, "0 */5 * * * * *", Options{Location: mustLoadLocation(t, zone)})
 		at := int64(benchStart)
 		if n := testing.AllocsPerRun(1000, func() { at, _ = s.NextUnix(at); s.Due(at) }); n != 0 {
-			t.Errorf("%s: %v allocations", zone, n)
+			t.Errorf("%s: %v allocations, want 0", zone, n)
 		}
 	}
 }
@@ -249,7 +249,7 @@ func TestScheduleConcurrentUse(t *testing.T) {
 		want := sumOfTicks(from)
 		wg.Go(func() {
 			if got := sumOfTicks(from); got != want {
-				t.Errorf("from %d: %d, alone %d", from, got, want)
+				t.Errorf("from %d: concurrent sum = %d, want %d", from, got, want)
 			}
 		})
 	}
@@ -269,12 +269,12 @@ func TestNextUnixWithExtremeTimes(t *testing.T) {
 		}
 		for _, at := range []int64{1 << 40, 1<<63 - 1} {
 			if next, ok := s.NextUnix(at); ok {
-				t.Errorf("%s: next after %d is %d", zone, at, next)
+				t.Errorf("%s: next after %d = %d, want none", zone, at, next)
 			}
 		}
 		for _, at := range []int64{-1 << 63, -1 << 40, 1 << 40, 1<<63 - 1} {
 			if s.Due(at) {
-				t.Errorf("%s: due at %d", zone, at)
+				t.Errorf("%s: Due(%d) = true, want false", zone, at)
 			}
 		}
 	}

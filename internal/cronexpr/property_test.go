@@ -149,7 +149,7 @@ func (d generatedSchedule) matches(t *rapid.T, pos int, at time.Time) bool {
 		for item := range strings.SplitSeq(pair.gronx, ",") {
 			due, err := checker.CheckDue(item, pos)
 			if err != nil {
-				t.Fatalf("gronx refuses %q: %v", pair.gronx, err)
+				t.Fatalf("gronx rejects %q: %v", pair.gronx, err)
 			}
 			if due {
 				return true
@@ -189,13 +189,13 @@ func TestCompileMatchesGronx(t *testing.T) {
 		for v := range 60 {
 			at := time.Date(2024, 1, 1, v%24, v, v, 0, time.UTC)
 			if got, want := s.sec>>v&1 != 0, d.matches(t, 0, at); got != want {
-				t.Fatalf("sec %d: %v, gronx %v", v, got, want)
+				t.Fatalf("sec %d: match = %v, want %v as in gronx", v, got, want)
 			}
 			if got, want := s.min>>v&1 != 0, d.matches(t, 1, at); got != want {
-				t.Fatalf("min %d: %v, gronx %v", v, got, want)
+				t.Fatalf("min %d: match = %v, want %v as in gronx", v, got, want)
 			}
 			if got, want := s.hour>>(v%24)&1 != 0, d.matches(t, 2, at); got != want {
-				t.Fatalf("hour %d: %v, gronx %v", v%24, got, want)
+				t.Fatalf("hour %d: match = %v, want %v as in gronx", v%24, got, want)
 			}
 		}
 		after := genUnixTime(t, "after")
@@ -206,7 +206,7 @@ func TestCompileMatchesGronx(t *testing.T) {
 				break
 			}
 			if got, want := s.Due(at.Unix()), d.due(t, at, or); got != want {
-				t.Fatalf("%+v or=%v: due at %v is %v, gronx says %v", d.fields, or, at, got, want)
+				t.Fatalf("%+v or=%v: Due(%v) = %v, want %v as in gronx", d.fields, or, at, got, want)
 			}
 		}
 		for range 5 {
@@ -215,7 +215,7 @@ func TestCompileMatchesGronx(t *testing.T) {
 				break
 			}
 			if at := time.Unix(next, 0).UTC(); !d.due(t, at, or) {
-				t.Fatalf("%+v or=%v: next is %v, not due for gronx", d.fields, or, at)
+				t.Fatalf("%+v or=%v: next = %v, which is not due according to gronx", d.fields, or, at)
 			}
 			after = next
 		}
@@ -240,7 +240,8 @@ func TestNextUnixReturnsFirstDueTime(t *testing.T) {
 		after := genUnixTime(t, "after")
 		next, ok := s.NextUnix(after)
 		if ok && (next <= after || !s.Due(next)) {
-			t.Fatalf("%+v %s: next after %d is %d, due %v", d.fields, zone, after, next, s.Due(next))
+			t.Fatalf("%+v %s: next after %d = %d (due %v), want a later time that is due",
+				d.fields, zone, after, next, s.Due(next))
 		}
 		end := next
 		if !ok {
@@ -248,7 +249,8 @@ func TestNextUnixReturnsFirstDueTime(t *testing.T) {
 		}
 		for unix := after + 1; unix < min(end, after+4000); unix++ {
 			if s.Due(unix) {
-				t.Fatalf("%+v %s: next after %d is %d, but %d is due too", d.fields, zone, after, next, unix)
+				t.Fatalf("%+v %s: next after %d = %d, but the earlier time %d is due",
+					d.fields, zone, after, next, unix)
 			}
 		}
 		if end-1 <= after {
@@ -257,7 +259,7 @@ func TestNextUnixReturnsFirstDueTime(t *testing.T) {
 		for range 20 {
 			unix := rapid.Int64Range(after, end-1).Draw(t, "between")
 			if again, okAgain := s.NextUnix(unix); (again != next && ok) || okAgain != ok {
-				t.Fatalf("%+v %s: next after %d is %d %v, after %d it is %d %v",
+				t.Fatalf("%+v %s: next after %d = %d, %v, but after %d = %d, %v; want the same",
 					d.fields, zone, after, next, ok, unix, again, okAgain)
 			}
 		}
@@ -281,14 +283,14 @@ func TestNextMatchesGronx(t *testing.T) {
 		for at, i := start, 0; i < 200; i++ {
 			want, err := gronx.NextTickAfter(expr, at, false)
 			if err != nil || !want.After(at) {
-				t.Fatalf("gronx gives up on %q after %v: %v, %v", expr, at, want, err)
+				t.Fatalf("gronx finds no next time for %q after %v: %v, %v", expr, at, want, err)
 			}
 			if want.Year() > maxYear {
 				break
 			}
 			got, ok := s.Next(at)
 			if !ok || !got.Equal(want) {
-				t.Fatalf("%q after %v: %v %v, gronx %v", expr, at, got, ok, want)
+				t.Fatalf("%q: next after %v = %v, %v, want %v as in gronx", expr, at, got, ok, want)
 			}
 			at = got
 		}

@@ -25,9 +25,9 @@ func TestNextVectors(t *testing.T) {
 		case mismatch != "" && !hasException:
 			t.Errorf("%s (%s, contested %v): %s\n got  %v\n want %v", key, v.Cls, v.Contested, mismatch, got, v.Next)
 		case mismatch == "" && hasException:
-			t.Errorf("%s: the exception is not needed any more", key)
+			t.Errorf("%s: the exception is no longer needed", key)
 		case hasException && !v.Contested:
-			t.Errorf("%s: an exception from what nobody contests", key)
+			t.Errorf("%s: has an exception, but the vector is not contested", key)
 		case hasException && strings.Join(got, " ") != e.got:
 			t.Errorf("%s: got %q, the exception says %q (%s)", key, got, e.got, e.reason)
 		}
@@ -35,7 +35,7 @@ func TestNextVectors(t *testing.T) {
 	}
 	for key := range nextExceptions {
 		if !used[key] {
-			t.Errorf("%s: the exception belongs to no vector", key)
+			t.Errorf("%s: the exception matches no vector", key)
 		}
 	}
 }
@@ -45,7 +45,7 @@ func compareNextTimes(t *testing.T, v nextVector, want []string) (got []string, 
 	t.Helper()
 	f, ok := splitSevenFields(v.Expr)
 	if !ok {
-		t.Fatalf("%q has not seven fields", v.Expr)
+		t.Fatalf("%q does not have seven fields", v.Expr)
 	}
 	s, err := Compile(f, Options{Location: mustLoadLocation(t, v.TZ)})
 	if err != nil {
@@ -117,15 +117,15 @@ func TestValidVectors(t *testing.T) {
 		_, hasException := validExceptions[v.Expr]
 		switch {
 		case (err == nil) != v.Accept && !hasException:
-			t.Errorf("%q: accept %v, got %v", v.Expr, v.Accept, err)
+			t.Errorf("%q: want accepted = %v, got error %v", v.Expr, v.Accept, err)
 		case (err == nil) == v.Accept && hasException:
-			t.Errorf("%q: the exception is not needed any more", v.Expr)
+			t.Errorf("%q: the exception is no longer needed", v.Expr)
 		}
 		used[v.Expr] = true
 	}
 	for expr := range validExceptions {
 		if !used[expr] {
-			t.Errorf("%q: the exception belongs to no vector", expr)
+			t.Errorf("%q: the exception matches no vector", expr)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func offsetChanges(t testing.TB, loc *time.Location) (changes []zonePeriod) {
 	for unix := int64(-maxOffsetDiff); unix < end; {
 		period := zonePeriodAt(loc, unix)
 		if period.start > unix || period.end <= unix || period.offset != utcOffsetSecondsAt(loc, unix) {
-			t.Fatalf("%s: the stretch at %d is %+v", loc, unix, period)
+			t.Fatalf("%s: period at %d = %+v, want it to contain that time and have its offset", loc, unix, period)
 		}
 		if period.start == unix && period.offset != period.prevOffset {
 			changes = append(changes, period)
@@ -52,7 +52,8 @@ func TestZoneChangesAreFarApart(t *testing.T) {
 		changes := offsetChanges(t, mustLoadLocation(t, name))
 		for i := 1; i < len(changes); i++ {
 			if changes[i].start-changes[i-1].start <= 2*maxClockShift {
-				t.Errorf("%s: changes at %d and %d", name, changes[i-1].start, changes[i].start)
+				t.Errorf("%s: offset changes at %d and %d, want them more than 2*maxClockShift apart",
+					name, changes[i-1].start, changes[i].start)
 			}
 		}
 	}
@@ -111,7 +112,7 @@ func assertDueAroundChange(t *testing.T, loc *time.Location, period zonePeriod, 
 	}
 	for i := 0; i < len(offsets); i += 900 {
 		if unix := first + int64(i); utcOffsetSecondsAt(loc, unix) != offsets[i] {
-			t.Fatalf("%s: another change near %d", loc, period.start)
+			t.Fatalf("%s: unexpected second offset change near %d", loc, period.start)
 		}
 	}
 	next, ok := s.NextUnix(first - 1)
@@ -123,7 +124,7 @@ func assertDueAroundChange(t *testing.T, loc *time.Location, period zonePeriod, 
 				expr, loc, time.Unix(unix, 0).In(loc), got, want, period)
 		}
 		if want != (ok && next == unix) {
-			t.Fatalf("%q in %s: at %v due is %v, the next found was %v",
+			t.Fatalf("%q in %s: at %v due = %v, which disagrees with next = %v",
 				expr, loc, time.Unix(unix, 0).In(loc), want, time.Unix(next, 0).In(loc))
 		}
 		if want {
@@ -163,7 +164,7 @@ func TestNextBeyondZoneTable(t *testing.T) {
 	for ; at.Year() < maxYear; days++ {
 		next, ok := s.Next(at)
 		if !ok || next.Hour() != 12 || next.Sub(at) > 26*time.Hour {
-			t.Fatalf("after %v: %v, %v", at, next, ok)
+			t.Fatalf("next after %v = %v, %v, want hour 12 within 26 hours", at, next, ok)
 		}
 		at = next
 	}

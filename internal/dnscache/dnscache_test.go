@@ -46,11 +46,11 @@ func TestAddressesUsesCacheWhileDNSIsDown(t *testing.T) {
 			start := time.Now()
 			got, err := cache.Addresses(t.Context(), "sp-1")
 			if elapsed := time.Since(start); err != nil || !slices.Equal(got, []string{want}) || elapsed > maxWait {
-				t.Errorf("%v after %s, %v", got, elapsed, err)
+				t.Errorf("Addresses = %v after %s, %v; want the expected address within maxWait", got, elapsed, err)
 			}
 		}
 		if _, err := cache.Addresses(t.Context(), "sp-1"); err == nil {
-			t.Error("a name that nobody knows")
+			t.Error("the lookup of an unknown name succeeded")
 		}
 		resolver.setAddrs("10.0.0.1")
 		assertAddress("10.0.0.1", 0)
@@ -76,7 +76,7 @@ func TestAddressesUsesCacheWhileDNSIsDown(t *testing.T) {
 			assertAddress("10.0.0.2", 0)
 		}
 		if resolver.lookups.Load() != before {
-			t.Error("a fresh answer is asked for again")
+			t.Error("a fresh cache entry was looked up again")
 		}
 	})
 }
@@ -99,7 +99,7 @@ func TestDialTriesAllAddresses(t *testing.T) {
 	}
 	conn.Close()
 	if _, err := cache.Dial(t.Context(), "127.0.0.2:"+port); err == nil {
-		t.Error("nobody listens there")
+		t.Error("Dial succeeded on an address with no listener")
 	}
 }
 
@@ -121,15 +121,15 @@ func TestDialAnySkipsSlowAddress(t *testing.T) {
 		start := time.Now()
 		conn, err := dialAny(t.Context(), []string{"refused", "late", "good"}, dial)
 		if elapsed := time.Since(start); err != nil || elapsed != dialDelay {
-			t.Fatalf("after %s: %v", elapsed, err)
+			t.Fatalf("dialAny returned after %s with %v, want success after dialDelay", elapsed, err)
 		}
 		time.Sleep(time.Minute)
 		if _, err := latePeer.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-			t.Errorf("the late connection is open: %v", err)
+			t.Errorf("read from the late connection = %v, want EOF", err)
 		}
 		conn.Close()
 		if _, err := dialAny(t.Context(), []string{"refused", "refused"}, dial); err == nil {
-			t.Error("nobody answered")
+			t.Error("dialAny succeeded although every address refused")
 		}
 	})
 }
@@ -142,12 +142,12 @@ func TestSaveDoesNotBlockLookups(t *testing.T) {
 	cache.saveMu.Lock()
 	for _, name := range []string{"a", "b"} {
 		if got, err := cache.Addresses(t.Context(), name); err != nil || len(got) != 1 {
-			t.Errorf("%s: %v, %v", name, got, err)
+			t.Errorf("Addresses(%s) = %v, %v, want 1 address", name, got, err)
 		}
 	}
 	cache.saveMu.Unlock()
 	cache.Close()
 	if reopened := Open(cache.file, resolver.lookup); len(reopened.hosts) != 2 {
-		t.Errorf("%d names are in the file", len(reopened.hosts))
+		t.Errorf("the cache file has %d names, want 2", len(reopened.hosts))
 	}
 }

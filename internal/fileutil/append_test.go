@@ -53,7 +53,7 @@ func TestOpenAppendRejectsUntrustedLinks(t *testing.T) {
 				t.Error(err)
 			}
 			if text, err := os.ReadFile(victim); err != nil || string(text) != "precious\n" != test.wantFollowed {
-				t.Errorf("the file is %q, %v", text, err)
+				t.Errorf("link target = %q, %v, want it modified only if the link is trusted", text, err)
 			}
 			if err := os.Remove(victim); err != nil {
 				t.Fatal(err)

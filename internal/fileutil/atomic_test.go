@@ -16,14 +16,14 @@ func assertOnlyFile(t *testing.T, path, content string) {
 	t.Helper()
 	entries, err := os.ReadDir(filepath.Dir(path))
 	if err != nil || len(entries) != 1 {
-		t.Fatalf("%v, %v", entries, err)
+		t.Fatalf("directory entries = %v, %v, want exactly 1", entries, err)
 	}
 	info, err := entries[0].Info()
 	if err != nil || info.Mode() != 0o600 {
-		t.Errorf("%v, %v", info, err)
+		t.Errorf("file info = %v, %v, want mode 0600", info, err)
 	}
 	if got, err := os.ReadFile(path); err != nil || string(got) != content {
-		t.Errorf("holds %q, want %q; %v", got, content, err)
+		t.Errorf("content = %q, want %q (error %v)", got, content, err)
 	}
 }
 
@@ -46,7 +46,7 @@ func TestCreateAtomicSucceedsOnce(t *testing.T) {
 			text := fmt.Sprint(i)
 			err := CreateAtomic(path, []byte(text))
 			if err == nil && winner.Swap(text) != nil {
-				t.Error("two made it")
+				t.Error("more than one CreateAtomic succeeded")
 			}
 			if err != nil && !errors.Is(err, fs.ErrExist) {
 				t.Error(err)
@@ -75,6 +75,6 @@ func TestDiscardKeepsExistingFile(t *testing.T) {
 
 func TestWriteAtomicFailsWithoutDirectory(t *testing.T) {
 	if err := WriteAtomic(filepath.Join(t.TempDir(), "none", "f"), nil); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("got %v", err)
+		t.Errorf("WriteAtomic = %v, want ErrNotExist", err)
 	}
 }

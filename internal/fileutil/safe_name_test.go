@@ -44,7 +44,7 @@ func assertValidSafeName(t interface{ Fatalf(string, ...any) }, in string) {
 	name := SafeName(in)
 	if name == "" || len(name) > MaxNameLen || strings.ContainsAny(name, "/\x00\n") || name[0] == '.' ||
 		!utf8.ValidString(name) {
-		t.Fatalf("SafeName(%q) = %q", in, name)
+		t.Fatalf("SafeName(%q) = %q, which is not a safe file name", in, name)
 	}
 }
 
@@ -55,14 +55,14 @@ func TestSafeNameHashCannotBeForged(t *testing.T) {
 	} {
 		got := SafeName(long)
 		if len(got) > MaxNameLen {
-			t.Errorf("%q has %d bytes", got, len(got))
+			t.Errorf("%q has %d bytes, want at most MaxNameLen", got, len(got))
 		}
 		for _, forged := range []string{
 			got, strings.ReplaceAll(got, "%2F", "/"), strings.ReplaceAll(got, "%-", "-"), long + "x",
 			long[:len(long)-1],
 		} {
 			if SafeName(forged) == got {
-				t.Errorf("%q and %q are both %q", long, forged, got)
+				t.Errorf("%q and %q both map to %q", long, forged, got)
 			}
 		}
 	}
@@ -86,7 +86,7 @@ func TestSafeNameHasNoCollisions(t *testing.T) {
 		assertValidSafeName(t, a)
 		assertValidSafeName(t, b)
 		if a != b && SafeName(a) == SafeName(b) {
-			t.Fatalf("%q and %q are both %q", a, b, SafeName(a))
+			t.Fatalf("%q and %q both map to %q", a, b, SafeName(a))
 		}
 	})
 }
@@ -96,7 +96,7 @@ func FuzzSafeName(f *testing.F) {
 	f.Fuzz(func(t *testing.T, a, b string) {
 		assertValidSafeName(t, a)
 		if a != b && SafeName(a) == SafeName(b) {
-			t.Fatalf("%q and %q are both %q", a, b, SafeName(a))
+			t.Fatalf("%q and %q both map to %q", a, b, SafeName(a))
 		}
 	})
 }

@@ -44,7 +44,8 @@ func TestMatchAgreesWithRegexp(t *testing.T) {
 		for range 10 {
 			line := []byte(pick(append(letters, "\xff"), 60))
 			if got := p.Match(line); got != want.Match(line) || (got && !p.May([]byte("x\n"+string(line)+"\n"))) {
-				t.Fatalf("%q (regexp %t, ignore case %t) on %q: %t", text, isRegexp, ignoreCase, line, got)
+				t.Fatalf("%q (regexp %t, ignore case %t) on %q: Match = %t, which disagrees with regexp or May",
+					text, isRegexp, ignoreCase, line, got)
 			}
 		}
 	}
@@ -53,7 +54,7 @@ func TestMatchAgreesWithRegexp(t *testing.T) {
 func TestPrefilterRejectsUnrelatedLines(t *testing.T) {
 	for _, expr := range []string{`time(d )?out`, `\d+ errors?`, `refused|denied`, `(?i)größe`, `^(fatal)+`} {
 		if mustCompile(t, expr, true, true).May([]byte("all is well\n")) {
-			t.Errorf("%s has no prefilter", expr)
+			t.Errorf("the prefilter for %s passes an unrelated line", expr)
 		}
 	}
 }
@@ -68,7 +69,7 @@ func TestCompileRejectsInvalidPatterns(t *testing.T) {
 		strings.Repeat("a", 1001): "limit is 1000",
 	} {
 		if _, err := Compile(text, true, true); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("Compile(%q) = %v, want an error that explains the problem", text, err)
 		}
 	}
 }
@@ -120,7 +121,7 @@ func BenchmarkPrefilter(b *testing.B) {
 			b.SetBytes(int64(len(text)))
 			for b.Loop() {
 				if p.May(text) {
-					b.Fatal("found")
+					b.Fatal("the prefilter matched unrelated text")
 				}
 			}
 		})

@@ -51,7 +51,7 @@ func TestAuthoritiesAreDeterministic(t *testing.T) {
 	a, b := mustKeyring(t, testKey(1)), mustKeyring(t, testKey(1))
 	if !bytes.Equal(a.sets[0].nodeCA.cert.Raw, b.sets[0].nodeCA.cert.Raw) ||
 		!bytes.Equal(a.sets[0].gatewayCA.cert.Raw, b.sets[0].gatewayCA.cert.Raw) {
-		t.Fatal("one key gave two certificates")
+		t.Fatal("the same key produced different CA certificates")
 	}
 	if a.sets[0].nodeCA.spkiHash() == a.sets[0].gatewayCA.spkiHash() {
 		t.Fatal("nodes and wrappers share an authority")
@@ -73,11 +73,11 @@ func TestLoadOrCreateWritesOnceAndReadsBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	if first.GatewayCAPin() != second.GatewayCAPin() {
-		t.Fatal("the second start made a key of its own")
+		t.Fatal("the second LoadOrCreate generated a new key")
 	}
 	files, err := os.ReadDir(filepath.Dir(path))
 	if err != nil || len(files) != 1 {
-		t.Fatalf("left behind: %v, %v", files, err)
+		t.Fatalf("files = %v, %v, want only the key file", files, err)
 	}
 }
 
@@ -103,18 +103,18 @@ func TestLoadRejectsInvalidFiles(t *testing.T) {
 				t.Fatalf("Load: %v, want %v", err, tt.want)
 			}
 			if _, err := LoadOrCreate(path); err == nil {
-				t.Fatal("LoadOrCreate took it")
+				t.Fatal("LoadOrCreate accepted an invalid file")
 			}
 			if text, _ := os.ReadFile(path); string(text) != tt.text {
 				t.Fatal("the file was changed")
 			}
 			if info, _ := os.Stat(path); info.Mode().Perm() != 0o644 {
-				t.Fatal("a file that is none of ours was taken from others")
+				t.Fatal("the mode of an invalid key file was changed")
 			}
 		})
 	}
 	if _, err := Load(filepath.Join(t.TempDir(), "none")); !errors.Is(err, fs.ErrNotExist) {
-		t.Fatalf("missing file: %v", err)
+		t.Fatalf("Load of a missing file = %v, want ErrNotExist", err)
 	}
 }
 
@@ -139,7 +139,7 @@ func TestLoadRestrictsFileMode(t *testing.T) {
 			loadErr <- err
 		}()
 		if err := <-loadErr; !errors.Is(err, ErrExposed) || !errors.Is(err, fs.ErrPermission) {
-			t.Errorf("somebody else's file: %v", err)
+			t.Errorf("Load of another user's file = %v, want ErrExposed and ErrPermission", err)
 		}
 	}
 	for _, exposed := range []bool{true, false} {
@@ -148,7 +148,7 @@ func TestLoadRestrictsFileMode(t *testing.T) {
 			t.Fatalf("%+v, %v, want exposed %v", keyring, err, exposed)
 		}
 		if info, _ := os.Stat(path); info.Mode().Perm() != 0o600 {
-			t.Errorf("mode %v", info.Mode())
+			t.Errorf("mode = %v, want 0600", info.Mode())
 		}
 	}
 }
@@ -161,12 +161,12 @@ func TestParseAcceptsBase64(t *testing.T) {
 		base64.RawURLEncoding.EncodeToString(want[:]),
 	} {
 		if got, err := Parse([]byte(text + "\n")); err != nil || len(got) != 1 || got[0] != want {
-			t.Errorf("%s: %v, %v", text, got, err)
+			t.Errorf("Parse(%s) = %v, %v, want the one encoded key", text, got, err)
 		}
 	}
 	for _, size := range []int{Size - 1, Size + 1, 2 * Size} {
 		if _, err := Parse([]byte(base64.StdEncoding.EncodeToString(make([]byte, size)))); !errors.Is(err, ErrKeyFile) {
-			t.Errorf("%d bytes: %v", size, err)
+			t.Errorf("Parse of a %d-byte key = %v, want ErrKeyFile", size, err)
 		}
 	}
 }
@@ -219,7 +219,7 @@ func TestStartTokens(t *testing.T) {
 		})
 	}
 	if both.StartToken(4, "cluster", "launch") == token {
-		t.Fatal("two keys sign alike")
+		t.Fatal("different keys produced the same token")
 	}
 }
 
@@ -227,20 +227,20 @@ func TestLaunchSelectsKeyByID(t *testing.T) {
 	old, both := mustKeyring(t, testKey(1)), mustKeyring(t, testKey(2), testKey(1))
 	if both.NewestID() == old.NewestID() || !both.HasKey(old.NewestID()) || !both.HasKey("") ||
 		old.HasKey(both.NewestID()) {
-		t.Fatal("the rings don't know what they list")
+		t.Fatal("NewestID or HasKey disagrees with the keys in the keyrings")
 	}
 	token, pin, ok := both.LaunchCredentials(old.NewestID(), 4, "c", "l")
 	if !ok || pin != old.GatewayCAPin() || token != old.StartToken(4, "c", "l") {
-		t.Errorf("under the old key: %q, %s, %t", token, pin, ok)
+		t.Errorf("credentials for the old key ID = %q, %s, %t, want the old key's", token, pin, ok)
 	}
 	for _, id := range []string{"", both.NewestID()} {
 		token, pin, ok = both.LaunchCredentials(id, 4, "c", "l")
 		if !ok || pin != both.GatewayCAPin() || token != both.StartToken(4, "c", "l") {
-			t.Errorf("under %q: %q, %s, %t", id, token, pin, ok)
+			t.Errorf("credentials for key ID %q = %q, %s, %t, want the newest key's", id, token, pin, ok)
 		}
 	}
 	if token, _, ok := old.LaunchCredentials(both.NewestID(), 4, "c", "l"); ok || token != "" {
-		t.Error("a launch under a key that is not listed")
+		t.Error("got launch credentials for an unknown key ID")
 	}
 }
 
@@ -248,11 +248,11 @@ func TestPinRoundTrip(t *testing.T) {
 	pin := mustKeyring(t, testKey(1)).GatewayCAPin()
 	got, err := ParsePin(pin.String())
 	if err != nil || got != pin {
-		t.Fatalf("ParsePin = %v, %v", got, err)
+		t.Fatalf("ParsePin = %v, %v, want the original pin", got, err)
 	}
 	for _, bad := range []string{"", pin.String()[:63], strings.Repeat("g", 64)} {
 		if _, err := ParsePin(bad); err == nil {
-			t.Errorf("ParsePin(%q) took it", bad)
+			t.Errorf("ParsePin(%q) succeeded, want an error", bad)
 		}
 	}
 	label, _, _ := strings.Cut(pin.ServerName(), ".")
@@ -267,7 +267,7 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text []byte) {
 		keys, err := Parse(text)
 		if err == nil && (len(keys) == 0 || len(keys) > maxKeys) {
-			t.Fatalf("%d keys without an error", len(keys))
+			t.Fatalf("Parse returned %d keys without an error, want 1 to maxKeys", len(keys))
 		}
 	})
 }

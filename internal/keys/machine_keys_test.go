@@ -19,18 +19,18 @@ func TestMachineKeys(t *testing.T) {
 	a, b := keyring(one), keyring(other, one) // b is in the middle of a rotation
 	key, ok := a.MachineKey("", "c", "m")
 	if !ok {
-		t.Fatal("no key")
+		t.Fatal("MachineKey returned no key")
 	}
 	same, ok := b.MachineKey(a.NewestID(), "c", "m")
 	if !ok || !key.Equal(same) {
-		t.Error("another node has another key")
+		t.Error("another keyring derived a different key for the same key ID")
 	}
 	if _, ok := a.MachineKey(b.NewestID(), "c", "m"); ok {
-		t.Error("a key that is not listed")
+		t.Error("got a machine key for an unknown key ID")
 	}
 	public := b.MachineKeys("c", "m")
 	if len(public) != 2 || !public[1].Equal(key.Public()) {
-		t.Errorf("%d keys are taken", len(public))
+		t.Errorf("MachineKeys returned %d keys, want 2 with the old key last", len(public))
 	}
 	seen := [][]byte{}
 	for _, tt := range []struct {
@@ -40,7 +40,7 @@ func TestMachineKeys(t *testing.T) {
 		k, _ := tt.r.MachineKey("", tt.cluster, tt.machine)
 		for _, previous := range seen {
 			if bytes.Equal(previous, k) {
-				t.Errorf("%q %q has the key of another", tt.cluster, tt.machine)
+				t.Errorf("cluster %q, machine %q: the key is not unique", tt.cluster, tt.machine)
 			}
 		}
 		seen = append(seen, k)

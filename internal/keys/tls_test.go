@@ -75,10 +75,10 @@ func TestNodeHandshakeIdentifiesPeers(t *testing.T) {
 		t.Fatal(serverErr, clientErr)
 	}
 	if id, err := a.PeerID(serverState); err != nil || id != "b" {
-		t.Errorf("the server sees %q, %v", id, err)
+		t.Errorf("peer ID on the server = %q, %v, want \"b\"", id, err)
 	}
 	if id, err := b.PeerID(clientState); err != nil || id != "a" {
-		t.Errorf("the client sees %q, %v", id, err)
+		t.Errorf("peer ID on the client = %q, %v, want \"a\"", id, err)
 	}
 }
 
@@ -117,7 +117,7 @@ func TestNodeHandshakeRejectsInvalidCertificates(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			_, _, serverErr, clientErr := runHandshake(t, a.Server(), client)
 			if serverErr == nil && clientErr == nil {
-				t.Fatal("both sides took it")
+				t.Fatal("the handshake succeeded on both sides, want an error")
 			}
 			if name == "the client wants another" && !errors.Is(clientErr, ErrPeer) {
 				t.Fatalf("client: %v, want ErrPeer", clientErr)
@@ -146,7 +146,7 @@ func TestNodeHandshakeDuringKeyRotation(t *testing.T) {
 			_, _, serverErr, clientErr := runHandshake(t, mustNodeTLS(t, tt.server, "a").Server(),
 				mustNodeTLS(t, tt.client, "b").Client("a"))
 			if ok := serverErr == nil && clientErr == nil; ok != tt.ok {
-				t.Fatalf("server: %v, client: %v", serverErr, clientErr)
+				t.Fatalf("unexpected handshake result: server error %v, client error %v", serverErr, clientErr)
 			}
 		})
 	}
@@ -156,7 +156,7 @@ func TestNodeTLSRejectsInvalidIDs(t *testing.T) {
 	r := mustKeyring(t, testKey(1))
 	for _, id := range []string{"", "a/b", "a?b", "a#b", "a%62"} {
 		if _, err := r.NodeTLS(id); err == nil {
-			t.Errorf("id %q was taken", id)
+			t.Errorf("NodeTLS(%q) succeeded, want an error", id)
 		}
 	}
 }
@@ -206,7 +206,7 @@ func TestPinnedClientRejectsForgedChains(t *testing.T) {
 	}
 	ca := mine.sets[0].gatewayCA.cert
 	if sha256.Sum256(ca.RawSubjectPublicKeyInfo) != mine.GatewayCAPin() {
-		t.Fatal("the pin is not the authority's")
+		t.Fatal("the pin is not the hash of the CA's public key")
 	}
 	for name, server := range map[string]*tls.Config{
 		"foreign leaf":    forge([][]byte{foreign.Certificate[0], ca.Raw}, foreign),
@@ -231,7 +231,7 @@ func TestCertificateValidityPeriod(t *testing.T) {
 		t.Fatal(err)
 	}
 	if leaf.NotBefore.Year() > 2000 || leaf.NotAfter.Year() < 9999 {
-		t.Fatalf("valid from %v to %v", leaf.NotBefore, leaf.NotAfter)
+		t.Fatalf("valid from %v to %v, want from 2000 or earlier to 9999", leaf.NotBefore, leaf.NotAfter)
 	}
 }
 

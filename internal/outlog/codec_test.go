@@ -30,7 +30,7 @@ func TestFrameEncodingIsStable(t *testing.T) {
 		r, err := decodeRecord(b)
 		must(t, err)
 		if r.key != c.key || !equalFrame(r.Frame, c.f) || r.size != len(b) {
-			t.Errorf("read back as %+v", r)
+			t.Errorf("decoded record = %+v, want the original key, frame and size", r)
 		}
 	}
 }
@@ -45,14 +45,14 @@ func FuzzDecodeRecord(f *testing.F) {
 		r, err := decodeRecord(b)
 		if err != nil {
 			if !errors.Is(err, errTruncated) && !errors.Is(err, errChecksum) && !errors.Is(err, errFormat) {
-				t.Fatalf("error %v", err)
+				t.Fatalf("error = %v, want errTruncated, errChecksum or errFormat", err)
 			}
 			return
 		}
 		decoded, err := decodeRecord(appendRecord(nil, r.key, r.Frame))
 		must(t, err)
 		if decoded.key != r.key || !equalFrame(decoded.Frame, r.Frame) {
-			t.Fatalf("%+v became %+v", r, decoded)
+			t.Fatalf("a round trip changed %+v to %+v", r, decoded)
 		}
 	})
 }
@@ -105,7 +105,7 @@ func FuzzDecodeSummary(f *testing.F) {
 	f.Add(encodeSummary(info, summary))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if summary, ok := decodeSummary(b, info); ok && !bytes.Equal(encodeSummary(info, summary), b) {
-			t.Fatal("not the only encoding")
+			t.Fatal("the decoded summary re-encodes to different bytes")
 		}
 	})
 }
@@ -140,7 +140,7 @@ func TestManifestValidate(t *testing.T) {
 		m := validManifest()
 		corrupt(&m)
 		if err := m.Validate(); !errors.Is(err, ErrBadManifest) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Validate = %v, want ErrBadManifest", name, err)
 		}
 	}
 }

@@ -45,11 +45,11 @@ func TestCrashFSLosesOnlyUnsyncedData(t *testing.T) {
 		must(t, err)
 		disk.Crash()
 		if _, err := f.WriteAt([]byte("x"), 0); !errors.Is(err, fs.ErrClosed) {
-			t.Fatalf("a file from before the crash: %v", err)
+			t.Fatalf("write to a file opened before the crash = %v, want ErrClosed", err)
 		}
 		a, ok := readCrashFile(t, disk, "d/a")
 		if !ok || len(a) < 6 || a[2:6] != "nced" {
-			t.Fatalf("seed %d: what was synced is %q", seed, a)
+			t.Fatalf("seed %d: content = %q, want the synced bytes intact", seed, a)
 		}
 		seen[a]++
 		if _, ok := readCrashFile(t, disk, "d/b"); ok {
@@ -59,14 +59,14 @@ func TestCrashFSLosesOnlyUnsyncedData(t *testing.T) {
 		}
 		disk.Crash()
 		if again, _ := readCrashFile(t, disk, "d/a"); again != a {
-			t.Fatalf("a second crash lost more: %q, %q", a, again)
+			t.Fatalf("a second crash changed the content from %q to %q", a, again)
 		}
 	}
 	for _, want := range []string{
 		"synced", "XYnced", "syncedtail", "XYncedtail", "syncedta", "Xynced", "new file kept", "new file lost",
 	} {
 		if seen[want] == 0 {
-			t.Errorf("never seen: %q (%v)", want, seen)
+			t.Errorf("outcome %q never occurred (seen: %v)", want, seen)
 		}
 	}
 }
@@ -80,7 +80,7 @@ func TestCrashFSMayUndoUnsyncedRemove(t *testing.T) {
 		must(t, disk.SyncDir("d"))
 		must(t, disk.Remove("d/a"))
 		if _, err := disk.Open("d/a", false); !errors.Is(err, fs.ErrNotExist) {
-			t.Fatalf("removed: %v", err)
+			t.Fatalf("Open of a removed file = %v, want ErrNotExist", err)
 		}
 		assertErrorIs(t, disk.Remove("d/a"), fs.ErrNotExist)
 		disk.Crash()
@@ -89,7 +89,7 @@ func TestCrashFSMayUndoUnsyncedRemove(t *testing.T) {
 		}
 	}
 	if reappeared == 0 || reappeared == 50 {
-		t.Errorf("came back %d times of 50", reappeared)
+		t.Errorf("the file reappeared in %d of 50 crashes, want some but not all", reappeared)
 	}
 }
 

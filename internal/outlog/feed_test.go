@@ -57,11 +57,11 @@ func TestFeedDropsOldestSegments(t *testing.T) {
 		must(t, f.Append(seq, []byte("again"), feedLimit))
 		assertFeed(t, f, seq+1)
 		if u := f.Usage(); u.Total > feedLimit || (seq > 100 && u.Total < feedLimit-2*feedOpts.SegmentBytes) {
-			t.Fatalf("usage %+v", u)
+			t.Fatalf("usage = %+v, want a total within two segments below feedLimit", u)
 		}
 	}
 	if f.Bounds().Dropped == 0 {
-		t.Fatal("nothing dropped")
+		t.Fatal("no records were dropped")
 	}
 	assertErrorIs(t, f.Append(201, make([]byte, MaxData+1), feedLimit), ErrTooLarge)
 	disk.FailWrites(io.ErrShortWrite, 0)
@@ -108,7 +108,7 @@ func TestFeedSurvivesCrashes(t *testing.T) {
 			t.Fatalf("manifests differ: %+v, %+v", a, b)
 		}
 		if a, b := segmentDigests(t, f.Store), segmentDigests(t, reference.Store); !maps.Equal(a, b) {
-			t.Fatalf("files differ")
+			t.Fatalf("segment files differ from the reference")
 		}
 	})
 }
@@ -128,21 +128,21 @@ func TestFeedRestoredFromSnapshot(t *testing.T) {
 		must(t, b.Restore(roundTripManifest(t, a.Manifest())))
 		missing := len(b.Missing())
 		if missing < 3 {
-			t.Fatalf("%d missing", missing)
+			t.Fatalf("%d segments are missing, want at least 3", missing)
 		}
 		assertErrorIs(t, b.Read(0, nil), ErrSegmentsMissing)
 		for n := 0; len(b.Missing()) > 0; n++ {
 			must(t, a.Append(seq, feedRecord(seq), feedLimit))
 			must(t, b.Append(seq, feedRecord(seq), feedLimit))
 			if a.Bounds() != b.Bounds() {
-				t.Fatalf("bounds %+v, %+v", a.Bounds(), b.Bounds())
+				t.Fatalf("bounds differ: %+v, %+v", a.Bounds(), b.Bounds())
 			}
 			seq++
 			if stillMissing := b.Missing(); supply && len(stillMissing) > 0 {
 				must(t, fetchSegment(a.Store, b.Store, stillMissing[len(stillMissing)-1]))
 			}
 			if n > 1000 {
-				t.Fatal("still missing")
+				t.Fatal("segments are still missing after 1000 rounds")
 			}
 		}
 		assertFeed(t, b, seq)

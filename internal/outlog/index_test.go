@@ -68,7 +68,7 @@ func TestIndexBoundsExtentCount(t *testing.T) {
 func TestExtentSeqSaturates(t *testing.T) {
 	e := newExtent(1<<63, 1<<63, 7, 1<<31, 1<<20)
 	if e.firstSeq() != maxExtentSeq || e.diskBytes() != 1<<20 || e.pos != 1<<63 || e.off != 1<<31 {
-		t.Errorf("%+v", e)
+		t.Errorf("extent = %+v, want a saturated sequence number and the other fields intact", e)
 	}
 	exts := []extent{
 		newExtent(0, 1, 1, 8, 10), newExtent(0, maxExtentSeq+5, 2, 8, 10), newExtent(0, maxExtentSeq+9, 3, 8, 10),
@@ -100,7 +100,7 @@ func TestReadInterleavedKeys(t *testing.T) {
 		}
 	}
 	if len(s.chains.entries) == 0 {
-		t.Error("no chain was needed")
+		t.Error("the test created no extent chain")
 	}
 	must(t, s.Compact(1, 2))
 	for k := range m {
@@ -116,6 +116,6 @@ func TestIndexOfMillionRunsFitsIn20MiB(t *testing.T) {
 	mib := measureIndexMiB()
 	t.Logf("%.1f MiB, %v", mib, time.Since(start))
 	if mib > 20 {
-		t.Errorf("%.1f MiB for a million keys", mib)
+		t.Errorf("the index uses %.1f MiB for a million keys, want at most 20", mib)
 	}
 }

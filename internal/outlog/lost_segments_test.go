@@ -23,7 +23,7 @@ func TestLoseEmptiesLostSegments(t *testing.T) {
 	a, b, disk, _ := newRestoredPair(t)
 	lost := b.Missing()
 	if len(lost) != 4 {
-		t.Fatalf("%d are missing", len(lost))
+		t.Fatalf("%d segments are missing, want 4", len(lost))
 	}
 	k := Key{9, 9}
 	for _, s := range []*Store{a, b} {
@@ -32,17 +32,17 @@ func TestLoseEmptiesLostSegments(t *testing.T) {
 		must(t, s.DiscardLostSegments(lost))
 		must(t, s.Append(k, Frame{Seq: 2, Kind: Data, Data: []byte("after")}))
 		if !s.Complete() || len(s.Missing()) > 0 {
-			t.Fatal("reads don't work")
+			t.Fatal("the store is still incomplete after discarding the lost segments")
 		}
 		if got := mustReadStream(t, s, Key{1, 1}); got != "" {
-			t.Errorf("%d bytes of what is lost", len(got))
+			t.Errorf("read %d bytes of lost output, want 0", len(got))
 		}
 		if got := mustReadStream(t, s, k); got != "after" {
-			t.Errorf("%q", got)
+			t.Errorf("output = %q, want \"after\"", got)
 		}
 	}
 	if x, y := fmt.Sprint(a.Manifest().Segments), fmt.Sprint(b.Manifest().Segments); x != y {
-		t.Errorf("the lists differ:\n%s\n%s", x, y)
+		t.Errorf("segment lists differ:\n%s\n%s", x, y)
 	}
 	m := b.Manifest()
 	must(t, b.Sync(m))
@@ -53,7 +53,7 @@ func TestLoseEmptiesLostSegments(t *testing.T) {
 	opts.Origin = "b"
 	reopened := mustOpen(t, disk, testDir, opts, &m)
 	if got := mustReadStream(t, reopened, k); got != "after" || !reopened.Complete() {
-		t.Errorf("after a restart: %q", got)
+		t.Errorf("output after reopening = %q, want \"after\" and a complete store", got)
 	}
 }
 
@@ -67,7 +67,7 @@ func TestLoseKeepsOtherSegments(t *testing.T) {
 	}
 	lost := b.Missing()
 	if len(lost) != 1 || lost[0].No != 2 {
-		t.Fatalf("%+v", lost)
+		t.Fatalf("lost segments = %+v, want only segment 2", lost)
 	}
 	for _, s := range []*Store{a, b} {
 		must(t, s.DiscardLostSegments([]SegmentInfo{{No: 77, Last: 77}, {No: 3, Last: 3, Gen: 9}}))
@@ -76,7 +76,7 @@ func TestLoseKeepsOtherSegments(t *testing.T) {
 	for _, k := range []Key{{1, 1}, {1, 2}} {
 		x, y := mustReadStream(t, a, k), mustReadStream(t, b, k)
 		if x == "" || x != y {
-			t.Errorf("%v: %d and %d bytes", k, len(x), len(y))
+			t.Errorf("%v: the stores have %d and %d bytes, want the same nonempty output", k, len(x), len(y))
 		}
 	}
 }
@@ -108,22 +108,22 @@ func TestFeedContinuesAfterLostSegments(t *testing.T) {
 	must(t, b.Restore(a.Manifest()))
 	lost := b.Missing()
 	if len(lost) < 3 {
-		t.Fatalf("%d are missing", len(lost))
+		t.Fatalf("%d segments are missing, want at least 3", len(lost))
 	}
 	for _, f := range []*Feed{a, b} {
 		must(t, f.DiscardLostSegments(lost))
 		must(t, f.Append(31, rec, 1<<20))
 		must(t, f.DiscardLostSegments(lost))
 		if got := f.Bounds(); got != (FeedBounds{First: 31, Next: 32, Dropped: 30}) {
-			t.Errorf("%+v", got)
+			t.Errorf("bounds = %+v, want First 31, Next 32, Dropped 30", got)
 		}
 		var seqs []uint64
 		must(t, f.Read(1, func(seq uint64, _ []byte) bool { seqs = append(seqs, seq); return true }))
 		if fmt.Sprint(seqs) != "[31]" {
-			t.Errorf("%v", seqs)
+			t.Errorf("sequence numbers = %v, want [31]", seqs)
 		}
 	}
 	if x, y := fmt.Sprint(a.Manifest().Segments), fmt.Sprint(b.Manifest().Segments); x != y {
-		t.Errorf("the lists differ:\n%s\n%s", x, y)
+		t.Errorf("segment lists differ:\n%s\n%s", x, y)
 	}
 }

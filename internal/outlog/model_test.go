@@ -77,7 +77,7 @@ func must(t fataler, err error) {
 func assertErrorIs(t fataler, err, want error) {
 	t.Helper()
 	if !errors.Is(err, want) {
-		t.Fatalf("error %v, want one that is %v", err, want)
+		t.Fatalf("error = %v, want %v", err, want)
 	}
 }
 
@@ -99,7 +99,7 @@ func (m model) assertMatches(t fataler, s *Store) {
 				continue
 			}
 			if _, ok := s.Stat(k); ok {
-				t.Fatalf("%v is there", k)
+				t.Fatalf("%v is in the store but not in the model", k)
 			}
 			_, err := s.ReadAt(k, make([]byte, 1), 0)
 			assertErrorIs(t, err, ErrNoOutput)
@@ -126,7 +126,7 @@ func assertKeyOutput(t fataler, s *Store, k Key, want []Frame) int64 {
 	i := len(want) / 2
 	must(t, s.Frames(k, from, func(f Frame) bool {
 		if i == len(want) || !equalFrame(f, want[i]) {
-			t.Fatalf("%v: frame %d is %+v", k, i, f)
+			t.Fatalf("%v: frame %d = %+v, which differs from the model", k, i, f)
 		}
 		i++
 		return true
@@ -342,7 +342,7 @@ func TestStoreMatchesModelAcrossCrashes(t *testing.T) {
 		crashes, compactions = crashes+h.crashes, compactions+h.compactions
 	})
 	if crashes == 0 || compactions == 0 {
-		t.Errorf("%d crashes, %d compactions: nothing was tried", crashes, compactions)
+		t.Errorf("%d crashes, %d compactions; want at least one of each", crashes, compactions)
 	}
 }
 
@@ -416,7 +416,7 @@ func TestStoreRestoredFromSnapshotCatchesUp(t *testing.T) {
 		}
 	})
 	if supplied == 0 || unknown == 0 {
-		t.Errorf("%d supplied, %d of them unknown: nothing was tried", supplied, unknown)
+		t.Errorf("%d segments supplied, %d of them unknown; want at least one of each", supplied, unknown)
 	}
 }
 

@@ -98,7 +98,7 @@ func TestPackedReadsMatchUnpacked(t *testing.T) {
 					defer func() { must(t, s.Drop(PackKey(run))) }()
 					k := Key{run, 0}
 					if got, want := describeReads(s, k, 0, 0, 9), describeReads(unpacked, k, 0, 0, 9); got != want {
-						t.Fatalf("beside half a pack:\n%s\nwant\n%s", got, want)
+						t.Fatalf("reads with an incomplete pack:\n%s\nwant\n%s", got, want)
 					}
 				}
 			}
@@ -190,13 +190,14 @@ func TestPackOnlyWhenWorthwhile(t *testing.T) {
 		s := mustOpen(t, NewCrashFS(1), testDir, Options{}, nil)
 		appendRunOutput(t, s, 1, c.targets, c.text)
 		if size := packRun(t, s, 1); size > c.maxSize || (c.maxSize > 0 && s.Usage().Keys != 1) {
-			t.Errorf("%s: a pack of %d bytes, and %d keys", name, size, s.Usage().Keys)
+			t.Errorf("%s: pack has %d bytes, store has %d keys; want at most maxSize, and 1 key if packed",
+				name, size, s.Usage().Keys)
 		}
 		for _, i := range []int{0, c.targets - 1} {
 			got := make([]byte, len(c.text(i))+1)
 			n, err := s.ReadAt(Key{1, uint32(i)}, got, 0)
 			if !errors.Is(err, io.EOF) || !bytes.Equal(got[:n], c.text(i)) {
-				t.Errorf("%s: target %d has %d bytes that are not its own: %v", name, i, n, err)
+				t.Errorf("%s: target %d: read %d bytes, %v; want its original output and EOF", name, i, n, err)
 			}
 		}
 	}
@@ -231,7 +232,7 @@ func TestReadAtDuringPacking(t *testing.T) {
 			for range 20 {
 				b := make([]byte, 20)
 				if n, err := s.ReadAt(Key{run, 1}, b, 0); string(b[:n]) != "early " && string(b[:n]) != "early late" {
-					t.Errorf("run %d: %q, %v", run, b[:n], err)
+					t.Errorf("run %d: read %q, %v, want \"early \" or \"early late\"", run, b[:n], err)
 				}
 			}
 		})
@@ -261,11 +262,11 @@ func TestCorruptPackIsIsolated(t *testing.T) {
 		}
 		appendPack(t, s, 1, b, 20, true)
 		if _, err := s.ReadAt(Key{1, 1}, make([]byte, 9), 0); cut && !errors.Is(err, ErrNoOutput) {
-			t.Fatalf("read from a pack that lacks a byte: %v", err)
+			t.Fatalf("read from a pack with a byte removed = %v, want ErrNoOutput", err)
 		}
 		describeReads(s, Key{1, 2}, 0, 0, 9)
 		if got := mustSearchSorted(t, s, substringMatcher(""), func() {}); !slices.Contains(got, "{2 0} 300 whole") {
-			t.Fatalf("found %q", got)
+			t.Fatalf("search found %q, want it to include the line of the intact run", got)
 		}
 	})
 }

@@ -55,7 +55,7 @@ func TestSupplyRejectsBadSegments(t *testing.T) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 		if n := len(b.Missing()); n != 4 {
-			t.Fatalf("%s: %d missing", name, n)
+			t.Fatalf("%s: %d segments are missing, want 4", name, n)
 		}
 	}
 	must(t, b.Supply(info, bytes.NewReader(whole)))
@@ -75,10 +75,10 @@ func TestMissingSegmentsAreNotServed(t *testing.T) {
 	_, err := b.Segment(1)
 	assertErrorIs(t, err, ErrSegmentsMissing)
 	if _, _, ok := b.NextCompaction(); ok {
-		t.Error("proposes a compaction")
+		t.Error("a compaction was proposed while segments are missing")
 	}
 	if _, ok := b.Stat(Key{1, 1}); ok {
-		t.Error("knows a key")
+		t.Error("Stat found a key while segments are missing")
 	}
 	assertErrorIs(t, b.Frames(Key{1, 1}, 0, nil), ErrSegmentsMissing)
 }
@@ -100,16 +100,16 @@ func TestMissingSegmentsSurviveCrash(t *testing.T) {
 	opts.Origin = "b"
 	b = mustOpen(t, disk, testDir, opts, &ownManifest)
 	if n := len(b.Missing()); n != 3 {
-		t.Fatalf("%d missing", n)
+		t.Fatalf("%d segments are missing, want 3", n)
 	}
 	for len(b.Missing()) > 0 {
 		if b.Complete() {
-			t.Fatal("complete while something is missing")
+			t.Fatal("Complete = true while segments are missing")
 		}
 		must(t, fetchSegment(a, b, b.Missing()[0]))
 	}
 	if !b.Complete() {
-		t.Fatal("not complete while nothing is missing")
+		t.Fatal("Complete = false although no segments are missing")
 	}
 	m.assertMatches(t, b)
 }
@@ -124,7 +124,7 @@ func TestReindexMarksCorruptSegmentMissing(t *testing.T) {
 	disk.Corrupt(segmentPath(toFetch[0]), 30, 4)
 	assertErrorIs(t, fetchSegment(a, b, toFetch[len(toFetch)-1]), ErrCorrupt)
 	if missing := b.Missing(); len(missing) != 1 || missing[0].No != toFetch[0].No {
-		t.Fatalf("missing %+v", missing)
+		t.Fatalf("missing = %+v, want only the corrupt segment", missing)
 	}
 	must(t, fetchSegment(a, b, b.Missing()[0]))
 	m.assertMatches(t, b)
@@ -170,7 +170,7 @@ func TestReindexRecoversFromReadError(t *testing.T) {
 		}
 	}
 	if len(b.Missing()) > 0 || b.Complete() {
-		t.Fatalf("missing %+v, complete %t", b.Missing(), b.Complete())
+		t.Fatalf("missing = %+v, complete = %t; want none missing and not complete", b.Missing(), b.Complete())
 	}
 	must(t, b.Reindex())
 	m.assertMatches(t, b)
@@ -195,7 +195,7 @@ func TestRestoreKeepsSegmentsUnknownToPeer(t *testing.T) {
 	must(t, a.Sync(a.Manifest()))
 	must(t, a.Restore(roundTripManifest(t, b.Manifest())))
 	if missing := a.Missing(); len(missing) > 0 {
-		t.Fatalf("missing %+v", missing)
+		t.Fatalf("missing = %+v, want none", missing)
 	}
 	m.assertMatches(t, a)
 }
@@ -232,7 +232,7 @@ func TestVerifyMarksDamagedSegmentMissing(t *testing.T) {
 	assertErrorIs(t, a.Verify(damaged.No), ErrCorrupt)
 	must(t, a.Verify(damaged.No+1))
 	if missing := a.Missing(); len(missing) != 1 || !missing[0].isSameGeneration(damaged) {
-		t.Fatalf("missing %+v", missing)
+		t.Fatalf("missing = %+v, want only the damaged segment", missing)
 	}
 	must(t, fetchSegment(b, a, a.Missing()[0]))
 	m.assertMatches(t, a)
@@ -249,7 +249,7 @@ func TestRestoreKeepsMatchingSegments(t *testing.T) {
 	must(t, b.Restore(roundTripManifest(t, a.Manifest())))
 	missing := b.Missing()
 	if len(missing) != 3 || missing[0].No != 3 {
-		t.Fatalf("missing %+v", missing)
+		t.Fatalf("missing = %+v, want 3 segments starting at number 3", missing)
 	}
 	for _, info := range missing {
 		must(t, fetchSegment(a, b, info))

@@ -21,7 +21,7 @@ func TestRestoreDuringSync(t *testing.T) {
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			if err := s.Sync(ownManifest); err != nil && !errors.Is(err, ErrStale) {
-				t.Errorf("sync beside a restore: %v", err)
+				t.Errorf("Sync during Restore = %v, want nil or ErrStale", err)
 			}
 		})
 		must(t, s.Restore(peerManifest))

@@ -32,14 +32,14 @@ func TestCompactionKeepsStoreSmall(t *testing.T) {
 				break
 			}
 			if n > 50 {
-				t.Fatalf("compaction without end: %d to %d, %+v", from, to, s.Usage())
+				t.Fatalf("compaction does not converge: segments %d to %d, usage %+v", from, to, s.Usage())
 			}
 			before := s.Usage().Segments
 			must(t, s.Compact(from, to))
 			seg := s.segs.find(from)
 			rewritten += seg.Bytes
 			if s.Usage().Segments > before {
-				t.Fatal("more segments than before")
+				t.Fatal("compaction increased the number of segments")
 			}
 		}
 		must(t, s.DeleteObsoleteSegments(s.Manifest()))
@@ -52,7 +52,7 @@ func TestCompactionKeepsStoreSmall(t *testing.T) {
 		}
 	}
 	if rewritten > 3*written {
-		t.Errorf("%d bytes moved for %d written", rewritten, written)
+		t.Errorf("compaction rewrote %d bytes for %d written, want at most 3 times as many", rewritten, written)
 	}
 	t.Logf("%d bytes moved for %d written; %+v", rewritten, written, s.Usage())
 }
@@ -71,7 +71,7 @@ func TestCompactSkipsReadingDeadSegments(t *testing.T) {
 	}
 	from, to, ok := s.NextCompaction()
 	if !ok || from != 1 || to < 49 || to > 52 {
-		t.Fatalf("%d to %d, %v", from, to, ok)
+		t.Fatalf("NextCompaction = %d, %d, %v, want a range from 1 to between 49 and 52", from, to, ok)
 	}
 	must(t, s.Compact(from, to))
 	must(t, s.CompactionErr())
@@ -87,11 +87,12 @@ func TestCompactSkipsReadingDeadSegments(t *testing.T) {
 			}
 		}
 		if read > 2 || steps > 9 {
-			t.Fatalf("%d to %d: %d segments are read after %d steps", from, to, read, steps)
+			t.Fatalf("compacting %d to %d reads %d segments after %d steps, want at most 2 and 9",
+				from, to, read, steps)
 		}
 		must(t, s.Compact(from, to))
 	}
 	if usage := s.Usage(); usage.Total > 2*usage.Live+2*testOpts.SegmentBytes {
-		t.Errorf("%+v", usage)
+		t.Errorf("usage = %+v, want a total of at most twice the live bytes plus 2 segments", usage)
 	}
 }

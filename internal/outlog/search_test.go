@@ -95,7 +95,7 @@ func TestSearchMatchesModel(t *testing.T) {
 		slices.Sort(got)
 		slices.Sort(want)
 		if !slices.Equal(got, want) {
-			t.Fatalf("%q: found\n%q, stored are\n%q", text, got, want)
+			t.Fatalf("%q: found\n%q, want\n%q", text, got, want)
 		}
 	})
 }
@@ -114,7 +114,7 @@ func TestSearchFindsLongLineOnce(t *testing.T) {
 	}
 	got := mustSearch(t, s, SearchQuery{Lines: substringMatcher("needle")})
 	if len(got) != 1 || len(got[0]) > maxLineLen+lineOverlap {
-		t.Errorf("%d lines", len(got))
+		t.Errorf("found %d lines, want 1 of at most maxLineLen+lineOverlap bytes", len(got))
 	}
 }
 
@@ -131,7 +131,7 @@ func TestSearchStartsAtNewestSegment(t *testing.T) {
 		Lines: substringMatcher("line"), Next: func() bool { segments++; return segments < 3 },
 	})
 	if len(got) != 3 || !strings.HasPrefix(got[0], "20/0") || !strings.HasPrefix(got[2], "18/0") {
-		t.Errorf("%q", got)
+		t.Errorf("found %q, want 3 lines, from run 20 down to run 18", got)
 	}
 	got = mustSearch(t, s, SearchQuery{
 		Lines:   substringMatcher("line"),
@@ -139,7 +139,7 @@ func TestSearchStartsAtNewestSegment(t *testing.T) {
 		Segment: func(from, to uint64) bool { return from <= 7 && 7 <= to },
 	})
 	if len(got) != 1 {
-		t.Errorf("%q", got)
+		t.Errorf("found %q, want only the line of run 7", got)
 	}
 }
 
@@ -165,7 +165,7 @@ func TestSearchDuringCompactionAndRestore(t *testing.T) {
 		return true
 	}})
 	if len(got) != 20 {
-		t.Errorf("%d lines: %q", len(got), got)
+		t.Errorf("found %d lines, want 20: %q", len(got), got)
 	}
 	m := s.Manifest()
 	must(t, s.Sync(m))
@@ -175,12 +175,12 @@ func TestSearchDuringCompactionAndRestore(t *testing.T) {
 		Next:  func() bool { must(t, s.Restore(m)); return true },
 	}
 	if _, err := s.Search(t.Context(), &q); !errors.Is(err, ErrStale) {
-		t.Errorf("after a Restore: %v", err)
+		t.Errorf("Search after Restore = %v, want ErrStale", err)
 	}
 	canceledCtx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := s.Search(canceledCtx, &q); !errors.Is(err, context.Canceled) {
-		t.Errorf("after its end: %v", err)
+		t.Errorf("Search with a canceled context = %v, want context.Canceled", err)
 	}
 }
 

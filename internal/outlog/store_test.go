@@ -55,13 +55,13 @@ func TestStoreRejectsInvalidArguments(t *testing.T) {
 	n, err := s.ReadAt(k, p, 0)
 	must(t, err)
 	if n != MaxData || p[n-1] != 1 {
-		t.Errorf("%d bytes read of the largest frame", n)
+		t.Errorf("read %d bytes of the largest frame, want MaxData with the last byte intact", n)
 	}
 	if _, err := s.ReadAt(k, p, MaxData); !errors.Is(err, io.EOF) {
-		t.Errorf("read at the end: %v", err)
+		t.Errorf("read at the end = %v, want EOF", err)
 	}
 	if _, err := s.ReadAt(k, p, -1); err == nil {
-		t.Error("read at a negative offset")
+		t.Error("a read at a negative offset succeeded")
 	}
 }
 
@@ -75,7 +75,7 @@ func TestFramesStopsWhenYieldReturnsFalse(t *testing.T) {
 		return len(got) < 2
 	}))
 	if !slices.Equal(got, []uint64{3, 4}) {
-		t.Errorf("frames %v", got)
+		t.Errorf("frames = %v, want [3 4]", got)
 	}
 }
 
@@ -115,7 +115,7 @@ func TestOpenRejectsDamagedSegments(t *testing.T) {
 			foreign.Origin = "b"
 			b := mustOpen(t, disk, testDir, foreign, &m)
 			if len(b.Missing()) != 1 {
-				t.Errorf("of another's manifest %d segments are missing, want 1", len(b.Missing()))
+				t.Errorf("%d segments are missing with another node's manifest, want 1", len(b.Missing()))
 			}
 		})
 	}
@@ -162,13 +162,13 @@ func TestReadDetectsBitFlips(t *testing.T) {
 				t.Fatalf("byte %d: %v", off, err)
 			}
 			if !bytes.Equal(got, want[k][:len(got)]) || (err == nil && len(got) != len(want[k])) {
-				t.Fatalf("byte %d: wrong bytes of %v", off, k)
+				t.Fatalf("byte %d flipped: read wrong or incomplete data for %v", off, k)
 			}
 		}
 		disk.Corrupt(segmentPath(seg), off, 1<<(off%8))
 	}
 	if caught < int(seg.Bytes-magicLen) {
-		t.Errorf("%d flips caught of %d bytes", caught, seg.Bytes)
+		t.Errorf("detected %d bit flips in %d bytes, want all after the magic number", caught, seg.Bytes)
 	}
 }
 
@@ -186,17 +186,17 @@ func TestCompactKeepsCorruptSegment(t *testing.T) {
 	}
 	must(t, s.Compact(1, 1))
 	if s.Manifest().Segments[0].Gen != 0 {
-		t.Error("compacted")
+		t.Error("the corrupt segment was compacted")
 	}
 	assertErrorIs(t, s.CompactionErr(), ErrCorrupt)
 	if from, to, ok := s.NextCompaction(); ok {
-		t.Errorf("proposed again: %d to %d", from, to)
+		t.Errorf("compaction of segments %d to %d was proposed again", from, to)
 	}
 	got := make([]byte, 60)
 	_, err := s.ReadAt(Key{1, 2}, got, 0)
 	must(t, err)
 	if !bytes.Equal(got, m[Key{1, 2}][0].Data) {
-		t.Error("wrong bytes")
+		t.Error("the intact key's output changed")
 	}
 }
 
@@ -284,7 +284,7 @@ func TestRetiredFilesRemainUntilRelease(t *testing.T) {
 	must(t, s.Sync(fresh))
 	must(t, s.DeleteObsoleteSegments(fresh))
 	if u := s.Usage(); u.Retired != 0 {
-		t.Errorf("usage %+v", u)
+		t.Errorf("usage = %+v, want Retired = 0", u)
 	}
 	var names []string
 	entries, err := os.ReadDir(root)
@@ -316,7 +316,7 @@ func TestOpenKeepsUnrelatedFiles(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := os.Stat(filepath.Join(root, "0000000099.0000.seg")); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("a stray segment: %v", err)
+		t.Errorf("Stat of a stray segment = %v, want it deleted", err)
 	}
 }
 
@@ -352,7 +352,7 @@ func TestSegmentFilesAreDeterministic(t *testing.T) {
 	}
 	x, y := runAndDigest(a, false), runAndDigest(b, true)
 	if len(x) < 10 || !maps.Equal(x, y) {
-		t.Errorf("files differ: %v, %v", x, y)
+		t.Errorf("want at least 10 identical files, got %v and %v", x, y)
 	}
 }
 
@@ -363,7 +363,7 @@ func TestStoreLimitsOpenFiles(t *testing.T) {
 	s.files.mu.Lock()
 	defer s.files.mu.Unlock()
 	if n := len(s.files.open); n > 5 {
-		t.Errorf("%d files open", n)
+		t.Errorf("%d files are open, want at most 5", n)
 	}
 }
 
@@ -419,7 +419,7 @@ func TestConcurrentReadersAndWriter(t *testing.T) {
 	readers.Wait()
 	for k := range uint32(keys) {
 		if st, _ := s.Stat(Key{1, k}); st.LastSeq != frames || st.Stored != frames*stampLen {
-			t.Errorf("key %d: %+v", k, st)
+			t.Errorf("key %d: stat = %+v, want all frames stored", k, st)
 		}
 	}
 }
@@ -439,26 +439,26 @@ func assertStampedReads(t *testing.T, s *Store, k Key, p []byte) {
 	off := rand.Int64N(int64(st.Stored)/stampLen+1) * stampLen
 	n, err := s.ReadAt(k, p, off)
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, ErrNoOutput) {
-		t.Errorf("%v at %d: %v", k, off, err)
+		t.Errorf("read %v at %d: %v", k, off, err)
 		return
 	}
 	for i := 0; i+stampLen <= n; i += stampLen {
 		want := stampedFrame(uint64(off+int64(i))/stampLen + 1).Data
 		if !bytes.Equal(p[i:i+stampLen], want) {
-			t.Errorf("%v at %d: %q", k, off+int64(i), p[i:i+stampLen])
+			t.Errorf("%v at %d: read the wrong stamp %q", k, off+int64(i), p[i:i+stampLen])
 			return
 		}
 	}
 	last := uint64(0)
 	err = s.Frames(k, 5, func(f Frame) bool {
 		if f.Seq < 5 || (last > 0 && f.Seq != last+1) {
-			t.Errorf("%v: frame %d after %d", k, f.Seq, last)
+			t.Errorf("%v: frame %d after %d, want consecutive frames from 5 on", k, f.Seq, last)
 		}
 		last = f.Seq
 		return f.Seq < 50
 	})
 	if err != nil && !errors.Is(err, ErrNoOutput) {
-		t.Errorf("%v: %v", k, err)
+		t.Errorf("read frames of %v: %v", k, err)
 	}
 }
 

@@ -18,7 +18,7 @@ func TestLine(t *testing.T) {
 		{"0123456789a", 11, "0123456789a"},
 	} {
 		if got := SingleLine(test.text, test.maxBytes); got != test.want {
-			t.Errorf("%q gives %q, want %q", test.text, got, test.want)
+			t.Errorf("SingleLine(%q) = %q, want %q", test.text, got, test.want)
 		}
 	}
 }

@@ -16,24 +16,24 @@ func TestRateLimiterBurstAndRefill(t *testing.T) {
 			return n
 		}
 		if got := drain("a"); got != 3 {
-			t.Fatalf("a burst of %d, want 3", got)
+			t.Fatalf("burst = %d, want 3", got)
 		}
 		if got := drain("b"); got != 3 {
-			t.Fatalf("another one's burst is %d", got)
+			t.Fatalf("burst of another key = %d, want 3", got)
 		}
 		if wait := limiter.Take("a"); wait != time.Second {
 			t.Fatalf("wait %s, want 1s", wait)
 		}
 		time.Sleep(time.Second)
 		if got := drain("a"); got != 1 {
-			t.Fatalf("%d after a second, want 1", got)
+			t.Fatalf("tokens after a second = %d, want 1", got)
 		}
 		time.Sleep(time.Hour)
 		if got := drain("a"); got != 3 {
-			t.Fatalf("%d after an hour, want 3", got)
+			t.Fatalf("tokens after an hour = %d, want 3", got)
 		}
 		if limiter.Delay("c") != 0 || limiter.Delay("a") == 0 || drain("c") != 3 {
-			t.Fatal("looking takes something")
+			t.Fatal("Delay returned the wrong value or consumed a token")
 		}
 	})
 }
@@ -43,19 +43,19 @@ func TestRateLimiterSpendsSeveralTokens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limiter := New[int](time.Second, 10)
 		if got := limiter.Available(1); got != 10 {
-			t.Fatalf("room for %d, want 10", got)
+			t.Fatalf("Available = %d, want 10", got)
 		}
 		limiter.Spend(1, 4)
 		if got := limiter.Available(1); got != 6 || limiter.Available(2) != 10 {
-			t.Fatalf("room for %d after 4 of 10, want 6", got)
+			t.Fatalf("Available = %d after spending 4 of 10, want 6, and 10 for another key", got)
 		}
 		time.Sleep(1500 * time.Millisecond)
 		if got := limiter.Available(1); got != 7 {
-			t.Fatalf("room for %d after 1.5 s, want 7", got)
+			t.Fatalf("Available = %d after 1.5 s, want 7", got)
 		}
 		limiter.Spend(1, 100) // overdraws the bucket, which delays later events
 		if got := limiter.Available(1); got > 0 || limiter.Take(1) == 0 {
-			t.Fatalf("room for %d while in debt", got)
+			t.Fatalf("Available = %d while in debt, want none and Take to wait", got)
 		}
 	})
 }
@@ -70,10 +70,10 @@ func TestRateLimiterForgetsIdleKeys(t *testing.T) {
 		}
 	}
 	if n := len(limiter.current) + len(limiter.previous); n > 2*maxKeysPerGeneration {
-		t.Errorf("%d are remembered", n)
+		t.Errorf("%d keys are tracked, want at most 2*maxKeysPerGeneration", n)
 	}
 	if limiter.Delay(0) == 0 {
-		t.Error("one that came all the time was forgotten")
+		t.Error("a continuously active key was evicted")
 	}
 }
 
@@ -86,7 +86,7 @@ func TestLogLimiterCountsSuppressedLines(t *testing.T) {
 			}
 		}
 		if suppressed, ok := l.Allow("b"); written != 20 || !ok || suppressed != 980 {
-			t.Fatalf("%d lines; then %d were missing: %t", written, suppressed, ok)
+			t.Fatalf("%d lines written, %d suppressed, next allowed = %t; want 20, 980, true", written, suppressed, ok)
 		}
 	})
 }

@@ -13,10 +13,10 @@ func TestFor(t *testing.T) {
 		defer cancel()
 		start := time.Now()
 		if !For(ctx, time.Second) || time.Since(start) != time.Second {
-			t.Errorf("a pause that was not disturbed took %s", time.Since(start))
+			t.Errorf("uninterrupted For took %s, want true after 1s", time.Since(start))
 		}
 		if For(ctx, time.Hour) || time.Since(start) != time.Minute {
-			t.Errorf("the context ended after a minute, the pause after %s", time.Since(start))
+			t.Errorf("interrupted For took %s, want false after 1m", time.Since(start))
 		}
 	})
 }

@@ -19,7 +19,7 @@ func mustOpen(t *testing.T) *File {
 		t.Fatal(err)
 	}
 	if remaining, _ := os.ReadDir(dir); len(remaining) > 0 {
-		t.Fatalf("the file has a name: %v", remaining)
+		t.Fatalf("the file was not unlinked: %v", remaining)
 	}
 	return spill
 }
@@ -33,7 +33,7 @@ func TestReadItemsFromFileAndHeap(t *testing.T) {
 		data[0] = 'x'
 		if got := string(first.Bytes()) +
 			string(second.ReadRange(9995, 9998, RangeChecksum([]byte("567")))); got != "0123456789567" {
-			t.Errorf("%s: %q", name, got)
+			t.Errorf("%s: read %q, want \"0123456789567\"", name, got)
 		}
 	}
 }
@@ -46,7 +46,7 @@ func TestPutReusesSlotOfUnreachableItem(t *testing.T) {
 	waitForFreeSlots(t, spill, 1)
 	spill.Put(make([]byte, 4990))
 	if spill.end != end || bytes.Count(kept.Bytes(), []byte("k")) != 5000 {
-		t.Errorf("the file grew from %d to %d bytes, or the item that is kept has changed", end, spill.end)
+		t.Errorf("file size was %d and is %d, want the slot reused and the kept item intact", end, spill.end)
 	}
 }
 
@@ -60,7 +60,7 @@ func TestReadPanicsOnCorruptedData(t *testing.T) {
 		func() {
 			defer func() {
 				if got := fmt.Sprint(recover()); !strings.Contains(got, "wrong checksum") {
-					t.Errorf("%s: %s", name, got)
+					t.Errorf("%s: panic = %s, want \"wrong checksum\"", name, got)
 				}
 			}()
 			read()
@@ -73,11 +73,13 @@ func TestPutUsesHeapWhileDiskIsFull(t *testing.T) {
 	spill.FreeSpace = func() uint64 { return freeSpace }
 	data := bytes.Repeat([]byte("x"), 10_000)
 	if item := spill.Put(data); spill.end != 0 || !bytes.Equal(item.Bytes(), data) {
-		t.Errorf("without room: the file has %d bytes, the item %d", spill.end, len(item.Bytes()))
+		t.Errorf("disk full: the file has %d bytes, the item %d; want an empty file and an intact item",
+			spill.end, len(item.Bytes()))
 	}
 	freeSpace++
 	if item := spill.Put(data); item.heap != nil || !bytes.Equal(item.Bytes(), data) {
-		t.Errorf("with room: %d of %d bytes are in the heap", len(item.heap), len(item.Bytes()))
+		t.Errorf("disk not full: %d of %d bytes are on the heap, want none and an intact item",
+			len(item.heap), len(item.Bytes()))
 	}
 }
 
@@ -103,7 +105,7 @@ func TestUnreachableItemsReturnDiskSpace(t *testing.T) {
 			}
 			waitForFreeSlots(t, spill, count-count/keepEvery)
 			if remaining := spill.DiskUsage(); remaining >= full/10 {
-				t.Errorf("%d of %d bytes are still allocated", remaining, full)
+				t.Errorf("%d of %d bytes are still allocated, want less than a tenth", remaining, full)
 			}
 			for i := 1; i < count; i += keepEvery {
 				if reused := spill.Put(content(i + 1)); !bytes.Equal(reused.Bytes(), content(i+1)) {

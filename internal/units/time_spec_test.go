@@ -41,14 +41,14 @@ func TestParseAndResolveTimeRange(t *testing.T) {
 		gotEnd := end.In(zurich).Format("2006-01-02 15:04")
 		isEndWrong := gotEnd != test.end && test.begin != test.end
 		if gotBegin != test.begin || isEndWrong {
-			t.Errorf("%+v: %s to %s", test, gotBegin, gotEnd)
+			t.Errorf("case %+v: got the wrong range, %s to %s", test, gotBegin, gotEnd)
 		}
 	}
 	for _, text := range []string{
 		"", "soon", "25:00", "22", "2026-13-01", "22:00 Mars/Olympus", "someday 22:00", "2027-03-28 02:30",
 	} {
 		if m, err := ParseTimeSpec(text, time.Now(), zurich); err == nil {
-			t.Errorf("%q: %+v", text, m)
+			t.Errorf("ParseTimeSpec(%q) = %+v, want an error", text, m)
 		}
 	}
 }

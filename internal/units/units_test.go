@@ -61,7 +61,8 @@ func TestFormatDuration(t *testing.T) {
 			t.Errorf("%s: %s, %v; want %s", text, got, err, want)
 		}
 		if parsed, err := ParseDuration(FormatDuration(d)); err != nil || parsed != d {
-			t.Errorf("%s is shown as %s, which is %v, %v", text, FormatDuration(d), parsed, err)
+			t.Errorf("%s is formatted as %s, which parses as %v, %v; want the original duration",
+				text, FormatDuration(d), parsed, err)
 		}
 	}
 	for d, want := range map[time.Duration]string{
@@ -76,7 +77,7 @@ func TestFormatDuration(t *testing.T) {
 		-time.Second:                      "0",
 	} {
 		if got := FormatRoundedDuration(d); got != want {
-			t.Errorf("%v is shown as %s, want %s", d, got, want)
+			t.Errorf("FormatRoundedDuration(%v) = %s, want %s", d, got, want)
 		}
 	}
 }
@@ -84,7 +85,7 @@ func TestFormatDuration(t *testing.T) {
 func TestCount(t *testing.T) {
 	for n, want := range map[int]string{0: "0 runs", 1: "1 run", 2: "2 runs"} {
 		if got := FormatCount(n, "run"); got != want {
-			t.Errorf("%d: %q", n, got)
+			t.Errorf("FormatCount(%d) returned the wrong text %q", n, got)
 		}
 	}
 }

@@ -15,7 +15,7 @@ func FuzzFrame(f *testing.F) {
 		frame, err := ParseFrame(b)
 		if err != nil {
 			if !errors.Is(err, ErrMalformed) {
-				t.Fatalf("error without sentinel: %v", err)
+				t.Fatalf("error = %v, want ErrMalformed", err)
 			}
 			return
 		}
@@ -23,7 +23,7 @@ func FuzzFrame(f *testing.F) {
 		if err != nil || reparsed.Seq != frame.Seq || reparsed.Run != frame.Run ||
 			reparsed.AtMillis != frame.AtMillis || reparsed.Skipped != frame.Skipped ||
 			reparsed.Covers != frame.Covers || !bytes.Equal(reparsed.Data, frame.Data) {
-			t.Fatalf("not the same after a round trip: %+v, %+v, %v", frame, reparsed, err)
+			t.Fatalf("a round trip changed %+v to %+v (error %v)", frame, reparsed, err)
 		}
 	})
 }
@@ -35,12 +35,12 @@ func FuzzMessage(f *testing.F) {
 		m, err := Decode(b)
 		if err != nil {
 			if !errors.Is(err, ErrMalformed) {
-				t.Fatalf("error without sentinel: %v", err)
+				t.Fatalf("error = %v, want ErrMalformed", err)
 			}
 			return
 		}
 		if _, err := Encode(m); err != nil {
-			t.Fatalf("encode what was decoded: %v", err)
+			t.Fatalf("re-encode the decoded message: %v", err)
 		}
 	})
 }
@@ -65,7 +65,7 @@ func TestTranscriptSeparatesParts(t *testing.T) {
 	a := HandshakeTranscript("ab", "c", "m", nil, nil, nil)
 	b := HandshakeTranscript("a", "bc", "m", nil, nil, nil)
 	if bytes.Equal(a, b) {
-		t.Fatal("two different tuples have one transcript")
+		t.Fatal("two different tuples have the same transcript")
 	}
 }
 
@@ -73,7 +73,7 @@ func TestKeyFileNameEscapesPaths(t *testing.T) {
 	for _, machine := range []string{"", ".", "..", "../../etc/passwd", "a/b", "a\x00b", `a\b`} {
 		name := KeyFileName(machine)
 		if filepath.Base(name) != name || filepath.Dir(filepath.Join("d", name)) != "d" {
-			t.Errorf("%q gives %q", machine, name)
+			t.Errorf("key file name for %q = %q, want a single path element", machine, name)
 		}
 	}
 }

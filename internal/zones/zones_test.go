@@ -39,7 +39,7 @@ func TestLoadIgnoresHostDatabase(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := at.In(loc).Format("15:04 MST"); got != want {
-			t.Errorf("by %s zones noon UTC is %s in Zurich, want %s", source, got, want)
+			t.Errorf("with %s zones, noon UTC in Zurich = %s, want %s", source, got, want)
 		}
 	}
 }
@@ -47,17 +47,17 @@ func TestLoadIgnoresHostDatabase(t *testing.T) {
 func TestLoad(t *testing.T) {
 	for _, name := range []string{"", "UTC"} {
 		if loc, err := Load(name); err != nil || loc != time.UTC {
-			t.Errorf("%q: %v, %v", name, loc, err)
+			t.Errorf("Load(%q) = %v, %v, want UTC", name, loc, err)
 		}
 	}
 	for _, name := range []string{
 		"Local", "Europe", "europe/zurich", "Europe/Zurich/", "../Europe/Zurich", "/etc/localtime", "Mars/Olympus",
 	} {
 		if loc, err := Load(name); err == nil {
-			t.Errorf("%q: %v", name, loc)
+			t.Errorf("Load(%q) = %v, want an error", name, loc)
 		}
 	}
 	if !regexp.MustCompile(`^20\d\d[a-z]$`).MatchString(Version()) {
-		t.Errorf("version %q", Version())
+		t.Errorf("Version = %q, want a release name like 2025a", Version())
 	}
 }

@@ -21,12 +21,12 @@ func TestFindWrapperNextToExecutable(t *testing.T) {
 	defer os.Remove(sibling)
 	for _, standardPath := range []string{saltpeter.WrapperPath, saltpeter.PackagedWrapperPath} {
 		if found := findWrapper(standardPath); found == "" {
-			t.Errorf("%s: nothing", standardPath)
+			t.Errorf("findWrapper(%s) found no wrapper", standardPath)
 		} else if _, err := os.Stat(found); err != nil {
 			t.Error(err)
 		}
 	}
 	if found := findWrapper("/opt/none/sp_wrapper"); found != "/opt/none/sp_wrapper" {
-		t.Errorf("a job's own path became %s", found)
+		t.Errorf("findWrapper changed a custom path to %s", found)
 	}
 }

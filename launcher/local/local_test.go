@@ -63,7 +63,7 @@ func TestResolveRejectsInvalidTargets(t *testing.T) {
 		l := New(Options{Machines: func() []string { return nil }})
 		_, err := l.Resolve(context.Background(), saltpeter.Job{Targets: []string{expr}, TargetType: kind}, nil, false)
 		if saltpeter.CodeOf(err) != saltpeter.CodeInvalid {
-			t.Errorf("%s %q: got %v", kind, expr, err)
+			t.Errorf("%s %q: error = %v, want CodeInvalid", kind, expr, err)
 		}
 	}
 }
@@ -93,7 +93,7 @@ func TestPublishStartsOneWrapperPerMachine(t *testing.T) {
 	args, err := os.ReadFile(base + "/args")
 	const wantArgs = "--machine b/c --cluster c --urls wss://h:1 --token tok --pin pin --window 1m0s"
 	if err != nil || strings.Count(string(args), "\n") != 4 || !strings.Contains(string(args), wantArgs) {
-		t.Fatalf("%v %s", err, args)
+		t.Fatalf("error %v, recorded arguments %s; want 4 lines including the expected arguments", err, args)
 	}
 	if _, err := os.Stat(KeysDir(base, "c") + "/b%2Fc.pub.pem"); err != nil {
 		t.Fatal(err)
@@ -101,7 +101,7 @@ func TestPublishStartsOneWrapperPerMachine(t *testing.T) {
 	launch.Machines = []string{"a", "bad"}
 	if err := l.Publish(context.Background(), launch, job, time.Minute); err == nil ||
 		!strings.Contains(err.Error(), "bad") || !strings.Contains(err.Error(), "broken") {
-		t.Fatalf("a wrapper that fails: %v", err)
+		t.Fatalf("Publish with a failing wrapper = %v, want an error with \"bad\" and \"broken\"", err)
 	}
 }
 
@@ -138,11 +138,11 @@ func TestPublishLimitsConcurrentStarts(t *testing.T) {
 	seen := strings.Fields(string(counts))
 	for _, n := range seen {
 		if n, err := strconv.Atoi(n); err != nil || n > maxConcurrentStarts {
-			t.Errorf("%d at a time, %v", n, err)
+			t.Errorf("%d concurrent starts (error %v), want at most maxConcurrentStarts", n, err)
 		}
 	}
 	if len(seen) != launches {
-		t.Errorf("%d of %d started", len(seen), launches)
+		t.Errorf("%d wrappers started, want %d", len(seen), launches)
 	}
 }
 
@@ -168,20 +168,20 @@ func TestPrepareMachineRepairsKeyPair(t *testing.T) {
 			t.Fatal(err)
 		}
 		if m, err = l.prepareMachine(1, "m"); err != nil {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("%s: prepareMachine: %v", name, err)
 		}
 		key, err := loadOrCreateKey(m.keyFile)
 		if err != nil {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("%s: load the private key: %v", name, err)
 		}
 		text, err := os.ReadFile(public)
 		if err != nil {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("%s: read the public key: %v", name, err)
 		}
 		block, _ := pem.Decode(text)
 		published, err := x509.ParsePKIXPublicKey(block.Bytes)
 		if err != nil || !key.Public().(ed25519.PublicKey).Equal(published) {
-			t.Errorf("%s: the key shown is not the machine's, %v", name, err)
+			t.Errorf("%s: the published key does not match the private key (error %v)", name, err)
 		}
 	}
 }
@@ -217,16 +217,17 @@ func TestPublishReportsUnusableBinary(t *testing.T) {
 		err := l.Publish(t.Context(), launch, &saltpeter.Job{WrapperPath: path}, time.Minute)
 		unstarted, ok := errors.AsType[*saltpeter.UnstartedError](err)
 		if !ok || unstarted.Rest != nil || len(unstarted.Why) != 2 || !strings.Contains(unstarted.Why["a"], want) {
-			t.Errorf("%s: %v %+v", path, err, unstarted)
+			t.Errorf("%s: Publish = %v (%+v), want an UnstartedError with the reason for both machines",
+				path, err, unstarted)
 		}
 		if _, err := l.Check(t.Context(), path, "a", nil, "pin"); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("check of %s: %v", path, err)
+			t.Errorf("Check(%s) = %v, want the reason that it is unusable", path, err)
 		}
 	}
 	failingJob := &saltpeter.Job{WrapperPath: writeFile("fails", "#!/bin/sh\nexit 1\n", 0o755)}
 	err := l.Publish(t.Context(), launch, failingJob, time.Minute)
 	if err == nil || errors.As(err, new(*saltpeter.UnstartedError)) {
-		t.Errorf("one that fails may do better the next time: %v", err)
+		t.Errorf("Publish with a failing wrapper = %v, want an error other than UnstartedError", err)
 	}
 }
 
@@ -309,10 +310,11 @@ func TestPrepareMachineUsesDerivedKey(t *testing.T) {
 		}
 		got, err := loadOrCreateKey(m.keyFile)
 		if err != nil || !got.Equal(key) || m.keyFile == generated.keyFile || m.stateDir != generated.stateDir {
-			t.Errorf("launch %d: %+v, %v", launch, m, err)
+			t.Errorf("launch %d: machine = %+v, %v; want the derived key in its own file, same state dir",
+				launch, m, err)
 		}
 	}
 	if after, err := os.ReadFile(publicKeyFile); err != nil || !slices.Equal(before, after) {
-		t.Errorf("the key that is shown: %v", err)
+		t.Errorf("the published key changed (error %v)", err)
 	}
 }

@@ -36,6 +36,6 @@ func TestPublishWithholdsNodeSecrets(t *testing.T) {
 	env, err := os.ReadFile(base + "/env")
 	if text := "\n" + string(env); err != nil || strings.Contains(text, "\nSALT_PASSWORD=") ||
 		strings.Contains(text, "\nSALTPETER_") || !strings.Contains(text, "\nSALT_PASSWORDS=hush\n") {
-		t.Errorf("%v %s", err, env)
+		t.Errorf("error %v, environment %s; want the node's secrets removed and SALT_PASSWORDS kept", err, env)
 	}
 }

@@ -102,7 +102,7 @@ func checkResolve(t *testing.T, s *Subject) {
 	got, err := s.Master.Resolve(s.timeoutContext(t), listExpr("zz-nobody", s.Up[0], "aa-nobody"))
 	if err != nil || !slices.Equal(got.Minions, s.Up[:1]) ||
 		!slices.Equal(got.Missing, []string{"aa-nobody", "zz-nobody"}) {
-		t.Errorf("a list of known and unknown: got %+v, %v", got, err)
+		t.Errorf("Resolve of a mixed list = %+v, %v, want one minion and two missing", got, err)
 	}
 }
 
@@ -110,12 +110,12 @@ func checkTargetWithNoMatches(t *testing.T, s *Subject) {
 	id := nextLaunchID()
 	for _, e := range []saltclient.Expression{globExpr("nobody-*"), listExpr("nobody")} {
 		if got, err := s.Master.Resolve(s.timeoutContext(t), e); err != nil || len(got.Minions) > 0 {
-			t.Errorf("resolve %v: got %+v, %v", e, got, err)
+			t.Errorf("Resolve(%v) = %+v, %v, want no minions", e, got, err)
 		}
 		s.mustPublish(t, id, e)
 	}
 	if got, err := s.Master.Returns(s.timeoutContext(t), id, s.allMinions(), outputLimit); err != nil || len(got) > 0 {
-		t.Errorf("returns: %v, %v", got, err)
+		t.Errorf("Returns = %v, %v, want none", got, err)
 	}
 	s.waitForExecutions(t, id)
 }
@@ -126,14 +126,14 @@ func checkInvalidExpression(t *testing.T, s *Subject) {
 	}, s.InvalidExpressions...)
 	for _, e := range invalid {
 		if got, err := s.Master.Resolve(s.timeoutContext(t), e); !errors.Is(err, saltclient.ErrExpression) {
-			t.Errorf("resolve %v: got %+v, %v", e, got, err)
+			t.Errorf("Resolve(%v) = %+v, %v, want ErrExpression", e, got, err)
 		}
 		fun, kwargs := s.CountedJob(1)
 		got, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{
 			ID: nextLaunchID(), Target: e, Function: fun, Kwargs: kwargs, Output: outputLimit,
 		})
 		if !errors.Is(err, saltclient.ErrExpression) {
-			t.Errorf("publish to %v: got %q, %v", e, got, err)
+			t.Errorf("Publish to %v = %q, %v, want ErrExpression", e, got, err)
 		}
 	}
 }
@@ -153,7 +153,7 @@ func checkPublish(t *testing.T, s *Subject) {
 		s.waitForExecutions(t, id, c.executing...)
 		for m, r := range s.waitForReturns(t, id, c.executing...) {
 			if r.Code != 0 || !r.Success || r.Refused != "" {
-				t.Errorf("%s returned %+v", m, r)
+				t.Errorf("%s returned %+v, want success", m, r)
 			}
 		}
 	}
@@ -184,7 +184,7 @@ func checkExpiredDeadline(t *testing.T, s *Subject) {
 	p.Deadline = time.Now().Add(-time.Second)
 	_, err := s.Master.Publish(s.timeoutContext(t), p)
 	if !errors.Is(err, saltclient.ErrUnreachable) {
-		t.Errorf("got %v", err)
+		t.Errorf("Publish after the deadline = %v, want ErrUnreachable", err)
 	}
 	// If the expired job had been published, it would run before this one.
 	s.mustPublish(t, later, listExpr(s.Up[0]), s.Up[0])
@@ -194,7 +194,7 @@ func checkExpiredDeadline(t *testing.T, s *Subject) {
 	p = &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit}
 	p.Deadline = time.Now().Add(s.Timeout)
 	if _, err := s.Master.Publish(s.timeoutContext(t), p); err != nil {
-		t.Errorf("in time: %v", err)
+		t.Errorf("Publish before the deadline failed: %v", err)
 	}
 	s.waitForExecutions(t, id, s.Up[0])
 }
@@ -202,7 +202,7 @@ func checkExpiredDeadline(t *testing.T, s *Subject) {
 func checkJobReturns(t *testing.T, s *Subject) {
 	got, err := s.Master.Returns(s.timeoutContext(t), nextLaunchID(), s.allMinions(), outputLimit)
 	if err != nil || len(got) > 0 {
-		t.Errorf("of an id that was never published: %+v, %v", got, err)
+		t.Errorf("Returns of an unpublished ID = %+v, %v, want none", got, err)
 	}
 	if s.FailingJob == nil {
 		return
@@ -220,7 +220,7 @@ func checkJobReturns(t *testing.T, s *Subject) {
 	}
 	got, err = s.Master.Returns(s.timeoutContext(t), id, s.Up[1:2], outputLimit)
 	if err != nil || len(got) != 1 || got[0].Minion != s.Up[1] {
-		t.Errorf("of one minion alone: %+v, %v", got, err)
+		t.Errorf("Returns of one minion = %+v, %v, want only that minion's", got, err)
 	}
 	id = nextLaunchID()
 	p = &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: 2}
@@ -229,7 +229,7 @@ func checkJobReturns(t *testing.T, s *Subject) {
 	}
 	r := s.waitForReturns(t, id, s.Up[0])[s.Up[0]]
 	if !strings.HasPrefix(r.Stdout, "ou") || len(r.Stdout)+len(r.Stderr)+r.LeftOut != 6 {
-		t.Errorf("of more than is wanted the rest is counted: %+v", r)
+		t.Errorf("truncated return = %+v, want kept and omitted bytes to total 6", r)
 	}
 }
 
@@ -244,7 +244,7 @@ func checkRejectedJob(t *testing.T, s *Subject) {
 		t.Fatal(err)
 	}
 	if r := s.waitForReturns(t, id, s.Up[0])[s.Up[0]]; r.Refused == "" || r.Code == 0 {
-		t.Errorf("got %+v", r)
+		t.Errorf("return = %+v, want a rejection with a nonzero code", r)
 	}
 }
 
@@ -261,13 +261,13 @@ func checkPing(t *testing.T, s *Subject) {
 	start := time.Now()
 	up, err := s.ping(t, s.Timeout, append(slices.Clone(s.Up), "nobody")...)
 	if err != nil || !equalUnordered(slices.Collect(maps.Keys(up)), s.Up) {
-		t.Errorf("got %v, %v", up, err)
+		t.Errorf("Ping = %v, %v, want all running minions", up, err)
 	}
 	if time.Since(start) >= s.Timeout {
-		t.Error("it waited to the end though all had answered")
+		t.Error("Ping waited for the timeout although all minions had replied")
 	}
 	if up, err := s.ping(t, s.Timeout); err != nil || len(up) > 0 {
-		t.Errorf("nobody: got %v, %v", up, err)
+		t.Errorf("Ping of no minions = %v, %v, want an empty result", up, err)
 	}
 }
 
@@ -296,10 +296,10 @@ func checkPingDownMinion(t *testing.T, s *Subject) {
 	start := time.Now()
 	up, err := s.ping(t, timeout, s.Up[0], s.Down)
 	if err != nil || !up[s.Up[0]] || up[s.Down] {
-		t.Errorf("got %v, %v", up, err)
+		t.Errorf("Ping = %v, %v, want the running minion up and the stopped one down", up, err)
 	}
 	if elapsed := time.Since(start); elapsed < timeout || elapsed > timeout+s.Timeout {
-		t.Errorf("it took %s", elapsed)
+		t.Errorf("Ping took %s, want it to end at its timeout", elapsed)
 	}
 }
 
@@ -309,10 +309,10 @@ func checkMinionKeyLookup(t *testing.T, s *Subject) {
 		key, err := s.Master.Key(s.timeoutContext(t), m)
 		block, _ := pem.Decode(key)
 		if err != nil || block == nil || block.Type != "PUBLIC KEY" {
-			t.Errorf("%q: got %q, %v", m, key, err)
+			t.Errorf("Key(%q) = %q, %v, want a PEM public key", m, key, err)
 		}
 		if other := seen[string(key)]; other != "" {
-			t.Errorf("%q and %q have one key", m, other)
+			t.Errorf("%q and %q have the same key", m, other)
 		}
 		seen[string(key)] = m
 	}
@@ -320,7 +320,7 @@ func checkMinionKeyLookup(t *testing.T, s *Subject) {
 		"nobody", "", ".", "..", "../minions/" + s.Up[0], "./" + s.Up[0], s.Up[0] + "\x00", s.Up[0] + "/", "*",
 	} {
 		if key, err := s.Master.Key(s.timeoutContext(t), m); !errors.Is(err, saltclient.ErrNoKey) {
-			t.Errorf("%q: got %q, %v", m, key, err)
+			t.Errorf("Key(%q) = %q, %v, want ErrNoKey", m, key, err)
 		}
 	}
 }
@@ -328,10 +328,10 @@ func checkMinionKeyLookup(t *testing.T, s *Subject) {
 func checkHealth(t *testing.T, s *Subject) {
 	h, err := s.Master.Health(s.timeoutContext(t))
 	if err != nil || h.Version == "" || h.Took <= 0 || h.Minions != len(s.allMinions()) || h.Notes != "" {
-		t.Errorf("got %+v, %v", h, err)
+		t.Errorf("Health = %+v, %v, want a version, a duration, the minion count and no notes", h, err)
 	}
 	if s.Master.Name() == "" {
-		t.Error("it has no name")
+		t.Error("Name() is empty")
 	}
 }
 
@@ -399,10 +399,10 @@ func checkCanceledContext(t *testing.T, s *Subject) {
 		start := time.Now()
 		err := call(ctx)
 		if err == nil {
-			t.Errorf("%s: no error with a context that has ended", name)
+			t.Errorf("%s succeeded with a canceled context", name)
 		}
 		if elapsed := time.Since(start); elapsed > time.Second {
-			t.Errorf("%s took %s with a context that has ended", name, elapsed)
+			t.Errorf("%s took %s with a canceled context, want at most 1s", name, elapsed)
 		}
 	}
 	s.waitForExecutions(t, id)
@@ -423,10 +423,10 @@ func checkFaultRecovery(t *testing.T, s *Subject) {
 			needsMaster := name == "publish" || name == "health"
 			if needsMaster && !errors.Is(err, saltclient.ErrUnreachable) &&
 				!errors.Is(err, saltclient.ErrOutcomeUnknown) {
-				t.Errorf("%s: %s: %v", fault.Name, name, err)
+				t.Errorf("%s: %s = %v, want ErrUnreachable or ErrOutcomeUnknown", fault.Name, name, err)
 			}
 			if elapsed > timeout+2*time.Second {
-				t.Errorf("%s: %s took %s", fault.Name, name, elapsed)
+				t.Errorf("%s: %s took %s, want at most 2s past the timeout", fault.Name, name, elapsed)
 			}
 		}
 		fault.End(t)
@@ -437,7 +437,7 @@ func checkFaultRecovery(t *testing.T, s *Subject) {
 				break
 			}
 			if time.Now().After(deadline) {
-				t.Fatalf("%s: it never gets well: %v", fault.Name, err)
+				t.Fatalf("%s: the master did not recover: %v", fault.Name, err)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}

@@ -83,27 +83,27 @@ func TestFakeJobDeduplication(t *testing.T) {
 	publish(m1, 1, "a", "b")
 	publish(m2, 1, "a", "b")
 	if got := fleet.Executions(1); got["a"] != 1 || got["b"] != 1 {
-		t.Errorf("by two masters: %v", got)
+		t.Errorf("executions after publishing on two masters = %v, want one each", got)
 	}
 	if got, _ := m2.Returns(t.Context(), 1, []string{"a", "b"}, outputLimit); len(got) != 0 {
-		t.Errorf("the second master has returns: %v", got)
+		t.Errorf("returns on the second master = %v, want none", got)
 	}
 	fleet.Restart("a")
 	publish(m1, 1, "a", "b")
 	if got := fleet.Executions(1); got["a"] != 2 || got["b"] != 1 {
-		t.Errorf("after a restart: %v", got)
+		t.Errorf("executions after a restart = %v, want a twice and b once", got)
 	}
 	for i := range saltpeter.LaunchID(maxRecentJobs) {
 		publish(m1, 100+i, "b")
 	}
 	publish(m1, 1, "b")
 	if got := fleet.Executions(1); got["b"] != 2 {
-		t.Errorf("after %d other jobs: %v", maxRecentJobs, got)
+		t.Errorf("executions after %d other jobs = %v, want b twice", maxRecentJobs, got)
 	}
 	fleet.UpdateMinion("b", func(m *Minion) { m.Masters = []string{"m2"} })
 	publish(m1, 2, "b")
 	if got := fleet.Executions(2); len(got) != 0 {
-		t.Errorf("by a master that it isn't connected to: %v", got)
+		t.Errorf("executions via an unconnected master = %v, want none", got)
 	}
 }
 
@@ -122,15 +122,16 @@ func TestFakeFaults(t *testing.T) {
 		_, err := m.Publish(t.Context(), countedPublication(1, "a"))
 		if !errors.Is(err, saltclient.ErrOutcomeUnknown) || time.Since(start) != 9*time.Second ||
 			fleet.Executions(1)["a"] != 1 {
-			t.Errorf("%v after %s, %v", err, time.Since(start), fleet.Executions(1))
+			t.Errorf("err = %v after %s, executions %v, want ErrOutcomeUnknown after 9s and one execution",
+				err, time.Since(start), fleet.Executions(1))
 		}
 		if got, err := m.Publish(t.Context(), countedPublication(2, "a")); err != nil || len(got) != 1 {
-			t.Errorf("the call after: %v, %v", got, err)
+			t.Errorf("Publish after the fault = %v, %v, want one minion", got, err)
 		}
 		m.InjectFault(Fault{EmptyResponse: true})
 		if got, err := m.Publish(t.Context(), countedPublication(3, "a")); err != nil || len(got) != 0 ||
 			len(fleet.Executions(3)) != 0 {
-			t.Errorf("empty: %v, %v", got, err)
+			t.Errorf("Publish = %v, %v, want no minions and no executions", got, err)
 		}
 		m.ClearFaults()
 		fleet.UpdateMinion("a", func(m *Minion) { m.Silent = true })
@@ -139,22 +140,23 @@ func TestFakeFaults(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, _ := m.Returns(t.Context(), 4, []string{"a", "b"}, outputLimit); len(got) != 0 {
-			t.Errorf("too early: %v", got)
+			t.Errorf("returns before the delay = %v, want none", got)
 		}
 		time.Sleep(2 * time.Second)
 		if got, _ := m.Returns(t.Context(), 4, []string{"a", "b"}, outputLimit); len(got) != 1 ||
 			got[0].Minion != "b" || fleet.Executions(4)["a"] != 1 {
-			t.Errorf("got %v, %v", got, fleet.Executions(4))
+			t.Errorf("returns = %v, executions = %v, want only b's return although a executed",
+				got, fleet.Executions(4))
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		var replies []string
 		err = m.Ping(ctx, saltclient.Ping{Minions: []string{"a", "b"}}, func(m string) { replies = append(replies, m) })
 		if err != nil || len(replies) != 2 {
-			t.Errorf("ping: %v, %v", replies, err)
+			t.Errorf("Ping = %v, %v, want 2 replies", replies, err)
 		}
 		if m.CallCount("publish") != 4 || m.CallCount("ping") != 1 {
-			t.Errorf("%d publishes, %d pings", m.CallCount("publish"), m.CallCount("ping"))
+			t.Errorf("got %d publishes and %d pings, want 4 and 1", m.CallCount("publish"), m.CallCount("ping"))
 		}
 	})
 }

@@ -20,7 +20,7 @@ func TestAlertmanagerUsesOneAlertPerJob(t *testing.T) {
 	var got []alertmanagerAlert
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := json.NewDecoder(r.Body).Decode(&got); err != nil || r.URL.Path != "/api/v2/alerts" {
-			t.Errorf("%s: %v", r.URL.Path, err)
+			t.Errorf("request to %s, decode error %v, want JSON at /api/v2/alerts", r.URL.Path, err)
 		}
 	}))
 	defer server.Close()
@@ -47,25 +47,25 @@ func TestAlertmanagerUsesOneAlertPerJob(t *testing.T) {
 	}
 	if len(got) != 4 || got[0].Labels["alertname"] != "SaltpeterJobFailed" || got[0].Labels["job_name"] != "back up" ||
 		got[3].Labels["alertname"] != "SaltpeterCannotLoseANode" {
-		t.Fatalf("%+v", got)
+		t.Fatalf("alerts = %+v, want 4, from SaltpeterJobFailed to SaltpeterCannotLoseANode", got)
 	}
 	for i := range 2 {
 		if len(got[i+1].Labels) != len(got[0].Labels) || got[i+1].Labels["alertname"] != got[0].Labels["alertname"] {
-			t.Errorf("another alert: %v, %v", got[0].Labels, got[i+1].Labels)
+			t.Errorf("labels %v and %v differ, want the same alert for one job", got[0].Labels, got[i+1].Labels)
 		}
 	}
 	ends, err := time.Parse(time.RFC3339, got[2].EndsAt)
 	if err != nil || time.Until(ends) > 0 || got[2].StartsAt > got[2].EndsAt || got[0].EndsAt <= got[2].EndsAt ||
 		got[0].Annotations["command"] == "" {
-		t.Errorf("%+v", got)
+		t.Errorf("alerts = %+v, want the third resolved and the first active with a command", got)
 	}
 	if err := alertmanager.Send(t.Context(), composer.TestMessage("n", "am")); err == nil ||
 		!strings.Contains(err.Error(), "does not answer") || got[0].StartsAt == "" || got[0].StartsAt >= got[0].EndsAt {
-		t.Errorf("a test that nobody is told of: %v, %+v", err, got)
+		t.Errorf("test message: err = %v, alerts = %+v, want a connection error and a valid alert", err, got)
 	}
 	alertmanager.Addresses = alertmanager.Addresses[:1]
 	if alertmanager.Send(t.Context(), composer.compose([]sinks.Record{quorum})) == nil {
-		t.Error("nobody took it, and that is no error")
+		t.Error("Send succeeded although no Alertmanager is reachable")
 	}
 }
 
@@ -84,7 +84,7 @@ func TestChannelRepeatsActiveAlerts(t *testing.T) {
 			time.Sleep(repeatInterval / 2)
 		}
 		if len(sender.messages) != 5 {
-			t.Errorf("%d times", len(sender.messages))
+			t.Errorf("sent %d messages, want 5", len(sender.messages))
 		}
 	})
 }
@@ -164,12 +164,12 @@ func TestHeartbeatsRetryFailedRequest(t *testing.T) {
 	}
 	for _, r := range []sinks.Record{finishedEvent(1, "a", "failed"), finishedEvent(1, "c", "ok")} {
 		if h.Wants(&r.Event) {
-			t.Errorf("wants %+v", r.Event)
+			t.Errorf("Wants(%+v) = true, want false", r.Event)
 		}
 	}
 	ok := finishedEvent(5, "a", "ok")
 	if !h.Wants(&ok.Event) || !h.Wants(&late.Event) {
-		t.Error("does not want a success")
+		t.Error("Wants = false for a successful run, want true")
 	}
 	reporter := sinks.StatusReporter{Refused: func(_ uint64, text string) { t.Error(text) }}
 	if err := h.Bring(t.Context(), []sinks.Record{ok}, reporter); err != nil {
@@ -178,7 +178,7 @@ func TestHeartbeatsRetryFailedRequest(t *testing.T) {
 	status := h.Keep(t.Context(), reporter)
 	if status.Oldest != 5 || status.Again == 0 || len(calls) != 1 || !strings.HasPrefix(status.Problem, "a\t") ||
 		!strings.Contains(status.Problem, " returned HTTP 502") {
-		t.Errorf("after a failure: %+v, %v", status, calls)
+		t.Errorf("status = %+v, calls = %v, want one call, a 502 problem and a retry of event 5", status, calls)
 	}
 	fail = false
 	h.pending["a"].nextAttempt = time.Time{} // make the retry due now
@@ -188,7 +188,7 @@ func TestHeartbeatsRetryFailedRequest(t *testing.T) {
 	slices.Sort(calls)
 	if status := h.Keep(t.Context(), reporter); status != (sinks.WorkStatus{}) ||
 		!slices.Equal(calls, []string{"GET/a", "GET/a", "GET/b"}) {
-		t.Errorf("%+v, %v", status, calls)
+		t.Errorf("status = %+v, calls = %v, want an empty status, a retried and b called once", status, calls)
 	}
 }
 
@@ -210,7 +210,7 @@ func TestHeartbeatsDetectRejectionInBody(t *testing.T) {
 		},
 	}
 	if status := h.Keep(t.Context(), sinks.StatusReporter{}); status.Problem != "backup\twhat the last leader knew" {
-		t.Errorf("a new leader: %+v", status)
+		t.Errorf("new leader's status = %+v, want the previous leader's problem", status)
 	}
 	for text, want := range map[string]string{
 		"OK (not found)":                         "not found",
@@ -231,7 +231,7 @@ func TestHeartbeatsDetectRejectionInBody(t *testing.T) {
 			want = "backup\t" + host + " responded: " + want
 		}
 		if status := h.Keep(t.Context(), sinks.StatusReporter{}); status.Problem != want {
-			t.Errorf("%q: %q, want %q", text, status.Problem, want)
+			t.Errorf("body %q: problem = %q, want %q", text, status.Problem, want)
 		}
 	}
 	response = "OK (not found)"
@@ -241,6 +241,6 @@ func TestHeartbeatsDetectRejectionInBody(t *testing.T) {
 	}
 	address += "/right"
 	if status := h.Keep(t.Context(), sinks.StatusReporter{}); status.Problem != "" {
-		t.Errorf("the address was changed: %+v", status)
+		t.Errorf("status after the address changed = %+v, want no problem", status)
 	}
 }

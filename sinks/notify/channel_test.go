@@ -108,7 +108,7 @@ spctl why 'back up'`
 		{alertEvent(2, saltpeter.AlertMissed, false), "back up was not started at 00:00 UTC, and 3 times after that"},
 	} {
 		if m := c.compose([]sinks.Record{test.record}); m.Title != test.title {
-			t.Errorf("%q, want %q", m.Title, test.title)
+			t.Errorf("title = %q, want %q", m.Title, test.title)
 		}
 	}
 	records := []sinks.Record{
@@ -117,7 +117,7 @@ spctl why 'back up'`
 	}
 	if recovered := c.compose(records); recovered.Title != "back up is ok again, after 1h30m" ||
 		recovered.State != "ok" || len(recovered.Changes) != 4 {
-		t.Errorf("one job that is ok again: %+v", recovered)
+		t.Errorf("message = %+v, want a recovery title, state ok and 4 changes", recovered)
 	}
 	for i := range records {
 		records[i].Event.Job += fmt.Sprint(i)
@@ -125,7 +125,7 @@ spctl why 'back up'`
 	several := c.compose(records)
 	if several.Title != "1 job failed, 2 jobs were not started, 1 ok again" || several.ID == m.ID ||
 		several.Changes[0].ID != m.ID {
-		t.Errorf("%+v", several)
+		t.Errorf("message = %+v, want a summary title, its own ID and the same first change ID", several)
 	}
 }
 
@@ -138,7 +138,7 @@ func TestComposeLimitsSize(t *testing.T) {
 	m := newTestComposer(long.String()).compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
 	want := "line 0\nline 1\nline 2\nline 3\n[…]\nline 1995\nline 1996\nline 1997\nline 1998\nline 1999"
 	if m.Changes[0].Output != want {
-		t.Errorf("%s", m.Changes[0].Output)
+		t.Errorf("output = %s, want the truncated excerpt", m.Changes[0].Output)
 	}
 	var many []sinks.Record
 	for i := range 5000 {
@@ -147,11 +147,12 @@ func TestComposeLimitsSize(t *testing.T) {
 	m = newTestComposer("x").compose(many)
 	_, last, _ := strings.Cut(m.Text, "\nand ")
 	if len(m.Text) > maxChatTextBytes || len(m.Changes) != 5000 || !strings.HasSuffix(last, " more") {
-		t.Errorf("%d bytes, %d changes:\n%s", len(m.Text), len(m.Changes), m.Text)
+		t.Errorf("%d bytes, %d changes, want shortened text and all 5000 changes:\n%s",
+			len(m.Text), len(m.Changes), m.Text)
 	}
 	if short := newTestComposer("x").shortenMessage(m, formNoOutput); len(short.Changes) != maxDetailedChanges ||
 		short.LeftOut != 5000-maxDetailedChanges || short.ID != m.ID || short.Title != m.Title {
-		t.Errorf("%+v", short)
+		t.Errorf("shortened message = %+v, want maxDetailedChanges changes, same ID and title", short)
 	}
 }
 
@@ -192,7 +193,7 @@ func TestOutputExcerptMarksGaps(t *testing.T) {
 		c.Runs = c.Outputs.(fakeHistory)
 		got := c.compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)}).Changes[0].Output
 		if !strings.HasPrefix(got, "row 1 dele\n[148 bytes left out]\n9 deleted") {
-			t.Errorf("%.100q", got)
+			t.Errorf("excerpt = %.100q, want a marker for the 148 omitted bytes", got)
 		}
 	}
 }
@@ -239,12 +240,13 @@ func TestChannelRetriesForOneDay(t *testing.T) {
 		mustDeliver(flaky, alertEvent(1, saltpeter.AlertFailed, false))
 		if len(flaky.times) != 4 || flaky.times[1].Sub(flaky.times[0]) != time.Second ||
 			flaky.times[2].Sub(flaky.times[1]) != 5*time.Minute || len(problems) != 3 || len(rejected) != 0 {
-			t.Errorf("tries at %v, problems %v", flaky.times, problems)
+			t.Errorf("attempts at %v, problems %v, want 4 attempts, first waits 1s and 5m, 3 problems",
+				flaky.times, problems)
 		}
 		longWait := &scriptedSender{errs: []error{&RejectionError{Err: downErr, Wait: 23 * time.Hour}, nil}}
 		mustDeliver(longWait, alertEvent(1, saltpeter.AlertFailed, false))
 		if pause := longWait.times[1].Sub(longWait.times[0]); pause != maxRequestedDelay {
-			t.Errorf("a receiver that asks for 23 hours is left alone for %s", pause)
+			t.Errorf("waited %s when asked to wait 23h, want maxRequestedDelay", pause)
 		}
 		old, start := alertEvent(1, saltpeter.AlertFailed, false), time.Now()
 		time.Sleep(23 * time.Hour)
@@ -254,11 +256,12 @@ func TestChannelRetriesForOneDay(t *testing.T) {
 		if elapsed := time.Since(start); elapsed < 47*time.Hour || elapsed > 48*time.Hour || len(rejected) != 2 ||
 			rejected[0][0] != '1' || rejected[1][0] != '2' || len(last.Changes) != 1 ||
 			len(alwaysDown.messages) > 32*60 {
-			t.Errorf("given up after %s and %d tries: %v", elapsed, len(alwaysDown.messages), rejected)
+			t.Errorf("gave up after %s and %d attempts, rejected %v, want each event dropped after a day",
+				elapsed, len(alwaysDown.messages), rejected)
 		}
 		mustDeliver(&scriptedSender{}, old)
 		if len(rejected) != 2 {
-			t.Error("an old event was not even tried")
+			t.Error("an old event was dropped without a delivery attempt")
 		}
 	})
 }
@@ -360,11 +363,11 @@ func TestRejectedMessageDoesNotBlockOthers(t *testing.T) {
 			elapsed := time.Since(start)
 			if len(receiver.titles) == 0 || len(receiver.titles) > test.maxMessages ||
 				len(rejected) != test.wantRejected || elapsed > test.within {
-				t.Errorf("%s: %q arrived after %s and %d tries; refused: %.1q",
+				t.Errorf("%s: delivered %q after %s and %d attempts, rejected %.1q, want the case's limits met",
 					name, receiver.titles, elapsed, receiver.attempts, rejected)
 			}
 			if test.wantRejected > 0 && !strings.Contains(rejected[0], `" was refused: answers 40`) {
-				t.Errorf("%s: %s", name, rejected[0])
+				t.Errorf("%s: rejection = %s, want it to include the HTTP status", name, rejected[0])
 			}
 			isShortened := len(receiver.titles) > 1 && test.wantRejected == 0
 			for i := range events {
@@ -380,6 +383,6 @@ func TestChannelWantsOnlyItsOwnEvents(t *testing.T) {
 	c := &Channel{Name: "ops"}
 	if !c.Wants(&saltpeter.Event{Channels: []string{"chat", "ops"}}) ||
 		c.Wants(&saltpeter.Event{Channels: []string{"chat"}}) {
-		t.Error("wants another")
+		t.Error("want Wants to be true only for events that name this channel")
 	}
 }

@@ -86,7 +86,7 @@ func TestDeliveryDropsOnlyRejectedChanges(t *testing.T) {
 				events, receiver := failureEvents(test.count, test.filtered...), filteringReceiver(test.err, &jobs)
 				dropped := mustDeliver(t, &Channel{Sender: receiver, Composer: newTestComposer("x")}, events)
 				if !slices.Equal(dropped, test.filtered) || !slices.Equal(jobs, unfilteredJobs(events)) {
-					t.Errorf("dropped %v, delivered %v", dropped, jobs)
+					t.Errorf("dropped %v, delivered %v, want only the filtered changes dropped", dropped, jobs)
 				}
 				if n := strings.Count(strings.Join(receiver.titles, "\n"), "could not deliver"); n != test.notices {
 					t.Errorf("%d notices, want %d", n, test.notices)
@@ -107,7 +107,7 @@ func TestDeliveryKeepsOutputOfOtherChanges(t *testing.T) {
 	dropped := mustDeliver(t, &Channel{Sender: receiver, Composer: newTestComposer("disk full")}, events)
 	text := strings.Join(receiver.texts, "\n")
 	if len(dropped) > 0 || !strings.Contains(text, "job-1 failed") || strings.Count(text, "disk full") != 2 {
-		t.Errorf("dropped %v, delivered:\n%s", dropped, text)
+		t.Errorf("dropped %v, want none, and the other changes to keep their output:\n%s", dropped, text)
 	}
 }
 
@@ -124,7 +124,7 @@ func TestDeliveryWaitsForOutageDuringSplit(t *testing.T) {
 		}}
 		dropped := mustDeliver(t, &Channel{Sender: receiver, Composer: newTestComposer("x")}, events)
 		if !slices.Equal(dropped, []uint64{0}) || !slices.Equal(jobs, unfilteredJobs(events)) {
-			t.Errorf("dropped %v, delivered %v", dropped, jobs)
+			t.Errorf("dropped %v, delivered %v, want only event 0 dropped", dropped, jobs)
 		}
 	})
 }
@@ -139,7 +139,8 @@ func TestDeliveryLimitsSplits(t *testing.T) {
 	dropped := mustDeliver(t, &Channel{Sender: receiver, Composer: newTestComposer("x")}, failureEvents(1000))
 	named := strings.Count(strings.Join(receiver.titles, "\n"), "job-")
 	if len(receiver.titles) != maxSplits+1 || named+len(dropped) != 1000 {
-		t.Errorf("%d messages name %d jobs, and %d are reported as refused", len(receiver.titles), named, len(dropped))
+		t.Errorf("%d messages name %d jobs, %d dropped, want maxSplits+1 messages and 1000 in total",
+			len(receiver.titles), named, len(dropped))
 	}
 }
 
@@ -153,6 +154,6 @@ func TestRejectedAlertDoesNotBlockOtherAlerts(t *testing.T) {
 	dropped := mustDeliver(t, c, events)
 	c.Keep(t.Context(), sinks.StatusReporter{})
 	if !slices.Equal(dropped, []uint64{4}) || !slices.Equal(jobs, slices.Repeat(unfilteredJobs(events), 2)) {
-		t.Errorf("dropped %v, delivered and repeated %v", dropped, jobs)
+		t.Errorf("dropped %v, delivered %v, want event 4 dropped and the others sent twice", dropped, jobs)
 	}
 }

@@ -130,7 +130,7 @@ func TestEmailLogsRejectedRecipient(t *testing.T) {
 	}
 	err := e.Send(t.Context(), newTestComposer("").compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)}))
 	if err != nil || !strings.Contains(log.String(), "not delivered to gone@example.org") {
-		t.Errorf("error %v, log %q", err, &log)
+		t.Errorf("err = %v, log = %q, want nil and the rejected recipient logged", err, &log)
 	}
 }
 
@@ -155,7 +155,7 @@ func TestEmailSendsWithTLSAndAuth(t *testing.T) {
 	m := newTestComposer("disk full\n.\nQUIT\n").compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
 	backend.recipientErrs["slow@example.org"] = &smtp.SMTPError{Code: 451, Message: "later"}
 	if err := e.Send(t.Context(), m); err == nil {
-		t.Error("one address has nothing, and that is no error")
+		t.Error("Send succeeded although a recipient was deferred")
 	}
 	delete(backend.recipientErrs, "slow@example.org")
 	if err := e.Send(t.Context(), m); err != nil { // sends only to the remaining recipient
@@ -163,7 +163,7 @@ func TestEmailSendsWithTLSAndAuth(t *testing.T) {
 	}
 	if len(backend.received) != 2 || len(backend.received["ops@example.org"]) != 1 ||
 		len(backend.received["slow@example.org"]) != 1 || backend.user != "sp" {
-		t.Fatalf("%+v", backend.received)
+		t.Fatalf("received = %+v, want one message each for ops and slow, sent as user sp", backend.received)
 	}
 	text := backend.received["ops@example.org"][0]
 	for _, want := range []string{
@@ -171,13 +171,13 @@ func TestEmailSendsWithTLSAndAuth(t *testing.T) {
 		"Auto-Submitted: auto-generated", "\r\n  disk full\r\n  .\r\n  QUIT\r\n", "spctl why 'back up'",
 	} {
 		if !strings.Contains(strings.ReplaceAll(text, "\r\n ", " "), strings.ReplaceAll(want, "\r\n ", " ")) {
-			t.Errorf("no %q in\n%s", want, text)
+			t.Errorf("the message does not contain %q:\n%s", want, text)
 		}
 	}
 	if err := e.Send(t.Context(), newTestComposer("").TestMessage("sp-1", "ops")); err == nil ||
 		!strings.HasPrefix(err.Error(), "not delivered to gone@example.org: ") ||
 		len(backend.received["ops@example.org"]) != 2 {
-		t.Errorf("a test tells of a refused address: %v", err)
+		t.Errorf("test message: err = %v, want the rejected address named and delivery to ops", err)
 	}
 	for name, misconfigure := range map[string]func(*Email){
 		"a wrong password":       func(e *Email) { e.Password = func() (string, error) { return "x", nil } },
@@ -189,7 +189,7 @@ func TestEmailSendsWithTLSAndAuth(t *testing.T) {
 		misconfigure(&bad)
 		if err := bad.Send(t.Context(), m); err == nil ||
 			strings.Contains(err.Error(), "ca_file") != (name == "an unknown certificate") {
-			t.Errorf("with %s: %v", name, err)
+			t.Errorf("with %s: err = %v, want an error that names ca_file only for a certificate", name, err)
 		}
 	}
 }
@@ -224,7 +224,8 @@ func TestEmailAuthMechanisms(t *testing.T) {
 		err := e.Send(t.Context(), newTestComposer("").TestMessage("sp-1", "ops"))
 		if (err == nil) != (test.wantErr == "") || (err != nil && !strings.Contains(err.Error(), test.wantErr)) ||
 			(err == nil && backend.user != `CORP\sp`) {
-			t.Errorf("%v offered, TLS %t: %v, user %q", test.offered, test.tls, err, backend.user)
+			t.Errorf("offered %v, TLS %t: err = %v, user = %q, want the case's error or a login",
+				test.offered, test.tls, err, backend.user)
 		}
 	}
 }
@@ -254,23 +255,23 @@ func TestEmailHandlesRejectedContentAndFullMailbox(t *testing.T) {
 	mustDeliver("backup")
 	if got := backend.received["ops@example.org"]; len(got) != 1 || !strings.Contains(got[0], "backup failed") ||
 		len(rejected) > 0 {
-		t.Errorf("%q, refused %q", got, rejected)
+		t.Errorf("received %q, rejected %q, want one message and no rejection", got, rejected)
 	}
 	mustDeliver("EICAR")
 	if got := backend.received["ops@example.org"]; len(got) != 2 ||
 		!strings.Contains(got[1], "Saltpeter could not deliver a message here") || len(rejected) != 1 ||
 		!strings.Contains(rejected[0], "message content rejected") || strings.Contains(rejected[0], "message ID") {
-		t.Errorf("%q, refused %q", got, rejected)
+		t.Errorf("received %q, rejected %q, want a notice and one content rejection", got, rejected)
 	}
 	e.To = append(e.To, "full@example.org")
 	m := newTestComposer("x").compose([]sinks.Record{alertEvent(3, saltpeter.AlertFailed, false)})
 	if err := e.Send(t.Context(), m); err == nil {
-		t.Error("nobody waits for a full mailbox")
+		t.Error("Send to a full mailbox succeeded, want an error so that it is retried")
 	}
 	e.deferredSince["full@example.org"] = time.Now().Add(-deferredRecipientTimeout)
 	mustDeliver("next")
 	if got := backend.received["ops@example.org"]; len(got) != 4 {
-		t.Errorf("%q", got)
+		t.Errorf("received %q, want 4 messages", got)
 	}
 }
 
@@ -287,6 +288,6 @@ func TestEmailStopsWhenContextIsDone(t *testing.T) {
 	m := newTestComposer("").compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
 	e := &Email{Server: ln.Addr().String(), From: "a@b", To: []string{"c@d"}}
 	if err := e.Send(ctx, m); err == nil || time.Since(start) > 10*time.Second {
-		t.Errorf("%v after %s", err, time.Since(start))
+		t.Errorf("Send = %v after %s, want an error within 10s", err, time.Since(start))
 	}
 }

@@ -54,7 +54,7 @@ func TestEmailDialsImplicitTLS(t *testing.T) {
 	}
 	defer conn.Close()
 	if tlsConn, ok := conn.(*tls.Conn); !ok || len(tlsConn.ConnectionState().VerifiedChains) == 0 {
-		t.Errorf("got an unverified %T", conn)
+		t.Errorf("connection is a %T, want a verified *tls.Conn", conn)
 	}
 }
 
@@ -69,6 +69,6 @@ func TestWebhookShortensMalformedResponse(t *testing.T) {
 	defer server.Close()
 	err := newTestWebhook(server.URL).Send(t.Context(), newTestComposer("").TestMessage("sp-1", "ops"))
 	if err == nil || len(err.Error()) > 400 || !strings.Contains(err.Error(), "malformed") {
-		t.Errorf("%.500v", err)
+		t.Errorf("err = %.500v, want a short error about a malformed response", err)
 	}
 }

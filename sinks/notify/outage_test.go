@@ -116,11 +116,12 @@ func TestChannelBoundsMemoryDuringOutage(t *testing.T) {
 		t.Logf("%d tries, %.1f MiB held, %d changes told",
 			sender.attempts, float64(heapGrowth)/(1<<20), sender.deliveredChanges)
 		if heapGrowth > maxOutageHeapBytes || sender.attempts < 60 {
-			t.Errorf("%d tries, %d bytes are held, at most %d may be", sender.attempts, heapGrowth, maxOutageHeapBytes)
+			t.Errorf("%d attempts, heap grew by %d bytes, want at least 60 and at most %d",
+				sender.attempts, heapGrowth, maxOutageHeapBytes)
 		}
 		if sender.deliveredChanges != backlogEvents+eventsPerHour || feed.cursor.Next != feed.nextSeq() ||
 			feed.cursor.Refused != 0 {
-			t.Errorf("%d of %d changes were told; mark %+v",
+			t.Errorf("delivered %d of %d changes, cursor = %+v, want all and none rejected",
 				sender.deliveredChanges, backlogEvents+eventsPerHour, feed.cursor)
 		}
 	})

@@ -20,7 +20,7 @@ func TestWebhookErrorHidesEchoedSecrets(t *testing.T) {
 		err := newTestWebhook(s.URL+"/hooks/hunter2hunter2?key=hunter3").Send(t.Context(), &Message{})
 		s.Close()
 		if err == nil || strings.Contains(err.Error(), "hunter") || !strings.Contains(err.Error(), "Cannot POST ***") {
-			t.Errorf("status %d: %v", status, err)
+			t.Errorf("status %d: err = %v, want the echoed secret masked", status, err)
 		}
 	}
 }
@@ -29,7 +29,7 @@ func TestRedactEchoHidesEncodedCredentials(t *testing.T) {
 	req := httptest.NewRequest(http.MethodPost, "http://u:hunter@host/", nil)
 	req.Header.Set("Authorization", "Bearer ab/cd")
 	if got := redactRequestSecrets(req, `Basic dTpodW50ZXI= Bearer ab\/cd a/b`); got != "Basic *** Bearer *** a/b" {
-		t.Errorf("got %q", got)
+		t.Errorf("redacted text = %q, want both credentials masked and the rest unchanged", got)
 	}
 }
 
@@ -37,6 +37,6 @@ func TestMalformedResponseHidesEchoedPath(t *testing.T) {
 	req := httptest.NewRequest(http.MethodPost, "http://host/hunter", nil)
 	err := redactTransportError(req, errors.New(`malformed HTTP status code "/hunter"`))
 	if strings.Contains(err.Error(), "hunter") {
-		t.Errorf("got %v", err)
+		t.Errorf("the error contains the secret path: %v", err)
 	}
 }

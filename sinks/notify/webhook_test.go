@@ -44,11 +44,11 @@ func TestWebhookEscapesOutputInJSON(t *testing.T) {
 	var got Message
 	if err := json.Unmarshal(body, &got); err != nil || got.Text != m.Text ||
 		!strings.Contains(got.Changes[0].Output, `"}, {"text": "$link`) {
-		t.Errorf("%v: %s", err, body)
+		t.Errorf("err = %v, body = %s, want valid JSON with the text and output intact", err, body)
 	}
 	if header.Get("Idempotency-Key") != m.ID || header.Get("Authorization") != "Bearer hunter2" ||
 		header.Get("Content-Type") != "application/json" {
-		t.Errorf("%v", header)
+		t.Errorf("headers = %v, want the idempotency key, bearer token and JSON content type", header)
 	}
 	w.Body = json.RawMessage(`{"text": "$$ ${title}: $text", "of": ["$cluster", {"n": 1, "state": "$state"}]}`)
 	if err := w.Send(t.Context(), m); err != nil {
@@ -60,7 +60,7 @@ func TestWebhookEscapesOutputInJSON(t *testing.T) {
 	}
 	if err := json.Unmarshal(body, &filled); err != nil || filled.Text != "$ "+m.Title+": "+m.Text ||
 		filled.Of[0] != "prod" || filled.Of[1].(map[string]any)["state"] != "problem" {
-		t.Errorf("%v: %s", err, body)
+		t.Errorf("err = %v, body = %s, want the template filled in", err, body)
 	}
 }
 
@@ -99,25 +99,25 @@ func TestWebhookErrorResponses(t *testing.T) {
 		if (err == nil) != (want == "") ||
 			(err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") ||
 				len(err.Error()) > 400)) {
-			t.Errorf("%s: %v", path, err)
+			t.Errorf("%s: err = %v, want the case's result, short and without the secret", path, err)
 		}
 		rejection, _ := errors.AsType[*RejectionError](err)
 		if rejection != nil && (rejection.Content != (path == "/large") ||
 			rejection.Wait != map[string]time.Duration{"/busy": 2 * time.Minute}[path]) {
-			t.Errorf("%s: %+v", path, rejection)
+			t.Errorf("%s: rejection = %+v, want Content only for /large and a 2m Wait only for /busy", path, rejection)
 		}
 	}
 	untrustedServer := httptest.NewTLSServer(nil)
 	defer untrustedServer.Close()
 	if err := newTestWebhook(untrustedServer.URL).Send(t.Context(), m); err == nil ||
 		!strings.Contains(err.Error(), "ca_file") {
-		t.Errorf("an unknown certificate: %v", err)
+		t.Errorf("unknown certificate: err = %v, want it to mention ca_file", err)
 	}
 	closedServer := httptest.NewServer(nil)
 	closedServer.Close()
 	for _, address := range []string{closedServer.URL + "/hunter2", "hunter2", "http://\x00hunter2"} {
 		if err := newTestWebhook(address).Send(t.Context(), m); err == nil || strings.Contains(err.Error(), "hunter2") {
-			t.Errorf("%v", err)
+			t.Errorf("err = %v, want an error without the secret", err)
 		}
 	}
 }
@@ -143,7 +143,8 @@ func TestWebhookRetriesAfterTimeout(t *testing.T) {
 		err := channel.Bring(ctx, []sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)}, reporter)
 		if !errors.Is(err, context.DeadlineExceeded) || len(problems) < 8 || len(problems) > 20 ||
 			problems[0] != "hook.example does not answer: context deadline exceeded" {
-			t.Errorf("%v, %d problems: %.3q", err, len(problems), problems)
+			t.Errorf("err = %v, %d problems: %.3q, want DeadlineExceeded and 8 to 20 timeouts",
+				err, len(problems), problems)
 		}
 	})
 }

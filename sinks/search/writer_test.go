@@ -130,7 +130,7 @@ func mustDeliver(t *testing.T, f *fakeServer, o fakeOutputs, events ...saltpeter
 	for i, e := range events {
 		e.Seq, e.Millis = uint64(i+1), 1795407968457
 		if !w.Wants(&e) {
-			t.Fatalf("%v is not wanted", e)
+			t.Fatalf("Wants(%v) = false, want true", e)
 		}
 		feed = append(feed, sinks.Record{Event: e, Stored: fmt.Append(nil, i)})
 	}
@@ -187,11 +187,11 @@ func TestDocumentsMatchPythonFormat(t *testing.T) {
 	}
 	for key, doc := range f.docs {
 		if !want[doc] || !strings.HasPrefix(key, "saltpeter-2026.11.23/") {
-			t.Errorf("%s: %s", key, doc)
+			t.Errorf("document %s = %s, want an expected body in index saltpeter-2026.11.23", key, doc)
 		}
 	}
 	if len(f.docs) != 2 {
-		t.Errorf("%d documents", len(f.docs))
+		t.Errorf("got %d documents, want 2", len(f.docs))
 	}
 }
 
@@ -212,7 +212,7 @@ func TestWriterBacksOffWhileServerIsDown(t *testing.T) {
 		}
 		mustDeliver(t, f, fakeOutputs{}, events...)
 		if len(f.docs) != 500 || requests > 20 {
-			t.Errorf("%d documents after %d requests", len(f.docs), requests)
+			t.Errorf("%d documents after %d requests, want 500 after at most 20", len(f.docs), requests)
 		}
 	})
 }
@@ -265,13 +265,15 @@ func TestBlockedIndexDoesNotDelayOthers(t *testing.T) {
 			work := w.Keep(t.Context(), reporter)
 			reportsBlock := strings.HasPrefix(work.Problem, "saltpeter-1999.12.31: cluster_block_exception")
 			if len(f.docs) != 500 || work.Oldest != 1 || !reportsBlock || time.Since(start) != 0 {
-				t.Errorf("%d documents after %s, %+v", len(f.docs), time.Since(start), work)
+				t.Errorf("%d documents after %s, status %+v, want 500 at once and the block reported",
+					len(f.docs), time.Since(start), work)
 			}
 			for ; work != (sinks.WorkStatus{}); work = w.Keep(t.Context(), reporter) {
 				time.Sleep(time.Hour)
 			}
 			if len(f.docs)+rejected != 1000 || (rejected > 0) != (days > 7) {
-				t.Errorf("after %d days: %d documents, %d refused", days, len(f.docs), rejected)
+				t.Errorf("after %d days: %d stored, %d rejected, want 1000 in all, rejections only after day 7",
+					days, len(f.docs), rejected)
 			}
 		})
 	}
@@ -317,7 +319,8 @@ func TestWriterReportsDocumentsDroppedFromFeed(t *testing.T) {
 		time.Sleep(blockedRetryInterval)
 		if work := w.Keep(t.Context(), reporter); work != (sinks.WorkStatus{}) || len(f.docs) != 1 ||
 			!strings.HasPrefix(rejected, "1saltpeter-") || !strings.Contains(rejected, "feed_total") {
-			t.Errorf("%+v, %d documents, told %q", work, len(f.docs), rejected)
+			t.Errorf("status %+v, %d documents, rejection %q, want idle, 1, and a feed_total hint",
+				work, len(f.docs), rejected)
 		}
 	})
 }
@@ -409,15 +412,16 @@ func TestWriterHandlesServerErrors(t *testing.T) {
 				problems, rejected := mustDeliver(t, f, fakeOutputs{1: "one", 2: "two", 3: long}, resultEvent(1, 3),
 					resultEvent(2, 3), resultEvent(3, 3000))
 				if len(f.docs) != test.wantStored || f.duplicates > 0 {
-					t.Errorf("%d documents are there, %d came twice", len(f.docs), f.duplicates)
+					t.Errorf("%d documents stored, %d duplicates, want the case's count and no duplicates",
+						len(f.docs), f.duplicates)
 				}
 				if got := strings.Join(problems, "\n"); !strings.Contains(got, test.wantProblem) ||
 					(test.wantProblem == "" && got != "") {
-					t.Errorf("problems: %s", got)
+					t.Errorf("problems = %s, want the case's wantProblem", got)
 				}
 				if got := strings.Join(rejected, "\n"); !strings.Contains(got, test.wantRejection) ||
 					(test.wantRejection == "" && got != "") {
-					t.Errorf("refused: %s", got)
+					t.Errorf("rejections = %s, want the case's wantRejection", got)
 				}
 			})
 		})

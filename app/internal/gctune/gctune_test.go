@@ -13,7 +13,7 @@ func TestGrowthPercent(t *testing.T) {
 		want int
 	}{{0, 800}, {1 << 20, 800}, {8 << 20, 400}, {32 << 20, 100}, {64 << 20, 50}, {300 << 20, 50}} {
 		if got := growthPercent(c.live); got != c.want {
-			t.Errorf("growthFor(%d MiB) = %d, want %d", c.live>>20, got, c.want)
+			t.Errorf("growthPercent(%d MiB) = %d, want %d", c.live>>20, got, c.want)
 		}
 	}
 }
@@ -40,7 +40,7 @@ func TestRunAdjustsTargetToHeapSize(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := debug.SetGCPercent(100); got != minGrowthPercent {
-		t.Errorf("after its end the heap may grow by %d %%, want %d", got, minGrowthPercent)
+		t.Errorf("GC percent after Run returned = %d, want %d", got, minGrowthPercent)
 	}
 }
 

@@ -29,7 +29,7 @@ func inheritZombie(t *testing.T, command string) (exists func() bool) {
 		t.Fatal(err)
 	}
 	if !exists() {
-		t.Fatal("it was not inherited")
+		t.Fatal("the zombie was not inherited")
 	}
 	return exists
 }
@@ -43,16 +43,16 @@ func TestReapOnce(t *testing.T) {
 	exists := inheritZombie(t, "setsid sh -c 'echo $$' &")
 	zombies := reapOrphansOnce(nil)
 	if exists() {
-		t.Error("an orphan of another session is still there after one look")
+		t.Error("an orphan from another session was not reaped in the first pass")
 	}
 	exists = inheritZombie(t, "sh -c 'echo $$' &")
 	zombies = reapOrphansOnce(zombies)
 	if !exists() {
-		t.Error("what may be a child of this process was taken at the first look")
+		t.Error("a possible child of this process was reaped in the first pass")
 	}
 	zombies = reapOrphansOnce(zombies)
 	if exists() {
-		t.Error("an orphan is still there after two looks")
+		t.Error("an orphan was not reaped after two passes")
 	}
 
 	cmd := exec.Command("sh", "-c", "exit 3")
@@ -65,6 +65,6 @@ func TestReapOnce(t *testing.T) {
 	reapOrphansOnce(zombies)
 	_ = cmd.Wait() // the error only reports the exit code
 	if status, ok := cmd.ProcessState.Sys().(syscall.WaitStatus); !ok || status.ExitStatus() != 3 {
-		t.Errorf("a child that has just ended was taken from who started it: %v", cmd.ProcessState)
+		t.Errorf("child state = %v, want exit status 3 left for Wait to collect", cmd.ProcessState)
 	}
 }

@@ -123,7 +123,7 @@ func TestWarnings(t *testing.T) {
 		assertWarning(want)
 		due := time.UnixMilli(store.View().DeletionDelayEndMillis()).UTC().Format(time.RFC3339)
 		if got := announcer.Warnings(store.View()); want != "" && !strings.HasSuffix(got[0].Name, due) {
-			t.Errorf("the alert %q would not be sent again for a later time than %s", got[0].Name, due)
+			t.Errorf("alert name = %q, want it to end with the due time %s", got[0].Name, due)
 		}
 	}
 }

@@ -18,7 +18,7 @@ func TestRead(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := Read("password", file, ""); got != want || (err == nil) != (want != "") {
-			t.Errorf("%q: %q %v", text, got, err)
+			t.Errorf("Read of a file containing %q: unexpected result %q, %v", text, got, err)
 		}
 	}
 	t.Setenv("ENDPOINT_PASSWORD", "z")
@@ -26,6 +26,6 @@ func TestRead(t *testing.T) {
 		t.Error(got, err)
 	}
 	if _, err := Read("password", "", "NO_SUCH_PASSWORD"); err == nil {
-		t.Error("no error")
+		t.Error("Read of an unset environment variable succeeded")
 	}
 }

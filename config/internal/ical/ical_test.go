@@ -24,7 +24,7 @@ func readSummary(t *testing.T, text string) (spans, warnings string) {
 	t.Helper()
 	cal, err := new(Reader).Read(text)
 	if err != nil {
-		t.Errorf("%q: %v", text, err)
+		t.Errorf("Read(%q): %v", text, err)
 		return "", ""
 	}
 	format := func(day int64) string { return strings.TrimPrefix(dayNumberToTime(day).Format(time.DateOnly), "2031-") }
@@ -145,14 +145,14 @@ func TestReadUsesCalendarZone(t *testing.T) {
 	text := makeCalendar("DTSTART:20310430T220000Z DTEND:20310501T220000Z", "DTSTART:20310601T000000Z DURATION:P1D")
 	text = strings.Replace(text, "VERSION:2.0", "X-WR-TIMEZONE:Europe/Zurich", 1)
 	if spans, warnings := readSummary(t, text); spans != "05-01 06-01" || warnings != "" {
-		t.Errorf("got %q, %q", spans, warnings)
+		t.Errorf("spans = %q, warnings = %q; want 05-01 06-01 and no warnings", spans, warnings)
 	}
 }
 
 func TestReadIgnoresCancellationMessage(t *testing.T) {
 	text := strings.Replace(makeCalendar("DTSTART:20310501"), "VERSION:2.0", "METHOD:CANCEL", 1)
 	if spans, warnings := readSummary(t, text); spans != "" || !strings.Contains(warnings, "canceled") {
-		t.Errorf("got %q, %q", spans, warnings)
+		t.Errorf("spans = %q, warnings = %q; want no spans and a cancellation warning", spans, warnings)
 	}
 }
 
@@ -174,7 +174,7 @@ func TestReadAcceptsNonstandardFiles(t *testing.T) {
 		strings.ToLower(both),
 	} {
 		if spans, warnings := readSummary(t, text); spans != "05-01 06-01" || warnings != "" {
-			t.Errorf("%q: got %q, %q", text, spans, warnings)
+			t.Errorf("%q: spans = %q, warnings = %q; want 05-01 06-01 and no warnings", text, spans, warnings)
 		}
 	}
 }
@@ -212,7 +212,7 @@ func TestReadRejectsEveryTruncation(t *testing.T) {
 	text := strings.TrimSpace(makeCalendar("DTSTART:20310501", "DTSTART:20310502"))
 	for n := range len(text) {
 		if _, err := new(Reader).Read(text[:n]); err == nil {
-			t.Errorf("%q is accepted", text[:n])
+			t.Errorf("truncated file %q was accepted", text[:n])
 		}
 	}
 }
@@ -224,7 +224,7 @@ func TestReaderSharesBudgetBetweenFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := r.Read(text); err == nil || !strings.Contains(err.Error(), "too many repeating events") {
-		t.Errorf("the second file: %v", err)
+		t.Errorf("second file: err = %v, want \"too many repeating events\"", err)
 	}
 }
 
@@ -253,14 +253,14 @@ func FuzzRead(f *testing.F) {
 		cal, err := r.Read(text)
 		if err != nil {
 			if e, ok := errors.AsType[*Error](err); !ok || e.Message == "" {
-				t.Fatalf("%#v", err)
+				t.Fatalf("err = %#v, want an *Error with a message", err)
 			}
 			return
 		}
 		earliest := int64(0)
 		for _, span := range cal.Spans {
 			if span[0] < earliest || span[1] < span[0] || span[1] > maxDay {
-				t.Fatalf("span %v, but the earliest day is %d", span, earliest)
+				t.Fatalf("span = %v, want an ordered range between day %d and maxDay", span, earliest)
 			}
 			earliest = span[1] + 2
 		}

@@ -17,11 +17,11 @@ func TestColumnRoundTrip(t *testing.T) {
 		var c Column
 		rest, ok := c.Read(append(encode(nil, values), "end"...), len(values))
 		if !ok || string(rest) != "end" {
-			t.Fatalf("read: %t, and %q is left", ok, rest)
+			t.Fatalf("Read: ok = %t, rest = %q; want true and \"end\"", ok, rest)
 		}
 		for i, want := range values {
 			if got := c.At(i); got != want {
-				t.Fatalf("number %d is %d, want %d", i, got, want)
+				t.Fatalf("At(%d) = %d, want %d", i, got, want)
 			}
 		}
 		var tallied []uint64
@@ -30,17 +30,17 @@ func TestColumnRoundTrip(t *testing.T) {
 		})
 		slices.Sort(tallied)
 		if !slices.Equal(tallied, slices.Sorted(slices.Values(values))) {
-			t.Fatalf("tallied %v", tallied)
+			t.Fatalf("tallied values = %v, want the input values", tallied)
 		}
 		maxValue := slices.Max(values)
 		if c.AllBelow(len(values), maxValue) || (maxValue+1 > maxValue && !c.AllBelow(len(values), maxValue+1)) {
-			t.Fatalf("the highest number is not %d", maxValue)
+			t.Fatalf("AllBelow disagrees with the maximum value %d", maxValue)
 		}
 		from := rapid.IntRange(0, len(values)-1).Draw(t, "from")
 		got := make([]uint64, rapid.IntRange(0, len(values)-from).Draw(t, "count"))
 		c.CopyTo(got, from)
 		if !slices.Equal(got, values[from:from+len(got)]) {
-			t.Fatalf("from %d on: %v", from, got)
+			t.Fatalf("values from index %d = %v, want the input values", from, got)
 		}
 	})
 }
@@ -52,7 +52,7 @@ func TestAppendStoresOutliersCompactly(t *testing.T) {
 	}
 	values[7], values[3000] = 0, 1<<40
 	if n := len(Append(nil, values)); n > 4000+30 {
-		t.Errorf("4,000 numbers of eight bits with two outliers take %d bytes", n)
+		t.Errorf("4,000 8-bit values with two outliers use %d bytes, want at most 4030", n)
 	}
 }
 
@@ -68,7 +68,7 @@ func FuzzRead(f *testing.F) {
 		c.CopyTo(all, 0)
 		for i, v := range all {
 			if c.At(i) != v {
-				t.Fatalf("number %d is %d alone, and %d among all", i, c.At(i), v)
+				t.Fatalf("At(%d) = %d, want %d as in the bulk read", i, c.At(i), v)
 			}
 		}
 	})

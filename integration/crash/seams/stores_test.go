@@ -18,11 +18,11 @@ func TestCommandNameMatchesGoldenCodes(t *testing.T) {
 	}
 	lines := strings.Split(strings.TrimSpace(string(table)), "\n")
 	if len(lines) != int(fsm.NewestCode) {
-		t.Fatalf("%d commands in the table", len(lines))
+		t.Fatalf("the golden table has %d commands, want fsm.NewestCode", len(lines))
 	}
 	for i, line := range lines {
 		if got, want := commandName([]byte{byte(i + 1)}), strings.Fields(line)[1]; got != want {
-			t.Errorf("command %d is called %s, not %s", i+1, got, want)
+			t.Errorf("name of command %d = %s, want %s", i+1, got, want)
 		}
 	}
 }

@@ -179,7 +179,7 @@ func testThroughput(t *testing.T, bridge *saltclient.Bridge, ids []string) {
 	t.Logf("a compound is resolved in %s; %.0f publishes/s, %d side by side",
 		perResolve.Round(10*time.Microsecond), rate, concurrency)
 	if rate < 20 { // measured: 45 to 146 per second, depending on the host's load
-		t.Errorf("only %.0f publishes/s", rate)
+		t.Errorf("throughput = %.0f publishes/s, want at least 20", rate)
 	}
 }
 
@@ -215,7 +215,8 @@ func TestBridgeMatchesThousands(t *testing.T) {
 				expression := saltclient.Expression{Type: "compound", Text: []string{"G@role:web and " + condition}}
 				got, err := bridge.Resolve(t.Context(), expression)
 				if err != nil || len(got.Minions) != len(ids)+1 {
-					t.Errorf("%s: %d, %v", condition, len(got.Minions), err)
+					t.Errorf("%s: matched %d minions, error %v; want all generated minions plus one",
+						condition, len(got.Minions), err)
 				}
 			})
 		}
@@ -223,7 +224,7 @@ func TestBridgeMatchesThousands(t *testing.T) {
 		elapsed := time.Since(start)
 		t.Logf("time %d: five compounds on 5,002 minions in %s", i+1, elapsed.Round(time.Millisecond))
 		if elapsed > limit {
-			t.Errorf("that is more than %s", limit)
+			t.Errorf("matching took longer than %s", limit)
 		}
 	}
 }
@@ -277,7 +278,7 @@ func testBridgeRestart(t *testing.T, bridge *saltclient.Bridge, rig *saltrig.Rig
 				break
 			}
 			if ctx.Err() != nil {
-				t.Fatalf("after %s: %v", sig, err)
+				t.Fatalf("the bridge did not restart after %s: %v", sig, err)
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
@@ -290,7 +291,7 @@ func testBridgeRestart(t *testing.T, bridge *saltclient.Bridge, rig *saltrig.Rig
 				break
 			}
 			if ctx.Err() != nil {
-				t.Fatalf("returns after %s: %+v, %v", sig, got, err)
+				t.Fatalf("returns after %s = %+v, %v, want \"done\" from every minion", sig, got, err)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
@@ -301,7 +302,7 @@ func testBridgeRestart(t *testing.T, bridge *saltclient.Bridge, rig *saltrig.Rig
 func testConfigReload(t *testing.T, bridge *saltclient.Bridge, rig *saltrig.Rig) {
 	group := saltclient.Expression{Type: "nodegroup", Text: []string{"new"}}
 	if _, err := bridge.Resolve(t.Context(), group); !errors.Is(err, saltclient.ErrExpression) {
-		t.Fatalf("before: %v", err)
+		t.Fatalf("Resolve before the nodegroup exists = %v, want ErrExpression", err)
 	}
 	dir := filepath.Join(rig.Masters[0].Conf, "master.d")
 	err := errors.Join(
@@ -318,7 +319,7 @@ func testConfigReload(t *testing.T, bridge *saltclient.Bridge, rig *saltrig.Rig)
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("after: %+v, %v", got, err)
+			t.Fatalf("Resolve after the nodegroup was added = %+v, %v, want mn02", got, err)
 		}
 		time.Sleep(100 * time.Millisecond)
 	}

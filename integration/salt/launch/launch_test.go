@@ -52,12 +52,12 @@ func (e *saltEnv) testMissingFilesAreReported(t *testing.T) {
 		wantHint := "not at " + e.wrapperPath + ": salt MINION state.apply saltpeter.wrapper"
 		err := json.Unmarshal(got.Ret, &ret)
 		if err != nil || ret.Retcode != 127 || !strings.Contains(ret.Stderr, wantHint) {
-			t.Errorf("%s without the wrapper: %v", id, got)
+			t.Errorf("%s without the wrapper returned %v, want code 127 and a hint", id, got)
 		}
 	}
 	for id, got := range e.publishToAll(t, e.newPublication(t, true)) {
 		if got.Retcode == 0 || !strings.Contains(got.String(), "'saltpeter.launch' is not available") {
-			t.Errorf("%s without the module: %v", id, got)
+			t.Errorf("%s without the module returned %v, want a \"not available\" error", id, got)
 		}
 	}
 }
@@ -66,22 +66,22 @@ func (e *saltEnv) testStatesInstallWrapper(t *testing.T) {
 	want := []string{"saltpeter module", "sp_wrapper", "sp_wrapper works"}
 	for _, minion := range e.Minions {
 		if changed := e.applyWrapperState(t, minion); !slices.Equal(changed, want) {
-			t.Errorf("%s: the first time it changed %q, want %q", minion.ID, changed, want)
+			t.Errorf("%s: the first apply changed %q, want %q", minion.ID, changed, want)
 		}
 		// The minions share one host and thus one wrapper, but each needs its own module.
 		want = want[:1]
 	}
 	if changed := e.applyWrapperState(t, e.Minions[0]); len(changed) != 0 {
-		t.Errorf("the second time it changed %q", changed)
+		t.Errorf("the second apply changed %q, want nothing", changed)
 	}
 	if info, err := os.Stat(e.wrapperPath); err != nil || info.Mode() != 0o755 {
-		t.Errorf("%v, %v", info, err)
+		t.Errorf("Stat(wrapper) = %v, %v, want mode 0755", info, err)
 	}
 	if err := os.WriteFile(e.wrapperPath, []byte("something else"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if changed := e.applyWrapperState(t, e.Minions[1]); len(changed) != 2 {
-		t.Errorf("a damaged one: it changed %q", changed)
+		t.Errorf("the apply over a damaged wrapper changed %q, want 2 changes", changed)
 	}
 }
 
@@ -99,13 +99,13 @@ func (e *saltEnv) testRenderedArguments(t *testing.T) {
 		var ret struct{ Stdout string }
 		var argv []string
 		if err := json.Unmarshal(got.Ret, &ret); err != nil || json.Unmarshal([]byte(ret.Stdout), &argv) != nil {
-			t.Fatalf("%s: %v", id, got)
+			t.Fatalf("%s: cannot decode the arguments from %v", id, got)
 		}
 		flagValue := func(flag string) string { return argv[slices.Index(argv, flag)+1] }
 		if argv[1] != e.wrapperPath || flagValue("--machine") != id ||
 			flagValue("--key") != pkiDirs[id]+"/minion.pem" ||
 			!strings.HasSuffix(flagValue("--state"), "/sp_wrapper") || len(argv) != 23 {
-			t.Errorf("%s: %q", id, argv)
+			t.Errorf("%s: argv = %q, want 23 with the wrapper path and this minion's ID, key and state", id, argv)
 		}
 	}
 }
@@ -114,7 +114,7 @@ func (e *saltEnv) testModule(t *testing.T) {
 	version := &saltclient.Publication{Function: "saltpeter.version", Kwargs: map[string]any{"wrapper": e.wrapperPath}}
 	for id, got := range e.publishToAll(t, version) {
 		if got.Retcode != 0 || len(got.String()) < 4 || strings.Contains(got.String(), "sp_wrapper") {
-			t.Errorf("%s: %v", id, got)
+			t.Errorf("%s: saltpeter.version = %v, want code 0 and only the version", id, got)
 		}
 	}
 	missingWrapper := e.newPublication(t, true)
@@ -134,7 +134,7 @@ func (e *saltEnv) testModule(t *testing.T) {
 		for id, got := range e.publishToAll(t, publication) {
 			if got.Retcode == 0 || !strings.Contains(got.String(), "ERROR: ") ||
 				!strings.Contains(got.String(), wantMessage) {
-				t.Errorf("%s: %s: %v", id, wantMessage, got)
+				t.Errorf("%s: want an error containing %s, got %v", id, wantMessage, got)
 			}
 		}
 	}

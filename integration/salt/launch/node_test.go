@@ -92,7 +92,7 @@ func startTestNode(t *testing.T, env *saltEnv) *testNode {
 	}
 	text, err := os.ReadFile(dir + "/data/node.json")
 	if err := errors.Join(err, json.Unmarshal(text, &identity)); err != nil || identity.ClusterID == "" {
-		t.Fatalf("%v: %s", err, text)
+		t.Fatalf("read the cluster ID from node.json: %v: %s", err, text)
 	}
 	node.clusterID = identity.ClusterID
 	ctx, cancel := context.WithCancel(context.Background())
@@ -256,7 +256,7 @@ func waitFor(t *testing.T, description string, timeout time.Duration, check func
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("%s: %v", description, err)
+			t.Fatalf("timed out waiting for %s: %v", description, err)
 		}
 	}
 }
@@ -266,13 +266,13 @@ func (n *testNode) testRun(t *testing.T, useModule bool) {
 	run := n.startRun(t, "hello")
 	got := n.waitForResults(t, run)
 	if len(got) != len(n.salt.Minions) {
-		t.Errorf("%d machines", len(got))
+		t.Errorf("got results from %d machines, want one per minion", len(got))
 	}
 	for id, m := range got {
 		var out strings.Builder
 		err := n.client.Output(t.Context(), run, id, 0, false, &out)
 		if err != nil || m.State != "ok" || !strings.HasPrefix(out.String(), "done by ") {
-			t.Errorf("%s: %+v, %v, %q", id, m, err, out.String())
+			t.Errorf("%s: target %+v, error %v, output %q; want ok and \"done by ...\"", id, m, err, out.String())
 		}
 	}
 }
@@ -288,7 +288,7 @@ func (n *testNode) testImpersonationIsRejected(t *testing.T) {
 	defer func() { n.onlyMinion, n.editPublication = "", func(*saltclient.Publication) {} }()
 	got := n.waitForResults(t, n.startRun(t, "hello", ids[2]))
 	if len(got) != 1 || got[ids[2]].State != "not-started" || got[ids[2]].Host != "" {
-		t.Errorf("got %+v", got)
+		t.Errorf("results = %+v, want only the impersonated machine, not started and without a host", got)
 	}
 }
 
@@ -314,7 +314,7 @@ func (n *testNode) testWrapperOutlivesMinion(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := n.waitForResults(t, run)[minion.ID]; got.State != "ok" || got.Presumed {
-			t.Errorf("%+v", got)
+			t.Errorf("target = %+v, want ok and not presumed", got)
 		}
 	}
 }

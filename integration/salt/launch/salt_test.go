@@ -77,7 +77,7 @@ func newSaltEnv(t *testing.T) *saltEnv {
 			"-o", statesDir+"/saltpeter/files/sp_wrapper-linux-"+arch, "./cmd/sp_wrapper")
 		build.Dir, build.Env = root, append(os.Environ(), "CGO_ENABLED=0", "GOARCH="+arch)
 		if out, err := build.CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
+			t.Fatalf("build: %v: %s", err, out)
 		}
 	}
 	env := &saltEnv{wrapperPath: filepath.Join(t.TempDir(), unusualWrapperDir, "sp_wrapper")}
@@ -137,7 +137,7 @@ func (e *saltEnv) applyWrapperState(t *testing.T, minion saltrig.Minion) (change
 	}
 	out, err := e.Call(t.Context(), minion, "state.apply", "saltpeter.wrapper", "pillar="+string(pillar))
 	if err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("state.apply: %v: %s", err, out)
 	}
 	var response struct {
 		Local map[string]struct {
@@ -147,11 +147,11 @@ func (e *saltEnv) applyWrapperState(t *testing.T, minion saltrig.Minion) (change
 		} `json:"local"`
 	}
 	if err := json.Unmarshal([]byte(out), &response); err != nil || len(response.Local) != 3 {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("want 3 state results, got error %v: %s", err, out)
 	}
 	for id, state := range response.Local {
 		if !state.Result {
-			t.Fatalf("%s: %s", id, state.Comment)
+			t.Fatalf("state %s failed: %s", id, state.Comment)
 		}
 		if len(state.Changes) > 0 {
 			changed = append(changed, strings.Split(id, "_|-")[1])

@@ -18,7 +18,7 @@ func TestRigRunsCommandsAndCleansUp(t *testing.T) {
 	unusualID := "Büro 1,'x'$(y)"
 	rig := Start(t, Options{Masters: 1, Minions: 2, IDs: []string{unusualID}})
 	if rig.Minions[0].ID != unusualID || rig.Minions[1].ID != "mn02" || len(rig.Masters) != 1 {
-		t.Fatalf("got %+v", rig)
+		t.Fatalf("rig = %+v, want 1 master and minions with the custom ID and mn02", rig)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -28,13 +28,13 @@ func TestRigRunsCommandsAndCleansUp(t *testing.T) {
 		err = json.Unmarshal([]byte(out), &got)
 	}
 	if err != nil || got.Local != unusualID {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("grains.get id: error %v, output %s; want the custom ID", err, out)
 	}
 	pidFile := filepath.Join(t.TempDir(), "pid")
 	salt := exec.CommandContext(ctx, filepath.Join(rig.Bin, "salt"), "-c", rig.Masters[0].Conf, "mn02", "cmd.run",
 		"setsid sleep 300 > /dev/null 2>&1 & echo $! > "+pidFile)
 	if out, err := salt.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("salt cmd.run: %v: %s", err, out)
 	}
 	pid, err := os.ReadFile(pidFile)
 	if err != nil {
@@ -47,14 +47,14 @@ func TestRigRunsCommandsAndCleansUp(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := rig.Stop("m3"); err == nil || !strings.Contains(err.Error(), "unknown name m3") {
-		t.Fatalf("an unknown name: %v", err)
+		t.Fatalf("Stop(\"m3\") = %v, want an unknown name error", err)
 	}
 	if err := rig.Close(); err != nil {
 		t.Fatal(err)
 	}
 	waitForCleanup(t, rig.Dir)
 	if _, err := os.Stat("/proc/" + strings.TrimSpace(string(pid))); err == nil {
-		t.Error("a process that a job left still runs")
+		t.Error("a job's background process is still running")
 	}
 }
 
@@ -84,7 +84,7 @@ func TestRigEndsWithItsTest(t *testing.T) {
 	_ = cmd.Process.Kill()
 	_ = cmd.Wait()
 	if dir == "" {
-		t.Fatal("no rig came up")
+		t.Fatal("the rig did not start")
 	}
 	waitForCleanup(t, dir)
 }
@@ -100,7 +100,7 @@ func waitForCleanup(t *testing.T, dir string) {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("left: %v, processes %s", err, pids)
+			t.Fatalf("the rig was not cleaned up: Stat(dir) error %v, processes %s", err, pids)
 		}
 		time.Sleep(100 * time.Millisecond)
 	}

@@ -28,11 +28,11 @@ func TestPromisesNameExistingTests(t *testing.T) {
 	})
 	names := regexp.MustCompile("`(Test[A-Za-z0-9]+)`").FindAllStringSubmatch(string(doc), -1)
 	if len(names) < 20 {
-		t.Fatalf("only %d tests are named", len(names))
+		t.Fatalf("the document names %d tests, want at least 20", len(names))
 	}
 	for _, m := range names {
 		if !strings.Contains(source.String(), "func "+m[1]+"(") {
-			t.Errorf("%s is named, and isn't there", m[1])
+			t.Errorf("the document names %s, which does not exist", m[1])
 		}
 	}
 }
@@ -56,7 +56,7 @@ func TestDocumentLinks(t *testing.T) {
 		}
 	}
 	if count < 50 {
-		t.Fatalf("only %d links were found", count)
+		t.Fatalf("found %d links, want at least 50", count)
 	}
 }
 

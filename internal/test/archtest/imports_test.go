@@ -99,12 +99,12 @@ func TestAppPackagesImportOnlyLowerLayers(t *testing.T) {
 		}
 		layer := slices.Index(appLayers, dir)
 		if layer < 0 {
-			t.Errorf("%s has no place in appLayers", dir)
+			t.Errorf("%s is not listed in appLayers", dir)
 		}
 		for _, imported := range moduleImports(t, path) {
 			if imported == "app" ||
 				(strings.HasPrefix(imported, "app/") && slices.Index(appLayers, imported) >= layer) {
-				t.Errorf("%s imports %s", path, imported)
+				t.Errorf("%s imports %s, which is not in a lower layer", path, imported)
 			}
 		}
 	})
@@ -140,18 +140,18 @@ func TestImportsMatchAllowlist(t *testing.T) {
 			}
 			used[rule+" "+imported] = true
 			if !slices.Contains(allowedImports[rule], imported) {
-				t.Errorf("%s imports %s, which %q may not: an internal package can be added to allowedImports",
+				t.Errorf("%s imports %s, not allowed for %q; internal packages can be added to allowedImports",
 					path, imported, rule)
 			}
 		}
 	})
 	if checked < 50 {
-		t.Fatalf("only %d files were checked", checked)
+		t.Fatalf("checked %d files, want at least 50", checked)
 	}
 	for rule, imports := range allowedImports {
 		for _, imported := range imports {
 			if !used[rule+" "+imported] {
-				t.Errorf("%q may import %s, and does not", rule, imported)
+				t.Errorf("unused allowedImports entry: %q does not import %s", rule, imported)
 			}
 		}
 	}
@@ -177,7 +177,7 @@ func TestEveryComponentHasImportRule(t *testing.T) {
 			continue
 		}
 		if _, ok := allowedImports[pkg]; !ok {
-			t.Errorf("%s has no rule", pkg)
+			t.Errorf("%s has no entry in allowedImports", pkg)
 		}
 	}
 }
@@ -214,7 +214,7 @@ func TestHostTimeZonesAreNotUsed(t *testing.T) {
 		}
 		for _, forbidden := range []string{"time." + "LoadLocation(", `"time/` + `tzdata"`} {
 			if !strings.HasSuffix(path, "_test.go") && strings.Contains(string(text), forbidden) {
-				t.Errorf("%s has %s: use internal/zones", path, forbidden)
+				t.Errorf("%s uses %s; use internal/zones instead", path, forbidden)
 			}
 		}
 	})

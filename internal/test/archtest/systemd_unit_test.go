@@ -35,12 +35,12 @@ func TestDropInRemovesAllRestrictions(t *testing.T) {
 			want = "no"
 		}
 		if got, ok := dropIn[name]; !ok || got != want {
-			t.Errorf("the drop-in in docs/cluster.md has %s=%q (there: %v), want %q: commands inherit the unit's",
+			t.Errorf("drop-in in docs/cluster.md: %s=%q (set: %v), want %q, as commands inherit it",
 				name, got, ok, want)
 		}
 	}
 	if len(unit) < 20 {
-		t.Errorf("the unit has only %d settings", len(unit))
+		t.Errorf("the unit has %d settings, want at least 20", len(unit))
 	}
 }
 

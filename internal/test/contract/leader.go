@@ -140,7 +140,7 @@ func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Le
 			}
 		}
 		if len(ids) != 2 || ids[0] != ids[1] {
-			t.Errorf("a batch that was launched twice has the ids %v", ids)
+			t.Errorf("launch IDs = %v, want the same ID for both launches of the batch", ids)
 		}
 	})
 }

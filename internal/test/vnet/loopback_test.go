@@ -7,7 +7,7 @@ func TestLoopbackSubnetsAreUnique(t *testing.T) {
 	for range 100 {
 		subnet := ReserveLoopbackSubnet()
 		if seen[subnet] {
-			t.Fatalf("%s was given twice", subnet)
+			t.Fatalf("subnet %s was allocated twice", subnet)
 		}
 		seen[subnet] = true
 	}

@@ -54,7 +54,7 @@ func assertNoData(t *testing.T, c net.Conn, d time.Duration) {
 	c.SetReadDeadline(time.Now().Add(d))
 	defer c.SetReadDeadline(time.Time{})
 	if n, err := c.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatalf("read %d bytes, %v, want a deadline", n, err)
+		t.Fatalf("read %d bytes, %v, want ErrDeadlineExceeded", n, err)
 	}
 }
 
@@ -66,7 +66,7 @@ func TestConnDeliversDataInOrderThenEOF(t *testing.T) {
 		a.Close()
 		mustRead(t, b, "one two")
 		if _, err := b.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-			t.Fatalf("after the end: %v, want EOF", err)
+			t.Fatalf("read after close = %v, want EOF", err)
 		}
 		if _, err := b.Write([]byte("x")); !errors.Is(err, syscall.EPIPE) {
 			t.Fatalf("write to a closed end: %v, want EPIPE", err)
@@ -115,7 +115,7 @@ func TestDialBlocksWhilePathIsCut(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := n.Host("a").Dial(ctx, "b:7"); !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatalf("dial over a cut path: %v, want the deadline", err)
+			t.Fatalf("dial over a cut path = %v, want DeadlineExceeded", err)
 		}
 		time.AfterFunc(time.Minute, n.HealAll)
 		start := time.Now()
@@ -125,7 +125,7 @@ func TestDialBlocksWhilePathIsCut(t *testing.T) {
 		}
 		c.Close()
 		if waited := time.Since(start); waited != time.Minute {
-			t.Fatalf("dial took %v, want until the healing", waited)
+			t.Fatalf("dial took %v, want 1m (until the path is healed)", waited)
 		}
 	})
 }
@@ -152,7 +152,7 @@ func TestSetDelayIsOneWayAndKeepsOrder(t *testing.T) {
 		mustWrite(t, b, "back")
 		mustRead(t, a, "back")
 		if d := time.Since(start); d != 30*time.Millisecond {
-			t.Fatalf("the way back took time: %v", d)
+			t.Fatalf("elapsed = %v after the reply, want 30ms (no delay in that direction)", d)
 		}
 	})
 }
@@ -169,7 +169,7 @@ func TestPauseHoldsDataButAcceptsDials(t *testing.T) {
 		n.Pause("b")
 		c, err := n.Host("a").Dial(t.Context(), "b:7")
 		if err != nil {
-			t.Fatalf("a stopped process's kernel accepts: %v", err)
+			t.Fatalf("dial to a paused host = %v, want success", err)
 		}
 		defer c.Close()
 		mustWrite(t, b, "said while paused")
@@ -187,7 +187,7 @@ func TestWriteBlocksOnFullBuffer(t *testing.T) {
 		big := bytes.Repeat([]byte("x"), bufferSize+10)
 		a.SetWriteDeadline(time.Now().Add(time.Second))
 		if n, err := a.Write(big); n != bufferSize || !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatalf("write = %d, %v, want the buffer's size and a deadline", n, err)
+			t.Fatalf("write = %d, %v, want bufferSize and ErrDeadlineExceeded", n, err)
 		}
 		a.SetWriteDeadline(time.Time{})
 		done := make(chan error, 1)
@@ -195,7 +195,7 @@ func TestWriteBlocksOnFullBuffer(t *testing.T) {
 		synctest.Wait()
 		select {
 		case err := <-done:
-			t.Fatalf("write into a full buffer returned %v", err)
+			t.Fatalf("write to a full buffer returned %v, want it to block", err)
 		default:
 		}
 		mustRead(t, b, string(big))
@@ -213,11 +213,11 @@ func TestReadDeadlineInterruptsBlockedRead(t *testing.T) {
 		synctest.Wait()
 		a.SetReadDeadline(time.Now())
 		if err := <-done; !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatalf("read: %v, want the deadline", err)
+			t.Fatalf("read = %v, want ErrDeadlineExceeded", err)
 		}
 		var timeout net.Error
 		if _, err := a.Read(nil); err != nil && !errors.As(err, &timeout) {
-			t.Fatalf("error is no net.Error: %v", err)
+			t.Fatalf("error is not a net.Error: %v", err)
 		}
 	})
 }
@@ -239,7 +239,7 @@ func TestSetLossIsDeterministicPerSeed(t *testing.T) {
 		return 0
 	}
 	if a, b := writesUntilReset(3), writesUntilReset(3); a != b {
-		t.Fatalf("one seed gave %d and %d writes", a, b)
+		t.Fatalf("the same seed reset after %d and %d writes, want equal counts", a, b)
 	}
 }
 
@@ -272,7 +272,7 @@ func TestCrashClosesListenersAndConns(t *testing.T) {
 			t.Errorf("listener: %v, want closed", err)
 		}
 		if l, err = n.Host("b").Listen(7); err != nil {
-			t.Fatalf("the port is not free again: %v", err)
+			t.Fatalf("the port was not released: %v", err)
 		}
 		l.Close()
 	})

@@ -28,11 +28,13 @@ func collectFrames(t rapid.TB, buf *Buffer, seq uint64) (data []byte, gaps []out
 			t.Fatal(err)
 		}
 		if frame.Seq != seq || nextSeq <= seq || len(frame.Data) > maxFrameSize {
-			t.Fatalf("frame %d after %d, with %d bytes", frame.Seq, seq, len(frame.Data))
+			t.Fatalf("got frame %d for sequence %d with %d bytes, want that frame, within maxFrameSize",
+				frame.Seq, seq, len(frame.Data))
 		}
 		if frame.Kind == wire.FrameSkip {
 			if nextSeq != seq+frame.Covers {
-				t.Fatalf("skip of %d numbers leads from %d to %d", frame.Covers, seq, nextSeq)
+				t.Fatalf("a skip covering %d advanced from %d to %d, want it to advance by that count",
+					frame.Covers, seq, nextSeq)
 			}
 			gaps = append(gaps, outputGap{len(data), frame.Skipped})
 		}
@@ -94,7 +96,7 @@ func TestOutputAccountsForEveryByte(t *testing.T) {
 			case 2:
 				atMS += uint64(rnd.IntN(400))
 				if next, ok := buf.Flush(atMS); ok && next <= atMS {
-					t.Fatalf("wants to be called again at %d, it is %d", next, atMS)
+					t.Fatalf("next flush at %d, want after the current time %d", next, atMS)
 				}
 			case 3:
 				// Send all frames, and acknowledge some. Those must not be requested again.
@@ -108,7 +110,7 @@ func TestOutputAccountsForEveryByte(t *testing.T) {
 				frame, nextSeq, err := buf.ReadFrame(buf.FirstUnackedSeq())
 				if seq > buf.FirstUnackedSeq() &&
 					(err != nil || nextSeq <= buf.FirstUnackedSeq() || frame.Seq != buf.FirstUnackedSeq()) {
-					t.Fatalf("number %d: %+v, %v", buf.FirstUnackedSeq(), frame, err)
+					t.Fatalf("ReadFrame(%d) = %+v, %v, want the first unacked frame", buf.FirstUnackedSeq(), frame, err)
 				}
 				if rnd.IntN(2) == 0 {
 					buf.Ack(ackSeq)
@@ -123,10 +125,10 @@ func TestOutputAccountsForEveryByte(t *testing.T) {
 		got = append(got, data...)
 		skipped := assertOutputMatches(t, written, got, gaps)
 		if int64(len(got)) > limit+limit/2+1 {
-			t.Fatalf("%d bytes are framed with a limit of %d", len(got), limit)
+			t.Fatalf("%d bytes framed, want at most 1.5 times the limit of %d", len(got), limit)
 		}
 		if skipped > 0 && int64(len(written)) <= limit && !lowMemory {
-			t.Fatalf("%d of %d bytes are left out, the limit is %d", skipped, len(written), limit)
+			t.Fatalf("%d of %d bytes skipped, want none within the limit of %d", skipped, len(written), limit)
 		}
 	})
 }
@@ -165,14 +167,14 @@ func TestOutputKeepsHeadAndTail(t *testing.T) {
 			skipped := assertOutputMatches(t, written, data, gaps)
 			half := tt.limit / 2
 			if tt.total <= tt.limit && skipped != 0 {
-				t.Errorf("%d bytes are left out below the limit", skipped)
+				t.Errorf("%d bytes skipped, want none within the limit", skipped)
 			}
 			if !bytes.Equal(data[:half], written[:half]) ||
 				!bytes.Equal(data[len(data)-half:], written[len(written)-half:]) {
-				t.Error("beginning or end is not whole")
+				t.Error("the head or tail of the output is incomplete")
 			}
 			if len(data) > tt.limit*3/2 {
-				t.Errorf("%d bytes are framed", len(data))
+				t.Errorf("%d bytes framed, want at most 1.5 times the limit", len(data))
 			}
 		})
 	}
@@ -187,7 +189,7 @@ func TestOutputMiddleRate(t *testing.T) {
 	buf.Write(make([]byte, 1<<19), 0)
 	buf.Flush(0)
 	if buf.NextSeq() != 17 {
-		t.Fatalf("the first half is in %d frames", buf.NextSeq()-1)
+		t.Fatalf("the first half uses %d frames, want 16", buf.NextSeq()-1)
 	}
 	before := buf.NextSeq()
 	framed := func() (n int64) {
@@ -199,7 +201,7 @@ func TestOutputMiddleRate(t *testing.T) {
 		buf.Flush(atMS)
 		if atMS == 4000 {
 			if got := framed(); got > 4*middleRate+middleBurst || got < 3*middleRate {
-				t.Errorf("%d bytes in 4 s", got)
+				t.Errorf("%d bytes framed in 4s, want about middleRate per second", got)
 			}
 		}
 	}
@@ -207,7 +209,7 @@ func TestOutputMiddleRate(t *testing.T) {
 		t.Errorf("%d bytes of the middle, want half the limit", got)
 	}
 	if _, ok := buf.Flush(20001); ok {
-		t.Error("it wants to be called although nothing can be framed before the end")
+		t.Error("Flush requested another call although nothing can be framed before the end")
 	}
 }
 
@@ -222,14 +224,14 @@ func TestOutputFlushInterval(t *testing.T) {
 		buf.Flush(atMS)
 	}
 	if n := buf.NextSeq() - 1; n < 5 || n > 6 {
-		t.Errorf("%d frames in a chatty second", n)
+		t.Errorf("%d frames in a second of constant output, want 5 or 6", n)
 	}
 	buf.Flush(1500)
 	before := buf.NextSeq()
 	buf.Write([]byte("y"), 2000)
 	buf.Flush(2000)
 	if buf.NextSeq() != before+1 {
-		t.Error("after a quiet while, output is not framed at once")
+		t.Error("output after an idle period was not framed at once")
 	}
 }
 
@@ -251,11 +253,11 @@ func TestOutputMergesSmallFrames(t *testing.T) {
 			buf.Flush(atMS)
 		}
 		if maxFrames := mergeThreshold + len(written)/maxFrameSize + 1; len(buf.frames) > maxFrames {
-			t.Errorf("%s: %d frames for %d bytes of a day, want at most %d",
+			t.Errorf("%s: %d frames for %d bytes written in a day, want at most %d",
 				name, len(buf.frames), len(written), maxFrames)
 		}
 		if data, gaps := collectFrames(t, buf, 1); len(gaps) > 0 || !bytes.Equal(data, written) {
-			t.Errorf("%s: what it wrote does not come back", name)
+			t.Errorf("%s: the frames do not match the written output", name)
 		}
 	}
 }
@@ -279,7 +281,8 @@ func TestOutputSkipsWhenSpoolIsFull(t *testing.T) {
 	}
 	writeFrames(10)
 	if len(buf.frames) != 6 || buf.frames[5].covers != 5 {
-		t.Fatalf("%d frames are kept, the last covers %d", len(buf.frames), buf.frames[len(buf.frames)-1].covers)
+		t.Fatalf("%d frames kept, the last covers %d, want 6 and 5",
+			len(buf.frames), buf.frames[len(buf.frames)-1].covers)
 	}
 	first, gaps := collectFrames(t, buf, 1)
 	next := buf.NextSeq()
@@ -287,7 +290,8 @@ func TestOutputSkipsWhenSpoolIsFull(t *testing.T) {
 	writeFrames(4)
 	second, laterGaps := collectFrames(t, buf, next)
 	if len(laterGaps) != 0 || len(second) != 4*maxFrameSize {
-		t.Errorf("after the ack %d bytes are kept and %d skips made", len(second), len(laterGaps))
+		t.Errorf("after the ack: %d bytes kept and %d skips, want 4 full frames and no skips",
+			len(second), len(laterGaps))
 	}
 	assertOutputMatches(t, written, append(first, second...), gaps)
 }
@@ -304,10 +308,10 @@ func TestOutputSkipsUnreadableSpool(t *testing.T) {
 	buf.spool.Close()
 	frame, nextSeq, err := buf.ReadFrame(1)
 	if err == nil || frame.Kind != wire.FrameSkip || frame.Skipped != maxFrameSize || nextSeq != 2 {
-		t.Errorf("frame %+v, %v", frame, err)
+		t.Errorf("ReadFrame = %+v, %v, want a skip of one full frame and an error", frame, err)
 	}
 	if again, _, err := buf.ReadFrame(1); err != nil || again.Kind != wire.FrameSkip || again.Skipped != maxFrameSize {
-		t.Errorf("again: %+v, %v", again, err)
+		t.Errorf("second ReadFrame = %+v, %v, want the same skip and no error", again, err)
 	}
 }
 

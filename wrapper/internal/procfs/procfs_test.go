@@ -15,7 +15,7 @@ func FuzzParseStat(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		stat, err := parseStat(b)
 		if err == nil && stat.State == 0 {
-			t.Errorf("no state in %q", b)
+			t.Errorf("%q parsed without an error but has no state", b)
 		}
 	})
 }

@@ -61,13 +61,13 @@ func TestJournalOrphans(t *testing.T) {
 	_ = sleeper.Process.Kill()
 	_ = sleeper.Wait()
 	if got, err := j.Orphans(); err != nil || len(got) != 0 {
-		t.Fatalf("orphans after death: %+v, %v", got, err)
+		t.Fatalf("orphans after the process died = %+v, %v, want none", got, err)
 	}
 	if err := j.Remove(own); err != nil {
 		t.Fatal(err)
 	}
 	if left := journalFiles(dir); len(left) != 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("journal files = %v, want none", left)
 	}
 }
 
@@ -105,13 +105,13 @@ func TestLockAndJournalOnFullDisk(t *testing.T) {
 		}
 		_, err = tryAcquireWith(t, locker, newLockRequest("", "a_2", "m"))
 		if !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("the lock is held, and another wrapper gets %v", err)
+			t.Errorf("acquiring a held lock = %v, want DeadlineExceeded", err)
 		}
 		if err := j.Write(entry); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := j.Orphans(); err != nil || len(got) != 1 || got[0] != entry {
-			t.Errorf("the journal has %+v, %v", got, err)
+			t.Errorf("orphans = %+v, %v, want the recorded entry", got, err)
 		}
 		if err := j.Remove(entry); err != nil {
 			t.Error(err)
@@ -119,6 +119,6 @@ func TestLockAndJournalOnFullDisk(t *testing.T) {
 		release()
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, "*.lock*")); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("leftover lock files: %v", left)
 	}
 }

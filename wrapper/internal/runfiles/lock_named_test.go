@@ -31,16 +31,16 @@ func TestNamedLockPreservesOtherFiles(t *testing.T) {
 			}
 			release, err := tryAcquire(t, newLockRequest(path, "j_1", "m"))
 			if rejected := errors.Is(err, errNotLockFile); rejected != (text != "" && existing == path) {
-				t.Fatalf("got %v", err)
+				t.Fatalf("err = %v, want errNotLockFile only if the path holds other content", err)
 			}
 			if release != nil {
 				if _, err := tryAcquire(t, newLockRequest(path, "j_2", "m")); err == nil {
-					t.Error("the lock was given twice")
+					t.Error("the lock was acquired twice")
 				}
 				release()
 			}
 			if got, err := os.ReadFile(existing); err != nil || string(got) != text {
-				t.Errorf("the file is now %q, %v", got, err)
+				t.Errorf("file = %q, %v, want it unchanged", got, err)
 			}
 		})
 	}
@@ -65,7 +65,7 @@ func TestHeldLockIsTouched(t *testing.T) {
 		synctest.Wait()
 		for _, file := range []string{path, path + ownerFileSuffix} {
 			if info, err := os.Stat(file); err != nil || info.ModTime().Equal(longAgo) {
-				t.Errorf("%s is %v old, %v", filepath.Base(file), info.ModTime(), err)
+				t.Errorf("%s: mtime = %v, %v, want it refreshed", filepath.Base(file), info.ModTime(), err)
 			}
 		}
 	})

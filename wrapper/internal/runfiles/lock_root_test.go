@@ -66,11 +66,11 @@ func TestRootLockReplacesUntrustedFiles(t *testing.T) {
 			info, err2 := os.Lstat(path)
 			err = errors.Join(err, err2)
 			if err != nil || string(text) != fmt.Sprintln(os.Getpid()) || info.Mode() != 0o600 {
-				t.Errorf("the lock file holds %q, mode %v, %v", text, info.Mode(), err)
+				t.Errorf("lock file = %q, mode %v, %v, want our PID and mode 0600", text, info.Mode(), err)
 			}
 			release()
 			if text, err := os.ReadFile(victim); err != nil || string(text) != "precious" {
-				t.Errorf("the file behind the link is now %q, %v", text, err)
+				t.Errorf("link target = %q, %v, want it unchanged", text, err)
 			}
 		})
 	}
@@ -90,7 +90,7 @@ func TestRootLockHonorsRootProcesses(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := tryAcquireIn(t, dir, guard); err == nil {
-		t.Fatal("taken from a living wrapper of the Python program")
+		t.Fatal("acquired a lock held by a live Python wrapper")
 	}
 	os.Remove(path)
 	release, err := tryAcquireIn(t, dir, guard)
@@ -99,7 +99,7 @@ func TestRootLockHonorsRootProcesses(t *testing.T) {
 	}
 	defer release()
 	if _, err := tryAcquireIn(t, dir, guard); !errors.Is(err, ErrSameRun) {
-		t.Errorf("taken from a wrapper of the same run: %v", err)
+		t.Errorf("acquiring a lock held by the same run = %v, want ErrSameRun", err)
 	}
 }
 
@@ -114,13 +114,13 @@ func TestRootLockUsesFallbackDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := tryAcquireIn(t, dir, guard); !errors.Is(err, ErrSameRun) {
-		t.Errorf("taken twice: %v", err)
+		t.Errorf("second acquire = %v, want ErrSameRun", err)
 	}
 	if err := os.Mkdir(dir, 0o777|os.ModeSticky); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := tryAcquireIn(t, dir, guard); !errors.Is(err, ErrSameRun) {
-		t.Errorf("taken twice, in both places: %v", err)
+		t.Errorf("acquire with both directories usable = %v, want ErrSameRun", err)
 	}
 	release()
 	release, err = tryAcquireIn(t, dir, guard)
@@ -130,7 +130,7 @@ func TestRootLockUsesFallbackDirectory(t *testing.T) {
 	release()
 	for _, d := range []string{dir, filepath.Dir(guard)} {
 		if left, _ := filepath.Glob(d + "/sp_wrapper_*"); len(left) > 0 {
-			t.Errorf("left: %s", strings.Join(left, " "))
+			t.Errorf("leftover files: %s", strings.Join(left, " "))
 		}
 	}
 }
@@ -145,7 +145,7 @@ func TestNamedLockHonorsOtherUsers(t *testing.T) {
 	}
 	locker := fileLocker{dir: dir, guardPath: guard}
 	if _, err := tryAcquireWith(t, locker, newLockRequest(path, "j_1", "m")); err == nil {
-		t.Error("taken from a living process")
+		t.Error("acquired a lock held by a live process")
 	}
 }
 
@@ -169,6 +169,6 @@ func TestRootLockIsExclusiveDespiteInterference(t *testing.T) {
 	done.Store(true)
 	wg.Wait()
 	if left, _ := filepath.Glob(dir + "/.sp_wrapper-*"); len(left) > 0 {
-		t.Errorf("left: %s", strings.Join(left, " "))
+		t.Errorf("leftover files: %s", strings.Join(left, " "))
 	}
 }

@@ -42,7 +42,7 @@ func TestLockIsExclusiveAcrossProcesses(t *testing.T) {
 	dir := t.TempDir()
 	runLockContenders(t, dir, "")
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
-		t.Errorf("left: %v, %v", left, err)
+		t.Errorf("directory contains %v, %v, want it empty", left, err)
 	}
 }
 
@@ -63,14 +63,14 @@ func runLockContenders(t *testing.T, dir, guard string) {
 	for _, cmd := range procs {
 		err := cmd.Wait()
 		if cmd.ProcessState.ExitCode() == 3 {
-			t.Fatal("two had the lock at once")
+			t.Fatal("two processes held the lock at once")
 		}
 		if err == nil {
 			acquired++
 		}
 	}
 	if acquired < 12 {
-		t.Errorf("only %d of %d got the lock", acquired, len(procs))
+		t.Errorf("%d of %d processes acquired the lock, want at least 12", acquired, len(procs))
 	}
 }
 
@@ -98,25 +98,25 @@ func TestAcquireHeldLock(t *testing.T) {
 		t.Fatal(err)
 	}
 	if text, err := os.ReadFile(path); err != nil || string(text) != strconv.Itoa(os.Getpid())+"\n" {
-		t.Errorf("the file holds %q, %v: the Python program takes all of it for a pid", text, err)
+		t.Errorf("lock file = %q, %v, want only the PID, as the Python wrapper expects", text, err)
 	}
 	if _, err := tryAcquire(t, newLockRequest(path, "a_1", "m1")); !errors.Is(err, ErrSameRun) {
-		t.Errorf("same run: %v", err)
+		t.Errorf("same run: err = %v, want ErrSameRun", err)
 	}
 	if _, err := tryAcquire(t, newLockRequest(path, "a_1", "m2")); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("same run of another machine that shares the file: %v, want to wait", err)
+		t.Errorf("same run on another machine: err = %v, want DeadlineExceeded", err)
 	}
 	if _, err := tryAcquire(t, newLockRequest(path, "a_2", "m1")); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("another run: %v, want to wait", err)
+		t.Errorf("another run: err = %v, want DeadlineExceeded", err)
 	}
 	release()
 	release, err = tryAcquire(t, newLockRequest(path, "a_2", "m1"))
 	if err != nil {
-		t.Fatalf("after release: %v", err)
+		t.Fatalf("acquire after release failed: %v", err)
 	}
 	release()
 	if left, err := filepath.Glob(path + "*"); err != nil || len(left) > 0 {
-		t.Errorf("%v left after release", left)
+		t.Errorf("leftover files after release: %v", left)
 	}
 }
 
@@ -132,11 +132,11 @@ func TestAcquireWithoutOwnerFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := tryAcquire(t, newLockRequest(path, "a_1", "m1")); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("held: %v, want to wait", err)
+		t.Errorf("acquiring a held lock = %v, want DeadlineExceeded", err)
 	}
 	release()
 	if _, err := os.Stat(path); err == nil {
-		t.Error("the file is left after release")
+		t.Error("the lock file still exists after release")
 	}
 }
 
@@ -155,14 +155,14 @@ func TestAcquireTimesOut(t *testing.T) {
 	_, err = fileLocker{}.Acquire(t.Context(), newLockRequest(path, "a_2", "m1"))
 	held, ok := errors.AsType[*LockHeldError](err)
 	if !ok || held.PID != os.Getpid() {
-		t.Fatalf("got %v", err)
+		t.Fatalf("err = %v, want a lock-held error with our PID", err)
 	}
 	want := fmt.Sprintf("LOCKFILE ERROR: Job j already running (PID %d), overlap not allowed", os.Getpid())
 	if held.Error() != want {
 		t.Errorf("text %q, want %q", held.Error(), want)
 	}
 	if d := time.Since(start); d < lockTimeout || d > lockTimeout+2*time.Second {
-		t.Errorf("gave up after %v", d)
+		t.Errorf("gave up after %v, want lockTimeout", d)
 	}
 }
 
@@ -212,11 +212,11 @@ func TestAcquireExistingLockFile(t *testing.T) {
 				return
 			}
 			if got, _ := readOwnerFile(path); got.pid != os.Getpid() || got.run != "r_2" {
-				t.Errorf("beside the lock stands %+v", got)
+				t.Errorf("owner = %+v, want our PID and run r_2", got)
 			}
 			release()
 			if left, _ := filepath.Glob(path + "*"); len(left) > 0 {
-				t.Errorf("%v left", left)
+				t.Errorf("leftover files: %v", left)
 			}
 		})
 	}
@@ -237,12 +237,12 @@ func TestAcquireRejectsLinks(t *testing.T) {
 	for _, path := range []string{soft, hard, dir} {
 		_, err := tryAcquire(t, newLockRequest(path, "a_1", "m"))
 		if err == nil || errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("%s: got %v", filepath.Base(path), err)
+			t.Errorf("%s: err = %v, want the link rejected without waiting", filepath.Base(path), err)
 		}
 	}
 	for _, victim := range victims {
 		if b, _ := os.ReadFile(victim); string(b) != "precious" {
-			t.Errorf("the file behind a link is now %q", b)
+			t.Errorf("link target = %q, want it unchanged", b)
 		}
 	}
 }

@@ -73,12 +73,12 @@ func TestCommandEnvironment(t *testing.T) {
 		"FROM_WRAPPER=inherited", "OVERRIDDEN=new", "MULTI=a b", "SP_JOB_NAME=mine",
 	} {
 		if !slices.Contains(env, want) {
-			t.Errorf("%s is missing", want)
+			t.Errorf("%s is missing from the environment", want)
 		}
 	}
 	for _, entry := range env {
 		if strings.HasPrefix(entry, "SP_CRASHPOINT=") {
-			t.Errorf("the command sees %s", entry)
+			t.Errorf("the command's environment contains %s", entry)
 		}
 	}
 }
@@ -101,7 +101,7 @@ func TestCommandWorkingDirectory(t *testing.T) {
 	spec := newSpec("pwd")
 	spec.Cwd = "/usr"
 	if out := mustRun(t, newTestExecutor(), spec); out != "/usr\n" {
-		t.Errorf("cwd /usr: %q", out)
+		t.Errorf("pwd = %q, want /usr", out)
 	}
 	t.Setenv("HOME", "/var")
 	if out := mustRun(t, newTestExecutor(), newSpec("pwd")); out != "/var\n" {
@@ -152,7 +152,7 @@ func TestCommandRunsAsUser(t *testing.T) {
 	}
 	fields := strings.Fields(lines[3])
 	if len(fields) != 4 || fields[0] != nobody.HomeDir || fields[1] != "nobody" || fields[2] != "nobody" {
-		t.Errorf("HOME USER LOGNAME SHELL are %q", lines[3])
+		t.Errorf("HOME USER LOGNAME SHELL = %q, want those of user nobody", lines[3])
 	}
 	if !slices.Contains(lines, "CapEff:0000000000000000") {
 		t.Errorf("the command kept capabilities: %v", lines)
@@ -192,7 +192,7 @@ func TestCommandDoesNotIgnoreSignals(t *testing.T) {
 		name, mask, _ := strings.Cut(strings.TrimSpace(line), ":")
 		signals, err := strconv.ParseUint(strings.TrimSpace(mask), 16, 64)
 		if err != nil || signals&^inherited != 0 {
-			t.Errorf("%s is %s", name, mask)
+			t.Errorf("%s = %s, want only signals inherited from the test process", name, mask)
 		}
 	}
 }
@@ -207,7 +207,7 @@ func TestExecFailsIfChildDied(t *testing.T) {
 	p.SignalAll(9)
 	p.Wait()
 	if err := p.Exec(procfs.TimeSinceBoot() + saltpeter.MaxExecWithin); err == nil {
-		t.Error("a dead child is taken for a command")
+		t.Error("Exec succeeded although the child is dead")
 	}
 	p.Reap()
 }

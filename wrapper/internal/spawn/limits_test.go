@@ -27,7 +27,7 @@ func TestPrepareAppliesLimitsAndSecrets(t *testing.T) {
 		"child": {ChildCommand: selfReexecCommand(), Env: os.Environ()},
 	} {
 		if got, err := runAndReadOutput(t, executor, spec); err != nil || got != "77\n0\nit is ***\n" {
-			t.Errorf("%s: %q, %v", name, got, err)
+			t.Errorf("%s: output = %q, %v, want the limits applied and the secret masked", name, got, err)
 		}
 		for limit, want := range map[string]string{"magic": "not known", saltpeter.LimitMemory: "need systemd"} {
 			if _, err := os.Stat(systemdDir); err == nil && limit == saltpeter.LimitMemory {
@@ -36,7 +36,7 @@ func TestPrepareAppliesLimitsAndSecrets(t *testing.T) {
 			limited := &saltpeter.CommandSpec{Script: "echo ran", Limits: saltpeter.Limits{limit: 1 << 30}}
 			got, err := runAndReadOutput(t, executor, limited)
 			if err == nil || !strings.Contains(err.Error(), want) {
-				t.Errorf("%s with limit %s: %q, %v", name, limit, got, err)
+				t.Errorf("%s with limit %s: got %q, %v, want an error explaining the limit", name, limit, got, err)
 			}
 		}
 	}
@@ -45,11 +45,11 @@ func TestPrepareAppliesLimitsAndSecrets(t *testing.T) {
 func TestCommandUnitName(t *testing.T) {
 	const want = "sp_command-d_a_1_2_x_1798020759-42.scope"
 	if got := commandUnitName("día 1/2@x_1798020759", 42); got != want {
-		t.Errorf("%s, want %s", got, want)
+		t.Errorf("unit name = %s, want %s", got, want)
 	}
 	got := commandUnitName(strings.Repeat("x", 300)+"_17", 42)
 	if len(got) > 255 || !strings.HasSuffix(got, "x_17-42.scope") {
-		t.Errorf("%s has %d letters", got, len(got))
+		t.Errorf("unit name %s has %d bytes, want at most 255 with the suffix kept", got, len(got))
 	}
 }
 
@@ -74,7 +74,7 @@ func TestControllerEnforced(t *testing.T) {
 		{"4:memory:/\n1:name=systemd:/system.slice/u.scope\n0::/elsewhere/u.scope\n", "memory", false},
 	} {
 		if got := isCgroupLimitEnforced(tt.cgroups, "u.scope", tt.controller, root); got != tt.want {
-			t.Errorf("%s of %q: %v", tt.controller, tt.cgroups, got)
+			t.Errorf("controller %s in %q: enforced = %v, want the opposite", tt.controller, tt.cgroups, got)
 		}
 	}
 }

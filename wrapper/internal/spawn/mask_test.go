@@ -76,7 +76,7 @@ func TestMaskSecretsAcrossChunks(t *testing.T) {
 		}
 	}
 	if _, same := maskSecrets(&chunkedProcess{}, map[string]string{"D": "short"}).(*chunkedProcess); !same {
-		t.Error("a secret that is too short is masked")
+		t.Error("masking was enabled for a secret that is too short")
 	}
 }
 
@@ -122,7 +122,7 @@ func TestMaskSecretsReleasesCompleteMatch(t *testing.T) {
 	masked := maskSecrets(&chunkedProcess{chunks: [][]byte{[]byte("is hunter22")}}, map[string]string{"A": "hunter22"})
 	buf := make([]byte, 100)
 	if n, err := masked.Read(buf); err != nil || string(buf[:n]) != "is ***" {
-		t.Errorf("got %q, %v", buf[:n], err)
+		t.Errorf("Read = %q, %v, want \"is ***\"", buf[:n], err)
 	}
 }
 
@@ -140,7 +140,8 @@ func TestMatcherFallbacksShortenPrefix(t *testing.T) {
 			depth[child] = depth[i] + 1
 		}
 		if i > 0 && depth[node.fallback] >= depth[i] {
-			t.Fatalf("node %d at depth %d falls back to depth %d", i, depth[i], depth[node.fallback])
+			t.Fatalf("node %d at depth %d falls back to depth %d, want a smaller depth",
+				i, depth[i], depth[node.fallback])
 		}
 	}
 }

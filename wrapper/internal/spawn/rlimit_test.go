@@ -42,10 +42,10 @@ func TestSetRlimit(t *testing.T) {
 		})
 		if tt.wantErr != "" {
 			if err == nil || !strings.Contains(err.Error(), tt.wantErr) {
-				t.Errorf("%+v: got %v", tt, err)
+				t.Errorf("%+v: err = %v, want wantErr", tt, err)
 			}
 		} else if err != nil || current != (unix.Rlimit{Cur: tt.want, Max: tt.want}) {
-			t.Errorf("%+v: got %+v, %v", tt, current, err)
+			t.Errorf("%+v: rlimit = %+v, %v, want both soft and hard limit set to want", tt, current, err)
 		}
 	}
 }
@@ -59,7 +59,7 @@ func TestPrepareAcceptsUnlimitedNofile(t *testing.T) {
 	for _, usePtrace := range []bool{true, false} {
 		got, err := runAndReadOutput(t, &LocalExecutor{usePtrace: usePtrace, ChildCommand: selfReexecCommand()}, spec)
 		if err != nil || (got != fmt.Sprintln(maxOpenFiles()) && got != fmt.Sprintln(own.Max)) {
-			t.Errorf("holds %v: got %q, %v", usePtrace, got, err)
+			t.Errorf("ptrace %v: got %q, %v, want the system maximum or our hard limit", usePtrace, got, err)
 		}
 	}
 }
@@ -84,7 +84,7 @@ func TestExplainExceededLimit(t *testing.T) {
 	} {
 		got := ExplainExceededLimit(tt.limits, tt.code, tt.cpuTime)
 		if !strings.HasSuffix(got, tt.want) || (got == "") != (tt.want == "") {
-			t.Errorf("%+v: got %q", tt, got)
+			t.Errorf("%+v: explanation = %q, want it to end with the case's text", tt, got)
 		}
 	}
 }

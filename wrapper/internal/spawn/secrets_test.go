@@ -25,7 +25,7 @@ func assertSecret(t *testing.T, secret saltpeter.Secret, want, wantErr string) {
 	if err == nil || !strings.HasPrefix(err.Error(), "secret A: ") || !strings.Contains(err.Error(), wantErr) {
 		t.Errorf("%+v: got %.50q, %v; want the error %q", secret, got["A"], err, wantErr)
 	} else if strings.Contains(err.Error(), "hunter") {
-		t.Errorf("%+v: the error has the value: %v", secret, err)
+		t.Errorf("%+v: the error contains the secret value: %v", secret, err)
 	}
 }
 
@@ -74,7 +74,8 @@ func TestValidateVariableMatchesKernelLimit(t *testing.T) {
 			Command: ":", Env: map[string]string{"KEY": value},
 		})
 		if checkErr := validateEnvVariable("KEY", value); (err == nil) != fits || (checkErr == nil) != fits {
-			t.Errorf("%d bytes: the start returns %v, and the check %v", len(value), err, checkErr)
+			t.Errorf("%d bytes: start = %v, validation = %v, want both to succeed only if it fits",
+				len(value), err, checkErr)
 		}
 	}
 }
@@ -119,7 +120,7 @@ func TestAwaitResultAbandonsHungRead(t *testing.T) {
 			return "late", nil
 		})
 		if err == nil {
-			t.Error("no error")
+			t.Error("a hung read returned no error")
 		}
 	})
 }

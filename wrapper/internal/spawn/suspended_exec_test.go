@@ -57,12 +57,12 @@ func TestPtraceAndChildStartIdenticalCommands(t *testing.T) {
 		traced, child := strings.Split(outputs["held"], "\n"), strings.Split(outputs["child"], "\n")
 		for i := range max(len(traced), len(child)) {
 			if i >= len(traced) || i >= len(child) || traced[i] != child[i] {
-				t.Fatalf("line %d: held:\n%s\nas a child:\n%s",
+				t.Fatalf("outputs differ at line %d; ptrace:\n%s\nchild:\n%s",
 					i, strings.Join(traced[min(i, len(traced)):], "\n"), strings.Join(child[min(i, len(child)):], "\n"))
 			}
 		}
 		if !strings.Contains(outputs["held"], "\n300\n") || !strings.Contains(outputs["held"], "TracerPid:\t0") {
-			t.Errorf("%s", outputs["held"])
+			t.Errorf("output = %s, want a line 300 and TracerPid 0", outputs["held"])
 		}
 	}
 }
@@ -77,7 +77,7 @@ func TestCommandCanReopenOutput(t *testing.T) {
 		}
 		out, err := runAndReadOutput(t, executor, spec)
 		if err != nil || out != "one\ntwo\nthree\n" {
-			t.Errorf("%s: %q, %v", mode, out, err)
+			t.Errorf("%s: output = %q, %v, want all three lines", mode, out, err)
 		}
 	}
 }
@@ -110,15 +110,15 @@ func TestSuspendedCommandRunsOnlyAfterExec(t *testing.T) {
 				testenv.SkipOrFail(t, "permission to use ptrace")
 			}
 			if stat, err := procfs.ReadStat(p.PID()); err != nil || stat.State != 't' || stat.StartTime != p.Start() {
-				t.Errorf("it is %+v, %v", stat, err)
+				t.Errorf("stat = %+v, %v, want state t and the recorded start time", stat, err)
 			}
 			if err := tt.action(p); (err == nil) != tt.runs {
-				t.Errorf("%v", err)
+				t.Errorf("err = %v, want nil only if the command should run", err)
 			}
 			p.Wait()
 			p.Reap()
 			if _, err := os.Stat(marker); (err == nil) != tt.runs {
-				t.Errorf("it ran: %t", err == nil)
+				t.Errorf("command ran = %t, want the opposite", err == nil)
 			}
 		})
 	}
@@ -128,7 +128,7 @@ func TestSuspendedCommandRunsOnlyAfterExec(t *testing.T) {
 // become its tracer, and never release it.
 func TestSuspendedCommandDiesWithWrapper(t *testing.T) {
 	if out, err := exec.Command("/proc/self/exe", "kill-holders").CombinedOutput(); err != nil {
-		t.Errorf("%v: %s", err, out)
+		t.Errorf("the kill-holders helper failed: %v: %s", err, out)
 	}
 }
 
@@ -185,7 +185,7 @@ func TestPtraceFailureFallsBackToChild(t *testing.T) {
 	spec.Cwd = "/nowhere"
 	_, err := runAndReadOutput(t, executorsByMode()["held"], spec)
 	if err == nil || !strings.HasPrefix(err.Error(), "change directory: chdir /nowhere") {
-		t.Errorf("got %v", err)
+		t.Errorf("err = %v, want a chdir error for /nowhere", err)
 	}
 	if _, err := user.Lookup("nobody"); err != nil || os.Getuid() != 0 {
 		return
@@ -198,6 +198,6 @@ func TestPtraceFailureFallsBackToChild(t *testing.T) {
 	spec.User, spec.Cwd = "nobody", privateDir
 	_, err = runAndReadOutput(t, executorsByMode()["held"], spec)
 	if err == nil || !strings.HasPrefix(err.Error(), "change directory: chdir "+privateDir) {
-		t.Errorf("got %v", err)
+		t.Errorf("err = %v, want a chdir error for the private directory", err)
 	}
 }

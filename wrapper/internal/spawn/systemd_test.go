@@ -29,7 +29,7 @@ func TestStartUnitSetsOOMPolicy(t *testing.T) {
 			}
 			t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 			if out, err := startSystemdScope(t.Context(), "x.scope", "7"); err != nil {
-				t.Fatalf("%v: %s", err, out)
+				t.Fatalf("startSystemdScope failed: %v: %s", err, out)
 			}
 			text, err := os.ReadFile(calls)
 			if err != nil {
@@ -38,7 +38,7 @@ func TestStartUnitSetsOOMPolicy(t *testing.T) {
 			got := strings.Split(strings.TrimSpace(string(text)), "\n")
 			for i, want := range tt.want {
 				if len(got) != len(tt.want) || !strings.HasSuffix(got[i], " x.scope fail"+want) {
-					t.Fatalf("calls %q, want the ends %q", got, tt.want)
+					t.Fatalf("calls = %q, want suffixes %q", got, tt.want)
 				}
 			}
 		})

@@ -20,7 +20,7 @@ var update = flag.Bool("update", false, "write testdata/*.golden anew")
 func TestConvert(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.crontab")
 	if err != nil || len(files) < 12 {
-		t.Fatalf("%d crontabs, %v", len(files), err)
+		t.Fatalf("found %d crontabs, err = %v; want at least 12", len(files), err)
 	}
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
@@ -87,7 +87,8 @@ func TestConvertDetectsUser(t *testing.T) {
 	} {
 		jobs, notes := convertLines(t, tc.opts, tc.path, tc.line)
 		if len(jobs) != 1 || jobs[0].User != tc.user || jobs[0].Command != tc.command {
-			t.Errorf("%s in %s: %+v, %v", tc.line, tc.path, jobs, notes)
+			t.Errorf("%s in %s: jobs = %+v, notes = %v; want one job with the right user and command",
+				tc.line, tc.path, jobs, notes)
 		}
 	}
 }
@@ -111,7 +112,8 @@ func TestConvertSkipsInvalidLines(t *testing.T) {
 		jobs, notes := convertLines(t, Options{Personal: true}, "", tc.line)
 		if len(jobs) != 0 || len(notes) != 1 || !notes[0].Skipped || notes[0].Line != 1 ||
 			!strings.Contains(notes[0].Text, tc.want) {
-			t.Errorf("%s: %v, %v", tc.line, jobs, notes)
+			t.Errorf("%s: jobs = %v, notes = %v; want no jobs and one note on why line 1 is skipped",
+				tc.line, jobs, notes)
 		}
 	}
 }
@@ -126,7 +128,7 @@ func TestConvertPercentSign(t *testing.T) {
 	} {
 		jobs, notes := convertLines(t, Options{Personal: true}, "", "* * * * * "+tc.line)
 		if len(jobs) != 1 || jobs[0].Command != tc.want {
-			t.Errorf("%s: %+v, %v", tc.line, jobs, notes)
+			t.Errorf("%s: jobs = %+v, notes = %v; want one job with the converted command", tc.line, jobs, notes)
 		}
 	}
 }
@@ -145,10 +147,10 @@ func TestConvertMergesIdenticalLines(t *testing.T) {
 	jobs, notes := Convert(sources, Options{ReservedNames: []string{"tidy"}})
 	if len(jobs) != 2 || !slices.Equal(jobs[0].Machines, []string{"db-1", "web-1", "web-2"}) ||
 		jobs[0].Name == "tidy" || jobs[1].Name != "dump" {
-		t.Errorf("jobs: %+v", jobs)
+		t.Errorf("jobs = %+v, want a renamed job merged from three machines, and dump", jobs)
 	}
 	if len(notes) != 1 || notes[0].Line != 3 || notes[0].Skipped {
-		t.Errorf("notes: %v", notes)
+		t.Errorf("notes = %v, want one note on line 3, not marked as skipped", notes)
 	}
 }
 
@@ -184,13 +186,13 @@ func TestCutScheduleMatchesCron(t *testing.T) {
 			Location: time.UTC, Or: s.dayMatch == "or", And: s.dayMatch == "and",
 		})
 		if err != nil {
-			t.Fatalf("%v became %+v: %v", fields, s, err)
+			t.Fatalf("%v converts to invalid schedule %+v: %v", fields, s, err)
 		}
 		cronMatches := newCronMatcher(t, fields)
 		for range 1000 {
 			at := time.Date(2026, 1, 1, 0, rnd.IntN(4*365*24*60), 0, 0, time.UTC)
 			if want := cronMatches(at); converted.Due(at.Unix()) != want {
-				t.Fatalf("%v became %+v: due at %s: %t, under cron %t", fields, s, at, !want, want)
+				t.Fatalf("%v converts to %+v: due at %s = %t, want %t as in cron", fields, s, at, !want, want)
 			}
 		}
 	}
@@ -258,7 +260,7 @@ func TestConvertSkipsFilesThatCronIgnores(t *testing.T) {
 				notesOK = len(notes) == 1 && notes[0].Skipped && strings.Contains(notes[0].Text, want)
 			}
 			if wholeFileIgnored == (len(jobs) > 0) || !notesOK {
-				t.Errorf("%s %q %+v under %s: %d jobs, %v, want %q",
+				t.Errorf("%s %q %+v under %s: got %d jobs and notes %v, want %q",
 					tc.path, tc.text, tc.attrs, cron, len(jobs), notes, want)
 			}
 		}
@@ -268,7 +270,7 @@ func TestConvertSkipsFilesThatCronIgnores(t *testing.T) {
 		{Name: "x", Path: "/etc/cron.d/.placeholder", InCronDir: true, Text: []byte("# nothing\n")},
 	}, Options{})
 	if len(notes) != 1 || !notes[0].Skipped || notes[0].Source != "old" {
-		t.Errorf("a directory, and a file without jobs: %v", notes)
+		t.Errorf("notes = %v, want only the directory \"old\" reported as skipped", notes)
 	}
 }
 
@@ -302,7 +304,7 @@ func TestConvertCronTZ(t *testing.T) {
 		}
 		if len(jobs) == 0 || jobs[0].Timezone != tc.zone || !strings.Contains(got, tc.want) ||
 			(tc.want == "" && got != "") {
-			t.Errorf("%+v: %+v, %v", tc, jobs, notes)
+			t.Errorf("%+v: wrong time zone or notes: jobs = %+v, notes = %v", tc, jobs, notes)
 		}
 	}
 }
@@ -322,14 +324,15 @@ func TestCutScheduleResolvesRandomTimes(t *testing.T) {
 			s, _, err := r.cutSchedule(line)
 			again, _, _ := r.cutSchedule(line)
 			if err != nil || s != again || strings.Contains(s.expr, "~") {
-				t.Fatalf("%s: %+v and %+v, %v", line, s, again, err)
+				t.Fatalf("%s: got %+v, then %+v, err = %v; want the same schedule twice, without ~",
+					line, s, again, err)
 			}
 			got, want := strings.Fields(s.expr), strings.Fields(allowed)
 			for j, spec := range timeFieldSpecs {
 				gotSet, err := spec.parseValueSet(got[j])
 				allowedSet, _ := spec.parseValueSet(want[j])
 				if err != nil || gotSet == 0 || gotSet&^allowedSet != 0 {
-					t.Errorf("%s became %s, which is not in %s: %v", line, s.expr, allowed, err)
+					t.Errorf("%s converts to %s, want a time within %s (err = %v)", line, s.expr, allowed, err)
 				}
 			}
 		}
@@ -344,7 +347,7 @@ func TestCutScheduleResolvesRandomTimes(t *testing.T) {
 		},
 	}, Options{})
 	if len(jobs) != 0 || len(notes) != 2 || !notes[0].Skipped || !notes[1].Skipped {
-		t.Errorf("Debian's cron ran none of these lines: %+v, %v", jobs, notes)
+		t.Errorf("jobs = %+v, notes = %v; want both lines skipped under Debian's cron", jobs, notes)
 	}
 }
 
@@ -355,10 +358,10 @@ func TestConvertReportsPAMSettings(t *testing.T) {
 	_, notes := Convert([]Source{{Name: "tab", Path: "/etc/crontab", Text: text, Host: host}}, Options{})
 	if len(notes) != 2 || !strings.Contains(notes[0].String(), "(http_proxy)") ||
 		!strings.Contains(notes[1].String(), "(www-data)") {
-		t.Errorf("notes: %v", notes)
+		t.Errorf("notes = %v, want one for http_proxy and one for www-data", notes)
 	}
 	_, notes = Convert([]Source{{Name: "tab", Path: "/etc/crontab", Text: text, Host: &Host{}}}, Options{})
 	if len(notes) != 0 {
-		t.Errorf("of a machine that has nothing: %v", notes)
+		t.Errorf("without PAM settings: notes = %v, want none", notes)
 	}
 }

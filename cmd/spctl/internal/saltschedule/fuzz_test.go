@@ -33,10 +33,10 @@ func FuzzConvert(f *testing.F) {
 		for _, j := range jobs {
 			options := cronexpr.Options{Or: j.DayMatch == "or", Every: j.Every}
 			if _, _, err := cronexpr.Parse(j.Schedule, options); err != nil {
-				t.Errorf("job %s: %v", j.Name, err)
+				t.Errorf("job %s has an invalid schedule: %v", j.Name, err)
 			}
 			if _, err := units.ParseDuration(j.Splay); j.Splay != "" && err != nil {
-				t.Errorf("job %s: splay: %v", j.Name, err)
+				t.Errorf("job %s has an invalid splay: %v", j.Name, err)
 			}
 		}
 		if _, err := crontab.EncodeYAML(jobs); err != nil {

@@ -24,7 +24,7 @@ func convertPillar(t *testing.T, text string) (jobs, notes string) {
 		notes += n.String() + "\n"
 	}
 	if r := config.Parse([]config.File{{Name: "a.yaml", Data: yaml}}); len(jobList) > 0 && !r.OK() {
-		t.Errorf("%s\nmakes what is no configuration: %s\n%s", text, r, yaml)
+		t.Errorf("%s\nconverts to an invalid configuration: %s\n%s", text, r, yaml)
 	}
 	return string(yaml), notes
 }
@@ -57,7 +57,7 @@ func TestConvertSchedules(t *testing.T) {
 	} {
 		jobs, notes := convertPillar(t, "schedule: {j: {function: test.ping, "+job+"}}")
 		if !strings.Contains(jobs, want) {
-			t.Errorf("%s gives\n%s%swant %s", job, jobs, notes, want)
+			t.Errorf("%s converts to\n%s%swant %s", job, jobs, notes, want)
 		}
 	}
 }
@@ -83,7 +83,7 @@ func TestConvertCommands(t *testing.T) {
 	} {
 		jobs, notes := convertPillar(t, "schedule: {j: {minutes: 1, "+tc.job+"}}")
 		if !strings.Contains(jobs, tc.want) {
-			t.Errorf("%s gives\n%s%swant %s", tc.job, jobs, notes, tc.want)
+			t.Errorf("%s converts to\n%s%swant %s", tc.job, jobs, notes, tc.want)
 		}
 	}
 }
@@ -106,7 +106,7 @@ func TestConvertNotes(t *testing.T) {
 	} {
 		_, notes := convertPillar(t, tc.text)
 		if !strings.Contains(notes, tc.want) {
-			t.Errorf("%s gives the notes\n%s, want %q", tc.text, notes, tc.want)
+			t.Errorf("%s: notes =\n%s, want %q", tc.text, notes, tc.want)
 		}
 	}
 }
@@ -125,7 +125,7 @@ func TestConvertMergesIdenticalEntries(t *testing.T) {
 	if strings.Count(jobs, "schedule:") != 2 || !strings.Contains(jobs, "targets:\n    - web-1\n    - web-2\n") ||
 		!strings.Contains(jobs, "patch-2:") || !strings.Contains(jobs, "- web-8") ||
 		notes != "p.sls: web-7: the whole schedule is disabled\n" {
-		t.Errorf("%s\n%s", jobs, notes)
+		t.Errorf("want 2 jobs, web-1 and web-2 merged, and a note on web-7; got\n%s\n%s", jobs, notes)
 	}
 }
 
@@ -151,13 +151,13 @@ func TestConvertRealScheduleList(t *testing.T) {
 		"weekly": "schedule: '30 17 * * mon'\n",
 	} {
 		if !strings.Contains(jobs, "\n"+name+":\n  "+want) {
-			t.Errorf("job %s is not\n  %s", name, want)
+			t.Errorf("job %s is missing or does not start with\n %s", name, want)
 		}
 	}
 	const want = "p.sls: disk: ran every 1m30s; the closest regular schedule runs every 2m\n" +
 		"p.sls: dormant: is disabled\n"
 	if strings.Count(jobs, "schedule:") != 7 || notes != want {
-		t.Errorf("%s\n%s", jobs, notes)
+		t.Errorf("want 7 jobs and the expected notes; got\n%s\n%s", jobs, notes)
 	}
 }
 
@@ -171,6 +171,6 @@ func TestConvertMasterUsesSaltRun(t *testing.T) {
 		},
 	}, Options{})
 	if len(jobs) != 1 || jobs[0].Command != "salt-run state.orchestrate orch.x" || jobs[0].Splay != "" {
-		t.Errorf("%+v", jobs)
+		t.Errorf("jobs = %+v, want one salt-run job without splay", jobs)
 	}
 }

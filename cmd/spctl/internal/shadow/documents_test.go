@@ -40,7 +40,7 @@ func TestReadDocuments(t *testing.T) {
 	}
 	if got := records.Jobs["j"]; len(got) != 3 || got[0].Run != "j_1" || got[1].Kind != Launched ||
 		got[2].Kind != Started {
-		t.Errorf("%+v", got)
+		t.Errorf("entries = %+v, want three, starting with j_1, then Launched and Started", got)
 	}
 	const wantRequests = "POST /old-*/_search, POST /_search/scroll, POST /_search/scroll, DELETE /_search/scroll"
 	if got := strings.Join(requests, ", "); got != wantRequests {

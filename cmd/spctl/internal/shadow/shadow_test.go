@@ -32,7 +32,7 @@ func parseEntries(t *testing.T, text string) (entries []LogEntry) {
 			return nil
 		}
 		if _, err := fmt.Sscanf(part, "%d:%f %s", &minute, &sec, &kindName); err != nil {
-			t.Fatalf("%q: %v", part, err)
+			t.Fatalf("parse entry %q: %v", part, err)
 		}
 		kind := map[string]LogEntryKind{
 			"start": Started, "machine": Launched, "overlap": Overlapped, "empty": NoTargets,
@@ -121,7 +121,8 @@ func TestCompare(t *testing.T) {
 			}
 			if s := strings.Join(got, ", "); s != tc.findings || result.Started != tc.made ||
 				result.Overlapped != tc.skipped || result.Unknown != tc.unknown {
-				t.Errorf("%q, made %d, skipped %d, unknown %d", s, result.Started, result.Overlapped, result.Unknown)
+				t.Errorf("unexpected result: findings %q, started %d, overlapped %d, unknown %d",
+					s, result.Started, result.Overlapped, result.Unknown)
 			}
 		})
 	}
@@ -167,13 +168,13 @@ func TestReadLogs(t *testing.T) {
 	}
 	if !slices.Equal(got, want) || len(records.Jobs) != 1 ||
 		!records.Last.Equal(noon.Add(time.Minute+51234*time.Microsecond)) {
-		t.Errorf("%q, last %s", got, records.Last)
+		t.Errorf("unexpected ReadLogs result: entries %q, last entry at %s", got, records.Last)
 	}
 	if _, err := ReadLogs(filepath.Join(dir, "none"), noon); err == nil ||
 		!strings.Contains(err.Error(), "no such file") {
-		t.Errorf("no directory: %v", err)
+		t.Errorf("missing directory: err = %v, want \"no such file\"", err)
 	}
 	if _, err := ReadLogs(t.TempDir(), noon); err == nil || !strings.Contains(err.Error(), "has no job logs") {
-		t.Errorf("an empty directory: %v", err)
+		t.Errorf("empty directory: err = %v, want \"has no job logs\"", err)
 	}
 }
