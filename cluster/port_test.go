@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -146,23 +147,21 @@ func TestPortDropsSilentConnections(t *testing.T) {
 			synctest.Wait()
 		}
 		start := time.Now()
-		early, late := 0, 0
-		for _, conn := range conns {
+		rejected := 0
+		for _, conn := range slices.Backward(conns) {
 			if !isClosedByPeer(t, conn) {
 				t.Fatal("a silent connection is still open after a minute")
 			}
 			if time.Since(start) == 0 {
-				early++
-			} else {
-				late++
+				rejected++
 			}
 		}
 		// The first connection stays open until the handshake timeout. Those over the limit were rejected immediately.
 		if d := time.Since(start); d != 5*time.Second {
 			t.Errorf("dropped after %v, want 5s", d)
 		}
-		if early+late != maxHandshakes+10 {
-			t.Errorf("%d closed early + %d late, want maxHandshakes+10 in total", early, late)
+		if rejected != 10 {
+			t.Errorf("%d connections were rejected immediately, want the 10 over the limit", rejected)
 		}
 	})
 }

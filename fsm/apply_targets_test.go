@@ -324,6 +324,7 @@ func TestKillSomeMachines(t *testing.T) {
 	}
 	h.now++
 	mustReject(t, h.apply(kill), saltpeter.CodeConflict)
+	mustReject(t, h.apply(&Kill{Run: r.Num}), saltpeter.CodeConflict)
 	if h.run(r.Num).KilledBy != "" {
 		t.Fatal("a finished run was killed")
 	}

@@ -98,13 +98,13 @@ func TestSetAlertsNotifiesOncePerChange(t *testing.T) {
 	h.assertAlerts("alert-raised salt  ops", "alert-raised maintenance  ops")
 	mustAccept(t, h.applyAsLeader(&SetAlerts{Alerts: []saltpeter.Alert{window}}))
 	h.assertAlerts("alert-raised salt  ops", "alert-raised maintenance  ops", "alert-ended salt  ops")
-	remaining := 0
+	var remaining []saltpeter.JobAlert
 	h.store.View().Alerts(func(a saltpeter.JobAlert) bool {
-		remaining++
-		return a.Name == "all" && a.Millis != 0
+		remaining = append(remaining, a)
+		return true
 	})
-	if remaining != 1 {
-		t.Errorf("%d alerts remain, want 1", remaining)
+	if len(remaining) != 1 || remaining[0].Name != "all" || remaining[0].Millis == 0 {
+		t.Errorf("open alerts = %+v, want only the maintenance alert, with its time", remaining)
 	}
 	mustReject(t, h.applyAsLeader(&SetAlerts{Alerts: make([]saltpeter.Alert, maxClusterAlerts+1)}),
 		saltpeter.CodeTooLarge)

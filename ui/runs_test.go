@@ -147,6 +147,7 @@ func TestActivityPageListsUserActions(t *testing.T) {
 	})
 	f.addRun("sync", f.ago(8*time.Hour), "k", func(r *saltpeter.Run) {
 		r.KilledBy, r.KilledMillis = saltpeter.KilledByNextStart+"x", millisAgo(time.Hour)
+		r.EndReason = saltpeter.ReasonReplaced
 	})
 	f.addRun("backup", f.ago(7*time.Hour), "o", func(r *saltpeter.Run) {
 		r.Cause = saltpeter.CauseManual

@@ -36,7 +36,7 @@ func TestMakeStateDir(t *testing.T) {
 	if err := os.Symlink("/", link); err != nil {
 		t.Fatal(err)
 	}
-	if err := makePrivateDir(link, filepath.Join(link, "tmp"), foreignUID); err == nil {
+	if err := makePrivateDir(link, filepath.Join(link, "new"), foreignUID); err == nil {
 		t.Error("another user's symlink was followed")
 	}
 	for _, dir := range []string{filepath.Join(base, "new"), filepath.Join(link, "new")} {

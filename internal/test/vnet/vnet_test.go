@@ -216,7 +216,7 @@ func TestReadDeadlineInterruptsBlockedRead(t *testing.T) {
 			t.Fatalf("read = %v, want ErrDeadlineExceeded", err)
 		}
 		var timeout net.Error
-		if _, err := a.Read(nil); err != nil && !errors.As(err, &timeout) {
+		if _, err := a.Read(make([]byte, 1)); !errors.As(err, &timeout) {
 			t.Fatalf("error is not a net.Error: %v", err)
 		}
 	})
