@@ -203,7 +203,7 @@ var stubSources = map[string]string{
 		type Map[K comparable, V any] struct{}
 		func (*Map[K, V]) Get(key K) (V, bool)`,
 	"github.com/syscollective/saltpeter/internal/entry": `package entry
-		func Split(data []byte) ([][]byte, error)`,
+		func SplitCommands(data []byte) ([][]byte, error)`,
 }
 
 func (s *shallowImporter) importStub(path string) (*types.Package, error) {
