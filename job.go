@@ -112,10 +112,13 @@ type Job struct {
 
 	Schedule Schedule `json:"schedule"`
 
-	Command string            `json:"command"`
-	Cwd     string            `json:"cwd,omitempty"`
-	User    string            `json:"user,omitempty"`
-	Env     map[string]string `json:"env,omitempty"`
+	// Command is the shell command. For a job with a function, it is only for display.
+	Command string `json:"command"`
+	// Function is a Salt function and its arguments, written as they would follow salt-call in a shell.
+	Function string            `json:"function,omitempty" since:"42,function"`
+	Cwd      string            `json:"cwd,omitempty"`
+	User     string            `json:"user,omitempty"`
+	Env      map[string]string `json:"env,omitempty"`
 	// Secrets lists the environment variables whose values each machine looks up locally.
 	Secrets map[string]Secret `json:"secrets,omitempty" since:"38,secrets"`
 	Limits  Limits            `json:"limits,omitempty" since:"38,limits"`

@@ -99,6 +99,9 @@ type CommandSpec struct {
 	Script  string            `cbor:"18,keyasint,omitempty" json:"script,omitempty"`
 	Secrets map[string]Secret `cbor:"19,keyasint,omitempty" json:"secrets,omitempty"`
 	Limits  Limits            `cbor:"20,keyasint,omitempty" json:"limits,omitempty"`
+	// Function holds [Job.Function], and takes precedence over any command. The Command field then holds
+	// [TooOldCommand], and Script is empty.
+	Function string `cbor:"21,keyasint,omitempty" json:"function,omitempty"`
 }
 
 // Secret specifies where a machine reads the value of a secret variable. Exactly one field is set.

@@ -19,7 +19,10 @@ type Job struct {
 	// Paused is the job's pause, or null if the job is not paused.
 	Paused *Window `json:"paused"`
 
-	Command    string            `json:"command"`
+	Command string `json:"command"`
+	// Function is the Salt function that the job calls, with its arguments. Command then shows the equivalent
+	// salt-call.
+	Function   string            `json:"function,omitempty"`
 	User       string            `json:"user"`
 	Cwd        string            `json:"cwd"`
 	Env        map[string]string `json:"env,omitempty"`

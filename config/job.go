@@ -31,8 +31,9 @@ var targetTypes = []string{
 // jobKeys lists all valid keys of a job. It is used for "did you mean" suggestions.
 var jobKeys = append([]string{
 	"schedule", "every", "except", "after", "after_failure", "start_within", "uses", "parameters", "timezone",
-	"day_match", "command", "user", "cwd", "env", "secrets", "limits", "targets", "target_type", "number_of_targets",
-	"batch_size", "stop_after_failures", "splay", "unreachable", "success", "retry", "timeout", "soft_timeout",
+	"day_match", "command", "function", "user", "cwd", "env", "secrets", "limits", "targets", "target_type",
+	"number_of_targets", "batch_size", "stop_after_failures", "splay", "unreachable", "success", "retry", "timeout",
+	"soft_timeout",
 	"hard_timeout", "kill_grace", "misfire_grace", "output_limit", "allow_overlap", "overlap", "lockfile",
 	"wait_for_children", "use_wrapper", "start", "wrapper_path", "wrapper_loglevel", "wrapper_logdir",
 	"saltpeter_server_host", "group", "utc", "notify", "notify_after", "finish_within", "heartbeat_url",
@@ -91,15 +92,13 @@ func readJob(
 // defaultGroup returns the default group of the jobs in a file, which is the file name without its extension.
 func defaultGroup(file string) string { return strings.TrimSuffix(file, ".yaml") }
 
+// readCommand reads the job's command or function, and the environment in which it runs.
 func (r jobReader) readCommand() {
-	r.job.Command = r.readCommandText()
-	if f, ok := r.lookUpKey("command"); !ok || (f.val.kind == kindString && strings.TrimSpace(f.val.text) == "") {
-		r.reportMissingKey("command", "write command: 'what to run'")
+	if r.callsSaltFunction() {
+		r.readFunction()
+	} else {
+		r.readShellCommand()
 	}
-	if f, ok := r.lookUpKey("command"); ok {
-		r.checkShellCommand(f)
-	}
-	r.job.User = r.readString("user", "")
 	r.job.Cwd = r.readString("cwd", "")
 	if f, ok := r.lookUpKey("cwd"); ok && r.job.Cwd != "" && !strings.HasPrefix(r.job.Cwd, "/") {
 		r.warn(f, "write an absolute path, or leave it out for the user's home",
@@ -108,6 +107,21 @@ func (r jobReader) readCommand() {
 	r.readEnv()
 	r.readSecrets()
 	r.readProcessLimits()
+	if r.job.Function != "" {
+		r.warnIfFunctionExposesSecret()
+	}
+}
+
+func (r jobReader) readShellCommand() {
+	r.job.Command = r.readCommandText()
+	if f, ok := r.lookUpKey("command"); !ok || (f.val.kind == kindString && strings.TrimSpace(f.val.text) == "") {
+		r.reportMissingKey("command", "write command: 'what to run', or function: state.apply")
+	}
+	if f, ok := r.lookUpKey("command"); ok {
+		r.checkShellCommand(f)
+		r.warnIfSaltCallIsQueued(f)
+	}
+	r.job.User = r.readString("user", "")
 }
 
 // readCommandText returns the job's command as written. It removes curly quotes or invisible characters around the

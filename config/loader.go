@@ -157,8 +157,16 @@ func isJob(m *yamlValue) bool {
 	if !hasScheduleOrDependency(m) {
 		return false
 	}
-	missing := missingKeys(m, "command", "targets")
+	missing := missingJobKeys(m)
 	return len(missing) == 0 || (len(missing) == 1 && !m.isMergeSource)
+}
+
+// missingJobKeys returns those of "command" and "targets" that m lacks. A function counts as a command.
+func missingJobKeys(m *yamlValue) []string {
+	if _, hasFunction := m.field("function"); hasFunction {
+		return missingKeys(m, "targets")
+	}
+	return missingKeys(m, "command", "targets")
 }
 
 func hasScheduleOrDependency(m *yamlValue) bool {
@@ -181,7 +189,7 @@ func missingKeys(m *yamlValue, names ...string) (missing []string) {
 // reportNonJob reports a top-level mapping that is not a job. Most such mappings are templates that hold anchors, and
 // get a note. Likely mistakes, such as a job with an incomplete schedule, get a warning.
 func (p *parsedFile) reportNonJob(f yamlField) {
-	missing := missingKeys(f.val, "command", "targets")
+	missing := missingJobKeys(f.val)
 	synonym, hasSynonym := findKeySynonym(f.val, "schedule")
 	switch {
 	case slices.ContainsFunc(f.val.fields, func(child yamlField) bool {

@@ -64,7 +64,10 @@ func (r jobReader) readParameters() {
 	}
 	isParameter := func(name string) bool { return r.job.Parameters[name] != "" }
 	if name := script.FindUnquotedVariable(r.job.Command, isParameter); name != "" {
-		command, _ := r.lookUpKey("command")
+		command, ok := r.lookUpKey("command")
+		if !ok {
+			command, _ = r.lookUpKey("function")
+		}
 		r.warn(command, `write "$`+name+`"`,
 			"$%s is not quoted: the shell splits its value at spaces and expands * to file names", name)
 	}

@@ -31,7 +31,8 @@ const (
 	modeCheck   = "check"   // checks whether a wrapper could work on this machine
 	modeVersion = "version" // prints the version
 
-	modeChild = spawn.ChildMode // waits to execute a command
+	modeChild    = spawn.ChildMode    // waits to execute a command
+	modeFunction = spawn.FunctionMode // calls a job's Salt function
 )
 
 const (
@@ -72,6 +73,8 @@ func Main(args []string, version string, streams Streams, wrapDeps func(Dependen
 		err = runDetachedWrapper(args[2:], version, parseWaitArgs, wrapDeps)
 	case modeChild:
 		return spawn.ChildProcessMain(procfs.TimeSinceBoot)
+	case modeFunction:
+		return spawn.FunctionMain(args[2:], streams.Out)
 	case modeCheck:
 		err = runCheckSubcommand(args[2:], version, streams)
 	case modeVersion:

@@ -34,6 +34,7 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.J
 			Every:    job.Schedule.Every,
 		},
 		Command:         job.Command,
+		Function:        job.Function,
 		User:            job.User,
 		Cwd:             job.Cwd,
 		Env:             job.Env,

@@ -225,8 +225,11 @@ func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef) *saltpeter.CommandSpe
 		Secrets:         job.Secrets,
 		Limits:          job.Limits,
 	}
-	// An older wrapper would ignore the secrets and limits, so it gets a command that fails instead.
-	if len(spec.Secrets)+len(spec.Limits) > 0 {
+	// An older wrapper would ignore the function, secrets and limits, so it gets a command that fails instead.
+	if job.Function != "" {
+		spec.Function = job.Function
+		spec.Command = saltpeter.TooOldCommand
+	} else if len(spec.Secrets)+len(spec.Limits) > 0 {
 		spec.Script = spec.Command
 		spec.Command = saltpeter.TooOldCommand
 	}

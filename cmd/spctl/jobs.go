@@ -226,7 +226,7 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 		{"Schedule", scheduleText(&j.Schedule)},
 		{"Next", next}, {"Missing", pendingDependenciesLine(j)},
 		{"Targets", targetsLine(j)},
-		{"Command", j.Command}, {"Parameters", parametersLine(j)},
+		commandField(j), {"Parameters", parametersLine(j)},
 		{"Secrets", strings.Join(slices.Sorted(maps.Keys(j.Secrets)), ", ")},
 		{"Uses", strings.Join(j.Uses, ", ")}, {"Waits", waitPolicyLine(j)}, {"User", j.User}, {"Cwd", j.Cwd},
 		{"Timeout", timeout}, {"Retry", retry},
@@ -236,6 +236,14 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 		{"Fails on", joinFirstNames(j.FailsOn)}, {"Skipped", fmt.Sprint(j.Skipped)}, {"Source", j.Source},
 		{"Revision", fmt.Sprintf("%d · digest %s", j.Revision, j.Digest)},
 	})
+}
+
+// commandField returns the label and text of what a job runs.
+func commandField(j *api.Job) [2]string {
+	if j.Function != "" {
+		return [2]string{"Function", j.Function}
+	}
+	return [2]string{"Command", j.Command}
 }
 
 // scheduleText returns a job's schedule in words, followed by the expression and options that the scheduler uses.

@@ -30,7 +30,7 @@ var allowedImports = map[string][]string{
 	"api":     {"internal/backup", "internal/units"},
 	"cluster": {"internal/entry", "internal/keys", "internal/sleep"},
 	"config": {"internal/zones", "internal/cronexpr", "internal/match", "internal/script", "internal/suggest",
-		"internal/units"},
+		"internal/units", "internal/plain", "internal/saltstate"},
 	"fsm": {"internal/units", "internal/backup", "internal/entry", "internal/outlog",
 		"internal/spill", "internal/jobparams"},
 	"scheduler": {"internal/cronexpr", "internal/sleep"},
@@ -44,10 +44,11 @@ var allowedImports = map[string][]string{
 	"pythonapi":  {"api", "api/server", "api/summary", "internal/cronexpr", "internal/units"},
 
 	"wrapper": {"internal/fileutil", "internal/wire", "internal/keys", "internal/dnscache",
-		"internal/bounded"},
+		"internal/bounded", "internal/saltstate"},
 
-	"api/index":   {},
-	"api/summary": {"api", "api/index", "internal/cronexpr", "internal/plain", "internal/suggest", "internal/grep"},
+	"api/index": {},
+	"api/summary": {"api", "api/index", "internal/cronexpr", "internal/plain", "internal/suggest", "internal/grep",
+		"internal/saltstate", "internal/script"},
 	"api/server": {"api", "api/index", "api/summary", "internal/cronexpr", "internal/ratelimit", "internal/plain",
 		"internal/bounded", "internal/jobparams"},
 	"api/client":  {"api", "internal/bounded", "internal/sleep"},

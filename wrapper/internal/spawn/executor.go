@@ -159,6 +159,9 @@ func (e *LocalExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec
 		User:     acct,
 		OOMScore: e.oomScore,
 	}
+	if spec.Function != "" {
+		params.Argv = functionArgv(spec.Function, e.saltConfigDir)
+	}
 	for name, value := range secrets {
 		params.Env = append(params.Env, name+"="+value)
 	}

@@ -79,12 +79,8 @@ func queryPillar(ctx context.Context, saltDir string, keys []string) (pillarResp
 	if err != nil {
 		return pillarResponse{}, err
 	}
-	var args []string
-	if saltDir != "" {
-		args = []string{"-c", saltDir}
-	}
-	args = append(args, "--no-return-event", "--log-level=quiet", "slsutil.renderer", "default_renderer=jinja",
-		"string="+pillarTemplate, "encoded_keys="+base64.StdEncoding.EncodeToString(encoded),
+	args := append(saltConfigOptions(saltDir), "--no-return-event", "--log-level=quiet", "slsutil.renderer",
+		"default_renderer=jinja", "string="+pillarTemplate, "encoded_keys="+base64.StdEncoding.EncodeToString(encoded),
 		fmt.Sprint("max_length=", maxVariableSize))
 	reader, writer, err := newOutputPipe()
 	if err != nil {

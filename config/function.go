@@ -1,0 +1,162 @@
+package config
+
+import (
+	"errors"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/saltstate"
+	"github.com/syscollective/saltpeter/internal/script"
+)
+
+// saltFunctionPattern matches the name of a Salt function at the beginning of a text.
+var saltFunctionPattern = regexp.MustCompile(`^\s*[A-Za-z_]\w*\.[A-Za-z_]\w*(\s|$)`)
+
+// These keys pass arguments to a function in Salt's own scheduler, or look as if they did. Ignoring one could turn a
+// dry run or a single state into a real highstate, so they are errors in a job with a function.
+var (
+	positionalArgumentKeys = []string{"args", "arg", "job_args", "mods"}
+	keywordArgumentKeys    = []string{"kwargs", "kwarg", "job_kwargs"}
+	stateOptionKeys        = []string{"test", "pillar", "saltenv", "pillarenv", "exclude"}
+)
+
+// callsSaltFunction reports whether the job's key "function" names a Salt function. In a job with a command, other
+// values are only an unknown key, because older files may use it for a description.
+func (r jobReader) callsSaltFunction() bool {
+	f, ok := r.mapping.field("function")
+	if !ok {
+		return false
+	}
+	_, hasCommand := r.mapping.field("command")
+	return !hasCommand || saltFunctionPattern.MatchString(f.val.text)
+}
+
+// readFunction reads the key "function", which replaces "command".
+func (r jobReader) readFunction() {
+	r.job.Function = strings.TrimSpace(r.readString("function", ""))
+	r.job.Command = "salt-call " + r.job.Function
+	for _, conflict := range []struct{ key, hint string }{
+		{"command", "leave one of them out"},
+		{"user", "leave it out: salt-call runs as the minion's user"},
+		{"shell", "leave it out"},
+	} {
+		if f, ok := r.lookUpKey(conflict.key); ok {
+			r.reportError(f, conflict.hint, "can't be combined with function")
+		}
+	}
+	if f, ok := r.lookUpKey("use_wrapper"); ok && r.wrapperDisabled() {
+		r.reportError(f, "leave it out", "function needs sp_wrapper on the machines")
+	}
+	r.rejectArgumentKeys()
+	f, ok := r.lookUpKey("function")
+	if !ok || (f.val.kind == kindString && r.job.Function == "") {
+		r.reportMissingKey("function", "write function: state.apply")
+	} else if r.job.Function != "" {
+		r.checkFunction(f)
+	}
+}
+
+// checkFunction reports whatever keeps the job's function from being a plain call of salt-call.
+func (r jobReader) checkFunction(f yamlField) {
+	words, err := script.SplitWords(r.job.Function)
+	switch {
+	case errors.Is(err, script.ErrNotSimple) && saltFunctionPattern.MatchString(r.job.Function):
+		r.reportError(f, "quote the character, or write command: salt-call …",
+			"can't have a pipe, a redirection or a second command")
+		return
+	case !saltFunctionPattern.MatchString(r.job.Function):
+		r.reportError(f, functionNameHint(r.job.Function), "must begin with a Salt function, such as state.apply")
+		return
+	case err != nil:
+		r.reportError(f, "quote the arguments as for a shell", "can't be split into arguments: %v", err)
+		return
+	}
+	call := saltstate.Call(words)
+	isOutputOption := func(word string) bool { return strings.HasPrefix(word, "--out") }
+	if call.AppliesStates() && slices.ContainsFunc(words, isOutputOption) {
+		r.reportError(f, "leave the option out", "can't choose the output of a state run")
+	}
+	if call.HandsOffToMinion() {
+		r.warn(f, "leave it out", "queue=True is ignored: the job always waits for other state runs")
+	}
+	if offset, _ := findUnquotedLookalikeChar(r.job.Function); offset >= 0 {
+		r.warn(f, "retype it, or quote it", "contains a character that only looks like a quote, dash or space")
+	}
+}
+
+func functionNameHint(function string) string {
+	switch program, rest, _ := strings.Cut(function, " "); program {
+	case "salt-call":
+		return "write function: " + replaceUnprintable(rest)
+	case "salt", "salt-run":
+		return "write command instead of function"
+	default:
+		return "write what follows salt-call; put its options last"
+	}
+}
+
+// warnIfFunctionExposesSecret warns about a secret in the function's arguments, which salt-call sends to the master.
+func (r jobReader) warnIfFunctionExposesSecret() {
+	f, ok := r.lookUpKey("function")
+	words, _ := script.SplitWords(r.job.Function)
+	for _, m := range variablePattern.FindAllStringSubmatch(strings.Join(words, " "), -1) {
+		if _, isSecret := r.job.Secrets[m[1]]; isSecret && ok {
+			r.warn(f, "read the value from the pillar or the environment",
+				"passes the secret %s as an argument, which Salt's job cache stores", m[1])
+		}
+	}
+}
+
+var variablePattern = regexp.MustCompile(`\$(\w+)`)
+
+// rejectArgumentKeys reports keys that hold the function's arguments, and shows how to write them in one line.
+func (r jobReader) rejectArgumentKeys() {
+	var found []yamlField
+	words := []string{r.job.Function}
+	for _, key := range slices.Concat(positionalArgumentKeys, keywordArgumentKeys, stateOptionKeys) {
+		f, ok := r.lookUpKey(key)
+		if !ok {
+			continue
+		}
+		found = append(found, f)
+		switch {
+		case slices.Contains(stateOptionKeys, key):
+			words = append(words, formatFunctionArgument(key+"=", f.val))
+		case f.val.kind == kindMap:
+			for _, keyword := range f.val.fields {
+				words = append(words, formatFunctionArgument(keyword.name+"=", keyword.val))
+			}
+		case f.val.kind == kindList:
+			for _, item := range f.val.list {
+				words = append(words, formatFunctionArgument("", item))
+			}
+		default:
+			words = append(words, formatFunctionArgument("", f.val))
+		}
+	}
+	for _, f := range found {
+		r.reportError(f, "write function: "+replaceUnprintable(strings.Join(words, " ")),
+			"the arguments belong in the line of the function")
+	}
+}
+
+// formatFunctionArgument returns a value as one shell word for salt-call.
+func formatFunctionArgument(prefix string, v *yamlValue) string {
+	if v.kind == kindMap || v.kind == kindList {
+		return plain.ShellQuote(prefix + string(v.toJSON()))
+	}
+	return prefix + plain.ShellQuote(v.text)
+}
+
+// warnIfSaltCallIsQueued warns about a command that applies states with queue=True.
+func (r jobReader) warnIfSaltCallIsQueued(f yamlField) {
+	for _, args := range script.FindCalls(r.job.Command, "salt-call") {
+		start := slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "state.") })
+		if start >= 0 && saltstate.Call(args[start:]).HandsOffToMinion() {
+			r.warnNonRegressionf(f.pos(), r.keyPath(f.name), "write function instead of command, or queue=100",
+				"with queue=True, the run succeeds without applying anything if another state run is active")
+		}
+	}
+}

@@ -1,0 +1,65 @@
+package saltstate
+
+import (
+	"strconv"
+	"strings"
+	"unicode"
+)
+
+// Outcome is what happened to one state. It is the beginning of the state's line in a job's output.
+type Outcome string
+
+// The outcomes that get a line. States that were already correct get none.
+const (
+	Changed     Outcome = "changed"
+	WouldChange Outcome = "would change"
+	Failed      Outcome = "failed"
+)
+
+// Line describes one state in a job's output. Its text has the form "OUTCOME FUNCTION ID[: CAUSE]". The format is part
+// of the manual, and is stored in the history.
+type Line struct {
+	Outcome  Outcome
+	Function string // such as "file.managed"
+	ID       string
+	Cause    string // why the state failed; a single line
+}
+
+// String returns the line's text, without a newline. It quotes an ID that would be ambiguous otherwise.
+func (l Line) String() string {
+	id := l.ID
+	isAmbiguous := id == "" || id != strings.TrimSpace(id) || strings.HasPrefix(id, `"`) ||
+		strings.Contains(id+" ", ": ") || strings.ContainsFunc(id, func(r rune) bool { return !unicode.IsPrint(r) })
+	if isAmbiguous {
+		id = strconv.Quote(id)
+	}
+	text := string(l.Outcome) + " " + l.Function + " " + id
+	if l.Cause != "" {
+		text += ": " + l.Cause
+	}
+	return text
+}
+
+// ParseLine is the inverse of [Line.String]. It returns false for any other text, such as an error about the whole run.
+func ParseLine(text string) (Line, bool) {
+	for _, outcome := range []Outcome{Changed, WouldChange, Failed} {
+		rest, ok := strings.CutPrefix(text, string(outcome)+" ")
+		if !ok {
+			continue
+		}
+		function, rest, _ := strings.Cut(rest, " ")
+		id, cause := cutID(rest)
+		return Line{outcome, function, id, cause}, strings.Contains(function, ".") && rest != ""
+	}
+	return Line{}, false
+}
+
+// cutID splits the end of a line into the state's ID and the cause of its failure.
+func cutID(text string) (id, cause string) {
+	if quoted, err := strconv.QuotedPrefix(text); err == nil && text[0] == '"' {
+		id, _ = strconv.Unquote(quoted) // QuotedPrefix has validated the syntax
+		return id, strings.TrimPrefix(text[len(quoted):], ": ")
+	}
+	id, cause, _ = strings.Cut(text, ": ")
+	return id, cause
+}

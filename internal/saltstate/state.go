@@ -1,0 +1,110 @@
+package saltstate
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"unicode"
+)
+
+// keySeparator separates the four parts of a state's key: module, ID, name and function.
+const keySeparator = "_|-"
+
+// maxCauseBytes limits the explanation of one failure.
+const maxCauseBytes = 400
+
+// rawState is the result of one state, as Salt encodes it.
+type rawState struct {
+	Result     json.RawMessage `json:"result"` // true, false, or null for a pending change
+	Changes    json.RawMessage `json:"changes"`
+	Comment    any             `json:"comment"` // a text or a list of texts
+	RunNumber  float64         `json:"__run_num__"`
+	SkipReason any             `json:"__skip_reason__"`
+}
+
+// stateResult is a state that changed, would change or failed.
+type stateResult struct {
+	Line
+	runNumber float64 // position in the order of execution
+	notRun    bool    // the state failed only because a state that it requires failed
+}
+
+// toResult converts the state with the given key. It returns false if the state was already correct.
+func (s *rawState) toResult(key string) (stateResult, bool) {
+	parts := strings.Split(key, keySeparator)
+	function := strings.Join(strings.Fields(parts[0]+"."+parts[len(parts)-1]), "_")
+	result := stateResult{Line: Line{Function: function, ID: parts[1]}, runNumber: s.RunNumber}
+	switch string(s.Result) {
+	case "true":
+		result.Outcome = Changed
+		return result, !isEmptyJSON(s.Changes)
+	case "null":
+		result.Outcome = WouldChange
+	default:
+		result.Outcome = Failed
+		// Salt 3006 has no skip reasons.
+		result.notRun = s.SkipReason == "require_failed" ||
+			strings.HasPrefix(s.commentText(), "One or more requisite failed")
+		result.Cause = cmp.Or(s.commandFailure(), condense(s.commentText()))
+	}
+	return result, true
+}
+
+func (s *rawState) commentText() string {
+	list, isList := s.Comment.([]any)
+	if !isList {
+		list = []any{s.Comment}
+	}
+	var texts []string
+	for _, item := range list {
+		if text, ok := item.(string); ok {
+			texts = append(texts, text)
+		}
+	}
+	return strings.Join(texts, "\n")
+}
+
+// commandFailure returns the exit code and last line of a failed command, or "" if the state ran none. The comment of
+// such a state only repeats the command, which may contain a secret.
+func (s *rawState) commandFailure() string {
+	var command struct {
+		Retcode        int
+		Stdout, Stderr string
+	}
+	if json.Unmarshal(s.Changes, &command) != nil || command.Retcode == 0 {
+		return ""
+	}
+	cause := fmt.Sprintf("exit code %d", command.Retcode)
+	output := cmp.Or(strings.TrimSpace(command.Stderr), strings.TrimSpace(command.Stdout))
+	if output == "" {
+		return cause
+	}
+	return cause + ": " + condense(output[strings.LastIndexByte(output, '\n')+1:])
+}
+
+// condense returns a message from Salt as one short line. It drops source code and diffs, which can contain secrets,
+// and reduces a Python traceback to its exception.
+func condense(message string) string {
+	if before, traceback, ok := strings.Cut(message, "Traceback (most recent call last):\n"); ok {
+		message = before + " " + lastException(traceback)
+	}
+	message, _, _ = strings.Cut(message, "\n---")
+	isSeparator := func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }
+	message = strings.Join(strings.FieldsFunc(message, isSeparator), " ")
+	if len(message) > maxCauseBytes {
+		return strings.ToValidUTF8(message[:maxCauseBytes], "") + "…"
+	}
+	return message
+}
+
+// lastException returns the text that follows the last stack frame of a Python traceback.
+func lastException(traceback string) string {
+	if i := strings.LastIndex(traceback, "\n  File \""); i >= 0 {
+		traceback = traceback[i+1:]
+	}
+	for strings.HasPrefix(traceback, " ") {
+		_, traceback, _ = strings.Cut(traceback, "\n")
+	}
+	return traceback
+}

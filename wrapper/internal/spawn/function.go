@@ -1,0 +1,91 @@
+package spawn
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/syscollective/saltpeter/internal/bounded"
+	"github.com/syscollective/saltpeter/internal/saltstate"
+)
+
+// FunctionMode is the first argument with which a job's process starts sp_wrapper to call a Salt function. The binary
+// must then call FunctionMain.
+const FunctionMode = "function"
+
+// saltOutputWait is how long to wait for more output after salt-call has exited. A daemon that a state started may hold
+// the output open forever.
+const saltOutputWait = 2 * time.Second
+
+// functionArgv returns the command line that calls a Salt function. The shell splits function into words and expands
+// its variables, and then replaces itself with this program in FunctionMode.
+func functionArgv(function, saltConfigDir string) []string {
+	self := "/proc/" + strconv.Itoa(os.Getpid()) + "/exe" // works even if the binary has been replaced on disk
+	return []string{"/bin/sh", "-fc", `exec "$0" ` + FunctionMode + ` "$1" ` + function, self, saltConfigDir}
+}
+
+// FunctionMain calls a Salt function through salt-call, and returns the job's exit code. args holds the minion's
+// configuration directory (empty for Salt's default), the function's name, and its arguments.
+//
+// The result of a state run is written to out as a summary. For any other function, salt-call replaces this process.
+func FunctionMain(args []string, out io.Writer) int {
+	if len(args) < 2 {
+		fmt.Fprintln(out, "error: no Salt function was given")
+		return saltstate.ExitNoResult
+	}
+	call := saltstate.Call(args[1:])
+	options := append(saltConfigOptions(args[0]), "--retcode-passthrough")
+	program, err := exec.LookPath("salt-call")
+	if err == nil && !call.AppliesStates() {
+		err = syscall.Exec(program, slices.Concat([]string{program}, options, call), os.Environ())
+	}
+	if err != nil {
+		fmt.Fprintln(out, "error: can't run salt-call:", err)
+		return saltstate.ExitNoResult
+	}
+	options = append(options, "--out=json", "--out-indent=-1")
+	lines, exitCode := applyStates(exec.Command(program, append(options, call.WithWaiting()...)...), call.IsTest())
+	w := bufio.NewWriter(out)
+	for _, line := range lines {
+		fmt.Fprintln(w, line)
+	}
+	_ = w.Flush() // the exit code matters even if nobody reads the output
+	return exitCode
+}
+
+// applyStates runs salt-call, and returns the summary of its answer and the job's exit code.
+func applyStates(saltCall *exec.Cmd, isTest bool) (lines []string, exitCode int) {
+	stdout, stdoutWriter := io.Pipe()
+	stderr := new(bounded.TailBuffer)
+	saltCall.Stdout = stdoutWriter
+	saltCall.Stderr = stderr
+	saltCall.WaitDelay = saltOutputWait
+	answers := make(chan saltstate.Answer)
+	go func() { answers <- saltstate.ReadAnswer(stdout) }()
+	err := saltCall.Run()
+	stdoutWriter.Close()
+	answer := <-answers
+	if saltCall.ProcessState == nil {
+		return []string{"error: can't run salt-call: " + err.Error()}, saltstate.ExitNoResult
+	}
+	process := saltstate.Process{ExitCode: saltCall.ProcessState.ExitCode(), Stderr: stderr.String()}
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && !exit.Exited() {
+		process.Stderr += "\n" + exit.Error() // names the signal
+	}
+	return answer.Summarize(process, isTest)
+}
+
+// saltConfigOptions returns the options that make salt-call use the given configuration directory, if any.
+func saltConfigOptions(dir string) []string {
+	if dir == "" {
+		return nil
+	}
+	return []string{"-c", dir}
+}
