@@ -22,6 +22,7 @@ type runData struct {
 	Headline    string
 	OutcomeBar  template.HTML // stacked bar of the machines by outcome
 	Sections    []outcomeSection
+	SaltStates  saltStateList
 	Selected    *machinePanel // the machine whose output is shown
 	Failed      int
 	Killed      int
@@ -70,6 +71,7 @@ func buildRunPage(ctx context.Context, p *page) (string, any, error) {
 	if parent, ok := p.state.View.RunByID(detail.Run.Parent); ok && detail.Run.Cause == saltpeter.CauseAfter {
 		data.Predecessor = parent
 	}
+	data.SaltStates = p.listSaltStates(ctx, detail.Run.ID)
 	data.groupByOutcome(detail.Run.Counts)
 	data.Headline = data.headline()
 	p.Title = detail.Run.Job + ", " + data.Headline

@@ -15,7 +15,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// messagesTimeout is how long a node may take to compute the response to Messages.
+// messagesTimeout is how long a node may take to compute the response to Messages or SaltStates.
 const messagesTimeout = 20 * time.Second
 
 // Search calls handle for each run whose output matches, newest first, as the runs are found. It stops after limit
@@ -108,5 +108,12 @@ func (s *searchStream) handleEvent(e sseEvent) error {
 func (c *Client) Messages(ctx context.Context, query url.Values) (Answer[api.Messages], error) {
 	return doJSONRequest[api.Messages](ctx, c, request{
 		method: http.MethodGet, path: "messages", query: query, extraTimeout: messagesTimeout,
+	})
+}
+
+// SaltStates returns the Salt states that changed, would change or failed in the runs that query selects.
+func (c *Client) SaltStates(ctx context.Context, query url.Values) (Answer[api.SaltStates], error) {
+	return doJSONRequest[api.SaltStates](ctx, c, request{
+		method: http.MethodGet, path: "salt-states", query: query, extraTimeout: messagesTimeout,
 	})
 }

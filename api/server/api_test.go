@@ -90,6 +90,7 @@ func TestGoldenResponses(t *testing.T) {
 		{"search", "GET", "search?q=no+SPACE&ignore_case", ""},
 		{"search-empty", "GET", "search", ""},
 		{"messages", "GET", "messages", ""},
+		{"salt-states", "GET", "salt-states", ""},
 		{"activity", "GET", "activity?limit=2", ""},
 		{"activity-bad-kind", "GET", "activity?kind=dance", ""},
 		{"names", "GET", "summaries/names?q=ba", ""},

@@ -2,6 +2,7 @@ package server
 
 import (
 	"maps"
+	"slices"
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
@@ -78,6 +79,9 @@ func (s *Server) routes() map[string]route {
 			withDoc("Find the runs whose output matches, newest first", api.Found{}),
 		"GET messages": streamRoute((*apiCall).getGroupedOutputLines, searchQueryParamNames()...).
 			withDoc("Group matching lines, or the last lines of failed machines, by message", api.Messages{}),
+		"GET salt-states": streamRoute((*apiCall).listSaltStates,
+			withPaginationParams(slices.Concat([]string{"q", "result", "run"}, runFilterParams)...)...).
+			withDoc("List the Salt states that changed, would change or failed, with their machines", api.SaltStates{}),
 
 		// User activity and name search.
 		"GET activity": readRoute((*apiCall).getUserActivityLog, withPaginationParams("person", "kind", "group")...).
@@ -271,6 +275,8 @@ var paramDocs = map[string]struct {
 	"all":         {false, "include ended and future items"},
 	"q":           {"", "only items that contain this text"},
 	"regexp":      {false, "q is a regular expression (RE2)"},
+	"result":      {"", "error, failed, would-change or changed; comma-separated"},
+	"run":         {"", "only this run"},
 	"ignore_case": {false, "ignore case in q"},
 	"lines":       {0, "matching lines per run: 10 by default, at most 1000"},
 	"format":      {"", "json, raw or sse"},

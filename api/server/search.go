@@ -3,8 +3,10 @@ package server
 import (
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
 )
@@ -71,6 +73,21 @@ func (c *apiCall) getGroupedOutputLines() error {
 	return c.serveSearch(func(summarizer *summary.Summarizer, search summary.Search) error {
 		messages, err := summarizer.Messages(c.r.Context(), search)
 		return c.respondWithSearchResult(&messages, &messages.SearchEnd, err)
+	})
+}
+
+func (c *apiCall) listSaltStates() error {
+	results := summary.SplitNames(c.params["result"])
+	for _, result := range results {
+		if !slices.Contains(api.SaltStateResults(), result) {
+			return saltpeter.Errorf(saltpeter.CodeInvalid, "result %q is unknown", result).
+				WithHint("allowed: %s", strings.Join(api.SaltStateResults(), ", "))
+		}
+	}
+	return c.serveSearch(func(summarizer *summary.Summarizer, search summary.Search) error {
+		states, err := summarizer.SaltStates(c.r.Context(),
+			summary.SaltStateSearch{Search: search, Run: c.params["run"], Results: results})
+		return c.respondWithSearchResult(&states, &states.SearchEnd, err)
 	})
 }
 

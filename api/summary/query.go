@@ -28,6 +28,8 @@ type RunQuery struct {
 
 	// base holds the conditions that only this package sets, such as Killed. newMatcher adds the fields above to it.
 	base saltpeter.RunFilter
+	// selects, if not nil, is a further condition that only this package sets.
+	selects func(*saltpeter.Run) bool
 }
 
 // SplitNames splits a comma-separated list of names. It trims spaces and drops empty names.
@@ -167,12 +169,15 @@ func hasOrHadJob(v View, name string) bool {
 	return found
 }
 
-// matchesMachines reports whether a run satisfies the query's Machines and Outcome conditions, which m.filter does not
-// check. The argument t is normally nil. If the query names a single machine, t may be that machine's state in the run.
+// matchesMachines reports whether a run satisfies the conditions that m.filter does not check, such as Machines and
+// Outcome. The argument t is normally nil. If the query names a single machine, t may be that machine's state in the
+// run.
 func (m *runMatcher) matchesMachines(r *saltpeter.Run, t *saltpeter.Target) bool {
 	// If t is set, the view had to read the run's other machines to find it.
 	m.work += runReadCost + boolToInt(t != nil)*r.Counts.Total()/8
 	switch {
+	case m.selects != nil && !m.selects(r):
+		return false
 	case m.Outcome != nil && !hasMachineInState(r, m.Outcome):
 		return false
 	case t != nil:

@@ -88,3 +88,16 @@ func TestReportDefersOutputWhenDiskIsLow(t *testing.T) {
 		t.Errorf("target = %+v, want the remark and 1 stored byte", got)
 	}
 }
+
+// A wrapper that doesn't know functions runs Script or else Command, so neither may hold the job's salt-call.
+func TestSpecOfFunctionFailsOnOlderWrappers(t *testing.T) {
+	store, leader := newTestLeader(t, nil)
+	job := apptest.NewJob("j")
+	job.Function = "state.apply"
+	job.Limits = saltpeter.Limits{"nofile": 64}
+	store.Activate(job)
+	spec := leader.buildCommandSpec(store.StartGrantedRun("j"))
+	if spec.Function != job.Function || spec.Command != saltpeter.TooOldCommand || spec.Script != "" {
+		t.Errorf("spec = %+v, want the function, TooOldCommand and no script", spec)
+	}
+}

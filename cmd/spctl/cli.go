@@ -128,6 +128,7 @@ func (c *cli) rootCommand() *cobra.Command {
 		c.logsCommand(),
 		c.searchCommand(),
 		c.messagesCommand(),
+		c.statesCommand(),
 		c.eventsCommand(),
 		c.killCommand(),
 		c.maintenanceCommand(),

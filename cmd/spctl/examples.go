@@ -32,6 +32,7 @@ var examples = map[string]string{
 	"spctl logs":          "spctl logs backup\nspctl logs backup_1795399500 --failed\nspctl logs backup -f",
 	"spctl search": "spctl search 'No space left' --since 7d\n" +
 		"spctl search -iE 'timeout|no space' -m 'db*'",
+	"spctl states":           "spctl states --since 18:00\nspctl states nginx --result failed --since 7d",
 	"spctl messages":         "spctl messages --since 18:00\nspctl messages -i space --since 30d",
 	"spctl events":           "spctl events -f --topics runs,skips",
 	"spctl notify":           "spctl notify",

@@ -173,6 +173,7 @@ func (c *cli) runsShowCommand() *cobra.Command {
 					}
 				}
 				c.showRun(r, waitsFor)
+				c.showSaltStatesOfRun(ctx, cl, r.ID)
 			})
 		}),
 	}, (*cli).recentRunIDs)

@@ -14,7 +14,13 @@ const (
 	Changed     Outcome = "changed"
 	WouldChange Outcome = "would change"
 	Failed      Outcome = "failed"
+	// Error is the outcome of a whole run in which Salt applied no states, or gave no result. Its line has only a
+	// cause.
+	Error Outcome = "error"
 )
+
+// LinePattern is a regular expression that matches the beginning of every [Line].
+const LinePattern = `^(changed |would change |failed |error: )`
 
 // Line describes one state in a job's output. Its text has the form "OUTCOME FUNCTION ID[: CAUSE]". The format is part
 // of the manual, and is stored in the history.
@@ -27,6 +33,9 @@ type Line struct {
 
 // String returns the line's text, without a newline. It quotes an ID that would be ambiguous otherwise.
 func (l Line) String() string {
+	if l.Outcome == Error {
+		return string(Error) + ": " + l.Cause
+	}
 	id := l.ID
 	isAmbiguous := id == "" || id != strings.TrimSpace(id) || strings.HasPrefix(id, `"`) ||
 		strings.Contains(id+" ", ": ") || strings.ContainsFunc(id, func(r rune) bool { return !unicode.IsPrint(r) })
@@ -40,8 +49,14 @@ func (l Line) String() string {
 	return text
 }
 
-// ParseLine is the inverse of [Line.String]. It returns false for any other text, such as an error about the whole run.
+// ErrorLine returns the line for an error of the whole run.
+func ErrorLine(cause string) string { return Line{Outcome: Error, Cause: cause}.String() }
+
+// ParseLine is the inverse of [Line.String]. It returns false for any other text.
 func ParseLine(text string) (Line, bool) {
+	if cause, ok := strings.CutPrefix(text, string(Error)+": "); ok {
+		return Line{Outcome: Error, Cause: cause}, true
+	}
 	for _, outcome := range []Outcome{Changed, WouldChange, Failed} {
 		rest, ok := strings.CutPrefix(text, string(outcome)+" ")
 		if !ok {

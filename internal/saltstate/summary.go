@@ -95,7 +95,7 @@ func (a Answer) describeError(process Process) (lines []string) {
 		if strings.HasSuffix(message, ":") && heading == "" && len(a.messages) > 1 {
 			heading = message + " "
 		} else if message != "" {
-			lines = append(lines, "error: "+heading+message)
+			lines = append(lines, ErrorLine(heading+message))
 		}
 	}
 	if len(lines) > 0 {
@@ -103,7 +103,7 @@ func (a Answer) describeError(process Process) (lines []string) {
 	}
 	stderr := strings.FieldsFunc(process.Stderr, func(r rune) bool { return r == '\n' })
 	stderr = slices.DeleteFunc(stderr, func(line string) bool { return condense(line) == "" })
-	last := fmt.Sprintf("error: no usable result from salt-call (exit code %d)", process.ExitCode)
+	last := ErrorLine(fmt.Sprintf("no usable result from salt-call (exit code %d)", process.ExitCode))
 	if len(stderr) == 0 {
 		return []string{last}
 	}

@@ -37,7 +37,7 @@ func functionArgv(function, saltConfigDir string) []string {
 // The result of a state run is written to out as a summary. For any other function, salt-call replaces this process.
 func FunctionMain(args []string, out io.Writer) int {
 	if len(args) < 2 {
-		fmt.Fprintln(out, "error: no Salt function was given")
+		fmt.Fprintln(out, saltstate.ErrorLine("no Salt function was given"))
 		return saltstate.ExitNoResult
 	}
 	call := saltstate.Call(args[1:])
@@ -47,7 +47,7 @@ func FunctionMain(args []string, out io.Writer) int {
 		err = syscall.Exec(program, slices.Concat([]string{program}, options, call), os.Environ())
 	}
 	if err != nil {
-		fmt.Fprintln(out, "error: can't run salt-call:", err)
+		fmt.Fprintln(out, cannotRunLine(err))
 		return saltstate.ExitNoResult
 	}
 	options = append(options, "--out=json", "--out-indent=-1")
@@ -73,7 +73,7 @@ func applyStates(saltCall *exec.Cmd, isTest bool) (lines []string, exitCode int)
 	stdoutWriter.Close()
 	answer := <-answers
 	if saltCall.ProcessState == nil {
-		return []string{"error: can't run salt-call: " + err.Error()}, saltstate.ExitNoResult
+		return []string{cannotRunLine(err)}, saltstate.ExitNoResult
 	}
 	process := saltstate.Process{ExitCode: saltCall.ProcessState.ExitCode(), Stderr: stderr.String()}
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && !exit.Exited() {
@@ -81,6 +81,8 @@ func applyStates(saltCall *exec.Cmd, isTest bool) (lines []string, exitCode int)
 	}
 	return answer.Summarize(process, isTest)
 }
+
+func cannotRunLine(err error) string { return saltstate.ErrorLine("can't run salt-call: " + err.Error()) }
 
 // saltConfigOptions returns the options that make salt-call use the given configuration directory, if any.
 func saltConfigOptions(dir string) []string {

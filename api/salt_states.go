@@ -1,0 +1,43 @@
+package api
+
+// The values of [SaltState.Result], from most to least severe.
+const (
+	StateError       = "error" // Salt applied no states, for example because they didn't compile
+	StateFailed      = "failed"
+	StateWouldChange = "would-change"
+	StateChanged     = "changed"
+)
+
+// SaltStateResults returns the values of [SaltState.Result], from most to least severe.
+func SaltStateResults() []string {
+	return []string{StateError, StateFailed, StateWouldChange, StateChanged}
+}
+
+// SaltStates lists the Salt states that changed, would change or failed in a set of runs.
+type SaltStates struct {
+	// Items is sorted by result, most severe first, and then by number of machines.
+	Items []SaltState `json:"items"`
+	// Total is the number of items before the limit was applied.
+	Total int `json:"total"`
+	// Uncounted is the number of output lines that were ignored because there were too many different states.
+	Uncounted int `json:"uncounted"`
+	SearchEnd
+}
+
+// SaltState is one result of one Salt state, with all machines that had it.
+type SaltState struct {
+	Result string `json:"result"`
+	// Function and ID identify the state, such as "file.managed" and "nginx-conf". They are empty for an error.
+	Function string `json:"function"`
+	ID       string `json:"id"`
+	// Cause explains a failure or an error. It is taken from one machine of the newest run.
+	Cause        string   `json:"cause,omitempty"`
+	Machines     []string `json:"machines"` // the first 200 names, sorted
+	MachineCount int      `json:"machine_count"`
+	Jobs         []string `json:"jobs"`
+	Runs         int      `json:"runs"`
+	// First and Last are the start times of the oldest and the newest of those runs. LastRun is the ID of the newest.
+	First   Time   `json:"first"`
+	Last    Time   `json:"last"`
+	LastRun string `json:"last_run"`
+}

@@ -1,0 +1,196 @@
+package summary
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/grep"
+	"github.com/syscollective/saltpeter/internal/saltstate"
+	"github.com/syscollective/saltpeter/internal/script"
+)
+
+// maxSaltStates limits the distinct states in one run, and in one response.
+const maxSaltStates = 10_000
+
+// SaltStateSearch selects the Salt states for [Summarizer.SaltStates].
+type SaltStateSearch struct {
+	// Search selects the runs and machines. Its Text, if any, must be part of a state's function or ID.
+	Search
+	// Run, if not empty, is the ID of the only run to read.
+	Run string
+	// Results lists the wanted values of [api.SaltState.Result]. Empty means all.
+	Results []string
+}
+
+// SaltStates lists each Salt state that changed, would change or failed in the selected runs, with its machines. It
+// reads only the runs of jobs that apply states.
+func (s *Summarizer) SaltStates(ctx context.Context, search SaltStateSearch) (api.SaltStates, error) {
+	collector := saltStateCollector{
+		search: &search, machines: nameInterner{}, byKey: map[saltStateKey]*saltStateTotal{},
+	}
+	appliesStates := s.newStateRunCheck()
+	search.selects = appliesStates
+	if search.Run != "" {
+		run, err := FindRun(s.View, search.Run)
+		if err != nil || !appliesStates(run) {
+			return collector.toAPI(api.SearchEnd{Complete: true}), err
+		}
+		search.limitToRun(run)
+	}
+	pattern, err := grep.Compile(saltstate.LinePattern, true, false)
+	if err != nil {
+		return api.SaltStates{}, err
+	}
+	scanner := runOutputScanner[runSaltStates]{
+		onLine: collector.addLine, onRun: collector.addRun, keepAlive: func(uint64) bool { return true },
+	}
+	end, err := s.runSearchWhenAdmitted(ctx, &search.Search, func(scope searchRunRange) (api.SearchEnd, error) {
+		return scanner.scan(ctx, s, &search.Search, scope, pattern)
+	})
+	return collector.toAPI(end), err
+}
+
+// limitToRun narrows the search to the given run.
+func (s *SaltStateSearch) limitToRun(run *saltpeter.Run) {
+	s.Job = run.Job
+	s.SinceMillis = run.ClaimedMillis
+	s.UntilMillis = run.ClaimedMillis + 1
+	s.selects = func(r *saltpeter.Run) bool { return r.Num == run.Num }
+}
+
+// newStateRunCheck returns a function that reports whether a run applies Salt states. It checks each job definition
+// only once.
+func (s *Summarizer) newStateRunCheck() func(*saltpeter.Run) bool {
+	known := map[saltpeter.Digest]bool{}
+	return func(r *saltpeter.Run) bool {
+		appliesStates, ok := known[r.Digest]
+		if ok {
+			return appliesStates
+		}
+		if def, ok := s.View.Definition(r.Digest); ok && def.Function != "" {
+			words, _ := script.SplitWords(def.Function) // the configuration has validated it
+			appliesStates = saltstate.Call(words).AppliesStates()
+		}
+		known[r.Digest] = appliesStates
+		return appliesStates
+	}
+}
+
+// saltStateKey identifies one result of one state. For an error, id holds the message without its numbers.
+type saltStateKey struct{ result, function, id string }
+
+// runSaltStates holds the states that one run's output mentions.
+type runSaltStates map[saltStateKey]*saltStateTotal
+
+// saltStateTotal is an [api.SaltState] whose machines are still being collected.
+type saltStateTotal struct {
+	api.SaltState
+	machines bitSet
+}
+
+// saltStateCollector merges the state lines of many runs. Runs must be added newest first.
+type saltStateCollector struct {
+	search    *SaltStateSearch
+	machines  nameInterner
+	byKey     map[saltStateKey]*saltStateTotal
+	uncounted int
+}
+
+// addLine adds one output line to its run's states, and reports whether it is the first line about its state.
+func (c *saltStateCollector) addLine(
+	states *runSaltStates, _ *saltpeter.Run, t *saltpeter.Target, output *grep.Line,
+) bool {
+	line, ok := saltstate.ParseLine(string(output.Text))
+	key := saltStateKey{strings.ReplaceAll(string(line.Outcome), " ", "-"), line.Function, line.ID}
+	if !ok || !c.isWanted(key) {
+		return false
+	}
+	if line.Outcome == saltstate.Error {
+		key.id = string(grep.AppendNormalized(nil, line.Cause, t.Machine))
+	}
+	total, known := (*states)[key]
+	if !known {
+		if len(*states) == maxSaltStates {
+			c.uncounted++
+			return false
+		}
+		if *states == nil {
+			*states = runSaltStates{}
+		}
+		total = &saltStateTotal{
+			SaltState: api.SaltState{Result: key.result, Function: line.Function, ID: line.ID, Cause: line.Cause},
+		}
+		(*states)[key] = total
+	}
+	total.machines.add(c.machines.idFor(t.Machine))
+	return !known
+}
+
+func (c *saltStateCollector) isWanted(key saltStateKey) bool {
+	hasWantedResult := len(c.search.Results) == 0 || slices.Contains(c.search.Results, key.result)
+	return hasWantedResult && strings.Contains(key.function+" "+key.id, c.search.Text)
+}
+
+// addRun merges one run's states into the totals.
+func (c *saltStateCollector) addRun(r *saltpeter.Run, states *runSaltStates) bool {
+	for key, inRun := range *states {
+		total, known := c.byKey[key]
+		if !known && len(c.byKey) == maxSaltStates {
+			c.uncounted += inRun.machines.size()
+			continue
+		}
+		if !known {
+			total = inRun
+			total.Last = api.Time(r.ClaimedMillis)
+			total.LastRun = r.ID
+			c.byKey[key] = total
+		}
+		total.machines.addAll(&inRun.machines)
+		total.First = api.Time(r.ClaimedMillis)
+		total.Runs++
+		if !slices.Contains(total.Jobs, r.Job) {
+			total.Jobs = append(total.Jobs, r.Job)
+		}
+	}
+	return true
+}
+
+func (c *saltStateCollector) toAPI(end api.SearchEnd) api.SaltStates {
+	var totals []*saltStateTotal
+	for _, total := range c.byKey {
+		total.MachineCount = total.machines.size()
+		totals = append(totals, total)
+	}
+	slices.SortFunc(totals, compareSaltStates)
+	out := api.SaltStates{Items: []api.SaltState{}, Total: len(totals), Uncounted: c.uncounted, SearchEnd: end}
+	names := slices.Sorted(maps.Keys(c.machines))
+	for _, total := range totals[:min(len(totals), cmp.Or(c.search.Limit, maxSaltStates))] {
+		for _, name := range names {
+			if len(total.Machines) == min(total.MachineCount, maxGroupNames) {
+				break
+			}
+			if total.machines.has(c.machines[name]) {
+				total.Machines = append(total.Machines, name)
+			}
+		}
+		slices.Sort(total.Jobs)
+		out.Items = append(out.Items, total.SaltState)
+	}
+	return out
+}
+
+func compareSaltStates(a, b *saltStateTotal) int {
+	severity := api.SaltStateResults()
+	return cmp.Or(
+		cmp.Compare(slices.Index(severity, a.Result), slices.Index(severity, b.Result)),
+		cmp.Compare(b.MachineCount, a.MachineCount),
+		cmp.Compare(a.ID, b.ID),
+		cmp.Compare(a.Function, b.Function),
+		cmp.Compare(a.Cause, b.Cause),
+	)
+}

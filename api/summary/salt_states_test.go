@@ -1,0 +1,52 @@
+package summary_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/api/summary"
+)
+
+func TestSaltStates(t *testing.T) {
+	n := apitest.New()
+	older, _ := n.AddStateRuns()
+	n.AddJob("other", func(*saltpeter.JobStatus) {})
+	other := n.AddRun("other", n.Now(), "web-1")
+	n.AppendOutput(other.Num, 0, []byte("changed file.managed not-a-state-job\n"))
+	const (
+		renderError = "error  : 1 runs on [web-3]"
+		failure     = "failed service.running nginx: 1 runs on [web-2]"
+		vhost1      = "changed file.managed vhost-1: 2 runs on [web-1 web-2]"
+		vhost2      = "changed file.managed vhost-2: 1 runs on [web-1]"
+	)
+	for name, tc := range map[string]struct {
+		search summary.SaltStateSearch
+		want   []string
+	}{
+		"all":       {want: []string{renderError, failure, vhost1, vhost2}},
+		"result":    {summary.SaltStateSearch{Results: []string{api.StateFailed}}, []string{failure}},
+		"text":      {summary.SaltStateSearch{Search: summary.Search{Text: "host-2"}}, []string{vhost2}},
+		"limit":     {summary.SaltStateSearch{Search: summary.Search{Limit: 1}}, []string{renderError}},
+		"other job": {summary.SaltStateSearch{Run: other.ID}, nil},
+		"one run": {
+			summary.SaltStateSearch{Run: older.ID}, []string{"changed file.managed vhost-1: 1 runs on [web-1]", vhost2},
+		},
+		"machine": {
+			summary.SaltStateSearch{Search: summary.Search{RunQuery: summary.RunQuery{Machines: []string{"*-3"}}}},
+			[]string{renderError},
+		},
+	} {
+		states, err := newSearchSummarizer(t, n).SaltStates(t.Context(), tc.search)
+		var got []string
+		for _, s := range states.Items {
+			got = append(got, fmt.Sprintf("%s %s %s: %d runs on %v", s.Result, s.Function, s.ID, s.Runs, s.Machines))
+		}
+		if err != nil || !states.Complete || strings.Join(got, "\n") != strings.Join(tc.want, "\n") {
+			t.Errorf("%s: got %q, %v, want %q", name, got, err, tc.want)
+		}
+	}
+}

@@ -1,0 +1,146 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/units"
+)
+
+const (
+	// defaultStatesPeriod is how far back spctl states looks without --since, --until or --run.
+	defaultStatesPeriod = "24h"
+	// defaultStatesLimit is how many states are listed without --limit.
+	defaultStatesLimit = 100
+)
+
+func (c *cli) statesCommand() *cobra.Command {
+	var f searchFlags
+	var result, run string
+	cmd := &cobra.Command{
+		Use:   "states [TEXT]",
+		Short: "List the Salt states that changed, would change or failed, with their machines",
+		Long: "List the Salt states that changed, would change or failed in the last 24 hours, with their machines. " +
+			"TEXT selects the states whose function or ID contains it. The exit code is 3 if there is none.",
+		Args: argsInRange(0, "TEXT"),
+		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
+			emptyMessage := "no states changed or failed"
+			if f.since+f.until+run == "" {
+				f.since = defaultStatesPeriod
+				emptyMessage += " in the last 24 hours"
+			}
+			query, err := c.searchQuery(&f, firstArgOr(args, ""))
+			if err != nil {
+				return err
+			}
+			query.Del("regexp")
+			query.Del("ignore_case")
+			maps.Copy(query, buildQuery(map[string]string{
+				"limit": strconv.Itoa(cmp.Or(f.limit, math.MaxInt32)), "result": result, "run": run,
+			}))
+			states, err := cl.SaltStates(ctx, query)
+			if err := printResponse(c, states, err, c.showSaltStates); err != nil {
+				return err
+			}
+			return c.reportSearchOutcome(ctx, cl, &f, states.Value.SearchEnd, states.Value.Total > 0, emptyMessage)
+		}),
+	}
+	c.addRunFilterFlags(cmd, &f.runFilterFlags)
+	flags := cmd.Flags()
+	flags.StringVar(&result, "result", "",
+		"only states with these results, comma-separated: "+strings.Join(api.SaltStateResults(), ", "))
+	flags.StringVar(&run, "run", "", "only this run")
+	flags.IntVar(&f.limit, "limit", defaultStatesLimit, "how many states; 0 for all")
+	flags.StringVar(&f.cursor, "cursor", "", "continue with the runs that an earlier call did not reach")
+	c.completeFlag(cmd, "result", fixedCompleter(api.SaltStateResults()...))
+	c.completeFlag(cmd, "run", (*cli).recentRunIDs)
+	return cmd
+}
+
+func (c *cli) showSaltStates(all *api.SaltStates) {
+	t := &table{
+		header:      []string{"RESULT", "FUNCTION", "ID", "RUNS", "LAST", "MACHINES", "CAUSE", "JOBS", "LAST RUN"},
+		wideColumns: 2,
+		nameColumn:  2,
+	}
+	for i := range all.Items {
+		s := &all.Items[i]
+		t.addRow(saltStateResultCell(s), s.Function, s.ID, s.Runs, c.formatShortTime(s.Last), c.saltStateMachines(s),
+			s.Cause, strings.Join(s.Jobs, ", "), s.LastRun)
+	}
+	if len(t.rows) > 0 {
+		c.printTable(t)
+	}
+	c.reportOmittedSaltStates(all, "raise --limit")
+}
+
+// showSaltStatesOfRun lists the Salt states of a run below its other fields. It prints nothing for a run that applies
+// no states.
+func (c *cli) showSaltStatesOfRun(ctx context.Context, cl *client.Client, run string) {
+	resp, err := cl.SaltStates(ctx, url.Values{"run": {run}, "limit": {strconv.Itoa(defaultStatesLimit)}})
+	if saltpeter.CodeOf(err) == saltpeter.CodeNotFound { // the node is too old to have state jobs
+		return
+	}
+	if err == nil && !resp.Value.Complete {
+		err = errors.New("the node could not read all output")
+	}
+	if err != nil {
+		c.stderr("the list of Salt states is incomplete: %v\n", err)
+	}
+	t := &table{header: []string{"RESULT", "FUNCTION", "ID", "MACHINES", "CAUSE"}}
+	for i := range resp.Value.Items {
+		s := &resp.Value.Items[i]
+		t.addRow(saltStateResultCell(s), s.Function, s.ID, c.saltStateMachines(s), s.Cause)
+	}
+	if len(t.rows) > 0 && c.format != formatName {
+		c.stdout("\n")
+		c.printTable(t)
+	}
+	c.reportOmittedSaltStates(&resp.Value, "see spctl states --limit 0 --run "+shellQuote(run))
+}
+
+func (c *cli) reportOmittedSaltStates(all *api.SaltStates, advice string) {
+	if more := all.Total - len(all.Items); more > 0 {
+		c.stderrUnlessQuiet("%s not shown: %s\n", units.FormatCount(more, "state"), advice)
+	}
+	if all.Uncounted > 0 {
+		c.stderr("%s not counted: there are too many different states\n", units.FormatCount(all.Uncounted, "result"))
+	}
+}
+
+func saltStateResultCell(s *api.SaltState) cell {
+	switch s.Result {
+	case api.StateChanged:
+		return cell{text: s.Result}
+	case api.StateWouldChange:
+		return cell{text: s.Result, color: yellow}
+	default:
+		return cell{text: s.Result, color: red}
+	}
+}
+
+// saltStateMachines returns the first few machines of a state, or with -o wide all that the node has sent.
+func (c *cli) saltStateMachines(s *api.SaltState) string {
+	const maxNames = 4
+	names := s.Machines
+	if c.format != formatWide {
+		names = names[:min(len(names), maxNames)]
+	}
+	text := strings.Join(names, ", ")
+	if more := s.MachineCount - len(names); more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
+}

@@ -1,0 +1,36 @@
+package main
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/syscollective/saltpeter/api/apitest"
+)
+
+func TestStatesCommands(t *testing.T) {
+	n := apitest.New()
+	older, newer := n.AddStateRuns()
+	addr := serve(t, n)
+	for _, tc := range []struct {
+		args string
+		code int
+		want string // regular expression
+	}{
+		{"states", 0, `(?s)\nerror .*web-3 +Rendering.*\nfailed .*\nchanged +file.managed +vhost-1 +2 .* web-1, web-2 `},
+		{"states --result changed -o name --since 2h", 0, `^vhost-1\nvhost-2\n$`},
+		{"states --limit 1", 0, `3 states not shown: raise --limit`},
+		{"states vhost-2 --run " + older.ID + " -o json", 0, `"machines":\["web-1"\],"machine_count":1`},
+		{"states vhost-2 --since 90m", exitNotFound, `no states changed or failed\n`},
+		{"states --result fixed", exitUsage, `allowed: error, failed, would-change, changed`},
+		{"states --run nope_1", exitNotFound, `nope_1`},
+		{"runs show " + newer.ID, 0, `\nfailed +service.running +nginx +web-2 +Job for <nginx>`},
+		{"why highstate", 0, `web-2 — failed service.running nginx: Job for`},
+		{"jobs show highstate", 0, `Function +state.apply\n`},
+	} {
+		code, out, errs := runSpctl(t.Context(), n, addr, nil, strings.Fields(tc.args)...)
+		if code != tc.code || !regexp.MustCompile(tc.want).MatchString(out+errs) {
+			t.Errorf("%s: exit %d, want %d with %q:\n%s", tc.args, code, tc.code, tc.want, out+errs)
+		}
+	}
+}

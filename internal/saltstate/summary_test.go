@@ -1,0 +1,213 @@
+package saltstate
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/iotest"
+)
+
+// state returns one member of Salt's mapping of states. fields is JSON without the braces.
+func state(function, id string, runNumber int, fields string) string {
+	module, name, _ := strings.Cut(function, ".")
+	key, _ := json.Marshal(module + "_|-" + id + "_|-name" + fmt.Sprint(runNumber) + "_|-" + name)
+	return fmt.Sprintf(`%s: {"__run_num__": %d, %s}`, key, runNumber, fields)
+}
+
+func answerOf(states ...string) string { return `{"local": {` + strings.Join(states, ", ") + "}}\n" }
+
+const (
+	unchanged = `"result": true, "changes": {}`
+	changed   = `"result": true, "changes": {"diff": "+secret"}`
+	noResult  = "error: no usable result from salt-call (exit code 0)"
+)
+
+func TestSummarize(t *testing.T) {
+	for _, tc := range []struct {
+		name, stdout string
+		process      Process
+		isTest       bool
+		want         string
+		wantCode     int
+	}{
+		{name: "no change", stdout: answerOf(state("pkg.installed", "a", 0, unchanged))},
+		{name: "no states", stdout: answerOf()},
+		{
+			name:   "changes in order of execution",
+			stdout: answerOf(state("file.managed", "b", 2, changed), state("pkg.installed", "a", 1, changed)),
+			want:   "changed pkg.installed a\nchanged file.managed b",
+		},
+		{
+			name:   "one state with several names",
+			stdout: answerOf(state("pkg.installed", "a", 1, changed), state("pkg.installed", "a", 2, changed)),
+			want:   "changed pkg.installed a",
+		},
+		{
+			name:   "pending change without details",
+			stdout: answerOf(state("cmd.run", "a", 0, `"result": null, "changes": {}`)),
+			want:   "would change cmd.run a", wantCode: ExitDrift,
+		},
+		{
+			name:   "change reported during a test",
+			stdout: answerOf(state("x.y", "a", 0, changed)), isTest: true,
+			want: "would change x.y a", wantCode: ExitDrift,
+		},
+		{
+			name: "first failure comes last",
+			stdout: answerOf(
+				state("x.y", "second", 4, `"result": false, "comment": ["two", "lines"]`),
+				state("x.y", "old", 2, `"result": false, "comment": "One or more requisite failed: a.first"`),
+				state("x.y", "new", 3, `"result": false, "__skip_reason__": "require_failed"`),
+				state("x.y", "first", 1, `"result": false, "comment": "Bad\u001b template\n---\nsecret"`)),
+			process:  Process{ExitCode: 2, Stderr: "[ERROR] secret"},
+			want:     "2 states not run because others failed\nfailed x.y second: two lines\nfailed x.y first: Bad template",
+			wantCode: ExitStateFailed,
+		},
+		{
+			name: "failed command",
+			stdout: answerOf(state("cmd.run", "a", 0,
+				`"result": false, "comment": "secret", "changes": {"retcode": 4, "stderr": "x\nno disk\n"}`)),
+			want: "failed cmd.run a: exit code 4: no disk", wantCode: ExitStateFailed,
+		},
+		{
+			name: "exception",
+			stdout: answerOf(state("x.y", "a", 0, `"result": false, "comment": "An exception occurred: `+
+				`Traceback (most recent call last):\n  File \"a.py\", line 1\n    f(secret)\nKeyError: 'x'\n"`)),
+			want: "failed x.y a: An exception occurred: KeyError: 'x'", wantCode: ExitStateFailed,
+		},
+		{
+			name:   "compile errors",
+			stdout: `{"local": ["First\n\n---\nsecret\n---", "Second"]}`, process: Process{1, "traceback"},
+			want: "error: Second\nerror: First", wantCode: ExitNoResult,
+		},
+		{
+			name:   "pillar errors",
+			stdout: `{"local": ["Pillar failed:", "No SLS 'a'"]}`, process: Process{ExitCode: 5},
+			want: "error: Pillar failed: No SLS 'a'", wantCode: ExitPillarError,
+		},
+		{
+			name:   "handed to the minion",
+			stdout: `{"local": {"result": true, "queued": true, "comment": "Job queued", "changes": {}}}`,
+			want:   "error: Job queued", wantCode: ExitNoResult,
+		},
+		{
+			name:   "text around the answer",
+			stdout: "progress {1} " + answerOf(state("x.y", "nested", 0, changed)) + "{" + answerOf() + "bye {",
+		},
+		{
+			name:   "orchestration",
+			stdout: `{"local": {"data": {"m": {` + state("salt.state", "a", 0, changed) + `}}, "retcode": 0}}`,
+			want:   "changed salt.state a",
+		},
+		{
+			name:    "no output",
+			process: Process{1, "retrying\n\nUnable to sign_in to master\n"},
+			want: "salt-call: retrying\n" +
+				"error: no usable result from salt-call (exit code 1): Unable to sign_in to master",
+			wantCode: ExitNoResult,
+		},
+		{
+			name:   "good answer with a bad exit code",
+			stdout: answerOf(state("x.y", "a", 0, changed)), process: Process{ExitCode: 11},
+			want: "changed x.y a\nerror: no usable result from salt-call (exit code 11)", wantCode: ExitNoResult,
+		},
+	} {
+		answer := ReadAnswer(iotest.OneByteReader(strings.NewReader(tc.stdout)))
+		lines, code := answer.Summarize(tc.process, tc.isTest)
+		if got := strings.Join(lines, "\n"); got != tc.want || code != tc.wantCode {
+			t.Errorf("%s: got exit code %d with\n%s\nwant %d with\n%s", tc.name, code, got, tc.wantCode, tc.want)
+		}
+	}
+}
+
+func TestUnusableAnswerIsNeverOK(t *testing.T) {
+	whole := strings.TrimSpace(answerOf(state("x.y", "a", 0, unchanged)))
+	answers := []string{
+		`{"local": null}`, `{"local": true}`, `{"local": []}`, `{"local": ""}`, `{"local": [{}]}`, `{"other": {}}`,
+		`{"local": {"a": 1}}`, `{"local": {"data": {}}}`, `{"local": {"data": 1}}`, `{"local": {"retcode": 0}}`,
+		`{"local": {"a_|-b_|-c_|-d": {}}}`, `{"local": {"a_|-b_|-c_|-d": "x"}}`, `{"local": {}, "more": 1}`,
+	}
+	for length := range whole {
+		answers = append(answers, whole[:length])
+	}
+	for _, text := range answers {
+		lines, code := ReadAnswer(strings.NewReader(text)).Summarize(Process{}, false)
+		if code != ExitNoResult || !slices.Equal(lines, []string{noResult}) {
+			t.Errorf("%q: got exit code %d with %q, want 1 with %q", text, code, lines, noResult)
+		}
+	}
+}
+
+func FuzzReadAnswer(f *testing.F) {
+	f.Add(answerOf(state("x.y", "a: b", 0, changed), state("x.y", "c", 1, `"result": false, "comment": "d"`)))
+	f.Add(`{"local": ["a:", "b"]}`)
+	f.Fuzz(func(t *testing.T, text string) {
+		lines, code := ReadAnswer(strings.NewReader(text)).Summarize(Process{}, false)
+		if code != ExitOK && len(lines) == 0 {
+			t.Errorf("exit code %d has no explanation", code)
+		}
+		for _, line := range lines {
+			parsed, ok := ParseLine(line)
+			if strings.ContainsAny(line, "\r\n\x1b") || (ok && parsed.String() != line) {
+				t.Errorf("line %q has control characters, or reads back as %+v", line, parsed)
+			}
+		}
+	})
+}
+
+func TestParseLineInvertsString(t *testing.T) {
+	for _, id := range []string{"a", "Install the app", "a: b", "a:", `"a"`, "", " a", "a\nb", "/etc/é"} {
+		for _, cause := range []string{"", "x: y"} {
+			want := Line{WouldChange, "file.managed", id, cause}
+			if got, ok := ParseLine(want.String()); !ok || got != want {
+				t.Errorf("ParseLine(%q) = %+v, %t, want %+v", want.String(), got, ok, want)
+			}
+		}
+	}
+	for _, text := range []string{"", "changed", "changed my mind", "2 states not run because others failed"} {
+		if got, ok := ParseLine(text); ok {
+			t.Errorf("ParseLine(%q) = %+v, want no line", text, got)
+		}
+	}
+}
+
+func TestWithWaiting(t *testing.T) {
+	for call, want := range map[string]string{
+		"state.apply":              "state.apply queue=100",
+		"state.sls a queue=True b": "state.sls a b queue=100",
+		"state.apply queue=None":   "state.apply queue=100",
+		"state.apply queue=0":      "state.apply queue=0",
+		"state.apply queue=False":  "state.apply queue=False",
+		"test.arg queue=True":      "test.arg queue=True",
+	} {
+		if got := strings.Join(Call(strings.Fields(call)).WithWaiting(), " "); got != want {
+			t.Errorf("%s: got %q, want %q", call, got, want)
+		}
+	}
+}
+
+// BenchmarkReadAnswer reads a highstate of 2,000 states in 20 MB. Its baseline only checks the JSON's syntax.
+func BenchmarkReadAnswer(b *testing.B) {
+	var states []string
+	for i := range 2000 {
+		diff := strings.Repeat(`+a line of a file\n`, 526)
+		states = append(states, state("file.managed", fmt.Sprint(i), i, `"result": true, "changes": {"diff": "`+diff+`"}`))
+	}
+	text := []byte(answerOf(states...))
+	b.Run("baseline", func(b *testing.B) {
+		for b.Loop() {
+			json.Valid(text)
+		}
+	})
+	b.Run("summary", func(b *testing.B) {
+		b.ReportAllocs()
+		for b.Loop() {
+			if lines, _ := ReadAnswer(bytes.NewReader(text)).Summarize(Process{}, false); len(lines) != 2000 {
+				b.Fatalf("got %d lines, want 2000", len(lines))
+			}
+		}
+	})
+}

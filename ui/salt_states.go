@@ -1,0 +1,52 @@
+package ui
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/summary"
+)
+
+const (
+	// maxListedSaltStates is how many states a run's page lists.
+	maxListedSaltStates = 100
+	// saltStatesTimeout is how long a run's page may spend reading the states from the output.
+	saltStatesTimeout = 2 * time.Second
+)
+
+// saltStateList is the template data for the Salt states of one run.
+type saltStateList struct {
+	Items []api.SaltState
+	// Incomplete is true if the run has more states, or if its output could not be read in time.
+	Incomplete bool
+}
+
+// listSaltStates returns the states that changed, would change or failed in a run. The list is empty for a run that
+// applies no states.
+func (p *page) listSaltStates(ctx context.Context, run string) saltStateList {
+	ctx, cancel := context.WithTimeout(ctx, saltStatesTimeout)
+	defer cancel()
+	search := summary.SaltStateSearch{Search: summary.Search{Limit: maxListedSaltStates}, Run: run}
+	states, err := p.state.SaltStates(ctx, search)
+	return saltStateList{
+		Items:      states.Items,
+		Incomplete: err != nil || !states.Complete || states.Total > len(states.Items),
+	}
+}
+
+// Class returns the CSS class for a state's result.
+func (saltStateList) Class(result string) string {
+	switch result {
+	case api.StateChanged:
+		return "ok"
+	case api.StateWouldChange:
+		return "warn"
+	default:
+		return "bad"
+	}
+}
+
+// Label returns a state's result as the page shows it.
+func (saltStateList) Label(result string) string { return strings.ReplaceAll(result, "-", " ") }

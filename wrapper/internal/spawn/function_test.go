@@ -1,0 +1,62 @@
+package spawn
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// executorWithSaltCall returns an executor that finds a fake salt-call, which runs the given shell script.
+func executorWithSaltCall(t *testing.T, script string) *LocalExecutor {
+	t.Helper()
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "salt-call"), []byte("#!/bin/sh\n"+script+"\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	return &LocalExecutor{
+		usePtrace: true, ChildCommand: selfReexecCommand(), saltConfigDir: "/etc/my salt",
+		Env: []string{"PATH=" + dir + ":/usr/bin:/bin"},
+	}
+}
+
+func TestFunctionRunsSaltCall(t *testing.T) {
+	const printArgs = `printf '%s|' "$@"`
+	for _, tc := range []struct{ name, function, script, want string }{
+		{
+			name: "other function", function: `test.arg /* "$WORDS" 'a  b'`, script: printArgs,
+			want: "-c|/etc/my salt|--retcode-passthrough|test.arg|/*|x; y|a  b|",
+		},
+		{
+			name: "state arguments", function: "state.apply a queue=True", script: printArgs + " >&2",
+			want: "error: no usable result from salt-call (exit code 0): " +
+				"-c|/etc/my salt|--retcode-passthrough|--out=json|--out-indent=-1|state.apply|a|queue=100|\n",
+		},
+		{
+			name: "daemon holds the output open", function: "state.apply",
+			script: `echo '{"local": {"x_|-a_|-a_|-y": {"result": null}}}'; (while kill -0 $PPID; do sleep 0.1; done) &`,
+			want:   "would change x.y a\n",
+		},
+		{
+			name: "killed", function: "state.apply", script: "kill -9 $$",
+			want: "error: no usable result from salt-call (exit code -1): signal: killed\n",
+		},
+	} {
+		spec := &saltpeter.CommandSpec{
+			Command: saltpeter.TooOldCommand, Function: tc.function, Env: map[string]string{"WORDS": "x; y"},
+		}
+		if got, _ := runAndReadOutput(t, executorWithSaltCall(t, tc.script), spec); got != tc.want {
+			t.Errorf("%s: output = %q, want %q", tc.name, got, tc.want)
+		}
+	}
+}
+
+func TestFunctionWithoutSaltCall(t *testing.T) {
+	t.Setenv("PATH", t.TempDir())
+	var out strings.Builder
+	if code := FunctionMain([]string{"", "state.apply"}, &out); code != 1 || !strings.Contains(out.String(), "PATH") {
+		t.Errorf("got exit code %d with %q, want 1 with a note about PATH", code, out.String())
+	}
+}
