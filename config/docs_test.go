@@ -104,7 +104,7 @@ func defaultCell(v any) string {
 // always cause a warning.
 func TestDocsHaveExampleForEveryJobKey(t *testing.T) {
 	var examples strings.Builder
-	for _, name := range []string{"jobs.md", "examples.md", "rollouts.md", "notifications.md"} {
+	for _, name := range []string{"jobs.md", "examples.md", "rollouts.md", "notifications.md", "salt-states.md"} {
 		text, err := os.ReadFile("../docs/" + name)
 		if err != nil {
 			t.Fatal(err)

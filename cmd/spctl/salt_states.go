@@ -37,11 +37,12 @@ func (c *cli) statesCommand() *cobra.Command {
 		Args: argsInRange(0, "TEXT"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			emptyMessage := "no states changed or failed"
+			withDefaults := f // f stays as given, so that a young history causes no warning
 			if f.since+f.until+run == "" {
-				f.since = defaultStatesPeriod
+				withDefaults.since = defaultStatesPeriod
 				emptyMessage += " in the last 24 hours"
 			}
-			query, err := c.searchQuery(&f, firstArgOr(args, ""))
+			query, err := c.searchQuery(&withDefaults, firstArgOr(args, ""))
 			if err != nil {
 				return err
 			}

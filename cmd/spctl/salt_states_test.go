@@ -17,8 +17,9 @@ func TestStatesCommands(t *testing.T) {
 		code int
 		want string // regular expression
 	}{
-		{"states", 0, `(?s)\nerror .*web-3 +Rendering.*\nfailed .*\nchanged +file.managed +vhost-1 +2 .* web-1, web-2 `},
-		{"states --result changed -o name --since 2h", 0, `^vhost-1\nvhost-2\n$`},
+		{"states", 0,
+			`(?s)\nerror .*web-3 +Rendering.*\nfailed .*\nchanged +file.managed +vhost-1 +2 .* web-1, web-2 `},
+		{"states --result changed -o name", 0, `^vhost-1\nvhost-2\n$`},
 		{"states --limit 1", 0, `3 states not shown: raise --limit`},
 		{"states vhost-2 --run " + older.ID + " -o json", 0, `"machines":\["web-1"\],"machine_count":1`},
 		{"states vhost-2 --since 90m", exitNotFound, `no states changed or failed\n`},

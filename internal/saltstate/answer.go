@@ -16,6 +16,9 @@ type Answer struct {
 	isComplete bool
 	states     []stateResult // only those that changed, would change or failed
 	messages   []string      // texts that Salt returned in place of state results, such as compile errors
+
+	// An answer with the keys that surround an orchestration's states is incomplete without those states.
+	looksLikeOrchestration, hasOrchestration bool
 }
 
 // answerStart matches what follows the opening brace of salt-call's JSON output.
@@ -55,7 +58,9 @@ func decodeAnswer(dec *json.Decoder) Answer {
 	}
 	answer := Answer{isComplete: true}
 	err := answer.decodeValue(dec)
-	if end, endErr := dec.Token(); err != nil || endErr != nil || end != json.Delim('}') {
+	end, endErr := dec.Token()
+	lacksStates := answer.looksLikeOrchestration && !answer.hasOrchestration
+	if err != nil || endErr != nil || end != json.Delim('}') || lacksStates {
 		answer.isComplete = false
 	}
 	return answer
@@ -111,6 +116,7 @@ func (a *Answer) decodeMember(dec *json.Decoder, key string) error {
 	case key == "data": // an orchestration wraps its states
 		return a.decodeOrchestration(dec)
 	case key == "outputter", key == "retcode":
+		a.looksLikeOrchestration = true
 		return dec.Decode(new(json.RawMessage))
 	case key == "name", key == "comment", key == "error": // Salt explains why it ran no states
 		a.isComplete = false
@@ -126,6 +132,7 @@ func (a *Answer) decodeOrchestration(dec *json.Decoder) error {
 	if token, err := dec.Token(); err != nil || token != json.Delim('{') || !dec.More() {
 		return errors.Join(err, errors.New("the orchestration has no result"))
 	}
+	a.hasOrchestration = true
 	return decodeMembers(dec, func(dec *json.Decoder, _ string) error { return a.decodeValue(dec) })
 }
 

@@ -62,8 +62,9 @@ func TestSummarize(t *testing.T) {
 				state("x.y", "old", 2, `"result": false, "comment": "One or more requisite failed: a.first"`),
 				state("x.y", "new", 3, `"result": false, "__skip_reason__": "require_failed"`),
 				state("x.y", "first", 1, `"result": false, "comment": "Bad\u001b template\n---\nsecret"`)),
-			process:  Process{ExitCode: 2, Stderr: "[ERROR] secret"},
-			want:     "2 states not run because others failed\nfailed x.y second: two lines\nfailed x.y first: Bad template",
+			process: Process{ExitCode: 2, Stderr: "[ERROR] secret"},
+			want: "2 states not run because others failed\nfailed x.y second: two lines\n" +
+				"failed x.y first: Bad template",
 			wantCode: ExitStateFailed,
 		},
 		{
@@ -194,7 +195,8 @@ func BenchmarkReadAnswer(b *testing.B) {
 	var states []string
 	for i := range 2000 {
 		diff := strings.Repeat(`+a line of a file\n`, 526)
-		states = append(states, state("file.managed", fmt.Sprint(i), i, `"result": true, "changes": {"diff": "`+diff+`"}`))
+		states = append(states,
+			state("file.managed", fmt.Sprint(i), i, `"result": true, "changes": {"diff": "`+diff+`"}`))
 	}
 	text := []byte(answerOf(states...))
 	b.Run("baseline", func(b *testing.B) {

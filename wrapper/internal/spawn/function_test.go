@@ -36,8 +36,9 @@ func TestFunctionRunsSaltCall(t *testing.T) {
 		},
 		{
 			name: "daemon holds the output open", function: "state.apply",
-			script: `echo '{"local": {"x_|-a_|-a_|-y": {"result": null}}}'; (while kill -0 $PPID; do sleep 0.1; done) &`,
-			want:   "would change x.y a\n",
+			script: `echo '{"local": {"x_|-a_|-a_|-y": {"result": null}}}'; (while kill -0 $PPID; do sleep 0.1; ` +
+				`done) &`,
+			want: "would change x.y a\n",
 		},
 		{
 			name: "killed", function: "state.apply", script: "kill -9 $$",
