@@ -119,6 +119,8 @@ type Job struct {
 	Cwd      string            `json:"cwd,omitempty"`
 	User     string            `json:"user,omitempty"`
 	Env      map[string]string `json:"env,omitempty"`
+	// Shell is [ShellCmd], [ShellPowerShell], [ShellPwsh], or empty for /bin/sh. If it is set, UseWrapper is false.
+	Shell string `json:"shell,omitempty" since:"42,shell"`
 	// Secrets lists the environment variables whose values each machine looks up locally.
 	Secrets map[string]Secret `json:"secrets,omitempty" since:"38,secrets"`
 	Limits  Limits            `json:"limits,omitempty" since:"38,limits"`

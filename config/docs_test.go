@@ -104,7 +104,9 @@ func defaultCell(v any) string {
 // always cause a warning.
 func TestDocsHaveExampleForEveryJobKey(t *testing.T) {
 	var examples strings.Builder
-	for _, name := range []string{"jobs.md", "examples.md", "rollouts.md", "notifications.md", "salt-states.md"} {
+	for _, name := range []string{
+		"jobs.md", "examples.md", "rollouts.md", "notifications.md", "salt.md", "salt-states.md",
+	} {
 		text, err := os.ReadFile("../docs/" + name)
 		if err != nil {
 			t.Fatal(err)
@@ -135,6 +137,7 @@ func TestDocsExamplesLoadCleanly(t *testing.T) {
 		"notifications.md": 2,
 		"configuration.md": 1,
 		"quickstart.md":    1,
+		"salt.md":          1,
 		"search.md":        1,
 		"security.md":      1,
 	} {

@@ -36,7 +36,7 @@ var jobKeys = append([]string{
 	"soft_timeout",
 	"hard_timeout", "kill_grace", "misfire_grace", "output_limit", "allow_overlap", "overlap", "lockfile",
 	"wait_for_children", "use_wrapper", "start", "wrapper_path", "wrapper_loglevel", "wrapper_logdir",
-	"saltpeter_server_host", "group", "utc", "notify", "notify_after", "finish_within", "heartbeat_url",
+	"saltpeter_server_host", "group", "utc", "notify", "notify_after", "finish_within", "heartbeat_url", "shell",
 }, scheduleFields...)
 
 // jobReader reads the keys of one job's mapping into job.
@@ -63,6 +63,7 @@ func readJob(
 	rep.detectLegacyConfig(f.val)
 	r.readDependencies()
 	r.job.Schedule = readSchedule(r.mapReader, schedules)
+	r.readShell()
 	r.readCommand()
 	r.readTargets()
 	r.checkLocalLauncherTargets(settings)
@@ -100,7 +101,7 @@ func (r jobReader) readCommand() {
 		r.readShellCommand()
 	}
 	r.job.Cwd = r.readString("cwd", "")
-	if f, ok := r.lookUpKey("cwd"); ok && r.job.Cwd != "" && !strings.HasPrefix(r.job.Cwd, "/") {
+	if f, ok := r.lookUpKey("cwd"); ok && r.job.Cwd != "" && !r.isAbsolutePath(r.job.Cwd) {
 		r.warn(f, "write an absolute path, or leave it out for the user's home",
 			"is not an absolute path: the command would not start")
 	}
@@ -141,6 +142,10 @@ var htmlEntityPattern = regexp.MustCompile(`&(?:amp|lt|gt|quot|apos|nbsp|#39|#34
 // checkShellCommand reports likely mistakes in the command, such as a pipeline that hides a failure or characters
 // pasted from a web page.
 func (r jobReader) checkShellCommand(f yamlField) {
+	if r.job.Shell != "" { // the checks below assume /bin/sh
+		r.checkWindowsCommand(f)
+		return
+	}
 	if change := r.describeLegacyEscapingBug(r.job.Command); change != "" {
 		r.noteLegacyDifference(f, "check that it does what you mean", "is run as it is written (%s)", change)
 	}
@@ -273,7 +278,7 @@ func (r jobReader) readOverlapOptions() {
 // wrapper_path.
 func (r jobReader) readLaunchOptions(s *settingsWithJobDefaults) {
 	j := r.job
-	j.UseWrapper = r.readBool("use_wrapper", true)
+	j.UseWrapper = r.readUseWrapper()
 	j.Start = r.readChoice("start", saltpeter.StartClaim, saltpeter.StartDirect)
 	f, ok := r.lookUpKey("start")
 	if j.UseWrapper && j.Start == saltpeter.StartDirect {
@@ -282,17 +287,18 @@ func (r jobReader) readLaunchOptions(s *settingsWithJobDefaults) {
 	}
 	if !j.UseWrapper {
 		if ok && j.Start == saltpeter.StartClaim {
-			r.reportError(f, "leave use_wrapper: false out, or write start: direct", "start: claim needs the wrapper")
+			r.reportError(f, "leave "+r.wrapperlessSetting()+" out, or write start: direct",
+				"start: claim needs the wrapper")
 		}
 		j.Start = saltpeter.StartDirect
 		for _, name := range []string{"secrets", "limits"} {
 			if f, ok := r.lookUpKey(name); ok {
-				r.reportError(f, "leave use_wrapper: false out", "needs sp_wrapper on the machines")
+				r.reportError(f, "leave "+r.wrapperlessSetting()+" out", "needs sp_wrapper on the machines")
 			}
 		}
 		if envField, ok := r.lookUpKey("env"); ok {
 			r.warn(envField, "put the variables into the command",
-				"is not passed to the command with use_wrapper: false, as in the Python program")
+				"is not passed to the command with %s, as in the Python program", r.wrapperlessSetting())
 		}
 	}
 	j.WrapperPath = r.readWrapperPath("wrapper_path", cmp.Or(s.wrapperPath, defaultWrapperPath))

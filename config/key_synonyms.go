@@ -13,7 +13,6 @@ var keySynonyms = map[string]string{
 	"run":                       "command",
 	"script":                    "command",
 	"exec":                      "command",
-	"shell":                     "command",
 	"target":                    "targets",
 	"tgt":                       "targets",
 	"host":                      "targets",

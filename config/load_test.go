@@ -140,6 +140,10 @@ func TestJobKeys(t *testing.T) {
 		ok   func(j *saltpeter.Job) bool
 	}{
 		{"user: root\ncwd: /tmp", func(j *saltpeter.Job) bool { return j.User == "root" && j.Cwd == "/tmp" }},
+		{"shell: pwsh", func(j *saltpeter.Job) bool {
+			return j.Shell == saltpeter.ShellPwsh && !j.UseWrapper && j.Start == saltpeter.StartDirect
+		}},
+		{"shell: /bin/bash", func(j *saltpeter.Job) bool { return j.Shell == "" && j.UseWrapper }},
 		{"user: 1000", func(j *saltpeter.Job) bool { return j.User == "1000" }},
 		{"timeout: 0", func(j *saltpeter.Job) bool { return j.Timeout == 0 }},
 		{"timeout: 1h30m", func(j *saltpeter.Job) bool { return j.Timeout == 90*time.Minute }},

@@ -63,7 +63,7 @@ func (r jobReader) readParameters() {
 		}
 	}
 	isParameter := func(name string) bool { return r.job.Parameters[name] != "" }
-	if name := script.FindUnquotedVariable(r.job.Command, isParameter); name != "" {
+	if name := script.FindUnquotedVariable(r.job.Command, isParameter); name != "" && r.job.Shell == "" {
 		command, ok := r.lookUpKey("command")
 		if !ok {
 			command, _ = r.lookUpKey("function")

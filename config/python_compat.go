@@ -39,11 +39,11 @@ func (r jobReader) describeLegacyEscapingBug(text string) string {
 	return "the Python program " + strings.Join(changes, " and ")
 }
 
-// wrapperDisabled reports whether the job sets use_wrapper: false. For such jobs, the Python Saltpeter did not pass the
-// command through the wrapper's variables.
+// wrapperDisabled reports whether the job sets use_wrapper: false or a shell. Without the wrapper, the Python Saltpeter
+// did not pass the command through the wrapper's variables.
 func (r jobReader) wrapperDisabled() bool {
 	f, ok := r.mapping.field("use_wrapper")
-	return ok && f.val.kind == kindBool && !f.val.boolVal
+	return r.job.Shell != "" || (ok && f.val.kind == kindBool && !f.val.boolVal)
 }
 
 // legacyVariablePattern matches the environment variables that only the Python Saltpeter passed to commands.

@@ -1,0 +1,67 @@
+package config
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/suggest"
+)
+
+// shells lists the valid values of the key "shell".
+var shells = []string{saltpeter.ShellCmd, saltpeter.ShellPowerShell, saltpeter.ShellPwsh}
+
+// windowsAbsolutePathPattern matches paths such as C:\ops, C:/ops and \\server\share.
+var windowsAbsolutePathPattern = regexp.MustCompile(`^(?:[A-Za-z]:[\\/]|\\\\[^\\])`)
+
+// readShell reads the key "shell". An invalid value is only a warning, because the Python Saltpeter ignored the key and
+// old files may have it.
+func (r jobReader) readShell() {
+	f, ok := r.lookUpKey("shell")
+	if !ok {
+		return
+	}
+	if f.val.kind == kindString && slices.Contains(shells, f.val.text) {
+		r.job.Shell = f.val.text
+		return
+	}
+	hint := "allowed: " + strings.Join(shells, ", ")
+	if suggestion := suggest.DidYouMean(f.val.text, shells); suggestion != "" {
+		hint = suggestion + " " + hint
+	}
+	r.warn(f, hint, "is ignored: the command is run by /bin/sh")
+}
+
+// readUseWrapper returns the value of the key "use_wrapper". A job with a shell never uses the wrapper.
+func (r jobReader) readUseWrapper() bool {
+	if r.job.Shell == "" {
+		return r.readBool("use_wrapper", true)
+	}
+	if r.readBool("use_wrapper", false) {
+		f, _ := r.lookUpKey("use_wrapper")
+		r.reportError(f, "leave one of them out", "can't be combined with shell: the wrapper only runs /bin/sh")
+	}
+	return false
+}
+
+// wrapperlessSetting returns the setting that turned the job's wrapper off, for use in messages.
+func (r jobReader) wrapperlessSetting() string {
+	if r.job.Shell != "" {
+		return "shell"
+	}
+	return "use_wrapper: false"
+}
+
+// isAbsolutePath reports whether path is absolute on the machines that can run the job.
+func (r jobReader) isAbsolutePath(path string) bool {
+	return strings.HasPrefix(path, "/") || (r.job.Shell != "" && windowsAbsolutePathPattern.MatchString(path))
+}
+
+// checkWindowsCommand checks the command of a job that sets "shell". It rejects several lines for cmd: depending on
+// Salt's version, they would be joined into one command, or only the first would run.
+func (r jobReader) checkWindowsCommand(f yamlField) {
+	if r.job.Shell == saltpeter.ShellCmd && strings.Contains(strings.TrimSpace(r.job.Command), "\n") {
+		r.reportError(f, "join them with &&, or call a batch file", "has several lines, but cmd accepts only one")
+	}
+}
