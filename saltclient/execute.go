@@ -25,11 +25,14 @@ var errNoQueryID = errors.New("querying minions is not configured")
 // wrapperlessPublication returns the Salt job that runs a job's command directly, without the wrapper. Unlike a launch
 // with the wrapper, this makes the command widely readable in Salt.
 func wrapperlessPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time) Publication {
+	command := shellCommandLine(job.Shell, job.Command)
 	kwargs := map[string]any{
-		"cmd": job.Command, "python_shell": true, "shell": "/bin/sh", "redirect_stderr": true,
+		"cmd":             command,
+		"redirect_stderr": true,
 		"output_loglevel": "quiet",
 		"env":             wrapperlessCommandEnv(launch, job),
 	}
+	maps.Copy(kwargs, shellKwargs(job.Shell))
 	if job.Cwd != "" {
 		kwargs["cwd"] = job.Cwd
 	}
@@ -42,8 +45,8 @@ func wrapperlessPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadli
 	target := jobTargetExpression(job)
 	if terms := target.termsCheckableByMinion(); terms != nil {
 		kwargs["template"] = "jinja"
-		kwargs["cmd"] = "{% if " + jinjaMatchCondition(terms) + " %}{{ " + jinjaString(job.Command) + " }}{% else %}" +
-			unmatchedScript + "{% endif %}"
+		kwargs["cmd"] = "{% if " + jinjaMatchCondition(terms) + " %}{{ " + jinjaString(command) + " }}{% else %}" +
+			unmatchedCommandLine(job.Shell) + "{% endif %}"
 		if job.Cwd != "" { // Salt renders cwd as a template too
 			kwargs["cwd"] = "{{ " + jinjaString(job.Cwd) + " }}"
 		}
@@ -180,7 +183,7 @@ func (m *Masters) Returned(
 	var out []saltpeter.WrapperlessResult
 	for _, machine := range launch.Machines {
 		if r, ok := byMinion[machine]; ok {
-			out = append(out, r.toDirectResult())
+			out = append(out, r.toDirectResult(job.Shell))
 		}
 	}
 	return out, nil
@@ -191,8 +194,8 @@ func (m *Masters) Returned(
 const maxRejectionTextBytes = 200
 
 // toDirectResult converts a minion's result for a command that ran without the wrapper to a
-// saltpeter.WrapperlessResult.
-func (r Return) toDirectResult() saltpeter.WrapperlessResult {
+// saltpeter.WrapperlessResult. shell is the job's shell.
+func (r Return) toDirectResult(shell string) saltpeter.WrapperlessResult {
 	out := saltpeter.WrapperlessResult{
 		Machine: r.Minion, Code: r.Code, TimedOut: r.TimedOut, Output: []byte(r.Stdout + r.Stderr), LeftOut: r.LeftOut,
 	}
@@ -204,6 +207,10 @@ func (r Return) toDirectResult() saltpeter.WrapperlessResult {
 		out.Text = "salt: " + strings.ToValidUTF8(line[:min(len(line), maxRejectionTextBytes)], "")
 		out.Output = []byte(r.Refused)
 		out.Code = cmp.Or(out.Code, 1)
+	}
+	if r.IsWindowsShellMissing() {
+		out.Text = missingShellText(shell)
+		out.Output = []byte(r.Refused + "\n" + out.Text) // summaries show the last line
 	}
 	return out
 }

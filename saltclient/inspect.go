@@ -165,6 +165,9 @@ func (m *Masters) Refused(
 // errorText returns the minion's error message as one line. In suggested salt commands, it replaces the placeholder
 // MINION with the minion's ID.
 func (r *Return) errorText() string {
+	if r.IsWindowsShellMissing() {
+		return windowsHint
+	}
 	text := summarizeError(cmp.Or(r.Refused, r.Stderr+r.Stdout, fmt.Sprintf("exit code %d", r.Code)))
 	return strings.ReplaceAll(text, "salt MINION ", "salt "+shellQuote(r.Minion)+" ")
 }

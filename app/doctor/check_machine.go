@@ -189,6 +189,9 @@ func (c *machineChecker) checkWrapperRan() bool {
 		c.addFinding(api.LevelFail, "wrapper",
 			"a busy minion answers late: try again, or see /var/log/salt/minion there",
 			"minion %s answered ping but returned nothing within %s", m.ID, selfCheckTimeout)
+	case m.Reply.IsWindowsShellMissing():
+		c.addFinding(api.LevelWarn, "wrapper", "set shell to cmd, powershell or pwsh in its jobs",
+			"minion %s runs Windows, where there is no wrapper", m.ID)
 	case m.Reply.Refused != "":
 		c.addFinding(api.LevelFail, "wrapper", "the minion must have the execution module cmd, and /bin/sh",
 			"minion %s can't run cmd.run_all: %s", m.ID, oneLineExcerpt(m.Reply.Refused))

@@ -93,6 +93,7 @@ func TestDiagnoseMachines(t *testing.T) {
 	runWithFleet(t, []string{"a", "b"}, nil, func(d *Doctor, fleet *salttest.Fleet, _ map[string]*salttest.FakeMaster) {
 		for _, id := range []string{
 			"old", "noexec", "odd's", "refuses", "proto", "nokey", "otherkey", "state", "cutoff", "half", "clock",
+			"win",
 		} {
 			fleet.UpdateMinion(id, func(*salttest.Minion) {})
 		}
@@ -114,6 +115,7 @@ func TestDiagnoseMachines(t *testing.T) {
 			"folder": {Code: 126, Stderr: "/usr/local/bin/sp_wrapper is a directory: remove it"},
 			"mode":   {Code: 126, Stderr: "/usr/local/bin/sp_wrapper has no mode that lets it be executed: salt"},
 			"old":    {Code: 1, Stderr: `sp_wrapper: unknown command "check" (allowed: launch, version)`},
+			"win":    {Code: 1, Refused: "ERROR: shell binary not found: None"},
 			"refuses": {
 				Code:    1,
 				Refused: "ERROR: Unable to run command '['/bin/sh', " + strings.Repeat("x", 200) + " SECRET=canary",
@@ -139,7 +141,7 @@ func TestDiagnoseMachines(t *testing.T) {
 		all := []string{
 			"db07", "db19", "ghost", "web-12", "old", "noexec", "odd's", "refuses", "proto", "nokey", "otherkey",
 			"state", "cutoff", "half", "clock", "anew", "new-1", "unloved", "blank", "elsewhere", "folder", "mode",
-			"waits", "logs",
+			"waits", "logs", "win",
 		}
 		{
 			start := time.Now()
@@ -197,6 +199,8 @@ func TestDiagnoseMachines(t *testing.T) {
 			}
 			assertHasPrefixes(t, checkLines(&h, "refuses"),
 				"fail wrapper: minion refuses can't run cmd.run_all: ERROR: Unable")
+			assertHasPrefixes(t, checkLines(&h, "win"),
+				"warn wrapper: minion win runs Windows, where there is no wrapper: set shell to cmd, powershell or pwsh")
 			assertHasPrefixes(t, checkLines(&h, "proto"), "fail wrapper: ")
 			assertHasPrefixes(t, checkLines(&h, "nokey"),
 				"fail identity: the wrapper can't prove which machine it is: /k can't be read by user salt")

@@ -1,0 +1,86 @@
+package saltclient
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"fmt"
+	"strings"
+	"unicode/utf16"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// pwshCommandPrefix starts PowerShell 7 with the options that Salt uses for Windows PowerShell. Without -OutputFormat,
+// an encoded command prints its errors as XML.
+const pwshCommandPrefix = "pwsh -NonInteractive -NoProfile -ExecutionPolicy Bypass -OutputFormat Text -EncodedCommand "
+
+// windowsHint replaces Salt's error when a Windows minion is asked for /bin/sh.
+const windowsHint = "this machine runs Windows: set shell to cmd, powershell or pwsh in the job"
+
+// shellKwargs returns the arguments that make cmd.run_all use a job's shell. They go with [shellCommandLine].
+func shellKwargs(shell string) map[string]any {
+	switch shell {
+	case saltpeter.ShellCmd:
+		return map[string]any{"shell": "cmd", "python_shell": true}
+	case saltpeter.ShellPowerShell:
+		// Salt builds PowerShell's arguments itself. With python_shell, cmd.exe would interpret them first, and the
+		// timeout would kill only cmd.exe.
+		return map[string]any{"shell": "powershell", "python_shell": false}
+	case saltpeter.ShellPwsh:
+		// Outside Windows, Salt accepts a shell only by its full path, which we don't know. So pwsh is started as an
+		// ordinary program from the minion's PATH.
+		return map[string]any{"python_shell": false}
+	default:
+		return map[string]any{"shell": "/bin/sh", "python_shell": true}
+	}
+}
+
+// shellCommandLine returns the "cmd" argument with which cmd.run_all runs script in a job's shell.
+func shellCommandLine(shell, script string) string {
+	switch shell {
+	case saltpeter.ShellCmd:
+		return strings.TrimSpace(script) // a YAML block ends with a line break
+	case saltpeter.ShellPwsh:
+		// Salt splits this line into words, by rules that vary with its version and the operating system. An encoded
+		// script needs no quoting under any of them.
+		return pwshCommandPrefix + encodePowerShellScript(script)
+	default:
+		return script
+	}
+}
+
+// encodePowerShellScript returns script as -EncodedCommand expects it: UTF-16LE in base64.
+func encodePowerShellScript(script string) string {
+	var encoded []byte
+	for _, unit := range utf16.Encode([]rune(script)) {
+		encoded = binary.LittleEndian.AppendUint16(encoded, unit)
+	}
+	return base64.StdEncoding.EncodeToString(encoded)
+}
+
+// unmatchedCommandLine returns the equivalent of unmatchedScript for a job's shell, as a "cmd" argument.
+func unmatchedCommandLine(shell string) string {
+	switch shell {
+	case saltpeter.ShellCmd:
+		// In cmd, a semicolon doesn't separate commands, and echo prints quotes.
+		return fmt.Sprintf("echo %s& exit %d", unmatchedText, unmatchedCode)
+	case saltpeter.ShellPowerShell, saltpeter.ShellPwsh:
+		return shellCommandLine(shell, fmt.Sprintf("Write-Output '%s'; exit %d", unmatchedText, unmatchedCode))
+	default:
+		return unmatchedScript
+	}
+}
+
+// IsWindowsShellMissing reports whether a Windows minion refused a command because it lacks the requested shell. On
+// other systems, Salt words this error differently.
+func (r *Return) IsWindowsShellMissing() bool {
+	return strings.Contains(r.Refused, "shell binary not found")
+}
+
+// missingShellText explains why a Windows minion could not find a job's shell. Salt's own error doesn't name the shell.
+func missingShellText(shell string) string {
+	if shell == "" {
+		return windowsHint
+	}
+	return shell + " is not in the minion's PATH"
+}

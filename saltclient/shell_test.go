@@ -1,0 +1,67 @@
+package saltclient
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+func TestShellPublication(t *testing.T) {
+	for _, c := range []struct {
+		shell, command, wantCommand string
+		wantShell                   any
+		wantPythonShell             bool
+	}{
+		{"", "ls\n", "ls\n", "/bin/sh", true},
+		{saltpeter.ShellCmd, "dir \"C:\\a b\" | sort\n", `dir "C:\a b" | sort`, "cmd", true},
+		{saltpeter.ShellPowerShell, `"100%" | Out-Host`, `"100%" | Out-Host`, "powershell", false},
+		{saltpeter.ShellPwsh, "'é😀'", pwshCommandPrefix + "JwDpAD3YAN4nAA==", nil, false},
+	} {
+		job := &saltpeter.Job{Shell: c.shell, Command: c.command, TargetType: "glob", Targets: []string{"*"}}
+		got := wrapperlessPublication(&saltpeter.Launch{}, job, time.Time{}).Kwargs
+		if got["cmd"] != c.wantCommand || got["shell"] != c.wantShell || got["python_shell"] != c.wantPythonShell {
+			t.Errorf("%q: kwargs = %v, want cmd %q, shell %v and python_shell %v",
+				c.shell, got, c.wantCommand, c.wantShell, c.wantPythonShell)
+		}
+	}
+}
+
+// A minion that doesn't match the target must get a script in the job's shell, or it could exit with 0.
+func TestUnmatchedScriptUsesJobShell(t *testing.T) {
+	powerShellScript := "Write-Output '" + unmatchedText + "'; exit 125"
+	for shell, want := range map[string]string{
+		saltpeter.ShellCmd:        "echo " + unmatchedText + "& exit 125",
+		saltpeter.ShellPowerShell: powerShellScript,
+		saltpeter.ShellPwsh:       pwshCommandPrefix + encodePowerShellScript(powerShellScript),
+	} {
+		job := &saltpeter.Job{Shell: shell, Command: "dir", TargetType: "grain", Targets: []string{"os:Windows"}}
+		got := wrapperlessPublication(&saltpeter.Launch{}, job, time.Time{}).Kwargs["cmd"].(string)
+		if !strings.HasSuffix(got, "{% else %}"+want+"{% endif %}") {
+			t.Errorf("%s: template = %q, want %q if unmatched", shell, got, want)
+		}
+	}
+	if strings.ContainsAny(unmatchedText, `'"&|<>^%()`) {
+		t.Errorf("unmatchedText = %q, want no characters that need escaping in cmd or PowerShell", unmatchedText)
+	}
+	if got := (Return{Code: unmatchedCode, Stdout: unmatchedText + "\r\n"}).toDirectResult("cmd"); !got.Unmatched {
+		t.Errorf("result with CRLF = %+v, want unmatched", got)
+	}
+}
+
+func TestMissingWindowsShellIsExplained(t *testing.T) {
+	refusal := Return{Minion: "win", Code: 1, Refused: "ERROR: shell binary not found: None"}
+	if got := refusal.errorText(); got != windowsHint {
+		t.Errorf("error of a wrapper launch = %q, want %q", got, windowsHint)
+	}
+	for shell, want := range map[string]string{
+		"":                        windowsHint,
+		saltpeter.ShellPowerShell: "powershell is not in the minion's PATH",
+	} {
+		got := refusal.toDirectResult(shell)
+		if got.Code != 1 || got.Text != want || string(got.Output) != refusal.Refused+"\n"+want {
+			t.Errorf("%q: result = %+v, want a failure that says %q", shell, got, want)
+		}
+	}
+}
