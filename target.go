@@ -177,7 +177,7 @@ type Target struct {
 	Ref     TargetRef
 	Machine string // Salt minion ID
 	State   TargetState
-	// Code is the exit code. It is valid once State is final.
+	// Code is the exit code. It is valid once State is final. Windows codes can be negative.
 	Code int
 	// Signal is the signal that ended the command, or 0.
 	Signal int

@@ -3,6 +3,7 @@ package scheduler
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -15,6 +16,8 @@ const (
 	maxChunkBytes = 32 << 10
 	// maxUpdatesPerReport is the maximum number of updates in one report.
 	maxUpdatesPerReport = 4
+	// maxSignal is the highest signal number. Salt returns -n for a command that signal n ended.
+	maxSignal = 127
 )
 
 // pollResults polls the launcher for the machines' results and records them in the replicated state, until no more are
@@ -106,15 +109,27 @@ func updatesFromResult(ret *saltpeter.WrapperlessResult, outputLimit int64) (upd
 		updates = append(updates, saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: seq, Skipped: uint64(omitted)})
 		seq++
 	}
-	end := saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: seq, Code: ret.Code, Text: ret.Text}
-	if ret.Code < 0 { // the command was ended by a signal
-		end.Signal = -ret.Code
-		end.Code = 128 - ret.Code
-	}
+	end := saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: seq, Text: ret.Text}
+	end.Code, end.Signal = exitCodeAndSignal(ret.Code)
 	if ret.TimedOut {
 		end.Cause = saltpeter.EndTimeout
 	}
 	return append(updates, end)
+}
+
+// exitCodeAndSignal converts the code that Salt returned for a command to the values that are stored.
+//
+// The replicated state and search servers hold codes as signed 32-bit numbers. Larger Windows codes therefore become
+// negative, which is also how cmd and PowerShell show them: 0xC0000005 is -1073741819.
+func exitCodeAndSignal(saltCode int) (code, signal int) {
+	switch {
+	case saltCode < 0 && saltCode >= -maxSignal:
+		return 128 - saltCode, -saltCode
+	case saltCode > math.MaxInt32 && saltCode <= math.MaxUint32:
+		return saltCode - (1 << 32), 0
+	default:
+		return saltCode, 0
+	}
 }
 
 // endOverdueTargets gives up waiting for results that are overdue after a kill or timeout, and proposes fallback
