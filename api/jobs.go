@@ -73,6 +73,8 @@ type Job struct {
 	OutputLimit int64  `json:"output_limit"`
 	UseWrapper  bool   `json:"use_wrapper"`
 	Start       string `json:"start"`
+	// Shell is "cmd", "powershell" or "pwsh". Empty means /bin/sh.
+	Shell string `json:"shell,omitempty"`
 	// Notify names the channels that receive notifications about the job.
 	Notify []string `json:"notify,omitempty"`
 	// NotifyAfter is the number of consecutive failures that triggers a notification. Zero means the first failure.

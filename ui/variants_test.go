@@ -28,6 +28,7 @@ func TestJobPageRendersEveryState(t *testing.T) {
 		"<dd>up to twice, 5 min later, on the machines that failed<": func(_ *fakeFleet, j *saltpeter.JobStatus) {
 			j.Job.Retry = saltpeter.Retry{Times: 2, Delay: 5 * time.Minute}
 		},
+		"<dt>Shell</dt><dd>pwsh": func(_ *fakeFleet, j *saltpeter.JobStatus) { j.Job.Shell = saltpeter.ShellPwsh },
 		"no further batch starts": func(_ *fakeFleet, j *saltpeter.JobStatus) {
 			j.Job.StopAfter = saltpeter.MachineLimit{Machines: 5}
 			j.Job.Splay = 10 * time.Minute

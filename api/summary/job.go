@@ -64,6 +64,7 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.J
 		OutputLimit:     job.OutputLimit,
 		UseWrapper:      job.UseWrapper,
 		Start:           job.Start,
+		Shell:           job.Shell,
 		Notify:          job.Notify,
 		NotifyAfter:     job.NotifyAfter,
 		FinishWithin:    job.FinishWithin.Seconds(),

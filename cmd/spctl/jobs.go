@@ -229,7 +229,7 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 		commandField(j), {"Parameters", parametersLine(j)},
 		{"Secrets", strings.Join(slices.Sorted(maps.Keys(j.Secrets)), ", ")},
 		{"Uses", strings.Join(j.Uses, ", ")}, {"Waits", waitPolicyLine(j)}, {"User", j.User}, {"Cwd", j.Cwd},
-		{"Timeout", timeout}, {"Retry", retry},
+		{"Shell", j.Shell}, {"Timeout", timeout}, {"Retry", retry},
 		{"Limits", formatLimits(j.Limits)},
 		{"Notify", notifyPolicyLine(j)}, {"Heartbeat", heartbeat}, {"Last", last}, {"Last ok", lastOK},
 		{"Takes", duration},
