@@ -202,6 +202,9 @@ func (r Return) toDirectResult(shell string) saltpeter.WrapperlessResult {
 	if r.isTargetMismatch() {
 		return saltpeter.WrapperlessResult{Machine: r.Minion, Declined: true, Unmatched: true, Text: r.errorText()}
 	}
+	if shell != "" {
+		r.Refused = shortenShellStartError(shell, r.Refused)
+	}
 	if r.Refused != "" {
 		line, _, _ := strings.Cut(r.Refused, "\n")
 		out.Text = "salt: " + strings.ToValidUTF8(line[:min(len(line), maxRejectionTextBytes)], "")

@@ -28,7 +28,7 @@ func shellKwargs(shell string) map[string]any {
 		return map[string]any{"shell": "powershell", "python_shell": false}
 	case saltpeter.ShellPwsh:
 		// Outside Windows, Salt accepts a shell only by its full path, which we don't know. So pwsh is started as an
-		// ordinary program from the minion's PATH.
+		// ordinary program from PATH.
 		return map[string]any{"python_shell": false}
 	default:
 		return map[string]any{"shell": "/bin/sh", "python_shell": true}
@@ -83,4 +83,18 @@ func missingShellText(shell string) string {
 		return windowsHint
 	}
 	return shell + " is not in the minion's PATH"
+}
+
+// shortenShellStartError reduces Salt's error for a shell that could not be started, such as a missing pwsh, to its
+// reason. The full error can contain the minion's whole environment. Other errors are returned unchanged.
+func shortenShellStartError(shell, saltError string) string {
+	if !strings.Contains(saltError, "Unable to run command") {
+		return saltError
+	}
+	text := "can't start " + shell
+	const separator = "', reason: "
+	if i := strings.LastIndex(saltError, separator); i >= 0 {
+		text += ": " + saltError[i+len(separator):]
+	}
+	return text
 }

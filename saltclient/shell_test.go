@@ -65,3 +65,18 @@ func TestMissingWindowsShellIsExplained(t *testing.T) {
 		}
 	}
 }
+
+func TestShellStartErrorOmitsEnvironment(t *testing.T) {
+	const context = "ERROR: Unable to run command 'REDACTED' with the context '{'env': {'TOKEN': 'canary'}}"
+	const reason = "[Errno 2] No such file or directory: 'pwsh'"
+	for saltError, want := range map[string]string{
+		context + "', reason: " + reason:   "can't start pwsh: " + reason,
+		context:                            "can't start pwsh", // cut off by the output limit
+		"ERROR: User 'x' is not available": "ERROR: User 'x' is not available",
+	} {
+		got := Return{Code: 1, Refused: saltError}.toDirectResult(saltpeter.ShellPwsh)
+		if got.Code != 1 || got.Text != "salt: "+want || string(got.Output) != want {
+			t.Errorf("%q: result = %+v, want a failure that says %q", saltError, got, want)
+		}
+	}
+}
