@@ -177,7 +177,7 @@ type UpdateKind uint8
 // The update kinds. Their values are stored in log entries, so add new kinds only at the end.
 const (
 	// UpdateStarted reports that the command was started. It has no sequence number, and is sent again after a
-	// reconnect.
+	// reconnect. For a command without a wrapper, its AtMillis is the time from the grant to the publish.
 	UpdateStarted UpdateKind = iota + 1
 	// UpdateOutput carries a chunk of output.
 	UpdateOutput

@@ -29,6 +29,7 @@ type fakeMaster struct {
 	executedIDs     []saltpeter.LaunchID // the publications that ran a command without a wrapper
 	withholdReturns bool
 	stdout          string // output of each executed command
+	exitCode        int    // exit code of each executed command
 }
 
 var errMasterDown = fmt.Errorf("%w: played", saltclient.ErrUnreachable)
@@ -95,7 +96,7 @@ func (m *fakeMaster) Returns(_ context.Context, id saltpeter.LaunchID, _ []strin
 	if m.withholdReturns || !slices.Contains(m.executedIDs, id) {
 		return nil, nil
 	}
-	return []saltclient.Return{{Minion: "m1", Success: true, Stdout: cmp.Or(m.stdout, "hi\n")}}, nil
+	return []saltclient.Return{{Minion: "m1", Success: true, Code: m.exitCode, Stdout: cmp.Or(m.stdout, "hi\n")}}, nil
 }
 
 func (m *fakeMaster) lastFunction() string {
@@ -258,9 +259,35 @@ func TestRunWithoutWrapper(t *testing.T) {
 				t.Errorf("run %+v published %d times, target %+v, want OK, once, with 3 bytes",
 					r, publishCounts[target.Launch], target)
 			}
+			if target.StartedMillis != target.GrantedMillis || target.EndedMillis <= target.StartedMillis {
+				t.Errorf("target = %+v, want it started at the publish and ended later", target)
+			}
 		}
 		if runs < 4 {
 			t.Errorf("got %d runs, want at least 4", runs)
+		}
+	})
+}
+
+// The result of a crashed Windows program keeps its exit code and its line endings.
+func TestWindowsResultIsStored(t *testing.T) {
+	withSaltCluster(t, []string{"a"}, func(tc *testCluster, masters map[string]*fakeMaster) {
+		const output = "one\r\ntwo"
+		masters["a"].stdout = output
+		masters["a"].exitCode = 0xC0000005
+		for _, name := range nodeNames {
+			tc.writeConfig(name, "saltpeter_config: {launcher: salt, auth: none, waiting_wrappers: false}\n"+
+				"d: {schedule: '* * * * *', targets: '*', command: crash.exe, shell: cmd}\n")
+		}
+		time.Sleep(2 * time.Minute)
+		v := tc.leader().state.View()
+		job, _ := v.Job("d")
+		if job.LastEnd == nil {
+			t.Fatalf("no run has ended: %+v", job)
+		}
+		target, _ := v.Target(saltpeter.TargetRef{Run: job.LastEnd.Num})
+		if target.State != saltpeter.Failed || target.Code != -1073741819 || target.Stored != uint64(len(output)) {
+			t.Errorf("target = %+v, want failed with code -1073741819 and %d bytes", target, len(output))
 		}
 	})
 }

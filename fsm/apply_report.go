@@ -77,15 +77,15 @@ func (a *applier) reportResponse(report *saltpeter.Report) saltpeter.ReportRespo
 func (a *applier) applyUpdate(r *run, i uint32, update *saltpeter.Update) {
 	switch update.Kind {
 	case saltpeter.UpdateStarted:
-		a.recordStarted(r, i)
+		a.recordStarted(r, i, update)
 	case saltpeter.UpdateOutput, saltpeter.UpdateSkip:
 		if a.checkUpdateInSequence(r, i, update) && canStoreChunk(update) {
-			a.recordStarted(r, i)
+			a.recordStarted(r, i, update)
 			a.recordOutput(r, i, update)
 		}
 	case saltpeter.UpdateResult:
 		if a.checkUpdateInSequence(r, i, update) {
-			a.recordStarted(r, i)
+			a.recordStarted(r, i, update)
 			r.mutableTarget(i).NextSeq++
 			a.recordConfirmedResult(r, i, resultFromUpdate(update))
 		}
@@ -120,19 +120,32 @@ func (a *applier) checkUpdateInSequence(r *run, i uint32, update *saltpeter.Upda
 
 // recordStarted records that the command of target i is running. If the leader had assumed that the machine was lost,
 // the target is marked as reconnected.
-func (a *applier) recordStarted(r *run, i uint32) {
+func (a *applier) recordStarted(r *run, i uint32, update *saltpeter.Update) {
 	t := r.targetAt(i)
 	switch {
 	case t.State == saltpeter.Granted:
 		t = a.setTargetState(r, i, saltpeter.Started)
-		t.StartedMillis = a.env.Millis
+		t.StartedMillis = a.commandStartMillis(t, update)
 	case t.State.Final() && t.hasFlag(flagAssumed) && !t.hasFlag(flagReconnected):
 		t = r.mutableTarget(i)
 		if t.StartedMillis == 0 {
-			t.StartedMillis = a.env.Millis
+			t.StartedMillis = a.commandStartMillis(t, update)
 		}
 		a.setReconnected(r, t, true)
 	}
+}
+
+// commandStartMillis returns when the command of t started, given the first update about it. A wrapper reports the
+// start at once. Without a wrapper, the first update may be the result, so the time of the publish is used instead.
+func (a *applier) commandStartMillis(t *target, update *saltpeter.Update) int64 {
+	if !a.s.rulesActive(CodeRules5) || t.nonce == nil || !t.nonce.IsWrapperless() {
+		return a.env.Millis
+	}
+	publishedMillis := t.GrantedMillis
+	if update.Kind == saltpeter.UpdateStarted {
+		publishedMillis += int64(min(update.AtMillis, math.MaxInt32))
+	}
+	return min(publishedMillis, a.env.Millis)
 }
 
 // canStoreChunk reports whether a chunk of output is within the limits of the output store.

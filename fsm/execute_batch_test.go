@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"math"
 	"testing"
 
 	"github.com/syscollective/saltpeter"
@@ -145,5 +146,56 @@ func TestExecuteBatchRespectsMaintenanceAndKill(t *testing.T) {
 	h.apply(&Kill{Run: num})
 	if launch, ok := h.applyAsLeader(&ExecuteBatch{Run: num}).(BatchLaunched); ok && launch.Launch != nil {
 		t.Errorf("a killed run was launched: %+v", launch)
+	}
+}
+
+// Under Rules5, a command without a wrapper starts when it is published, not when the leader first learns about it.
+func TestWrapperlessCommandStartsAtPublish(t *testing.T) {
+	started := func(delayMillis uint64) saltpeter.Update {
+		return saltpeter.Update{Kind: saltpeter.UpdateStarted, AtMillis: delayMillis}
+	}
+	const reportedAfterMillis = 5000
+	for _, c := range []struct {
+		name            string
+		rules           Command
+		assumedLost     bool
+		first           saltpeter.Update
+		wantAfterMillis int64
+	}{
+		{"result", &Rules5{}, false, resultUpdate(1, 0), 0},
+		{"output", &Rules5{}, false, outputUpdate(1, "hi"), 0},
+		{"found running", &Rules5{}, false, started(0), 0},
+		{"result after lost", &Rules5{}, true, resultUpdate(1, 0), 0},
+		{"published late", &Rules5{}, false, started(3000), 3000},
+		{"delay beyond now", &Rules5{}, false, started(math.MaxUint64), reportedAfterMillis},
+		{"old rules", &Rules4{}, false, started(3000), reportedAfterMillis},
+	} {
+		h := newHarness(t)
+		mustAccept(t, h.apply(c.rules))
+		h.configure(saltpeter.DefaultSettings(), testJob("j"))
+		_, launch := h.executeRun(t0+1, "a")
+		h.now += reportedAfterMillis
+		if c.assumedLost {
+			lost := saltpeter.TargetEnd{From: saltpeter.Granted, State: saltpeter.Lost}
+			h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []saltpeter.TargetEnd{lost}})
+		}
+		h.reportExecution(launch, 0, c.first)
+		got := h.target(targetRef(launch, 0))
+		if after := got.StartedMillis - got.GrantedMillis; after != c.wantAfterMillis {
+			t.Errorf("%s: started %d ms after the grant, want %d", c.name, after, c.wantAfterMillis)
+		}
+	}
+}
+
+// Windows exit codes exceed one byte, and may be negative.
+func TestWindowsExitCodesAreStored(t *testing.T) {
+	for _, code := range []int{256, 3010, -1073741819} {
+		h := newHarnessWithNewestRules(t)
+		h.configure(saltpeter.DefaultSettings(), testJob("j"))
+		_, launch := h.executeRun(t0+1, "a")
+		h.reportExecution(launch, 0, resultUpdate(1, code))
+		if got := h.target(targetRef(launch, 0)); got.State != saltpeter.Failed || got.Code != code {
+			t.Errorf("target = %+v, want failed with code %d", got, code)
+		}
 	}
 }

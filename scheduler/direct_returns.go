@@ -85,6 +85,9 @@ func (w *wrapperlessLaunch) reportsFromResult(
 		}
 		return []saltpeter.Report{w.newReport(t.Ref.Target, declined)}
 	}
+	if started := w.newStartedUpdate(t.Machine); started.AtMillis > 0 && t.StartedMillis == 0 {
+		reports = append(reports, w.newReport(t.Ref.Target, started))
+	}
 	updates := updatesFromResult(ret, w.job.OutputLimit)
 	for len(updates) > 0 && updates[0].Seq < t.NextSeq {
 		updates = updates[1:]

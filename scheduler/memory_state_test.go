@@ -240,7 +240,11 @@ func (m *model) applyUpdate(run *modelRun, t *saltpeter.Target, update *saltpete
 	switch update.Kind {
 	case saltpeter.UpdateStarted:
 		t.State = saltpeter.Started
-		m.logfLocked("started %d %s", run.Num, t.Machine)
+		if update.AtMillis > 0 {
+			m.logfLocked("started %d %s, published %d ms after the grant", run.Num, t.Machine, update.AtMillis)
+		} else {
+			m.logfLocked("started %d %s", run.Num, t.Machine)
+		}
 		return
 	case saltpeter.UpdateOutput:
 		t.Stored += uint64(len(update.Data))

@@ -78,9 +78,11 @@ type wrapperlessLaunch struct {
 	// startedAt is the time on the activeTimeClock when tracking began.
 	startedAt time.Duration
 
-	mu          sync.Mutex      // guards unpublished and publishedAt
+	mu          sync.Mutex      // guards unpublished, publishedAt and publishDelays
 	unpublished map[string]bool // machines that the launch has not reached yet
 	publishedAt time.Duration   // when the launch last reached a machine, or was inherited
+	// publishDelays holds, for each machine, the time from the first attempt to publish to the latest one.
+	publishDelays map[string]time.Duration
 
 	// Only the goroutine that runs pollResults uses the following fields.
 	kills       map[string]*killAttemptState // keyed by machine
@@ -114,6 +116,8 @@ func (r *runController) trackWrapperlessLaunch(
 		unpublished: make(map[string]bool),
 		kills:       make(map[string]*killAttemptState),
 		nextForceAt: make(map[string]time.Duration),
+
+		publishDelays: make(map[string]time.Duration),
 	}
 	if !proposedAt.IsZero() {
 		tracked.unpublished = toSet(launch.Machines)
@@ -242,6 +246,7 @@ func (w *wrapperlessLaunch) executeOnce(ctx context.Context, proposedAt time.Tim
 	if err != nil {
 		return err
 	}
+	w.recordPublishDelay(launch.Machines, proposedAt.Sub(w.proposedAt))
 	unreached, err := launcher.Execute(ctx, launch, w.job, proposedAt.Add(maxLeadershipProofAge))
 	w.leader.silence.recordPublishAttempt(w.batch, nil, w.leader.clock.now(), err)
 	w.mu.Lock()
@@ -254,6 +259,24 @@ func (w *wrapperlessLaunch) executeOnce(ctx context.Context, proposedAt time.Tim
 		err = errors.New("no master reaches the machine")
 	}
 	return err
+}
+
+// recordPublishDelay must be called before publishing, because a result can arrive before the publish call returns.
+func (w *wrapperlessLaunch) recordPublishDelay(machines []string, delay time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, machine := range machines {
+		w.publishDelays[machine] = delay
+	}
+}
+
+// newStartedUpdate returns the update that reports the command's start on machine. It carries the publish delay, so
+// that an outage of Salt doesn't count towards the command's duration. The delay of an inherited launch is unknown.
+func (w *wrapperlessLaunch) newStartedUpdate(machine string) saltpeter.Update {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	delayMillis := uint64(max(w.publishDelays[machine].Milliseconds(), 0))
+	return saltpeter.Update{Kind: saltpeter.UpdateStarted, AtMillis: delayMillis}
 }
 
 // lastPublishedAt returns when the command was last delivered to a machine, as an activeTimeClock reading.
@@ -427,7 +450,7 @@ func (w *wrapperlessLaunch) reportsForNewlyStarted(
 	isRunning := toSet(running)
 	for _, t := range unfinished {
 		if isRunning[t.Machine] && t.State == saltpeter.Granted {
-			reports = append(reports, w.newReport(t.Ref.Target, saltpeter.Update{Kind: saltpeter.UpdateStarted}))
+			reports = append(reports, w.newReport(t.Ref.Target, w.newStartedUpdate(t.Machine)))
 		}
 	}
 	return reports
