@@ -86,7 +86,7 @@ salt-down: #: stop them and delete their state; ARGS
 	@integration/salt/rig.py down $(ARGS)
 
 integration: #: test with real Salt, Alertmanager and SERVER (RUNS); VERSION_SALT=3008 or RUN=name: only Salt
-	@.ci/needs salt $(if $(RUN)$(VERSION_SALT),,root search)
+	@.ci/needs salt $(if $(RUN),,powershell) $(if $(RUN)$(VERSION_SALT),,root search)
 	SALT_RIG=1 SALT_VERSION=$(VERSION_SALT) SALT_BENCH=$(SALT_BENCH) \
 	  $(RUN_RIG) -p 1 -timeout 45m $(RUN_FILTER) ./integration/salt/...
 ifeq ($(RUN)$(VERSION_SALT),)

@@ -53,6 +53,9 @@ type Target struct {
 	LeftOut  int    `json:"output_left_out"`
 	Text     string `json:"text"`
 	TwoHosts bool   `json:"two_hosts"`
+
+	Started time.Time `json:"started"` // zero if the command has not started
+	Ended   time.Time `json:"ended"`
 }
 
 // skipSeries is the API's description of consecutive ticks that were skipped for the same reason.
@@ -180,6 +183,12 @@ func (c *Cluster) Get(ctx context.Context, path string, out any) error {
 		return err
 	}
 	return json.Unmarshal(b, out)
+}
+
+// Output returns the stored output of one machine in a run.
+func (c *Cluster) Output(ctx context.Context, run, machine string) ([]byte, error) {
+	path := "/runs/" + url.PathEscape(run) + "/machines/" + url.PathEscape(machine) + "/output?format=raw"
+	return c.requestWithRetry(ctx, http.MethodGet, path, nil, nil)
 }
 
 // List returns the items of all pages of the list at path.

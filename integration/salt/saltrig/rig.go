@@ -63,6 +63,13 @@ type Minion struct {
 	PKI  string // directory that contains minion.pem and minion.pub
 }
 
+// AddProgram makes the program at path available to the minion's commands under the given name. It writes a script
+// rather than a link, because some programs find their files relative to the path that they were started with.
+func (m Minion) AddProgram(name, path string) error {
+	script := "#!/bin/sh\nexec '" + strings.ReplaceAll(path, "'", `'\''`) + "' \"$@\"\n"
+	return os.WriteFile(filepath.Join(filepath.Dir(m.Conf), "bin", name), []byte(script), 0o755)
+}
+
 // minionCacheFiles are the path formats of the files in which a master caches a minion's grains and pillar. Salt 3006
 // and 3007 use the first, and 3008 uses the other two.
 var minionCacheFiles = []string{"minions/%s/data.p", "grains/%s.p", "pillar/%s.p"}
