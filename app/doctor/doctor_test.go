@@ -200,7 +200,7 @@ func TestDiagnoseMachines(t *testing.T) {
 			assertHasPrefixes(t, checkLines(&h, "refuses"),
 				"fail wrapper: minion refuses can't run cmd.run_all: ERROR: Unable")
 			assertHasPrefixes(t, checkLines(&h, "win"),
-				"warn wrapper: minion win runs Windows, where there is no wrapper: set shell to cmd, powershell or pwsh")
+				"warn wrapper: minion win runs Windows, where there is no wrapper: set shell to cmd")
 			assertHasPrefixes(t, checkLines(&h, "proto"), "fail wrapper: ")
 			assertHasPrefixes(t, checkLines(&h, "nokey"),
 				"fail identity: the wrapper can't prove which machine it is: /k can't be read by user salt")
