@@ -46,7 +46,7 @@ func (r jobReader) readFunction() {
 			r.reportError(f, conflict.hint, "can't be combined with function")
 		}
 	}
-	if f, ok := r.lookUpKey("use_wrapper"); ok && r.wrapperDisabled() {
+	if f, ok := r.lookUpKey("use_wrapper"); ok && r.job.Shell == "" && r.wrapperDisabled() {
 		r.reportError(f, "leave it out", "function needs sp_wrapper on the machines")
 	}
 	r.rejectArgumentKeys()

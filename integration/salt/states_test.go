@@ -63,7 +63,9 @@ func newStateEnv(t *testing.T) *stateEnv {
 			o.Masters = 1
 			o.Minions = len(ids)
 			o.IDs = ids
-			o.MinionOpts = map[string]any{"auth_timeout": 5, "auth_tries": 1}
+			o.MinionOpts = map[string]any{ // give up quickly when the master is down
+				"auth_tries": 1, "request_channel_timeout": 15, "request_channel_tries": 1,
+			}
 		})
 	for _, id := range ids {
 		env.must(os.Mkdir(filepath.Join(env.dir, id), 0o755))
