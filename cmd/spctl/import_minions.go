@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -102,7 +103,11 @@ func (f *importFlags) runSalt(ctx context.Context, result any, args ...string) (
 			WithHint("--minions needs the salt command, so run it on a Salt master; " +
 				"or fetch the files yourself and pass them as arguments")
 	}
-	_ = json.Unmarshal(out, result) // invalid JSON leaves result empty, and the caller then reports the output
+	if json.Valid(out) { // otherwise result stays empty, and the caller reports the output
+		decoder := json.NewDecoder(bytes.NewReader(out))
+		decoder.UseNumber() // keeps 1.0 apart from 1, and large integers exact
+		_ = decoder.Decode(result)
+	}
 	return strings.TrimSpace(string(out) + stderr.String()), nil
 }
 

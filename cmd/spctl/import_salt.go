@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -18,8 +20,16 @@ import (
 type saltImportOptions struct {
 	saltschedule.Options
 	importFlags
-	zone string
+	zone   string
+	master bool
 }
+
+var (
+	// masterConfigPath matches the usual names of a master's configuration files, wherever they were copied to.
+	masterConfigPath = regexp.MustCompile(`/master(\.conf|\.d/[^/]+)?$|/etc/salt/master`)
+	// saltConfigPath matches the configuration files that Salt reads without rendering them.
+	saltConfigPath = regexp.MustCompile(`/etc/salt/(master|minion)(\.d/[^/]+)?$`)
+)
 
 func (c *cli) importSaltCommand() *cobra.Command {
 	var im saltImportOptions
@@ -28,9 +38,10 @@ func (c *cli) importSaltCommand() *cobra.Command {
 		Short: "Convert Salt schedules into jobs",
 		Long: "Convert Salt schedules into jobs. The YAML goes to standard output. Standard error lists what could " +
 			"not be converted or now behaves differently.\n\n" +
-			"A file can be a pillar, a minion or master configuration, or the output of salt '*' schedule.list " +
-			"--out=json; - means standard input. On a Salt master, --minions fetches the schedules of all matching " +
-			"machines with the salt command.",
+			"A file can be a pillar, a state, a minion or master configuration, or the output of salt '*' " +
+			"schedule.list --out=json; - means standard input. TARGETS is a glob or a compound expression. For a " +
+			"master's file, it names the minion on that master. On a Salt master, --minions fetches the schedules " +
+			"of all matching machines with the salt command.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			sources, err := im.readSources(cmd, args)
 			if err != nil {
@@ -42,6 +53,9 @@ func (c *cli) importSaltCommand() *cobra.Command {
 	flags := cmd.Flags()
 	im.addToFlagSet(flags, "schedules", "this directory")
 	flags.StringVar(&im.zone, "timezone", "", "time zone of the schedules, which is the minions' zone (UTC)")
+	flags.BoolVar(&im.master, "master", false,
+		"the files are a master's, so their functions are runners (default: guess from their names and keys)")
+	cmd.MarkFlagsMutuallyExclusive("master", "minions")
 	return cmd
 }
 
@@ -60,7 +74,7 @@ func (im *saltImportOptions) readSources(cmd *cobra.Command, args []string) (sou
 			return nil, err
 		}
 		text, err := json.Marshal(responses)
-		return []saltschedule.Source{{Name: "schedule.list", Zone: im.zone, Text: text}}, err
+		return []saltschedule.Source{{Name: "schedule.list", Zone: im.zone, Text: text, Rendered: true}}, err
 	}
 	if len(args) == 0 {
 		return nil, usageErrorf("no file given").
@@ -68,57 +82,54 @@ func (im *saltImportOptions) readSources(cmd *cobra.Command, args []string) (sou
 				"or spctl import salt 'web-*=/srv/pillar/schedule.sls'")
 	}
 	for _, arg := range args {
-		src := saltschedule.Source{Name: arg, Zone: im.zone}
-		if targets, path, named := strings.Cut(arg, "="); named && !strings.Contains(targets, "/") {
-			src.Name, src.Targets = path, targets
+		src, err := im.readSource(arg)
+		if err != nil {
+			return nil, err
 		}
-		path := src.Name
-		if path == stdioPath {
-			path = "/dev/stdin"
-			src.Name = "standard input"
-		}
-		if src.Text, err = os.ReadFile(path); err != nil {
-			return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "read schedules: %w", err)
-		}
-		src.Master = strings.Contains(path, "/etc/salt/master")
 		sources = append(sources, src)
 	}
 	return sources, nil
 }
 
+// readSource reads the file of one [TARGETS=]FILE argument.
+func (im *saltImportOptions) readSource(arg string) (src saltschedule.Source, err error) {
+	src = saltschedule.Source{Name: arg, Zone: im.zone}
+	targets, file, named := strings.Cut(arg, "=")
+	if named && (!strings.Contains(targets, "/") || strings.Contains(targets, "@")) {
+		src.Name = file
+		src.Targets = targets
+	}
+	path := src.Name
+	if path == stdioPath {
+		path = "/dev/stdin"
+		src.Name = "standard input"
+	}
+	if src.Text, err = os.ReadFile(path); err != nil {
+		return src, saltpeter.Errorf(saltpeter.CodeNotFound, "read schedules: %w", err)
+	}
+	if path, err = filepath.Abs(path); err != nil {
+		return src, fmt.Errorf("find %s: %w", src.Name, err)
+	}
+	src.Master = im.master || masterConfigPath.MatchString(path)
+	src.Rendered = saltConfigPath.MatchString(path)
+	return src, nil
+}
+
 func (c *cli) importSalt(im *saltImportOptions, sources []saltschedule.Source) error {
 	im.ReservedNames, im.Today = im.existingJobNames(), c.now()
-	jobs, notes := saltschedule.Convert(sources, im.Options)
+	jobs, notes, err := saltschedule.Convert(sources, im.Options)
+	if err != nil {
+		return usageErrorf("%v", err).WithHint("nothing was imported; correct the file, or use --minions")
+	}
 	if err := c.writeImportedJobs(im.outputDir, jobs); err != nil {
 		return err
 	}
 	c.reportUnresponsiveMinions(&im.importFlags, "schedules")
 	omitted := c.printImportNotes(notes)
-	onAllMachines, withSplay := 0, 0
-	for _, j := range jobs {
-		if len(j.Machines) == 1 && j.Machines[0] == "*" {
-			onAllMachines++
-		}
-		if j.Splay != "" {
-			withSplay++
-		}
-	}
-	if onAllMachines > 0 {
-		c.stderr("%s %s will run on all machines, because the file names no minions: write TARGETS=FILE, "+
-			"or use --minions\n", c.colorize(yellow, "note:"), units.FormatCount(onAllMachines, "job"))
-	}
-	if im.zone == "" && len(jobs) > 0 {
-		c.stderr("%s times are read as UTC, but Salt used the minions' time zone: set it with --timezone\n",
-			c.colorize(yellow, "note:"))
-	}
-	if withSplay > 0 {
-		c.stderr("%s Salt timed intervals from each minion's startup; splay now spreads the starts of %s\n",
-			c.colorize(yellow, "note:"), units.FormatCount(withSplay, "job"))
-	}
-	c.stderr("%s; %s left out\n", units.FormatCount(len(jobs), "job"), fmt.Sprint(omitted))
+	c.stderr("%s; %d left out\n", units.FormatCount(len(jobs), "job"), omitted)
 	if len(jobs) == 0 {
 		return silentExitError(exitFailed)
 	}
-	c.stderr("Remove the schedules from Salt before you activate the jobs, or both will run.\n")
+	c.stderr("Remove the imported entries from Salt before you activate the jobs, or both will run.\n")
 	return nil
 }

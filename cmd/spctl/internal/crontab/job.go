@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/syscollective/saltpeter"
 )
 
 // Job is a converted job, ready to be written to a configuration file.
@@ -23,6 +25,11 @@ type Job struct {
 	Env      []Variable
 	Every    string
 	Splay    string
+	Except   string
+	Overlap  string
+	Function string // replaces Command
+	// TargetType is the job's target_type. Empty means a glob if Machines has one item, and otherwise a list.
+	TargetType string
 
 	originalCommand string
 }
@@ -57,6 +64,9 @@ func mergeEntries(entries []cronEntry, reservedNames []string) (jobs []Job, note
 	}
 	for i := range jobs {
 		slices.Sort(jobs[i].Machines)
+		if len(jobs[i].Machines) > 1 || strings.ContainsAny(jobs[i].Machines[0], "*?[") {
+			jobs[i].Overlap = saltpeter.OverlapMachine // under cron, a busy machine held up no other
+		}
 		jobs[i].Name = names.reserveNameFor(jobs[i].originalCommand)
 	}
 	return jobs, notes

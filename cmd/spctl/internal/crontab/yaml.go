@@ -54,11 +54,13 @@ func (j *Job) yamlNode() *yaml.Node {
 	scheduleNode.Style = yaml.SingleQuotedStyle
 	add("schedule", scheduleNode)
 	addIfSet("every", j.Every)
+	addIfSet("except", j.Except)
 	addIfSet("day_match", j.DayMatch)
 	addIfSet("splay", j.Splay)
 	addIfSet("timezone", j.Timezone)
 	if len(j.Machines) == 1 {
 		add("targets", stringNode(j.Machines[0]))
+		addIfSet("target_type", j.TargetType)
 	} else {
 		list := &yaml.Node{Kind: yaml.SequenceNode}
 		for _, machine := range j.Machines {
@@ -71,7 +73,11 @@ func (j *Job) yamlNode() *yaml.Node {
 	if strings.Contains(j.Command, "\n") {
 		command.Style = yaml.LiteralStyle
 	}
-	add("command", command)
+	if j.Function != "" {
+		add("function", stringNode(j.Function))
+	} else {
+		add("command", command)
+	}
 	addIfSet("user", j.User)
 	addIfSet("cwd", j.Cwd)
 	if len(j.Env) > 0 {
@@ -81,6 +87,7 @@ func (j *Job) yamlNode() *yaml.Node {
 		}
 		add("env", env)
 	}
+	addIfSet("overlap", j.Overlap)
 	add("timeout", &yaml.Node{Kind: yaml.ScalarNode, Value: "0", LineComment: "# no limit, as in cron"})
 	return mapping
 }

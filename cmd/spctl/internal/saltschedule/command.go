@@ -1,10 +1,10 @@
 package saltschedule
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -16,119 +16,161 @@ import (
 // directly.
 var shellFunctions = []string{"cmd.run", "cmd.run_all", "cmd.shell", "cmd.run_stdout", "cmd.run_stderr", "cmd.retcode"}
 
-// buildCommand returns the job's shell command, user, working directory and environment. A simple call of a Salt
-// function such as cmd.run yields the command that it runs. Any other function is called through salt-call, or through
-// salt-run on a master.
-func (e *scheduleEntry) buildCommand() (command, user, cwd string, env []crontab.Variable, err error) {
-	function, ok := e.fields["function"].(string)
-	if !ok || function == "" {
-		return "", "", "", nil, errors.New("has no function, or several")
-	}
-	args, err := parseArgs(e.fields["args"])
+// stateFunctions are the functions for which the wrapper waits for other state runs, and reports drift.
+var stateFunctions = []string{"state.apply", "state.highstate", "state.sls"}
+
+// stateQueueLength replaces queue=True, with which salt-call can exit with 0 before the states have run.
+const stateQueueLength int64 = 100
+
+var (
+	functionName = regexp.MustCompile(`^[A-Za-z_]\w*\.[A-Za-z_]\w*$`)
+	variableName = regexp.MustCompile(`^[A-Za-z_]\w*$`)
+	// runnerName matches well-known functions that belong in a master's schedule.
+	runnerName = regexp.MustCompile(`^(state\.orch.*|(cache|fileserver|git_pillar|jobs|manage|queue|survey)\..*)$`)
+)
+
+// saltCall is the function call of a schedule entry.
+type saltCall struct {
+	function string
+	args     []any
+	kwargs   map[string]any
+}
+
+// buildCommand returns a job that has only its function, or its command with user, working directory and environment.
+func (e *scheduleEntry) buildCommand() (job crontab.Job, err error) {
+	call, err := e.readCall()
 	if err != nil {
-		return "", "", "", nil, err
+		return job, err
 	}
-	kwargs, _ := e.fields["kwargs"].(map[string]any)
-	if slices.Contains(shellFunctions, function) && len(args) == 0 && kwargs["cmd"] == nil {
-		return "", "", "", nil, fmt.Errorf("%s has no command in its args", function)
+	if e.master {
+		return e.buildRunnerCommand(call)
 	}
-	if slices.Contains(shellFunctions, function) && !e.src.Master {
-		if commandLine, ok := extractShellCommand(args, kwargs); ok {
-			user, _ = kwargs["runas"].(string)
-			cwd, _ = kwargs["cwd"].(string)
-			variables, _ := kwargs["env"].(map[string]any)
-			for _, name := range slices.Sorted(maps.Keys(variables)) {
-				env = append(env, crontab.Variable{Name: name, Value: fmt.Sprint(variables[name])})
-			}
-			return commandLine, user, cwd, env, nil
+	if runnerName.MatchString(call.function) {
+		advice := call.function + " looks like a runner: if this is a master's file, pass --master and MINION=FILE"
+		if e.targets.matchesAll() {
+			return job, errors.New(advice)
+		}
+		e.addDifference("%s", advice)
+	}
+	if slices.Contains(shellFunctions, call.function) {
+		if err := call.moveCommandToKeyword(); err != nil {
+			return job, err
+		}
+		if job, ok := call.shellCommand(); ok {
+			return job, nil
 		}
 	}
-	words := []string{"salt-call", "--retcode-passthrough", function}
-	if e.src.Master {
-		words = []string{"salt-run", function}
+	call.replaceQueueArgument()
+	if slices.Contains(stateFunctions, call.function) && call.kwargs["test"] == true {
+		e.addDifference("with test=True, the job fails on machines where a state would change")
 	}
-	for _, arg := range args {
-		words = append(words, shellQuote(formatSaltArg(arg)))
-	}
-	for _, name := range slices.Sorted(maps.Keys(kwargs)) {
-		if !strings.HasPrefix(name, "__") {
-			words = append(words, shellQuote(name+"="+formatSaltArg(kwargs[name])))
-		}
-	}
-	return strings.Join(words, " "), "", "", nil, nil
+	job.Function, err = formatCall(call.function, call.args, call.kwargs)
+	return job, err
 }
 
-// extractShellCommand returns the shell command from the arguments of a Salt function such as cmd.run. It returns false
-// if the call has arguments that a job can't express.
-func extractShellCommand(args []any, kwargs map[string]any) (string, bool) {
-	for name, v := range kwargs {
-		var supported bool
+func (e *scheduleEntry) buildRunnerCommand(call saltCall) (job crontab.Job, err error) {
+	if e.targets.matchesAll() {
+		return job, errors.New("is a master's entry, so it must not run on all machines: " +
+			"name the minion on that master, as in MINION=FILE")
+	}
+	words, err := formatCall(call.function, call.args, call.kwargs)
+	e.addDifference("salt-run exits with 0 even if a runner doesn't exist: check with salt-run -d %s", call.function)
+	job.Command = "salt-run " + words
+	return job, err
+}
+
+func (e *scheduleEntry) readCall() (call saltCall, err error) {
+	for _, key := range []string{"fun", "func", "function"} { // the last one wins
+		if e.has(key) {
+			call.function, _ = e.fields[key].(string)
+		}
+	}
+	if call.function == "" {
+		return call, errors.New("has no function, or several")
+	}
+	if !functionName.MatchString(call.function) {
+		return call, fmt.Errorf("the function %q is not module.name, so Salt doesn't run it", call.function)
+	}
+	args, ok := e.fields["args"].([]any)
+	if !ok && e.has("args") {
+		return call, errors.New("args is not a list, so Salt fails or passes each character separately")
+	}
+	kwargs, ok := e.fields["kwargs"].(map[string]any)
+	if !ok && e.has("kwargs") {
+		return call, errors.New("kwargs is not a mapping of names, so Salt doesn't run it")
+	}
+	call.args = args
+	call.kwargs = make(map[string]any)
+	maps.Copy(call.kwargs, kwargs)
+	maps.DeleteFunc(call.kwargs, func(name string, _ any) bool { return strings.HasPrefix(name, "__pub_") })
+	return call, nil
+}
+
+// moveCommandToKeyword passes the only argument of a shell function as cmd=, so that it may start with NAME=.
+func (c *saltCall) moveCommandToKeyword() error {
+	if len(c.args) > 0 && c.kwargs["cmd"] != nil {
+		return fmt.Errorf("%s has a command in both args and kwargs, so Salt doesn't run it", c.function)
+	}
+	if len(c.args) == 1 {
+		c.kwargs["cmd"] = c.args[0]
+		c.args = nil
+	}
+	if len(c.args) == 0 && !isTruthy(c.kwargs["cmd"]) {
+		return fmt.Errorf("%s has no command in its args", c.function)
+	}
+	return nil
+}
+
+// shellCommand converts a call of a shell function to a job's command. It returns false if the call has arguments that
+// a job can't express.
+func (c *saltCall) shellCommand() (job crontab.Job, ok bool) {
+	for name, v := range c.kwargs {
+		text, isText := v.(string)
 		switch name {
-		case "cmd", "runas", "cwd":
-			_, supported = v.(string)
+		case "cmd":
+			job.Command = text
+			ok = strings.TrimSpace(text) != "" && !strings.Contains(text, "\x00")
+		case "runas":
+			job.User = text
+			ok = isText
+		case "cwd":
+			job.Cwd = text
+			ok = path.IsAbs(text)
 		case "env":
-			_, supported = v.(map[string]any)
-		case "python_shell":
-			supported = v == true
+			job.Env, ok = readEnvironment(v)
+		default:
+			ok = name == "python_shell" && v == true
 		}
-		if !supported {
-			return "", false
+		if !ok {
+			return job, false
 		}
 	}
-	if text, ok := kwargs["cmd"].(string); ok && len(args) == 0 {
-		return text, true
-	}
-	if len(args) != 1 {
-		return "", false
-	}
-	text, ok := args[0].(string)
-	return text, ok
+	return job, len(c.args) == 0
 }
 
-// parseArgs returns the args value of a schedule entry as a list. A single string is a list of one.
-func parseArgs(v any) ([]any, error) {
-	switch v := v.(type) {
-	case nil:
-		return nil, nil
-	case []any:
-		return v, nil
-	case string:
-		return []any{v}, nil
+// readEnvironment returns false unless v maps variable names to text or integers. Python spells other values its own
+// way, such as True.
+func readEnvironment(v any) (env []crontab.Variable, ok bool) {
+	variables, ok := v.(map[string]any)
+	for _, name := range sortedKeys(variables) {
+		_, isText := variables[name].(string)
+		_, isInteger := variables[name].(int64)
+		if !variableName.MatchString(name) || (!isText && !isInteger) {
+			return nil, false
+		}
+		env = append(env, crontab.Variable{Name: name, Value: fmt.Sprint(variables[name])})
 	}
-	return nil, errors.New("its args are not a list")
+	return env, ok
 }
 
-// plainArgPattern matches strings that Salt's command line leaves unchanged. Salt would parse other arguments as YAML.
-var plainArgPattern = regexp.MustCompile(`^[A-Za-z_./][A-Za-z0-9_./:@%+,*-]*$`)
-
-var yamlKeywords = []string{"true", "false", "yes", "no", "on", "off", "null", "none", "y", "n"}
-
-// isPlainArg reports whether text can be given unquoted on Salt's command line and still be read as a string.
-func isPlainArg(text string) bool {
-	return plainArgPattern.MatchString(text) && !strings.HasSuffix(text, ":") &&
-		!slices.Contains(yamlKeywords, strings.ToLower(text))
-}
-
-// formatSaltArg formats v as an argument for Salt's command line, using JSON unless v is a plain string.
-func formatSaltArg(v any) string {
-	if text, ok := v.(string); ok && isPlainArg(text) {
-		return text
+// replaceQueueArgument makes a state function with queue=True wait for other state runs itself.
+func (c *saltCall) replaceQueueArgument() {
+	switch {
+	case c.kwargs["queue"] != true:
+		return
+	case slices.Contains(stateFunctions, c.function):
+		delete(c.kwargs, "queue") // the wrapper passes a number
+	case strings.HasPrefix(c.function, "state."):
+		c.kwargs["queue"] = stateQueueLength
 	}
-	var text strings.Builder
-	enc := json.NewEncoder(&text)
-	enc.SetEscapeHTML(false)
-	if err := enc.Encode(v); err != nil { // v has a map with non-string keys
-		return fmt.Sprint(v)
-	}
-	return strings.TrimSuffix(text.String(), "\n")
-}
-
-// shellSafePattern matches words that need no quoting in a shell.
-var shellSafePattern = regexp.MustCompile(`^[A-Za-z0-9_./:@%+,=-]+$`)
-
-func shellQuote(word string) string {
-	if shellSafePattern.MatchString(word) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }

@@ -2,7 +2,7 @@ package saltschedule
 
 import (
 	"cmp"
-	"maps"
+	"errors"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,78 +14,107 @@ import (
 
 // handledKeys are the keys of a Salt schedule entry that are either converted or irrelevant to Saltpeter.
 var handledKeys = []string{
-	"function", "args", "kwargs", "seconds", "minutes", "hours", "days", "when", "cron", "once", "once_fmt", "splay",
-	"range", "skip_during_range", "maxrunning", "enabled", "name", "jid_include", "metadata", "saved", "return_job",
-	"dry_run",
+	"function", "func", "fun", "args", "kwargs", "seconds", "minutes", "hours", "days", "when", "cron", "once",
+	"once_fmt", "splay", "range", "skip_during_range", "skip_function", "after", "until", "maxrunning", "enabled",
+	"name", "jid_include", "metadata", "return_job",
 }
+
+const returnerNote = "results went to a returner; Saltpeter keeps them, and can write them to a search server"
 
 // unsupportedKeyNotes holds the note to show for each well-known key that can't be converted.
 var unsupportedKeyNotes = map[string]string{
 	"run_on_start":         "it also ran when the minion started: use a systemd unit for that",
-	"run_after_skip_range": "it also ran after each skipped range",
-	"returner":             "results went to a returner; Saltpeter keeps them, and can write them to a search server",
-	"return_config":        "results went to a returner; Saltpeter keeps them, and can write them to a search server",
-	"return_kwargs":        "results went to a returner; Saltpeter keeps them, and can write them to a search server",
-	"until":                "it ended by itself at a date: delete the job then",
-	"after":                "it began at a date",
-	"run_explicit":         "it ran at fixed times that are not carried over",
+	"run_after_skip_range": "it also ran after each skipped range; the job doesn't",
+	"run_explicit":         "it also ran at the times in run_explicit; the job doesn't",
+	"returner":             returnerNote,
+	"return_config":        returnerNote,
+	"return_kwargs":        returnerNote,
 }
 
-// convertEntry converts a Salt schedule entry to jobs, one for each schedule that it needs. It adds notes about
-// anything that it can't convert.
-func (c *converter) convertEntry(e *scheduleEntry) {
-	if enabled, ok := e.fields["enabled"].(bool); ok && !enabled {
-		c.addNote(e, true, "is disabled")
-		return
+// convertEntry converts a Salt schedule entry to jobs, one for each schedule that it needs, and adds a note for each
+// difference. If it returns an error, it has added nothing.
+func (c *converter) convertEntry(e *scheduleEntry) error {
+	if err := e.checkEnabled(); err != nil {
+		return err
 	}
-	command, user, cwd, env, err := e.buildCommand()
+	template, err := e.buildCommand()
 	if err != nil {
-		c.addNote(e, true, "%v", err)
-		return
+		return err
 	}
-	times, err := c.schedulesFor(e)
-	if err == nil {
-		err = validateSchedules(times)
-	}
+	plan, err := e.planStarts(c.Today)
 	if err != nil {
-		c.addNote(e, true, "%v", err)
-		return
+		return err
 	}
-	reported := make(map[string]bool)
-	for _, key := range slices.Sorted(maps.Keys(e.fields)) {
-		if slices.Contains(handledKeys, key) || strings.HasPrefix(key, "_") {
+	schedules, err := plan.schedules()
+	if err != nil {
+		return err
+	}
+	c.addJobs(e, template, plan, schedules)
+	e.noteUnsupportedKeys()
+	e.noteOverlap(len(schedules))
+	for _, text := range e.differences {
+		c.addNote(e, false, text)
+	}
+	c.counts.add(e, plan, len(schedules))
+	return nil
+}
+
+func (c *converter) addJobs(e *scheduleEntry, job crontab.Job, plan *startPlan, schedules []jobSchedule) {
+	job.File = "salt-schedule"
+	job.Origins = []string{e.src.Name + ": " + e.name}
+	job.Timezone = e.src.Zone
+	job.Machines, job.TargetType = e.targets.resolve()
+	job.Overlap = saltpeter.OverlapMachine // Salt counts maxrunning on each minion
+	if plan.splay > 0 {
+		job.Splay = formatSeconds(plan.splay)
+	}
+	for _, s := range schedules {
+		job.Name = c.reserveJobName(e.name)
+		job.Schedule = s.expr
+		job.DayMatch = s.dayMatch
+		job.Every = s.every
+		job.Except = s.except
+		c.jobs = append(c.jobs, job)
+	}
+}
+
+func (e *scheduleEntry) checkEnabled() error {
+	if e.has("enabled") && !isTruthy(e.fields["enabled"]) {
+		return errors.New("is disabled")
+	}
+	if isTruthy(e.fields["dry_run"]) {
+		return errors.New("has dry_run, so Salt doesn't run it")
+	}
+	if text, ok := e.fields["enabled"].(string); ok && yamlWords[text] != true {
+		e.addDifference("enabled is the text %q, which Salt reads as true, so the job is active", text)
+	}
+	return nil
+}
+
+// noteUnsupportedKeys adds a difference for each key that is switched on and has no equivalent in the job.
+func (e *scheduleEntry) noteUnsupportedKeys() {
+	for _, key := range sortedKeys(e.fields) {
+		if slices.Contains(handledKeys, key) || strings.HasPrefix(key, "_") || !isTruthy(e.fields[key]) {
 			continue
 		}
 		text := cmp.Or(unsupportedKeyNotes[key], key+" is not carried over")
-		if !reported[text] {
-			reported[text] = true
-			c.addNote(e, false, "%s", text)
+		if !slices.Contains(e.differences, text) {
+			e.addDifference("%s", text)
 		}
 	}
-	if maxRunning, ok := toNumber(e.fields["maxrunning"]); ok && maxRunning > 1 {
-		c.addNote(e, false, "up to %s could run at the same time; now only one can",
-			units.FormatCount(int(maxRunning), "command"))
+}
+
+func (e *scheduleEntry) noteOverlap(jobCount int) {
+	maxRunning, _ := toInteger(e.fields["maxrunning"])
+	switch {
+	case e.has("jid_include") && !isTruthy(e.fields["jid_include"]):
+		e.addDifference("without jid_include, any number could run at the same time; now only one can")
+	case maxRunning > 1:
+		e.addDifference("up to %s could run at the same time; now only one can",
+			units.FormatCount(maxRunning, "command"))
 	}
-	for _, t := range times {
-		job := crontab.Job{
-			Name:     c.reserveJobName(e.name),
-			File:     "salt-schedule",
-			Origins:  []string{e.src.Name + ": " + e.name},
-			Schedule: t.expr,
-			DayMatch: t.dayMatch,
-			Timezone: e.src.Zone,
-			Machines: e.targets,
-			Command:  command,
-			User:     user,
-			Cwd:      cwd,
-			Env:      env,
-			Every:    t.every,
-		}
-		if splay := e.splay(t); splay > 0 {
-			job.Splay = units.FormatDuration(splay)
-		}
-		slices.Sort(job.Machines)
-		c.jobs = append(c.jobs, job)
+	if jobCount > 1 {
+		e.addDifference("its times need %d jobs, which don't wait for each other", jobCount)
 	}
 }
 

@@ -1,0 +1,134 @@
+package saltschedule
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+var (
+	// keywordName matches the names that Salt's command line accepts in NAME=VALUE.
+	keywordName = regexp.MustCompile(`^[\pL_][\pL\pN_.-]*$`)
+	// keywordArgument matches the text that salt-call takes for NAME=VALUE. Quoting doesn't help, because salt-call
+	// checks again after it has removed the quotes.
+	keywordArgument = regexp.MustCompile(`^[\pL_][\pL\pN_.-]*=([^=\n].*)?\n?$`)
+	// plainText matches text that Salt's command line leaves unchanged, unless it is a YAML keyword.
+	plainText = regexp.MustCompile(`^[A-Za-z/#][A-Za-z0-9_./:@%+,*-]*$`)
+	// shellSafeWord matches words that need no quoting in a shell.
+	shellSafeWord = regexp.MustCompile(`^[A-Za-z0-9_./:@%+,=-]+$`)
+)
+
+// formatCall returns the shell words after salt-call or salt-run that call function with exactly these arguments.
+func formatCall(function string, args []any, kwargs map[string]any) (string, error) {
+	if err := checkArguments(args, kwargs); err != nil {
+		return "", err
+	}
+	var words []string
+	for _, arg := range args {
+		words = append(words, shellQuote(formatArgument(arg)))
+	}
+	if slices.ContainsFunc(words, func(word string) bool { return word[0] == '-' }) {
+		words = slices.Insert(words, 0, "--") // a negative number is not an option
+	}
+	for _, name := range sortedKeys(kwargs) {
+		words = append(words, shellQuote(name+"="+formatArgument(kwargs[name])))
+	}
+	return strings.Join(slices.Insert(words, 0, function), " "), nil
+}
+
+// checkArguments returns an error if Salt's command line can't express one of the arguments.
+func checkArguments(args []any, kwargs map[string]any) error {
+	for _, arg := range args {
+		if m, _ := asMap(arg); isKeywordArgument(arg) || m["__kwarg__"] != nil {
+			return fmt.Errorf("Salt's command line would read the argument %.80s as a keyword: move it to kwargs",
+				formatValue(arg))
+		}
+	}
+	for _, name := range sortedKeys(kwargs) {
+		if !keywordName.MatchString(name) {
+			return fmt.Errorf("Salt's command line can't pass a keyword named %q", name)
+		}
+	}
+	if value, found := findUnsupportedValue([]any{args, kwargs}); found {
+		return fmt.Errorf("the argument %.80s can't be carried over: quote it if it is text", value)
+	}
+	return nil
+}
+
+func isKeywordArgument(arg any) bool {
+	text, _ := arg.(string)
+	return keywordArgument.MatchString(text)
+}
+
+func findUnsupportedValue(v any) (unsupportedValue, bool) {
+	children, _ := v.([]any)
+	mapping, _ := anyKeyed(v)
+	for key, value := range mapping {
+		children = append(children, key, value)
+	}
+	for _, child := range children {
+		if value, found := findUnsupportedValue(child); found {
+			return value, true
+		}
+	}
+	value, found := v.(unsupportedValue)
+	return value, found
+}
+
+// formatArgument formats v for Salt's command line, which parses each argument as YAML.
+func formatArgument(v any) string {
+	text, _ := v.(string)
+	_, isKeyword := yamlWords[text]
+	if plainText.MatchString(text) && !isKeyword && text != "None" && !strings.HasSuffix(text, ":") {
+		return text
+	}
+	// Salt doesn't remove the quotes from text that contains a literal #.
+	return strings.ReplaceAll(formatValue(v), "#", `\x23`)
+}
+
+// formatValue formats v as YAML 1.1 on one line, with sorted keys.
+func formatValue(v any) string {
+	var items []string
+	if mapping, ok := anyKeyed(v); ok {
+		for key, value := range mapping {
+			items = append(items, formatValue(key)+": "+formatValue(value))
+		}
+		slices.Sort(items)
+		return "{" + strings.Join(items, ", ") + "}"
+	}
+	switch v := v.(type) {
+	case nil:
+		return "null"
+	case string:
+		return strconv.Quote(v) // YAML has all of Go's escapes
+	case float64:
+		return formatFloat(v)
+	case []any:
+		for _, item := range v {
+			items = append(items, formatValue(item))
+		}
+		return "[" + strings.Join(items, ", ") + "]"
+	}
+	return fmt.Sprint(v)
+}
+
+// formatFloat always writes a decimal point, because YAML 1.1 reads 1e+20 as text.
+func formatFloat(f float64) string {
+	mantissa, exponent, hasExponent := strings.Cut(strconv.FormatFloat(f, 'g', -1, 64), "e")
+	if !strings.Contains(mantissa, ".") {
+		mantissa += ".0"
+	}
+	if hasExponent {
+		return mantissa + "e" + exponent
+	}
+	return mantissa
+}
+
+func shellQuote(word string) string {
+	if shellSafeWord.MatchString(word) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}

@@ -1,0 +1,52 @@
+package saltschedule
+
+import (
+	"slices"
+	"time"
+)
+
+// noteClockChanges adds a difference if the entry starts in an hour that a clock change skips or repeats. Salt compares
+// wall-clock times without a zone, so it treats that hour in its own way.
+func (e *scheduleEntry) noteClockChanges(p *startPlan) {
+	if p.kind == kindInterval || !slices.ContainsFunc(p.timings, p.startsDuringClockChange) {
+		return
+	}
+	switch {
+	case p.kind != kindCron:
+		e.addDifference("in the hour of a clock change, Salt ran it twice, or skipped it and sometimes all later " +
+			"times; the job runs once")
+	case p.wildcards || isTruthy(e.fields["splay"]) || p.filter.daily:
+		e.addDifference("in the hour of a clock change, Salt made up for one skipped start and repeated none; " +
+			"for the job, see spctl jobs explain")
+	}
+}
+
+// startsDuringClockChange checks the clock changes on t's date, or else those of the next year.
+func (p *startPlan) startsDuringClockChange(t timing) bool {
+	from := p.now
+	to := p.now.AddDate(1, 0, 0)
+	if !t.date.IsZero() {
+		from = addSeconds(t.date, -day)
+		to = addSeconds(t.date, 2*day)
+	}
+	for {
+		_, change := from.In(p.location).ZoneBounds()
+		if !change.After(from) || change.After(to) {
+			return false
+		}
+		start, length := changedWallClockRange(change)
+		// Count from the earliest start whose splay reaches the range.
+		first := secondOfDay(start) - p.splay
+		if length > 0 && slices.ContainsFunc(t.times, func(at int) bool { return (at-first+day)%day < p.splay+length }) {
+			return true
+		}
+		from = change
+	}
+}
+
+// changedWallClockRange returns the wall-clock times that a clock change skips or repeats.
+func changedWallClockRange(change time.Time) (start time.Time, length int) {
+	_, before := addSeconds(change, -1).Zone()
+	_, after := change.Zone()
+	return addSeconds(change.UTC(), min(before, after)), max(before, after) - min(before, after)
+}

@@ -1,0 +1,167 @@
+package saltschedule
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/syscollective/saltpeter/internal/cronexpr"
+)
+
+// cronField describes one field of a cron expression.
+type cronField struct {
+	low, high int
+	names     []string // the names of the values from low on
+}
+
+var (
+	secondField = cronField{high: 59}
+	minuteField = cronField{high: 59}
+	hourField   = cronField{high: 23}
+	domField    = cronField{low: 1, high: 31}
+	monthField  = cronField{low: 1, high: 12, names: strings.Fields("jan feb mar apr may jun jul aug sep oct nov dec")}
+	dowField    = cronField{high: 6, names: strings.Fields("sun mon tue wed thu fri sat")}
+)
+
+var cronMacros = map[string]string{
+	"@hourly": "0 * * * *", "@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@weekly": "0 0 * * 0",
+	"@monthly": "0 0 1 * *", "@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *",
+}
+
+var (
+	cronItem    = regexp.MustCompile(`^(?:\*|(\w+)(?:-(\w+))?)(?:/([1-9]\d{0,3}))?$`)
+	nthWeekday  = regexp.MustCompile(`^([0-6]|sun|mon|tue|wed|thu|fri|sat)#[1-5]$`)
+	lastWeekday = regexp.MustCompile(`^l[0-6]$`)
+)
+
+// readCron converts Salt's "cron" key, which uses the syntax of Python's croniter: the optional seconds come last. It
+// accepts only the forms that have the same meaning in the croniter versions of Salt 3006, 3007 and 3008.
+func (p *startPlan) readCron(v any) error {
+	text, _ := v.(string)
+	text = strings.ToLower(text)
+	if expanded, ok := cronMacros[text]; ok {
+		text = expanded
+	}
+	fields := strings.Fields(text)
+	if len(fields) == 5 {
+		fields = append(fields, "0")
+	}
+	if len(fields) != 6 {
+		return fmt.Errorf("cron: %s doesn't have five or six fields", formatValue(v))
+	}
+	t, daysOK := parseCronDays(fields[2], fields[3], fields[4])
+	t.times = parseCronTimes(fields[1], fields[0], fields[5])
+	if !daysOK || len(t.times) == 0 {
+		return fmt.Errorf("cron: %q is invalid, or its meaning depends on Salt's version", v)
+	}
+	p.timings = []timing{t}
+	p.wildcards = fields[0][0] == '*' || fields[1][0] == '*' || fields[5][0] == '*'
+	return nil
+}
+
+// parseCronTimes returns the matching times of day, or none if a field is invalid.
+func parseCronTimes(hourText, minuteText, secondText string) (times []int) {
+	minutes := minuteField.expand(minuteText)
+	seconds := secondField.expand(secondText)
+	for _, h := range hourField.expand(hourText) {
+		for _, m := range minutes {
+			for _, s := range seconds {
+				times = append(times, h*hour+m*minute+s)
+			}
+		}
+	}
+	return times
+}
+
+// parseCronDays converts the day fields. If neither dom nor dow is "*" in the result, a day must match only one.
+func parseCronDays(dom, month, dow string) (t timing, ok bool) {
+	t.month = monthField.format(monthField.expand(month), true)
+	t.dom = convertDaysOfMonth(dom, strings.Contains(dow, "*"))
+	switch {
+	case dom == "*" && nthWeekday.MatchString(dow):
+		t.dow = dow
+	case dom == "*" && lastWeekday.MatchString(dow):
+		t.dow = dow[1:] + "L"
+	default:
+		t.dow = dowField.formatDays(dowField.expand(dow), dow == "*" || strings.Contains(dom, "*"))
+	}
+	return t, t.dom != "" && t.month != "" && t.dow != "" && dayOfMonthOccurs(t)
+}
+
+func convertDaysOfMonth(text string, otherHasWildcard bool) string {
+	if text == "l" {
+		return "L"
+	}
+	if others, hasLast := strings.CutSuffix(text, ",l"); hasLast {
+		if days := domField.format(domField.expand(others), false); days != "" {
+			return days + ",L"
+		}
+	}
+	return domField.formatDays(domField.expand(text), text == "*" || otherHasWildcard)
+}
+
+// formatDays formats a day field. For croniter, a field with all values is unrestricted only if it is "*", or if the
+// other day field contains one. A step such as */2 is always a restriction.
+func (f cronField) formatDays(values []int, mayBeWildcard bool) string {
+	return f.format(values, mayBeWildcard && len(values) == f.size())
+}
+
+// dayOfMonthOccurs reports whether one of the months has one of the days. If not, croniter fails even if the weekday
+// would match.
+func dayOfMonthOccurs(t timing) bool {
+	_, schedule, err := cronexpr.Parse("0 0 "+t.dom+" "+t.month+" *", cronexpr.Options{})
+	return err == nil && !schedule.IsNeverDueAfter(time.Unix(0, 0))
+}
+
+func (f cronField) size() int { return f.high - f.low + 1 }
+
+func (f cronField) isWeekday() bool { return len(f.names) == 7 }
+
+// expand returns the sorted values of a field, or none if the text is invalid.
+func (f cronField) expand(text string) (values []int) {
+	for item := range strings.SplitSeq(text, ",") {
+		from, to, step, ok := f.parseItem(item)
+		if !ok || (item == "*" && text != "*") {
+			return nil
+		}
+		for v := from; v <= to; v += step {
+			values = append(values, f.low+(v-f.low)%f.size()) // weekday 7 is 0
+		}
+	}
+	return sortedUnique(values)
+}
+
+func (f cronField) parseItem(item string) (from, to, step int, ok bool) {
+	match := cronItem.FindStringSubmatch(item)
+	if match == nil {
+		return 0, 0, 0, false
+	}
+	step, _ = strconv.Atoi(match[3])
+	step = max(step, 1)
+	if match[1] == "" {
+		return f.low, f.high, step, true
+	}
+	from, fromOK := f.parseValue(match[1])
+	switch {
+	case match[2] != "":
+		to, ok = f.parseValue(match[2])
+		if f.isWeekday() && match[2] == "sun" && from > 0 {
+			to = 7
+		}
+		return from, to, step, fromOK && ok && from < to
+	case match[3] != "":
+		return from, f.high, step, fromOK && from < f.high && !f.isWeekday()
+	}
+	return from, from, 1, fromOK
+}
+
+func (f cronField) parseValue(text string) (int, bool) {
+	if i := slices.Index(f.names, text); i >= 0 {
+		return f.low + i, true
+	}
+	n, err := strconv.Atoi(text)
+	return n, err == nil && n >= f.low && (n <= f.high || (f.isWeekday() && n == 7))
+}

@@ -1,0 +1,115 @@
+package saltschedule
+
+import (
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// timeText returns v if it is text. YAML reads an unquoted 17:00 as a number, on which Salt's scheduler fails.
+func timeText(key string, v any) (string, error) {
+	text, ok := v.(string)
+	if !ok {
+		return "", fmt.Errorf("%s: Salt reads this time as %s and doesn't run the entry: quote it", key, formatValue(v))
+	}
+	return text, nil
+}
+
+var timeOfDayPattern = regexp.MustCompile(`(?i)^ *(\d{1,2})(?::([0-5]\d)(?::([0-5]\d))?)? ?(am|pm)? *$`)
+
+// parseTimeOfDay parses a time such as 17:00 or 5pm. It rejects a bare number, which Salt takes for a day of the month.
+func parseTimeOfDay(text string) (int, bool) {
+	match := timeOfDayPattern.FindStringSubmatch(text)
+	if match == nil || (match[2] == "" && match[4] == "") {
+		return 0, false
+	}
+	h, _ := strconv.Atoi(match[1])
+	m, _ := strconv.Atoi("0" + match[2])
+	s, _ := strconv.Atoi("0" + match[3])
+	if match[4] != "" {
+		if h > 12 {
+			return 0, false
+		}
+		h %= 12
+		if strings.EqualFold(match[4], "pm") {
+			h += 12
+		}
+	}
+	return h*hour + m*minute + s, h < 24
+}
+
+var dateTimePattern = regexp.MustCompile(`^([\d/-]+)(?:[T ](.+))?$`)
+
+// parseDateTime parses a date such as 2026-12-24 or 12/24/2026, with an optional time of day. Like Python's dateutil,
+// it takes the first number for the day only if it can't be a month.
+func parseDateTime(text string) (time.Time, bool) {
+	match := dateTimePattern.FindStringSubmatch(strings.TrimSpace(text))
+	if match == nil {
+		return time.Time{}, false
+	}
+	at, ok := parseTimeOfDay(match[2])
+	if !ok && match[2] != "" {
+		return time.Time{}, false
+	}
+	for _, layout := range []string{"2006-1-2", "2006/1/2", "1/2/2006", "2/1/2006"} {
+		if date, err := time.Parse(layout, match[1]); err == nil {
+			return addSeconds(date, at), true
+		}
+	}
+	return time.Time{}, false
+}
+
+// strptimeDirectives maps the supported directives of Python's strptime to a pattern and a layout of package time.
+var strptimeDirectives = map[string]struct{ pattern, layout string }{
+	"%Y": {`\d{4}`, "2006"},
+	"%y": {`\d\d`, "06"},
+	"%m": {`1[0-2]|0?[1-9]`, "1"},
+	"%b": {`[a-z]{3}`, "Jan"},
+	"%B": {`[a-z]+`, "January"},
+	"%d": {`3[01]|[12]\d|0?[1-9]`, "2"},
+	"%H": {`2[0-3]|[01]?\d`, "15"},
+	"%I": {`1[0-2]|0?[1-9]`, "3"},
+	"%p": {`am|pm`, "pm"},
+	"%M": {`[0-5]?\d`, "4"},
+	"%S": {`[0-5]?\d`, "5"},
+}
+
+var strptimeToken = regexp.MustCompile(`%.?|\s+|[^%\s]+`)
+
+// parseWithFormat parses text like Python's strptime. It returns false for a directive that it doesn't support, and for
+// a format without a year.
+func parseWithFormat(text, format string) (time.Time, bool) {
+	var pattern strings.Builder
+	var layouts []string
+	for _, token := range strptimeToken.FindAllString(format, -1) {
+		directive, known := strptimeDirectives[token]
+		switch {
+		case known && strings.Count(format, token) == 1:
+			pattern.WriteString("(" + directive.pattern + ")")
+			layouts = append(layouts, directive.layout)
+		case token[0] == '%':
+			return time.Time{}, false
+		case strings.TrimSpace(token) == "":
+			pattern.WriteString(`\s+`)
+		default:
+			pattern.WriteString(regexp.QuoteMeta(token))
+		}
+	}
+	compiled, err := regexp.Compile("(?i)^" + pattern.String() + "$")
+	if err != nil || isAmbiguousFormat(format) {
+		return time.Time{}, false
+	}
+	values := compiled.FindStringSubmatch(strings.ToLower(text))
+	if values == nil {
+		return time.Time{}, false
+	}
+	at, err := time.Parse(strings.Join(layouts, " "), strings.Join(values[1:], " "))
+	return at, err == nil && at.Year() > 0
+}
+
+// isAmbiguousFormat reports whether format has only one of %I and %p. Python and Go disagree about such hours.
+func isAmbiguousFormat(format string) bool {
+	return strings.Contains(format, "%I") != strings.Contains(format, "%p")
+}

@@ -1,0 +1,175 @@
+package saltschedule
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// filterKeys are the keys that exclude start times, in the order in which Salt checks them. Each check overwrites the
+// result of the previous one, so only the last key that an entry has takes effect.
+var filterKeys = []string{"range", "skip_during_range", "until", "after"}
+
+// startFilter excludes some start times, either each day or by date. The zero value excludes none.
+type startFilter struct {
+	key string
+	// If daily is true, starts are allowed from "from" up to but not including "to", or at all other times if outside
+	// is true. Salt includes the end, but its clock has always passed the full second when it checks.
+	daily, outside bool
+	from, to       int
+	after, until   time.Time
+}
+
+func (f *startFilter) allows(at int) bool {
+	return !f.daily || (f.from <= at && at < f.to) != f.outside
+}
+
+// opening returns the time of day at which starts become allowed.
+func (f *startFilter) opening() int {
+	if f.outside {
+		return f.to
+	}
+	return f.from
+}
+
+// timeUntilClosing returns how long starts remain allowed after an allowed time of day.
+func (f *startFilter) timeUntilClosing(at int) int {
+	switch {
+	case !f.daily:
+		return maxSplay
+	case f.outside:
+		return (f.from - at + day) % day
+	}
+	return f.to - at
+}
+
+// readFilter returns the filter that takes effect in Salt. It returns an error if any of the filters is invalid,
+// because Salt then doesn't run the entry.
+func (e *scheduleEntry) readFilter(now time.Time) (effective startFilter, err error) {
+	if e.has("skip_explicit") {
+		return effective, errors.New("has skip_explicit, which can't be carried over: see except in spctl help jobs")
+	}
+	keys := slices.DeleteFunc(slices.Clone(filterKeys), func(key string) bool {
+		return !e.has(key) || (key == "skip_during_range" && !isTruthy(e.fields[key]))
+	})
+	for i, key := range keys {
+		if effective, err = e.parseFilter(key); err != nil {
+			return effective, err
+		}
+		if last := len(keys) - 1; i < last {
+			e.addDifference("Salt ignores %q because there is also %q, and so does the job", key, keys[last])
+		}
+	}
+	if !effective.until.IsZero() && !effective.until.After(now) {
+		return effective, fmt.Errorf("until %v has passed, so Salt doesn't run it", e.fields["until"])
+	}
+	if effective.after.Before(now) {
+		effective.after = time.Time{}
+	}
+	return effective, nil
+}
+
+func (e *scheduleEntry) parseFilter(key string) (startFilter, error) {
+	if key == "after" || key == "until" {
+		return parseLimit(key, e.fields[key])
+	}
+	if isTruthy(e.fields["skip_function"]) {
+		return startFilter{}, fmt.Errorf("has %s with a skip_function, which can't be carried over", key)
+	}
+	return parseRange(key, e.fields[key])
+}
+
+func parseRange(key string, v any) (f startFilter, err error) {
+	span, _ := asMap(v)
+	start, _ := span["start"].(string)
+	end, _ := span["end"].(string)
+	from, fromOK := parseTimeOfDay(start)
+	to, toOK := parseTimeOfDay(end)
+	if !fromOK || !toOK {
+		return f, fmt.Errorf("%s %s is not a daily time range: quote times such as '17:00'; for dates, see "+
+			"spctl maintenance on --from", key, formatValue(v))
+	}
+	if from >= to {
+		return f, fmt.Errorf("%s from %s to %s doesn't end after its start, so Salt doesn't run it", key, start, end)
+	}
+	outside := key == "skip_during_range" || isTruthy(span["invert"])
+	return startFilter{key: key, daily: true, outside: outside, from: from, to: to}, nil
+}
+
+// parseLimit parses "after" or "until". A time without a date applies each day.
+func parseLimit(key string, v any) (f startFilter, err error) {
+	text, err := timeText(key, v)
+	if err != nil {
+		return f, err
+	}
+	if at, ok := parseTimeOfDay(text); ok {
+		return startFilter{key: key, daily: at > 0 || key == "until", outside: key == "after", to: at}, nil
+	}
+	date, ok := parseDateTime(text)
+	switch {
+	case !ok || date.Year() < 2:
+		return f, fmt.Errorf("%s: %q is not a time such as 2026-12-24 15:04", key, text)
+	case key == "after":
+		return startFilter{key: key, after: date}, nil
+	}
+	return startFilter{key: key, until: date}, nil
+}
+
+// applyFilter removes the excluded starts from the plan, and keeps the splay from delaying a start into their time.
+func (e *scheduleEntry) applyFilter(p *startPlan) error {
+	excluded, fittingSplay := p.removeExcludedTimes()
+	if len(p.timings) == 0 && excluded {
+		return fmt.Errorf("%s excludes all its times, so it can't become a job", p.filter.key)
+	}
+	splayReachesRange := p.filter.daily && fittingSplay <= p.splay
+	waitsForAfter := !p.filter.after.IsZero() && len(p.repeatingTimes()) > 0
+	if err := e.noteSplayWithFilter(p, excluded || splayReachesRange || waitsForAfter); err != nil {
+		return err
+	}
+	e.shortenSplay(p, fittingSplay)
+	if times := p.repeatingTimes(); len(times) > 0 {
+		e.limitDays(p, times[0], slices.Max(times)+p.splay)
+	}
+	return nil
+}
+
+// removeExcludedTimes reports whether it removed a time, and returns the longest splay that fits after all others.
+func (p *startPlan) removeExcludedTimes() (excluded bool, fittingSplay int) {
+	fittingSplay = maxSplay
+	for i := range p.timings {
+		t := &p.timings[i]
+		allowed := slices.DeleteFunc(slices.Clone(t.times), func(at int) bool {
+			return !p.filter.allows(at) || (!t.date.IsZero() && !p.filter.allowsDate(addSeconds(t.date, at), p.splay))
+		})
+		excluded = excluded || len(allowed) < len(t.times)
+		t.times = allowed
+		for _, at := range allowed {
+			fittingSplay = min(fittingSplay, p.filter.timeUntilClosing(at))
+		}
+	}
+	p.timings = slices.DeleteFunc(p.timings, func(t timing) bool { return len(t.times) == 0 })
+	return excluded, fittingSplay
+}
+
+func (f *startFilter) allowsDate(at time.Time, splay int) bool {
+	return !at.Before(f.after) && (f.until.IsZero() || addSeconds(at, splay).Before(f.until))
+}
+
+// limitDays converts "after" and "until" to a first and a last day, given the earliest and latest start of a day. A job
+// can't begin or end within a day, so it omits a day on which only some starts are allowed.
+func (e *scheduleEntry) limitDays(p *startPlan, earliest, latest int) {
+	const difference = "%s falls between its starts on %s, so the job doesn't run on that day"
+	if after := p.filter.after; !after.IsZero() {
+		p.firstDay = startOfDay(addSeconds(after, day-earliest-1))
+		if previous := addSeconds(p.firstDay, -day); !addSeconds(previous, latest).Before(after) {
+			e.addDifference(difference, "after", previous.Format(time.DateOnly))
+		}
+	}
+	if until := p.filter.until; !until.IsZero() {
+		p.lastDay = startOfDay(addSeconds(until, -latest-1))
+		if next := addSeconds(p.lastDay, day); addSeconds(next, earliest).Before(until) {
+			e.addDifference(difference, "until", next.Format(time.DateOnly))
+		}
+	}
+}

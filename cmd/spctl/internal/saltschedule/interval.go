@@ -1,0 +1,82 @@
+package saltschedule
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+)
+
+// maxInterval is the longest interval that a job's "every" can express.
+const maxInterval = 1000 * day
+
+type intervalUnit struct {
+	key    string
+	length int
+}
+
+var intervalUnits = []intervalUnit{{"seconds", 1}, {"minutes", minute}, {"hours", hour}, {"days", day}}
+
+func (e *scheduleEntry) hasInterval() bool {
+	return slices.ContainsFunc(intervalUnits, func(unit intervalUnit) bool { return e.has(unit.key) })
+}
+
+// saltInterval returns the sum of the entry's seconds, minutes, hours and days.
+func (e *scheduleEntry) saltInterval() (interval int, err error) {
+	for _, unit := range intervalUnits {
+		if !e.has(unit.key) {
+			continue
+		}
+		n, ok := toInteger(e.fields[unit.key])
+		if !ok {
+			return 0, fmt.Errorf("%s: %s is not a usable number", unit.key, formatValue(e.fields[unit.key]))
+		}
+		interval += n * unit.length
+	}
+	if interval < 1 {
+		return 0, errors.New("has an interval of 0 once Salt has dropped the fractions, so Salt runs it nonstop")
+	}
+	if interval > maxInterval {
+		return 0, fmt.Errorf("has an interval of more than %d days", maxInterval/day)
+	}
+	return interval, nil
+}
+
+// readInterval converts an interval to fixed times. They are aligned to the opening of the daily range, because Salt
+// starts an overdue entry at that moment.
+func (e *scheduleEntry) readInterval(p *startPlan) error {
+	interval, err := e.saltInterval()
+	if err != nil {
+		return err
+	}
+	p.interval = nearestRegularInterval(interval)
+	if p.interval != interval {
+		e.addDifference("ran every %s; the closest regular schedule runs every %s",
+			formatSeconds(interval), formatSeconds(p.interval))
+	}
+	var times []int
+	for at := p.filter.opening() % p.interval; at < day; at += p.interval {
+		times = append(times, at)
+	}
+	p.timings = []timing{dailyTiming(times)}
+	p.wildcards = true
+	return nil
+}
+
+// nearestRegularInterval rounds an interval to the nearest one that a job can express: whole days, or an interval that
+// evenly divides a minute, an hour or a day.
+func nearestRegularInterval(interval int) (best int) {
+	if interval >= day {
+		return (interval + day/2) / day * day
+	}
+	distance := func(candidate int) float64 { return math.Abs(math.Log(float64(candidate) / float64(interval))) }
+	best = day
+	for _, cycle := range [][2]int{{1, minute}, {minute, hour}, {hour, day}} {
+		for candidate := cycle[0]; candidate < cycle[1]; candidate += cycle[0] {
+			if cycle[1]%candidate == 0 && distance(candidate) < distance(best) {
+				best = candidate
+			}
+		}
+	}
+	return best
+}

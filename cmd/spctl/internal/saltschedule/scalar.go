@@ -1,0 +1,131 @@
+package saltschedule
+
+import (
+	"encoding/json"
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// unsupportedValue is the text of a value that can't be represented, such as !!binary or an integer above 64 bits.
+type unsupportedValue string
+
+// Salt reads YAML 1.1, in which these words and patterns are not text.
+var (
+	yamlWords = map[string]any{
+		"": nil, "~": nil, "null": nil, "Null": nil, "NULL": nil,
+		"true": true, "True": true, "TRUE": true, "false": false, "False": false, "FALSE": false,
+		"yes": true, "Yes": true, "YES": true, "no": false, "No": false, "NO": false,
+		"on": true, "On": true, "ON": true, "off": false, "Off": false, "OFF": false,
+	}
+	yamlInteger = regexp.MustCompile(`^[-+]?(0|[1-9][0-9_]*|0[0-7_]+|0b[01_]+|0x[0-9a-fA-F_]+)$`)
+	yamlBase60  = regexp.MustCompile(`^[-+]?[1-9][0-9_]{0,8}(:[0-5]?[0-9]){1,5}$`)
+	yamlFloat   = regexp.MustCompile(`^([-+]?[0-9][0-9_]*\.|\.[0-9])[0-9_]*([eE][-+][0-9]+)?$`)
+	// yamlRareNumber matches infinity, NaN, and base-60 numbers that have a fraction or are very large.
+	yamlRareNumber = regexp.MustCompile(`^([-+]?\.(inf|Inf|INF)|\.(nan|NaN|NAN)|` +
+		`[-+]?[0-9][0-9_]*(:[0-5]?[0-9])+\.[0-9_]*|[-+]?[1-9][0-9_]*(:[0-5]?[0-9])+)$`)
+)
+
+// resolveScalar returns a scalar's value as Salt reads it. Dates remain text.
+func resolveScalar(node *yaml.Node) any {
+	text := node.Value
+	if node.Style&yaml.TaggedStyle != 0 && node.Tag != "!!str" {
+		return unsupportedValue(node.Tag + " " + text)
+	}
+	if node.Style != 0 {
+		return text
+	}
+	if value, ok := yamlWords[text]; ok {
+		return value
+	}
+	digits := strings.ReplaceAll(text, "_", "")
+	switch {
+	case yamlInteger.MatchString(text):
+		return resolveInteger(digits)
+	case yamlBase60.MatchString(text):
+		return resolveBase60(digits)
+	case yamlFloat.MatchString(text):
+		return resolveFloat(digits)
+	case yamlRareNumber.MatchString(text):
+		return unsupportedValue(text)
+	}
+	return text
+}
+
+// resolveInteger reads 0640 as decimal, as Salt does. Only with a sign does a leading zero mean octal.
+func resolveInteger(text string) any {
+	base := 0
+	if strings.Trim(text, "0123456789") == "" {
+		base = 10
+	}
+	n, err := strconv.ParseInt(text, base, 64)
+	if err != nil {
+		return unsupportedValue(text)
+	}
+	return n
+}
+
+// resolveBase60 reads a number such as 17:00, which is 1020.
+func resolveBase60(text string) int64 {
+	var n int64
+	for part := range strings.SplitSeq(strings.TrimLeft(text, "+-"), ":") {
+		digit, _ := strconv.ParseInt(part, 10, 64) // yamlBase60 has checked it
+		n = n*60 + digit
+	}
+	if text[0] == '-' {
+		return -n
+	}
+	return n
+}
+
+func resolveFloat(text string) any {
+	f, err := strconv.ParseFloat(text, 64)
+	if err != nil {
+		return unsupportedValue(text)
+	}
+	return f
+}
+
+func resolveJSONNumber(n json.Number) any {
+	if strings.ContainsAny(n.String(), ".eE") {
+		return resolveFloat(n.String())
+	}
+	return resolveInteger(n.String())
+}
+
+// isTruthy reports whether Python treats v as true.
+func isTruthy(v any) bool {
+	if m, ok := asMap(v); ok {
+		return len(m) > 0
+	}
+	if list, ok := v.([]any); ok {
+		return len(list) > 0
+	}
+	return v != nil && v != false && v != "" && v != int64(0) && v != 0.0
+}
+
+// maxInteger keeps the arithmetic on seconds, minutes, hours and days from overflowing.
+const maxInteger = 1 << 31
+
+// toInteger converts v like Python's int, which drops fractions. It returns false if that fails or v is too large.
+func toInteger(v any) (int, bool) {
+	var f float64
+	switch v := v.(type) {
+	case int64:
+		f = float64(v)
+	case float64:
+		f = v
+	case string:
+		n, err := strconv.Atoi(strings.TrimSpace(v))
+		if err != nil {
+			return 0, false
+		}
+		f = float64(n)
+	default:
+		return 0, false
+	}
+	return int(f), math.Abs(f) < maxInteger
+}

@@ -1,0 +1,184 @@
+package saltschedule
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
+)
+
+var jinjaPattern = regexp.MustCompile(`\{[{%#]`)
+
+// inheritedKeys are the keys directly below "schedule" that apply to each entry without such a key of its own.
+var inheritedKeys = []string{"splay", "skip_during_range", "skip_function"}
+
+// masterKeys are settings that only a master's configuration has.
+var masterKeys = []string{
+	"auto_accept", "external_auth", "interface", "master_job_cache", "nodegroups", "order_masters", "presence_events",
+	"publisher_acl", "rest_cherrypy", "runner_dirs", "worker_threads",
+}
+
+// sourceReader collects the entries of one source, and a note for each part that it skips.
+type sourceReader struct {
+	src     *Source
+	master  bool
+	entries []*scheduleEntry
+	notes   []crontab.Note
+}
+
+func (r *sourceReader) noteSkipped(format string, args ...any) {
+	r.notes = append(r.notes, crontab.Note{Source: r.src.Name, Skipped: true, Text: fmt.Sprintf(format, args...)})
+}
+
+func (r *sourceReader) read() error {
+	documents, isJSON, err := parseDocuments(r.src.Text)
+	if !r.src.Rendered && jinjaPattern.Match(r.src.Text) && !isSaltOutput(documents, isJSON) {
+		r.noteSkipped(
+			"is a template: import the rendered result, with salt MINION schedule.list --out=json, or --minions")
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	documents = slices.DeleteFunc(documents, func(document any) bool { return !isTruthy(document) })
+	if len(documents) == 0 {
+		r.noteSkipped("has no schedule")
+	}
+	for _, document := range documents {
+		m, ok := asMap(document)
+		if !ok {
+			return fmt.Errorf("%.80s is not a mapping", formatValue(document))
+		}
+		r.readDocument(m)
+	}
+	return nil
+}
+
+// isSaltOutput reports whether the documents are responses to schedule.list. YAML could also be a pillar with a nested
+// schedule, so it counts only if each response is text, which is what schedule.list returns by default.
+func isSaltOutput(documents []any, isJSON bool) bool {
+	for _, document := range documents {
+		m, _ := asMap(document)
+		if _, isSchedule := findSchedule(m); isSchedule || len(scheduleStates(m)) > 0 {
+			return false
+		}
+		for _, response := range m {
+			if text, _ := response.(string); !isJSON && !strings.HasPrefix(text, "schedule:") {
+				return false
+			}
+		}
+	}
+	return len(documents) > 0
+}
+
+func (r *sourceReader) readDocument(document map[string]any) {
+	if states := scheduleStates(document); len(states) > 0 {
+		r.readStates(states)
+		return
+	}
+	if schedule, ok := findSchedule(document); ok {
+		hasMasterKey := slices.ContainsFunc(masterKeys, func(key string) bool { return document[key] != nil })
+		r.master = r.src.Master || hasMasterKey
+		r.readSchedule(parseTargets(r.src.Targets), schedule)
+		return
+	}
+	responses := make(map[string]map[string]any)
+	for minion, response := range document {
+		if schedule, ok := parseScheduleListResponse(response); ok {
+			responses[minion] = schedule
+		}
+	}
+	for _, minion := range sortedKeys(document) {
+		schedule, ok := responses[minion]
+		switch {
+		case !ok:
+			r.noteSkipped("%s: has no schedule: %.80v", minion, document[minion])
+		case minion == "local" && len(document) == 1: // the output of salt-call
+			r.readSchedule(parseTargets(r.src.Targets), schedule)
+		default:
+			r.readSchedule(targetSet{minions: []string{minion}}, schedule)
+		}
+	}
+}
+
+// findSchedule returns the Salt schedule in a mapping: the value of its "schedule" key, or else the mapping itself if
+// it contains jobs. It returns false if there is no schedule.
+func findSchedule(m map[string]any) (map[string]any, bool) {
+	if inner, ok := asMap(m["schedule"]); ok && inner["function"] == nil {
+		return inner, true
+	}
+	for _, v := range m {
+		if job, _ := asMap(v); job["function"] != nil {
+			return m, true
+		}
+	}
+	return nil, false
+}
+
+// parseScheduleListResponse returns the schedule in one minion's response to schedule.list. The response is either a
+// mapping or a string that contains YAML.
+func parseScheduleListResponse(v any) (map[string]any, bool) {
+	if text, ok := v.(string); ok {
+		documents, err := parseYAML([]byte(text))
+		if err != nil || len(documents) != 1 || !strings.HasPrefix(text, "schedule:") {
+			return nil, false
+		}
+		v = documents[0]
+	}
+	m, ok := asMap(v)
+	if !ok {
+		return nil, false
+	}
+	if schedule, ok := findSchedule(m); ok {
+		return schedule, true
+	}
+	for key := range m {
+		if key != "enabled" && !slices.Contains(inheritedKeys, key) && (key != "schedule" || m[key] != nil) {
+			return nil, false
+		}
+	}
+	return nil, true // the minion's schedule is empty
+}
+
+// readSchedule adds the entries of a schedule, sorted by name. It omits Salt's internal jobs, whose names begin with
+// "__".
+func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) {
+	if enabled, ok := schedule["enabled"]; ok && !isTruthy(enabled) {
+		expression, _ := targets.resolve()
+		r.noteSkipped("%s: the whole schedule is disabled", strings.Join(expression, ", "))
+		return
+	}
+	for _, name := range sortedKeys(schedule) {
+		if name == "enabled" || slices.Contains(inheritedKeys, name) || strings.HasPrefix(name, "__") {
+			continue
+		}
+		own, ok := asMap(schedule[name])
+		if !ok {
+			r.noteSkipped("%s: is not a mapping, so Salt doesn't run it", name)
+			continue
+		}
+		fields := inheritedFields(schedule)
+		maps.Copy(fields, own)
+		delete(fields, "saved") // differs between minions that have the same entry
+		r.entries = append(r.entries,
+			&scheduleEntry{src: r.src, name: name, targets: targets, master: r.master, fields: fields})
+	}
+}
+
+func inheritedFields(schedule map[string]any) map[string]any {
+	fields := make(map[string]any)
+	for _, key := range inheritedKeys {
+		if isTruthy(schedule[key]) {
+			fields[key] = schedule[key]
+		}
+	}
+	// schedule.list mistakes the whole schedule's splay for an entry, and replaces its keys with "enabled". The entries
+	// in that list already have their own copy of the splay.
+	if splay, _ := asMap(fields["splay"]); splay["enabled"] != nil {
+		delete(fields, "splay")
+	}
+	return fields
+}

@@ -1,0 +1,124 @@
+package saltschedule
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+)
+
+const (
+	// minIntervalForSplay is the shortest interval for which a job's starts are spread out (splayed) by default. Under
+	// Salt, each minion counted the interval from its own startup, so the minions did not all run the job at the same
+	// time.
+	minIntervalForSplay = 5 * minute
+	// maxDefaultSplay is the upper limit of the splay that a job gets by default.
+	maxDefaultSplay = 10 * minute
+	// maxSplay is the longest splay that a job can have.
+	maxSplay = day
+)
+
+// parseSplay returns the shortest and longest delay of a "splay" key that is switched on.
+func parseSplay(v any) (start, end int, err error) {
+	bounds, isRange := asMap(v)
+	if !isRange {
+		bounds = map[string]any{"start": int64(0), "end": v}
+	}
+	from, fromOK := bounds["start"].(int64)
+	to, toOK := bounds["end"].(int64)
+	if !fromOK || !toOK || from < 0 || from > to || to > maxInterval {
+		return 0, 0, fmt.Errorf("splay: %s is neither a number of seconds nor a start and a later end", formatValue(v))
+	}
+	return int(from), int(to), nil
+}
+
+// applySplay sets the plan's splay. For fixed times, it also delays them by the splay's start.
+func (e *scheduleEntry) applySplay(p *startPlan) error {
+	if !isTruthy(e.fields["splay"]) {
+		if p.interval >= minIntervalForSplay && !e.master {
+			p.splay = min(p.interval/4, maxDefaultSplay) / minute * minute
+		}
+		return nil
+	}
+	start, end, err := parseSplay(e.fields["splay"])
+	switch {
+	case err != nil:
+		return err
+	case p.kind == kindOnce:
+		e.addDifference(`Salt ignores "splay" because there is also "once", and so does the job`)
+		return nil
+	case p.kind == kindInterval:
+		interval, _ := e.saltInterval() // readInterval has checked it
+		e.addDifference("Salt added the splay to each interval, so it ran every %s to %s; the job runs every %s",
+			formatSeconds(interval+start), formatSeconds(interval+end), formatSeconds(p.interval))
+		p.splay = end
+		return nil
+	}
+	if end >= p.shortestGap() {
+		e.addDifference("Salt skipped the times that passed while it waited for the splay; the job doesn't")
+	}
+	p.splay = end - start
+	return p.delay(start)
+}
+
+// shortestGap returns a lower bound for the time between two starts.
+func (p *startPlan) shortestGap() int {
+	times := p.repeatingTimes()
+	for _, t := range p.timings {
+		if !t.date.IsZero() {
+			times = append(times, t.times...)
+		}
+	}
+	times = sortedUnique(times)
+	gap := day
+	for i := range times {
+		if len(times) > 1 {
+			gap = min(gap, (times[(i+1)%len(times)]-times[i]+day)%day)
+		}
+	}
+	return gap
+}
+
+// delay moves all starts to a later time.
+func (p *startPlan) delay(seconds int) error {
+	for i := range p.timings {
+		t := &p.timings[i]
+		everyDay := t.dom == "*" && t.month == "*" && t.dow == "*"
+		if !everyDay && slices.Max(t.times)+seconds >= day {
+			return errors.New("the start of its splay moves it to another day: write those days in a new schedule")
+		}
+		for j, at := range t.times {
+			t.times[j] = (at + seconds) % day
+		}
+		slices.Sort(t.times)
+	}
+	return nil
+}
+
+// noteSplayWithFilter reports what Salt does after a filter has excluded a splayed start. Salt keeps that start's
+// time until the entry has run, so a cron entry remains overdue, and a "when" entry is never due again.
+func (e *scheduleEntry) noteSplayWithFilter(p *startPlan, skipsStarts bool) error {
+	if !skipsStarts || !isTruthy(e.fields["splay"]) {
+		return nil
+	}
+	switch p.kind {
+	case kindWhen:
+		return fmt.Errorf("has when and splay, so Salt stops running it once %s has excluded a start", p.filter.key)
+	case kindCron:
+		e.addDifference("with splay, Salt made up for an excluded start as soon as %s allowed it; the job waits for "+
+			"its next time", p.filter.key)
+	}
+	return nil
+}
+
+func (e *scheduleEntry) shortenSplay(p *startPlan, limit int) {
+	if p.splay <= limit {
+		return
+	}
+	p.splay = limit
+	switch {
+	case limit == maxSplay:
+		e.addDifference("splay is shortened to %s, which is a job's maximum", formatSeconds(limit))
+	case isTruthy(e.fields["splay"]):
+		e.addDifference("splay is shortened to %s, so that no start violates %s", formatSeconds(limit), p.filter.key)
+	}
+}

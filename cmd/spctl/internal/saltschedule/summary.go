@@ -1,0 +1,49 @@
+package saltschedule
+
+import (
+	"fmt"
+
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
+	"github.com/syscollective/saltpeter/internal/units"
+)
+
+// jobCounts counts the jobs for the differences that are so common that each gets one note for the whole import.
+type jobCounts struct {
+	onAllMachines, fromScheduleList, withoutZone, withInterval, withDefaultSplay int
+}
+
+func (n *jobCounts) add(e *scheduleEntry, plan *startPlan, jobs int) {
+	if e.targets.matchesAll() && e.src.Targets == "" {
+		n.onAllMachines += jobs
+	}
+	if len(e.targets.minions) > 0 {
+		n.fromScheduleList += jobs
+	}
+	if e.src.Zone == "" {
+		n.withoutZone += jobs
+	}
+	if plan.kind == kindInterval {
+		n.withInterval += jobs
+	}
+	if plan.splay > 0 && !isTruthy(e.fields["splay"]) {
+		n.withDefaultSplay += jobs
+	}
+}
+
+func (n *jobCounts) notes() (notes []crontab.Note) {
+	add := func(jobs int, format string) {
+		if jobs > 0 {
+			notes = append(notes, crontab.Note{Text: fmt.Sprintf(format, units.FormatCount(jobs, "job"))})
+		}
+	}
+	add(n.onAllMachines,
+		"%s will run on all machines, because the file names no minions: write TARGETS=FILE, or use --minions")
+	add(n.fromScheduleList, "the targets of %s are today's minions: add new minions yourself, or write a pattern")
+	add(n.fromScheduleList,
+		"schedule.list hides dry_run and skip_explicit: check that the entries behind %s don't use them")
+	add(n.withoutZone, "the times of %s are read as UTC, but Salt used the minions' time zone: set it with --timezone")
+	add(n.withInterval, "Salt timed intervals from each minion's startup, and 3008 also ran them at startup; "+
+		"%s will start at fixed times instead, also after a clock change")
+	add(n.withDefaultSplay, "the minions didn't start together under Salt, so splay now spreads the starts of %s")
+	return notes
+}

@@ -1,0 +1,69 @@
+package saltschedule
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// targetSet is the union of some minions and of the minions that some expressions match.
+type targetSet struct {
+	minions     []string // IDs from the output of schedule.list
+	expressions []string // globs or compound expressions
+}
+
+var compoundPattern = regexp.MustCompile(`^[A-Z].?@|\s`)
+
+// isCompound reports whether expression is a compound expression such as G@os:Debian, and not just a glob.
+func isCompound(expression string) bool { return compoundPattern.MatchString(expression) }
+
+// parseTargets parses a compound expression, or globs separated by commas. Empty text means all minions.
+func parseTargets(text string) targetSet {
+	text = strings.TrimSpace(text)
+	switch {
+	case text == "":
+		return targetSet{expressions: []string{"*"}}
+	case isCompound(text) || strings.Contains(text, "["):
+		return targetSet{expressions: []string{text}}
+	}
+	return targetSet{expressions: strings.Split(text, ",")}
+}
+
+func (t *targetSet) add(other targetSet) {
+	// Clip, because the entries of one schedule share their initial slices.
+	t.minions = append(slices.Clip(t.minions), other.minions...)
+	t.expressions = append(slices.Clip(t.expressions), other.expressions...)
+}
+
+func (t *targetSet) matchesAll() bool { return slices.Contains(t.expressions, "*") }
+
+// resolve returns a job's targets and target_type. An empty type means a glob for one target, and a list for several.
+func (t *targetSet) resolve() (targets []string, targetType string) {
+	all := sortedUnique(slices.Concat(t.minions, t.expressions))
+	switch {
+	case t.matchesAll():
+		return []string{"*"}, ""
+	case len(all) == 1 && len(t.minions) > 0 && isPattern(all[0]):
+		return all, "list"
+	case len(all) == 1 && isCompound(all[0]):
+		return all, "compound"
+	case len(all) == 1 || !slices.ContainsFunc(t.expressions, isPattern):
+		return all, ""
+	}
+	terms := sortedUnique(t.expressions)
+	for i, term := range terms {
+		if strings.Contains(term, " ") {
+			terms[i] = "( " + term + " )"
+		}
+	}
+	if len(t.minions) > 0 {
+		terms = append(terms, "L@"+strings.Join(sortedUnique(t.minions), ","))
+	}
+	return []string{strings.Join(terms, " or ")}, "compound"
+}
+
+func isPattern(target string) bool { return isCompound(target) || strings.ContainsAny(target, "*?[") }
+
+func sortedUnique[T int | string](list []T) []T {
+	return slices.Compact(slices.Sorted(slices.Values(list)))
+}

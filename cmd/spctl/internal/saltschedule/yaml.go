@@ -1,0 +1,195 @@
+package saltschedule
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// maxYAMLValues limits the values in one text, and maxYAMLDepth their nesting. Aliases could make both unbounded.
+const (
+	maxYAMLValues = 5_000_000
+	maxYAMLDepth  = 100
+)
+
+// parseDocuments parses a sequence of JSON values, or else of YAML documents. Each value in the result is nil or a
+// bool, int64, float64, string, unsupportedValue, []any, map[string]any, or map[any]any if a key is not a string.
+func parseDocuments(text []byte) (documents []any, isJSON bool, err error) {
+	documents, jsonErr := parseJSON(text)
+	if jsonErr == nil {
+		return documents, true, nil
+	}
+	startsAsJSON := len(documents) > 0
+	documents, err = parseYAML(text)
+	if err != nil && startsAsJSON {
+		err = jsonErr
+	}
+	return documents, false, err
+}
+
+// parseJSON returns the values in text. If one is invalid, it returns those before it and an error.
+func parseJSON(text []byte) (documents []any, err error) {
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.UseNumber()
+	for {
+		var document any
+		if err := decoder.Decode(&document); errors.Is(err, io.EOF) {
+			return documents, nil
+		} else if err != nil {
+			return documents, fmt.Errorf("JSON document %d: %w", len(documents)+1, err)
+		}
+		documents = append(documents, resolveJSONNumbers(document))
+	}
+}
+
+func resolveJSONNumbers(v any) any {
+	switch v := v.(type) {
+	case json.Number:
+		return resolveJSONNumber(v)
+	case []any:
+		for i := range v {
+			v[i] = resolveJSONNumbers(v[i])
+		}
+	case map[string]any:
+		for key := range v {
+			v[key] = resolveJSONNumbers(v[key])
+		}
+	}
+	return v
+}
+
+// parseYAML returns the documents in text, with the types that Salt's YAML loader gives them.
+func parseYAML(text []byte) (documents []any, err error) {
+	decoder := yaml.NewDecoder(bytes.NewReader(text))
+	var r yamlResolver
+	for {
+		var node yaml.Node
+		if err := decoder.Decode(&node); errors.Is(err, io.EOF) {
+			return documents, nil
+		} else if err != nil {
+			return nil, err
+		}
+		document, err := r.resolve(node.Content[0], 0)
+		if err != nil {
+			return nil, err
+		}
+		documents = append(documents, document)
+	}
+}
+
+// yamlResolver converts YAML nodes to values.
+type yamlResolver struct{ values int }
+
+func (r *yamlResolver) resolve(node *yaml.Node, depth int) (any, error) {
+	r.values++
+	if r.values > maxYAMLValues || depth > maxYAMLDepth {
+		return nil, fmt.Errorf("line %d: too many or too deeply nested values", node.Line)
+	}
+	switch node.Kind {
+	case yaml.AliasNode:
+		return r.resolve(node.Alias, depth+1)
+	case yaml.MappingNode:
+		return r.resolveMapping(node, depth)
+	case yaml.SequenceNode:
+		return r.resolveSequence(node, depth)
+	default:
+		return resolveScalar(node), nil
+	}
+}
+
+func (r *yamlResolver) resolveSequence(node *yaml.Node, depth int) (any, error) {
+	list := make([]any, 0, len(node.Content))
+	for _, child := range node.Content {
+		item, err := r.resolve(child, depth+1)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, item)
+	}
+	return list, nil
+}
+
+func (r *yamlResolver) resolveMapping(node *yaml.Node, depth int) (any, error) {
+	mapping := make(map[any]any)
+	var merges []any
+	for pair := range slices.Chunk(node.Content, 2) {
+		value, err := r.resolve(pair[1], depth+1)
+		if err != nil {
+			return nil, err
+		}
+		if pair[0].Kind != yaml.ScalarNode {
+			return nil, fmt.Errorf("line %d: a key must be a scalar", pair[0].Line)
+		}
+		if pair[0].Tag == "!!merge" {
+			merges = append(merges, asList(value)...)
+			continue
+		}
+		key := resolveScalar(pair[0])
+		if _, duplicate := mapping[key]; duplicate {
+			return nil, fmt.Errorf("line %d: duplicate key %q", pair[0].Line, pair[0].Value)
+		}
+		mapping[key] = value
+	}
+	for _, merge := range merges {
+		defaults, ok := anyKeyed(merge)
+		if !ok {
+			return nil, fmt.Errorf("line %d: << needs a mapping", node.Line)
+		}
+		maps.Copy(defaults, mapping)
+		mapping = defaults
+	}
+	return stringKeyedIfPossible(mapping), nil
+}
+
+// anyKeyed returns a copy of v if it is a mapping.
+func anyKeyed(v any) (map[any]any, bool) {
+	if m, ok := v.(map[any]any); ok {
+		return maps.Clone(m), true
+	}
+	m, ok := v.(map[string]any)
+	copied := make(map[any]any, len(m))
+	for key, value := range m {
+		copied[key] = value
+	}
+	return copied, ok
+}
+
+func stringKeyedIfPossible(mapping map[any]any) any {
+	for key := range mapping {
+		if _, ok := key.(string); !ok {
+			return mapping
+		}
+	}
+	m, _ := asMap(mapping)
+	return m
+}
+
+// asMap returns v if it is a mapping. Keys such as 1 or true are converted to text.
+func asMap(v any) (map[string]any, bool) {
+	mixed, ok := v.(map[any]any)
+	if !ok {
+		m, ok := v.(map[string]any)
+		return m, ok
+	}
+	m := make(map[string]any, len(mixed))
+	for key, value := range mixed {
+		m[fmt.Sprint(key)] = value
+	}
+	return m, true
+}
+
+// asList returns v if it is a list, or else a list that contains v.
+func asList(v any) []any {
+	if list, ok := v.([]any); ok {
+		return list
+	}
+	return []any{v}
+}
+
+func sortedKeys(m map[string]any) []string { return slices.Sorted(maps.Keys(m)) }
