@@ -20,8 +20,8 @@ func TestImportCrontab(t *testing.T) {
 	code, out, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "web-1="+crontabPath,
 		"web-2="+crontabPath)
 	if code != 0 || !strings.Contains(out, "targets:\n    - web-1\n    - web-2\n") ||
-		strings.Count(out, "/usr/bin/tidy") != 1 {
-		t.Errorf("exit %d, want 0 and one tidy job targeting web-1 and web-2:\n%s", code, out)
+		strings.Count(out, "/usr/bin/tidy") != 1 || !strings.Contains(out, "overlap: machine") {
+		t.Errorf("exit %d, want 0 and one tidy job that runs independently on web-1 and web-2:\n%s", code, out)
 	}
 	for _, want := range []string{
 		"left out: web-1:" + crontabPath + ":3: @reboot", "no longer mailed", "1 job from 2 crontabs; 2 lines left out",
@@ -123,7 +123,7 @@ echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1},'
 	for _, want := range []string{
 		"off: is disabled", "web-2: has no schedule",
 		"the schedules of 2 minions, which did not answer: web-3, web-4\n", "splay now spreads the starts of 1 job",
-		"1 job; 2 left out",
+		"1 job; 2 left out", "add new minions yourself", "schedule.list hides dry_run",
 	} {
 		if !strings.Contains(errs, want) {
 			t.Errorf("stderr does not contain %q:\n%s", want, errs)
@@ -145,6 +145,31 @@ echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1},'
 	code, _, errs = runSpctl(t.Context(), nil, "", nil, "import", "salt", pillar)
 	if code != 0 || !strings.Contains(errs, "1 job will run on all machines") {
 		t.Errorf("without targets: exit %d, want 0 and 1 job on all machines: %s", code, errs)
+	}
+}
+
+func TestImportSaltFileArguments(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const schedule = "schedule: {j: {function: site.deploy, hours: 1}}\n"
+	mustWriteFile(t, "master", schedule)
+	mustWriteFile(t, "other.conf", schedule)
+	mustWriteFile(t, "broken.json", `{"web-1": {}} {"web-2": `)
+	for _, tc := range []struct {
+		args string
+		ok   bool
+		want string
+	}{
+		{"salt-1=master", true, "command: salt-run site.deploy"},
+		{"master", false, "must not run on all machines"},
+		{"--master salt-1=other.conf", true, "command: salt-run site.deploy"},
+		{"S@10.0.0.0/8=other.conf", true, "targets: S@10.0.0.0/8\n  target_type: compound\n  function: site.deploy"},
+		{"other.conf broken.json", false, "read broken.json: JSON document 2"},
+	} {
+		args := append([]string{"import", "salt"}, strings.Fields(tc.args)...)
+		code, out, errs := runSpctl(t.Context(), nil, "", nil, args...)
+		if (code == 0) != tc.ok || (out != "") != tc.ok || !strings.Contains(out+errs, tc.want) {
+			t.Errorf("%s: exit %d, want success %v and %q:\n%s%s", tc.args, code, tc.ok, tc.want, out, errs)
+		}
 	}
 }
 

@@ -81,7 +81,7 @@ var allowedImports = map[string][]string{
 		"internal/buildinfo", "internal/dnscache", "integration/crash/seams"},
 	"cmd/spctl": {"docs", "internal/script", "internal/zones", "internal/backup", "api", "api/client", "config",
 		"internal/cronexpr", "internal/buildinfo", "internal/keys", "internal/plain", "internal/sleep",
-		"internal/suggest", "internal/units", "internal/fileutil", "internal/bounded"},
+		"internal/suggest", "internal/units", "internal/fileutil", "internal/bounded", "internal/saltstate"},
 	"cmd/sp_wrapper": {"wrapper", "internal/buildinfo", "integration/crash/wrapperseams"},
 }
 

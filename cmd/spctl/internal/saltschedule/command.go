@@ -10,17 +10,12 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
+	"github.com/syscollective/saltpeter/internal/saltstate"
 )
 
 // shellFunctions are the Salt functions that run a shell command. Where possible, the converted job runs that command
 // directly.
 var shellFunctions = []string{"cmd.run", "cmd.run_all", "cmd.shell", "cmd.run_stdout", "cmd.run_stderr", "cmd.retcode"}
-
-// stateFunctions are the functions for which the wrapper waits for other state runs, and reports drift.
-var stateFunctions = []string{"state.apply", "state.highstate", "state.sls"}
-
-// stateQueueLength replaces queue=True, with which salt-call can exit with 0 before the states have run.
-const stateQueueLength int64 = 100
 
 var (
 	functionName = regexp.MustCompile(`^[A-Za-z_]\w*\.[A-Za-z_]\w*$`)
@@ -60,12 +55,20 @@ func (e *scheduleEntry) buildCommand() (job crontab.Job, err error) {
 			return job, nil
 		}
 	}
-	call.replaceQueueArgument()
-	if slices.Contains(stateFunctions, call.function) && call.kwargs["test"] == true {
-		e.addDifference("with test=True, the job fails on machines where a state would change")
+	if (saltstate.Call{call.function}).AppliesStates() {
+		e.adaptStateRun(call)
 	}
 	job.Function, err = formatCall(call.function, call.args, call.kwargs)
 	return job, err
+}
+
+func (e *scheduleEntry) adaptStateRun(call saltCall) {
+	if call.kwargs["queue"] == true {
+		delete(call.kwargs, "queue") // the job always waits for other state runs
+	}
+	if call.kwargs["test"] == true {
+		e.addDifference("with test=True, the job fails on machines where a state would change")
+	}
 }
 
 func (e *scheduleEntry) buildRunnerCommand(call saltCall) (job crontab.Job, err error) {
@@ -161,16 +164,4 @@ func readEnvironment(v any) (env []crontab.Variable, ok bool) {
 		env = append(env, crontab.Variable{Name: name, Value: fmt.Sprint(variables[name])})
 	}
 	return env, ok
-}
-
-// replaceQueueArgument makes a state function with queue=True wait for other state runs itself.
-func (c *saltCall) replaceQueueArgument() {
-	switch {
-	case c.kwargs["queue"] != true:
-		return
-	case slices.Contains(stateFunctions, c.function):
-		delete(c.kwargs, "queue") // the wrapper passes a number
-	case strings.HasPrefix(c.function, "state."):
-		c.kwargs["queue"] = stateQueueLength
-	}
 }

@@ -39,13 +39,16 @@ var (
 
 // readCron converts Salt's "cron" key, which uses the syntax of Python's croniter: the optional seconds come last. It
 // accepts only the forms that have the same meaning in the croniter versions of Salt 3006, 3007 and 3008.
-func (p *startPlan) readCron(v any) error {
+func (e *scheduleEntry) readCron(p *startPlan) error {
+	v := e.fields["cron"]
 	text, _ := v.(string)
 	text = strings.ToLower(text)
 	if expanded, ok := cronMacros[text]; ok {
 		text = expanded
 	}
 	fields := strings.Fields(text)
+	// With six fields, Salt 3007 doesn't accept 7 for Sunday.
+	hasInvalidSunday := len(fields) == 6 && (strings.Contains(fields[4], "7") || strings.Contains(fields[4], "-sun"))
 	if len(fields) == 5 {
 		fields = append(fields, "0")
 	}
@@ -54,12 +57,27 @@ func (p *startPlan) readCron(v any) error {
 	}
 	t, daysOK := parseCronDays(fields[2], fields[3], fields[4])
 	t.times = parseCronTimes(fields[1], fields[0], fields[5])
-	if !daysOK || len(t.times) == 0 {
+	if !daysOK || hasInvalidSunday || len(t.times) == 0 {
 		return fmt.Errorf("cron: %q is invalid, or its meaning depends on Salt's version", v)
+	}
+	if skipsStartOfMarch(domField.expand(fields[2]), monthField.expand(fields[3])) {
+		e.addDifference("a bug in Salt 3007's croniter can skip March 1 or 2; the job doesn't")
 	}
 	p.timings = []timing{t}
 	p.wildcards = fields[0][0] == '*' || fields[1][0] == '*' || fields[5][0] == '*'
 	return nil
+}
+
+// skipsStartOfMarch reports whether croniter 2 can miss one of the days. It counts towards a day such as February 31,
+// which is March 3, and continues from there.
+func skipsStartOfMarch(days, months []int) bool {
+	for _, februaryLength := range []int{28, 29} {
+		next, endsFebruary := slices.BinarySearch(days, februaryLength)
+		if !endsFebruary && next < len(days) && days[0] < days[next]-februaryLength {
+			return slices.Contains(months, 2) && slices.Contains(months, 3)
+		}
+	}
+	return false
 }
 
 // parseCronTimes returns the matching times of day, or none if a field is invalid.

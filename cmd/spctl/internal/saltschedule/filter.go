@@ -119,8 +119,11 @@ func parseLimit(key string, v any) (f startFilter, err error) {
 // applyFilter removes the excluded starts from the plan, and keeps the splay from delaying a start into their time.
 func (e *scheduleEntry) applyFilter(p *startPlan) error {
 	excluded, fittingSplay := p.removeExcludedTimes()
+	if len(p.timings) == 0 && p.kind == kindCron && isTruthy(e.fields["splay"]) {
+		return fmt.Errorf("%s excludes all its times; with splay, Salt only made up for them later", p.filter.key)
+	}
 	if len(p.timings) == 0 && excluded {
-		return fmt.Errorf("%s excludes all its times, so it can't become a job", p.filter.key)
+		return fmt.Errorf("%s excludes all its times", p.filter.key)
 	}
 	splayReachesRange := p.filter.daily && fittingSplay <= p.splay
 	waitsForAfter := !p.filter.after.IsZero() && len(p.repeatingTimes()) > 0

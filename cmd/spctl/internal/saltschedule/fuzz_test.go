@@ -18,6 +18,8 @@ func FuzzConvert(f *testing.F) {
 		"function: test.ping, once: 2027-04-22T20:21:00",
 		"function: test.ping, hours: 4, range: {start: 8:00am, end: 5:00pm, invert: true}",
 		"function: test.ping, days: 3, skip_during_range: {start: 1am, end: 2am}",
+		"function: test.ping, cron: '*/20 1-5 L jan-mar 5 7', splay: {start: 60, end: 90}, until: 2027-02-01",
+		"function: test.arg, args: [-1, {1: [~]}], once: '3 Jan 27', once_fmt: '%d %b %y', after: 1/2/2027 5pm",
 		"function: test.ping, days: 1001",
 		"function: test.ping, days: 1e6, hours: 1",
 		"function: test.ping, seconds: .nan",
@@ -29,9 +31,10 @@ func FuzzConvert(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text []byte, master bool) {
 		today := time.Date(2026, 12, 23, 0, 0, 0, 0, time.UTC)
-		jobs, _ := Convert([]Source{{Name: "p.sls", Text: text, Master: master}}, Options{Today: today})
+		source := Source{Name: "p.sls", Targets: "web-1", Zone: "Europe/Zurich", Text: text, Master: master}
+		jobs, _, _ := Convert([]Source{source}, Options{Today: today})
 		for _, j := range jobs {
-			options := cronexpr.Options{Or: j.DayMatch == "or", Every: j.Every}
+			options := cronexpr.Options{Or: j.DayMatch == "or", Every: j.Every, Except: j.Except}
 			if _, _, err := cronexpr.Parse(j.Schedule, options); err != nil {
 				t.Errorf("job %s has an invalid schedule: %v", j.Name, err)
 			}

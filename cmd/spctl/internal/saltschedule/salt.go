@@ -9,6 +9,7 @@ package saltschedule
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
@@ -97,6 +98,7 @@ func mergeEntries(entries []*scheduleEntry) (merged []*scheduleEntry) {
 		key := fmt.Sprintf("%q %q %v %s", e.name, e.src.Zone, e.master, formatValue(e.fields))
 		if existing := index[key]; existing != nil {
 			existing.targets.add(e.targets)
+			existing.differences = sortedUnique(slices.Concat(existing.differences, e.differences))
 			continue
 		}
 		index[key] = e

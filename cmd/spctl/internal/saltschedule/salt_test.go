@@ -14,17 +14,27 @@ import (
 // valid configuration.
 func convertPillar(t *testing.T, text string) (jobs, notes string) {
 	t.Helper()
-	jobList, noteList := Convert([]Source{{Name: "p.sls", Targets: "web-*", Text: []byte(text)}},
-		Options{Today: time.Date(2026, 12, 23, 0, 0, 0, 0, time.UTC)})
+	return convertSources(t, Source{Name: "p.sls", Targets: "web-*", Text: []byte(text)})
+}
+
+// convertSources is like convertPillar. The notes omit those about the whole import.
+func convertSources(t *testing.T, sources ...Source) (jobs, notes string) {
+	t.Helper()
+	jobList, noteList, err := Convert(sources, Options{Today: time.Date(2026, 12, 23, 0, 0, 0, 0, time.UTC)})
+	if err != nil {
+		t.Fatal(err)
+	}
 	yaml, err := crontab.EncodeYAML(jobList)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range noteList {
-		notes += n.String() + "\n"
+		if n.Source != "" {
+			notes += n.String() + "\n"
+		}
 	}
 	if r := config.Parse([]config.File{{Name: "a.yaml", Data: yaml}}); len(jobList) > 0 && !r.OK() {
-		t.Errorf("%s\nconverts to an invalid configuration: %s\n%s", text, r, yaml)
+		t.Errorf("%s\nconverts to an invalid configuration: %s\n%s", sources[0].Text, r, yaml)
 	}
 	return string(yaml), notes
 }
@@ -40,7 +50,7 @@ func TestConvertSchedules(t *testing.T) {
 		"days: 1":                    "'0 0 * * *'",
 		"days: 3":                    "every: 3 days from 2026-12-23",
 		"minutes: 50":                "'0 * * * *'",
-		"hours: 36":                  "'0 */12 * * *'",
+		"hours: 36":                  "every: 2 days from",
 		"cron: '*/15 * * * *'":       "'*/15 * * * *'",
 		"cron: '0 3 1 * 5'":          "day_match: or",
 		"cron: '0 3 * * 1 30'":       "'30 0 3 * * 1'",
@@ -64,12 +74,12 @@ func TestConvertSchedules(t *testing.T) {
 
 func TestConvertCommands(t *testing.T) {
 	for _, tc := range []struct{ job, want string }{
-		{"function: state.apply", "command: salt-call --retcode-passthrough state.apply\n"},
+		{"function: state.apply", "function: state.apply\n  overlap: machine\n"},
 		{
 			"function: state.sls, args: [httpd, 'yes', '12', 3], kwargs: {test: True, saltenv: dev}",
 			`state.sls httpd '"yes"' '"12"' 3 saltenv=dev test=true`,
 		},
-		{"function: state.apply, kwargs: {pillar: {a: [1, b]}}", `'pillar={"a":[1,"b"]}'`},
+		{"function: state.apply, kwargs: {pillar: {a: [1, b]}}", `pillar={"a": [1, "b"]}`},
 		{"function: cmd.run, args: ['df -h | mail root']", "command: df -h | mail root\n"},
 		{
 			"function: cmd.run, args: [x], kwargs: {runas: www, cwd: /srv, env: {A: 1}}",
@@ -77,9 +87,18 @@ func TestConvertCommands(t *testing.T) {
 		},
 		{
 			"function: cmd.run, args: [x], kwargs: {stdin: y}",
-			"salt-call --retcode-passthrough cmd.run x 'stdin=\"y\"'",
+			"function: cmd.run cmd=x stdin=y\n",
 		},
-		{"function: test.arg, args: [\"it's\", a=b]", `test.arg '"it'\''s"' '"a=b"'`},
+		{`function: test.arg, args: ["it's", $HOME]`, `test.arg '"it'\''s"' '"$HOME"'`},
+		{"function: state.apply, kwargs: {test: no, queue: True}", "function: state.apply test=false\n"},
+		{"function: state.apply, kwargs: {queue: 5}", "function: state.apply queue=5\n"},
+		{"fun: file.set_mode, args: [/etc/a, 0640, 1.0, 17:00]", "function: file.set_mode /etc/a 640 1.0 1020\n"},
+		{"function: a.b, args: [2026-01-01, -1]", `function: a.b -- '"2026-01-01"' -1`},
+		{"function: a.b, kwargs: {c: '#ops', d: 'a #b'}", `function: a.b 'c=#ops' 'd="a \x23b"'`},
+		{`function: a.b, args: ["a\nb", None, ~]`, `function: a.b '"a\nb"' '"None"' null`},
+		{"function: cmd.run, args: [LANG=C sort]", "command: LANG=C sort\n"},
+		{"function: cmd.run, args: [LANG=C sort], kwargs: {timeout: 9}", `cmd.run 'cmd="LANG=C sort"' timeout=9`},
+		{"function: cmd.run, args: [x], kwargs: {env: {A: yes}}", `env={"A": true}`},
 	} {
 		jobs, notes := convertPillar(t, "schedule: {j: {minutes: 1, "+tc.job+"}}")
 		if !strings.Contains(jobs, tc.want) {
@@ -98,10 +117,8 @@ func TestConvertNotes(t *testing.T) {
 		{"schedule: {j: {function: a.b, when: tomorrow}}", "neither a time of day"},
 		{"schedule: {j: {function: a.b, cron: '61 * * * *'}}", "61"},
 		{"schedule: {j: {function: a.b, minutes: 1, run_on_start: True, maxrunning: 3, magic: 1}}", "systemd unit"},
-		{"schedule: {j: {function: a.b, minutes: 1, range: {start: 8:00am, end: 7:00am}}}", "not a daily time range"},
-		{"schedule: {j: {function: a.b, when: 5:00pm, range: {start: 8:00am, end: 9:00am}}}", "range has no effect"},
+		{"schedule: {j: {function: a.b, minutes: 1, range: {start: 8:00am, end: 7:00am}}}", "doesn't end after its start"},
 		{"{% if grains.os %}\nschedule: {}", "is a template"},
-		{"a: [", "p.sls"},
 		{"web-1: Minion did not return", "web-1: has no schedule"},
 	} {
 		_, notes := convertPillar(t, tc.text)
@@ -142,9 +159,9 @@ func TestConvertRealScheduleList(t *testing.T) {
 		"disk": "schedule: '*/2 * * * *'\n  targets: web-1\n  command: df -h / | tail -1\n  user: nobody\n" +
 			"  env:\n    LC_ALL: C\n",
 		"highstate": "schedule: '*/30 * * * *'\n  splay: 1m\n  targets: web-1\n" +
-			"  command: salt-call --retcode-passthrough state.apply\n",
+			"  function: state.apply\n",
 		"nightly": "schedule: '15 2 * * 1-5'\n  targets: web-1\n" +
-			"  command: salt-call --retcode-passthrough test.arg 1 '\"2\"' three 'a=[1,\"x\"]' test=true\n",
+			"  function: test.arg 1 '\"2\"' three 'a=[1, \"x\"]' test=true\n",
 		"quiet":  "schedule: '*/10 0-7,17-23 * * *'\n",
 		"spread": "schedule: '0 * * * *'\n  splay: 1m30s\n",
 		"sync":   "schedule: '0 8,12,16 * * *'\n",
@@ -155,22 +172,10 @@ func TestConvertRealScheduleList(t *testing.T) {
 		}
 	}
 	const want = "p.sls: disk: ran every 1m30s; the closest regular schedule runs every 2m\n" +
-		"p.sls: dormant: is disabled\n"
+		"p.sls: dormant: is disabled\n" +
+		"p.sls: highstate: Salt added the splay to each interval, so it ran every 30m to 31m; the job runs every 30m\n" +
+		"p.sls: spread: Salt added the splay to each interval, so it ran every 1h10s to 1h1m30s; the job runs every 1h\n"
 	if strings.Count(jobs, "schedule:") != 7 || notes != want {
 		t.Errorf("want 7 jobs and the expected notes; got\n%s\n%s", jobs, notes)
-	}
-}
-
-func TestConvertMasterUsesSaltRun(t *testing.T) {
-	jobs, _ := Convert([]Source{
-		{
-			Name:    "master",
-			Targets: "salt-1",
-			Master:  true,
-			Text:    []byte("schedule: {o: {function: state.orchestrate, args: [orch.x], hours: 1}}"),
-		},
-	}, Options{})
-	if len(jobs) != 1 || jobs[0].Command != "salt-run state.orchestrate orch.x" || jobs[0].Splay != "" {
-		t.Errorf("jobs = %+v, want one salt-run job without splay", jobs)
 	}
 }

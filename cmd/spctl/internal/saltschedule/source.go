@@ -85,14 +85,8 @@ func (r *sourceReader) readDocument(document map[string]any) {
 		r.readSchedule(parseTargets(r.src.Targets), schedule)
 		return
 	}
-	responses := make(map[string]map[string]any)
-	for minion, response := range document {
-		if schedule, ok := parseScheduleListResponse(response); ok {
-			responses[minion] = schedule
-		}
-	}
 	for _, minion := range sortedKeys(document) {
-		schedule, ok := responses[minion]
+		schedule, ok := parseScheduleListResponse(document[minion])
 		switch {
 		case !ok:
 			r.noteSkipped("%s: has no schedule: %.80v", minion, document[minion])
@@ -151,9 +145,14 @@ func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) 
 		r.noteSkipped("%s: the whole schedule is disabled", strings.Join(expression, ", "))
 		return
 	}
+	var entries []*scheduleEntry
+	var faulty []string
 	for _, name := range sortedKeys(schedule) {
 		if name == "enabled" || slices.Contains(inheritedKeys, name) || strings.HasPrefix(name, "__") {
 			continue
+		}
+		if abortsScheduler(schedule[name]) {
+			faulty = append(faulty, name)
 		}
 		own, ok := asMap(schedule[name])
 		if !ok {
@@ -163,9 +162,10 @@ func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) 
 		fields := inheritedFields(schedule)
 		maps.Copy(fields, own)
 		delete(fields, "saved") // differs between minions that have the same entry
-		r.entries = append(r.entries,
+		entries = append(entries,
 			&scheduleEntry{src: r.src, name: name, targets: targets, master: r.master, fields: fields})
 	}
+	r.entries = append(r.entries, r.dropUnreachedEntries(entries, faulty)...)
 }
 
 func inheritedFields(schedule map[string]any) map[string]any {

@@ -95,7 +95,7 @@ func (e *scheduleEntry) readTimings(p *startPlan) (err error) {
 	case kindInterval:
 		return e.readInterval(p)
 	case kindCron:
-		return p.readCron(e.fields["cron"])
+		return e.readCron(p)
 	case kindWhen:
 		p.timings, err = parseWhen(e.fields["when"])
 	default:

@@ -1,0 +1,103 @@
+package saltschedule
+
+import (
+	"strings"
+	"testing"
+)
+
+const hourly = "{function: a.b, hours: 1}"
+
+func TestSourceForms(t *testing.T) {
+	const braces = `{"j": {"function": "cmd.run", "args": ["echo {{.Names}}"], "hours": 1}}`
+	const listed = `"schedule:\n  j: {function: cmd.run, args: ['echo {{.Names}}'], hours: 1, saved: `
+	for _, tc := range []struct{ name, text, job, note string }{
+		{"braces in a response", `{"a": ` + braces + `}`, "echo {{.Names}}", ""},
+		{"braces in a response as YAML", `a: ` + listed + `true}"`, "echo {{.Names}}", ""},
+		{"braces in a pillar", "schedule: " + braces, "", "is a template"},
+		{"braces in a nested pillar", "app:\n  schedule: " + braces, "", "is a template"},
+		{"one document per minion", `{"b": ` + listed + "true}\"}\n" + `{"a": ` + listed + `false}"}`, "- a\n    - b", ""},
+		{"salt-call's output", `{"local": ` + braces + `}`, "targets: web-*", ""},
+		{"merge key", "d: &d {hours: 1}\nschedule: {j: {<<: *d, function: a.b}}", "'0 * * * *'", ""},
+		{"whole schedule off", "schedule: {enabled: off, j: " + hourly + "}", "", "whole schedule is disabled"},
+		{"whole schedule's splay", "schedule: {splay: 900, j: {function: a.b, when: 1am}}", "splay: 15m", ""},
+		{
+			"whole schedule's range", "schedule: {skip_during_range: {start: 9am, end: 5pm}, j: " + hourly + "}",
+			"'0 0-8,17-23 * * *'", "",
+		},
+		{"after a faulty entry", "schedule: {z: {function: a.b, when: 17:00}, j: " + hourly + "}", "", "never reaches"},
+		{"before a faulty entry", "schedule: {j: " + hourly + ", a: 5}", "j:", "a: is not a mapping"},
+		{"beside a faulty entry", "web-1: {a: 5, j: " + hourly + "}", "j:", "check that this one ran"},
+		{
+			"state", "schedule:\n  schedule.present: [function: a.b, hours: 1, job_args: [c], job_kwargs: {d: 1}]",
+			"function: a.b c d=1\n", "",
+		},
+		{"state in long form", "id: {schedule: [present, name: j, function: a.b, days: 1]}", "\nj:", ""},
+		{"state with args", "j: {schedule.present: [function: a.b, days: 1, args: [c]]}", "a.b\n", "ignores args"},
+		{"conditional state", "j: {schedule.present: [function: a.b, days: 1, onlyif: c]}", "", "depends on onlyif"},
+		{"refused state", "j: {schedule.present: [function: a.b, days: 1, when: 1am]}", "", "refuses"},
+		{
+			"disabled state", "j: {schedule.present: [function: a.b, days: 1]}\nk: {schedule.disabled: [name: j]}",
+			"", "has a schedule.disabled state",
+		},
+		{"other states", "nginx: {pkg.installed: []}", "", "nginx: has no schedule"},
+	} {
+		jobs, notes := convertPillar(t, tc.text)
+		if !containsOrBothEmpty(jobs, tc.job) || !containsOrBothEmpty(notes, tc.note) {
+			t.Errorf("%s: got\n%s%swant the job %q and the note %q", tc.name, jobs, notes, tc.job, tc.note)
+		}
+	}
+}
+
+func containsOrBothEmpty(text, part string) bool {
+	return strings.Contains(text, part) && (text == "") == (part == "")
+}
+
+func TestUnreadableTextIsAnError(t *testing.T) {
+	for _, text := range []string{"a: [", `{"a": {}} ERROR`, "some words", "a: 1\na: 2", "a: &a [*a]"} {
+		if _, _, err := Convert([]Source{{Name: "p.sls", Text: []byte(text)}}, Options{}); err == nil {
+			t.Errorf("%q: got no error, want one", text)
+		}
+	}
+}
+
+func TestTargets(t *testing.T) {
+	for _, tc := range []struct {
+		targets []string
+		want    string
+	}{
+		{[]string{"web-*", "db-*"}, "db-* or web-*\n  target_type: compound"},
+		{[]string{"web-1,db-1"}, "- db-1\n    - web-1\n  target_type: list"},
+		{[]string{"G@os:Debian"}, "G@os:Debian\n  target_type: compound"},
+		{[]string{"web-* and not web-1", "db-1"}, "db-1 or ( web-* and not web-1 )\n  target_type: compound"},
+		{[]string{"web-*", ""}, "targets: '*'\n  function"},
+	} {
+		var sources []Source
+		for _, targets := range tc.targets {
+			sources = append(sources, Source{Targets: targets, Text: []byte("schedule: {j: " + hourly + "}")})
+		}
+		if jobs, _ := convertSources(t, sources...); !strings.Contains(jobs, tc.want) {
+			t.Errorf("%q converts to\n%swant %s", tc.targets, jobs, tc.want)
+		}
+	}
+}
+
+func TestRunners(t *testing.T) {
+	const schedule = "schedule: {o: {function: state.orchestrate, args: [orch.x], hours: 1}}"
+	const job = "'0 * * * *'\n  targets: salt-1\n  command: salt-run state.orchestrate orch.x\n"
+	for _, tc := range []struct {
+		src       Source
+		job, note string
+	}{
+		{Source{Targets: "salt-1", Master: true, Text: []byte(schedule)}, job, "exits with 0"},
+		{Source{Targets: "salt-1", Text: []byte("worker_threads: 9\n" + schedule)}, job, "exits with 0"},
+		{Source{Master: true, Text: []byte(schedule)}, "", "must not run on all machines"},
+		{Source{Text: []byte(schedule)}, "", "looks like a runner"},
+		{Source{Targets: "a", Text: []byte(schedule)}, "function: state.orchestrate", "looks like a runner"},
+	} {
+		tc.src.Name = "file"
+		jobs, notes := convertSources(t, tc.src)
+		if !containsOrBothEmpty(jobs, tc.job) || !strings.Contains(notes, tc.note) {
+			t.Errorf("%+v converts to\n%s%swant the job %q and the note %q", tc.src, jobs, notes, tc.job, tc.note)
+		}
+	}
+}
