@@ -42,13 +42,13 @@ func formatCall(function string, args []any, kwargs map[string]any) (string, err
 func checkArguments(args []any, kwargs map[string]any) error {
 	for _, arg := range args {
 		if m, _ := asMap(arg); isKeywordArgument(arg) || m["__kwarg__"] != nil {
-			return fmt.Errorf("Salt's command line would read the argument %.80s as a keyword: move it to kwargs",
-				formatValue(arg))
+			return fmt.Errorf("the argument %.80s would be read as a keyword on Salt's command line: "+
+				"move it to kwargs", formatValue(arg))
 		}
 	}
 	for _, name := range sortedKeys(kwargs) {
 		if !keywordName.MatchString(name) {
-			return fmt.Errorf("Salt's command line can't pass a keyword named %q", name)
+			return fmt.Errorf("the keyword %q can't be passed on Salt's command line", name)
 		}
 	}
 	if value, found := findUnsupportedValue([]any{args, kwargs}); found {

@@ -37,7 +37,8 @@ func (p *startPlan) startsDuringClockChange(t timing) bool {
 		start, length := changedWallClockRange(change)
 		// Count from the earliest start whose splay reaches the range.
 		first := secondOfDay(start) - p.splay
-		if length > 0 && slices.ContainsFunc(t.times, func(at int) bool { return (at-first+day)%day < p.splay+length }) {
+		isAffected := func(at int) bool { return (at-first+day)%day < p.splay+length }
+		if length > 0 && slices.ContainsFunc(t.times, isAffected) {
 			return true
 		}
 		from = change

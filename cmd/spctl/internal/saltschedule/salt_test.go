@@ -117,7 +117,7 @@ func TestConvertNotes(t *testing.T) {
 		{"schedule: {j: {function: a.b, when: tomorrow}}", "neither a time of day"},
 		{"schedule: {j: {function: a.b, cron: '61 * * * *'}}", "61"},
 		{"schedule: {j: {function: a.b, minutes: 1, run_on_start: True, maxrunning: 3, magic: 1}}", "systemd unit"},
-		{"schedule: {j: {function: a.b, minutes: 1, range: {start: 8:00am, end: 7:00am}}}", "doesn't end after its start"},
+		{"schedule: {j: {function: a.b, minutes: 1, range: {start: 8:00am, end: 7:00am}}}", "doesn't end after"},
 		{"{% if grains.os %}\nschedule: {}", "is a template"},
 		{"web-1: Minion did not return", "web-1: has no schedule"},
 	} {
@@ -173,8 +173,10 @@ func TestConvertRealScheduleList(t *testing.T) {
 	}
 	const want = "p.sls: disk: ran every 1m30s; the closest regular schedule runs every 2m\n" +
 		"p.sls: dormant: is disabled\n" +
-		"p.sls: highstate: Salt added the splay to each interval, so it ran every 30m to 31m; the job runs every 30m\n" +
-		"p.sls: spread: Salt added the splay to each interval, so it ran every 1h10s to 1h1m30s; the job runs every 1h\n"
+		"p.sls: highstate: Salt added the splay to each interval, so it ran every 30m to 31m; " +
+		"the job runs every 30m\n" +
+		"p.sls: spread: Salt added the splay to each interval, so it ran every 1h10s to 1h1m30s; " +
+		"the job runs every 1h\n"
 	if strings.Count(jobs, "schedule:") != 7 || notes != want {
 		t.Errorf("want 7 jobs and the expected notes; got\n%s\n%s", jobs, notes)
 	}

@@ -15,7 +15,7 @@ func TestSourceForms(t *testing.T) {
 		{"braces in a response as YAML", `a: ` + listed + `true}"`, "echo {{.Names}}", ""},
 		{"braces in a pillar", "schedule: " + braces, "", "is a template"},
 		{"braces in a nested pillar", "app:\n  schedule: " + braces, "", "is a template"},
-		{"one document per minion", `{"b": ` + listed + "true}\"}\n" + `{"a": ` + listed + `false}"}`, "- a\n    - b", ""},
+		{"several documents", `{"b": ` + listed + "true}\"}\n" + `{"a": ` + listed + `false}"}`, "- a\n    - b", ""},
 		{"salt-call's output", `{"local": ` + braces + `}`, "targets: web-*", ""},
 		{"merge key", "d: &d {hours: 1}\nschedule: {j: {<<: *d, function: a.b}}", "'0 * * * *'", ""},
 		{"whole schedule off", "schedule: {enabled: off, j: " + hourly + "}", "", "whole schedule is disabled"},
