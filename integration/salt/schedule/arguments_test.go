@@ -23,9 +23,11 @@ var values = []string{
 	`-1`, `-1.5`, `'-1'`, `'-'`, `'--'`, `'--local'`, `'-l debug'`, `'--out=yaml'`, `'---'`, `'...'`, `'- a'`,
 	`"it's"`, `'say "hi"'`, `'"quoted"'`, `"'quoted'"`, `'back\slash'`, `'$HOME'`, "'`id` $(id)'", `'a; b | c > d &'`,
 	`'~'`, `'~root'`, `'!'`, `'|'`, `'>'`, `'%s'`, `'@x'`, `'&a'`, `'[1, 2]'`, `'{a: 1}'`, `'a: b'`, `'? x'`,
-	`"two\nlines"`, `"line\n"`, `"a=b\nc"`, `"tab\there"`, `"cr\r\n"`, `"\e[0m\x7f"`, `"\u0085\u2028\u00a0"`, `Zürich 😀`,
-	`yes`, `no`, `On`, `OFF`, `True`, `false`, `y`, `n`, `yEs`, `'yes'`, `'no'`, `'True'`, `'off'`, `null`, `~`, `'null'`,
-	`None`, `'None'`, `none`, `0`, `00`, `0640`, `0689`, `-010`, `+7`, `0x1F`, `0b101`, `0o17`, `1_000`, `'1_000'`, `'12'`,
+	`"two\nlines"`, `"line\n"`, `"a=b\nc"`, `"tab\there"`, `"cr\r\n"`, `"\e[0m\x7f"`, `"\u0085\u2028\u00a0"`,
+	`Zürich 😀`,
+	`yes`, `no`, `On`, `OFF`, `True`, `false`, `y`, `n`, `yEs`, `'yes'`, `'no'`, `'True'`, `'off'`,
+	`null`, `~`, `'null'`, `None`, `'None'`, `none`, `0`, `00`, `0640`, `0689`, `-010`, `+7`, `0x1F`, `0b101`,
+	`0o17`, `1_000`, `'1_000'`, `'12'`,
 	`'0640'`, `17:00`, `03:00`, `'17:00'`, `9007199254740993`, `'20261226120000123456'`, `1.0`, `1.10`, `.5`, `1e3`,
 	`1.0e+20`, `1.5e-7`, `'1.0'`, `'.inf'`, `'.5'`, `2026-01-01`, `2026-01-01T10:00:00Z`, `!!str 5`,
 	`[]`, `{}`, `[1, '2', [no, 'no'], ~]`, `{a: {b: ['#c', "d\ne", 1.0]}, 'k=v': 'x=y'}`, `{80: http, 'on': off}`,
@@ -40,7 +42,7 @@ var unsupportedArguments = map[string]string{
 	`args: [20261226120000123456]`:    "can't be carried over",
 	`args: [!!binary aGk=]`:           "can't be carried over",
 	`args: [{__kwarg__: true, a: 1}]`: "as a keyword",
-	`kwargs: {'a b': 1}`:              "can't pass a keyword",
+	`kwargs: {'a b': 1}`:              "can't be passed",
 	`args: httpd`:                     "each character",
 }
 

@@ -97,7 +97,7 @@ func newComparison(t *testing.T, salt *simulator, e entry, result *imported) *co
 	}
 	c.request = request{
 		Operation: "starts", Pillar: e.pillar, Name: e.name, Zone: offsetsAfter(from),
-		Startup: c.from - longestSplay - 7, End: c.from + simulatedTime, MaxStarts: 5 * maxStarts,
+		Startup: c.from - longestSplay - 7, End: c.from + simulatedTime, MaxStarts: day,
 	}
 	return c
 }
