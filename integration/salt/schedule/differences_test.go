@@ -13,14 +13,14 @@ import (
 
 // A note excuses only the starts that it describes, and the numbers in it must be right.
 var (
-	intervalNote      = regexp.MustCompile(`^Salt timed intervals from each minion's startup, and 3008 also ran them`)
+	intervalNote      = regexp.MustCompile(`^Salt timed intervals from each minion's startup.* clock change$`)
 	roundedNote       = regexp.MustCompile(`^ran every (\w+); the closest regular schedule runs every (\w+)$`)
 	intervalSplayNote = regexp.MustCompile(`^Salt added the splay .* every (\w+) to (\w+); the job runs every (\w+)$`)
 	shortSplayNote    = regexp.MustCompile(`^splay is shortened to (\w+),`)
 	longSplayNote     = regexp.MustCompile(`^Salt skipped the times that passed while it waited for the splay`)
 	madeUpNote        = regexp.MustCompile(`^with splay, Salt made up for an excluded start`)
 	partialDayNote    = regexp.MustCompile(`^(?:after|until) falls between its starts on ([\d-]+),`)
-	clockChangeNote   = regexp.MustCompile(`^in the hour of a clock change|also after a clock change$`)
+	clockChangeNote   = regexp.MustCompile(`^in the hour of a clock change`)
 	stoppedNote       = regexp.MustCompile(`^in the hour of a clock change, .* and sometimes all later times`)
 	startupNote       = regexp.MustCompile(`^it also ran when the minion started`)
 	marchNote         = regexp.MustCompile(`^a bug in Salt 3007's croniter can skip March 1 or 2`)
@@ -96,7 +96,7 @@ func (c *comparison) alignInterval() {
 		c.request.Remove = []string{"splay", "seconds", "minutes", "hours", "days"}
 		c.request.Set = map[string]any{"seconds": interval}
 	}
-	if c.request.Zone.Change != 0 && c.findNote(clockChangeNote) != nil {
+	if c.request.Zone.Change != 0 { // intervalNote names the difference after it
 		c.request.End = c.request.Zone.Change - hour
 	} else {
 		c.request.End = max(c.request.End, c.from+3*interval)
