@@ -52,12 +52,19 @@ func (w *world) checkAll() {
 // returns nil if a node fails to respond.
 func (w *world) finalView() *fsm.View {
 	for _, n := range w.nodes {
-		err := w.operator.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
-			_, err := c.Maintenance(ctx)
-			return err
-		})
-		if err != nil {
-			w.history.failf("liveness", "%s answers %v at the end", n.name, err)
+		read := func() error {
+			return w.operator.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
+				_, err := c.Maintenance(ctx)
+				return err
+			})
+		}
+		// A write that failed in the background halts the node only when it next stores output, which can be long
+		// after the fault. Such a node may be restarting now.
+		if n.diskFailing.Load() && !w.waitFor(30*time.Second, "node "+n.name, func() bool { return read() == nil }) {
+			return nil
+		}
+		if err := read(); err != nil {
+			w.history.failf("liveness", "final read from node %s: %v", n.name, err)
 			return nil
 		}
 	}
