@@ -213,13 +213,18 @@ func TestStateJobWithMasterDown(t *testing.T) {
 	gate := filepath.Join(env.dir, "gate")
 	env.must(os.WriteFile(gate, nil, 0o644))
 	env.writeJobs("states", map[string]map[string]any{"nginx": {
-		"function": `state.apply "$(while test -e ` + gate + `; do sleep 0.1; done; echo nginx)"`, "targets": "web-1",
+		"function": `state.apply "$(while test -e ` + gate + `; do sleep 0.1; done; echo nginx)"`,
+		"targets":  "web-1", "timeout": 60,
 	}})
 	run := env.startRun("nginx")
 	env.waitForState(run, "web-1", "started")
 	env.must(env.salt.Kill("m1"))
 	env.must(os.Remove(gate))
-	env.assertResult(run, "web-1", 1, `(salt-call: .*\n)*error: no usable result from salt-call.*[Mm]aster.*\n`)
+	if strings.HasPrefix(os.Getenv("SALT_VERSION"), "3008") { // its salt-call never gives up
+		env.assertResult(run, "web-1", 124, "")
+	} else {
+		env.assertResult(run, "web-1", 1, `(salt-call: .*\n)*error: no usable result from salt-call.*[Mm]aster.*\n`)
+	}
 	env.must(env.cluster.StopAll())
 }
 
