@@ -72,9 +72,10 @@ func (c *cli) statesCommand() *cobra.Command {
 
 func (c *cli) showSaltStates(all *api.SaltStates) {
 	t := &table{
-		header:      []string{"RESULT", "FUNCTION", "ID", "RUNS", "LAST", "MACHINES", "CAUSE", "JOBS", "LAST RUN"},
-		wideColumns: 2,
-		nameColumn:  2,
+		header:         []string{"RESULT", "FUNCTION", "ID", "RUNS", "LAST", "MACHINES", "CAUSE", "JOBS", "LAST RUN"},
+		wideColumns:    2,
+		nameColumn:     2,
+		wrapLastColumn: true,
 	}
 	for i := range all.Items {
 		s := &all.Items[i]
@@ -100,7 +101,7 @@ func (c *cli) showSaltStatesOfRun(ctx context.Context, cl *client.Client, run st
 	if err != nil {
 		c.stderr("the list of Salt states is incomplete: %v\n", err)
 	}
-	t := &table{header: []string{"RESULT", "FUNCTION", "ID", "MACHINES", "CAUSE"}}
+	t := &table{header: []string{"RESULT", "FUNCTION", "ID", "MACHINES", "CAUSE"}, wrapLastColumn: true}
 	for i := range resp.Value.Items {
 		s := &resp.Value.Items[i]
 		t.addRow(saltStateResultCell(s), s.Function, s.ID, c.saltStateMachines(s), s.Cause)

@@ -93,6 +93,8 @@ type table struct {
 	wideColumns int
 	// nameColumn is the index of the column that -o name prints.
 	nameColumn int
+	// wrapLastColumn prints the last column in full below each row if the table is too wide for the terminal.
+	wrapLastColumn bool
 }
 
 // addRow appends a row. Each argument is a cell, or any other value, which is formatted with fmt.Sprint. Empty cells
@@ -120,10 +122,7 @@ func (c *cli) printTable(t *table) {
 		return
 	}
 	if t.wideColumns > 0 && c.format != formatWide {
-		t.header = t.header[:len(t.header)-t.wideColumns]
-		for i := range t.rows {
-			t.rows[i] = t.rows[i][:len(t.header)]
-		}
+		t.keepColumns(len(t.header) - t.wideColumns)
 	}
 	gap := 2
 	if t.tight {
@@ -136,6 +135,11 @@ func (c *cli) printTable(t *table) {
 		return widths
 	}
 	natural := t.columnWidths()
+	linesBelow := make([]string, len(t.rows))
+	if t.wrapLastColumn && !slices.Equal(natural, fitToTerminal(slices.Clone(natural))) {
+		linesBelow = t.cutLastColumn(c.termWidth)
+		natural = t.columnWidths()
+	}
 	common := fitToTerminal(slices.Clone(natural))
 	var b strings.Builder
 	writeRow := func(row []cell) {
@@ -160,10 +164,35 @@ func (c *cli) printTable(t *table) {
 		header[i] = cell{h, faint}
 	}
 	writeRow(header)
-	for _, row := range t.rows {
+	for i, row := range t.rows {
 		writeRow(row)
+		b.WriteString(linesBelow[i])
 	}
 	c.stdout("%s", b.String())
+}
+
+func (t *table) keepColumns(n int) {
+	t.header = t.header[:n]
+	for i := range t.rows {
+		t.rows[i] = t.rows[i][:n]
+	}
+}
+
+// cutLastColumn removes the last column, and returns each of its cells as indented lines of at most the given width.
+func (t *table) cutLastColumn(width int) []string {
+	const indent = "    "
+	last := len(t.header) - 1
+	blocks := make([]string, len(t.rows))
+	for i, row := range t.rows {
+		if row[last].text == "-" {
+			continue
+		}
+		for line := range strings.SplitSeq(text.WrapSoft(row[last].text, width-len(indent)), "\n") {
+			blocks[i] += indent + strings.TrimSpace(line) + "\n"
+		}
+	}
+	t.keepColumns(last)
+	return blocks
 }
 
 func (c *cli) printNameColumn(t *table) {

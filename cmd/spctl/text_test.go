@@ -25,3 +25,23 @@ func TestTableLongNameDoesNotPadOtherRows(t *testing.T) {
 		}
 	}
 }
+
+func TestTableWrapsLastColumnOnNarrowTerminal(t *testing.T) {
+	const cause = "the disk is full, so nothing was written"
+	oneLine := "ID     HOST   CAUSE\nnginx  web-1  " + cause + "\nmotd   web-2  -\n"
+	for width, want := range map[int]string{
+		0:  oneLine,
+		80: oneLine,
+		30: "ID     HOST\nnginx  web-1\n    the disk is full, so\n    nothing was written\nmotd   web-2\n",
+	} {
+		var out syncBuffer
+		c := &cli{environment: environment{out: &out, stdoutTTY: width > 0, termWidth: width}, color: "never"}
+		states := &table{header: []string{"ID", "HOST", "CAUSE"}, wrapLastColumn: true}
+		states.addRow("nginx", "web-1", cause)
+		states.addRow("motd", "web-2", "")
+		c.printTable(states)
+		if got := out.String(); got != want {
+			t.Errorf("width %d: got\n%s\nwant\n%s", width, got, want)
+		}
+	}
+}
