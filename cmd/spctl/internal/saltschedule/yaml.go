@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -64,6 +65,21 @@ func resolveJSONNumbers(v any) any {
 	return v
 }
 
+// explainSyntaxError adds the likely cause to a YAML error if text has a character that is easy to overlook.
+func explainSyntaxError(err error, text []byte) error {
+	for i, line := range strings.Split(string(text), "\n") {
+		switch {
+		case strings.HasPrefix(strings.TrimLeft(line, " "), "\t"):
+			return fmt.Errorf("%w (line %d is indented with a tab)", err, i+1)
+		case strings.Contains(line, "\u00a0"):
+			return fmt.Errorf("%w (line %d has a no-break space)", err, i+1)
+		case strings.HasPrefix(line, "```"):
+			return fmt.Errorf("%w (line %d is a Markdown fence)", err, i+1)
+		}
+	}
+	return err
+}
+
 // parseYAML returns the documents in text, with the types that Salt's YAML loader gives them.
 func parseYAML(text []byte) (documents []any, err error) {
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
@@ -73,7 +89,7 @@ func parseYAML(text []byte) (documents []any, err error) {
 		if err := decoder.Decode(&node); errors.Is(err, io.EOF) {
 			return documents, nil
 		} else if err != nil {
-			return nil, err
+			return nil, explainSyntaxError(err, text)
 		}
 		document, err := r.resolve(node.Content[0], 0)
 		if err != nil {
