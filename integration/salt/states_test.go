@@ -36,6 +36,7 @@ verify:
   test.succeed_with_changes: [{require: [{test: restart}]}]
 later:
   test.fail_without_changes: [{comment: Failure!}]`,
+	"empty.sls":  "# nothing",
 	"render.sls": "# hunter2\n{{ missing.name }}",
 	"blocking.sls": `
 block:
@@ -47,6 +48,9 @@ app-{{ pillar.version }}:
 apply-nginx:
   salt.state: [{tgt: web-1}, {sls: broken}]`,
 }
+
+// interrupted matches the output of a state run that is killed or times out.
+const interrupted = "error: stopped before Salt answered: .*\n"
 
 // stateEnv is a cluster on one master with the minions web-1, web-2 and salt-1, which serves testStates.
 type stateEnv struct {
@@ -153,6 +157,7 @@ func TestStateJobs(t *testing.T) {
 		"nginx": job("state.apply nginx queue=True"), "drift": job("state.sls nginx test=True"),
 		"broken": job("state.apply broken"), "render": job("state.apply render"), "absent": job("state.apply nope"),
 		"blocking": job("state.apply blocking"), "limited": limited, "typo": job("state.aply"),
+		"local-orch": job("state.orchestrate nope"), "empty": job("state.apply empty"), "no-top": job("state.apply"),
 		"echo": job(`test.echo "a * $SP_MACHINE_ID"`),
 	})
 	run := func(job string, wantCode int, wantOutput string) {
@@ -169,6 +174,10 @@ func TestStateJobs(t *testing.T) {
 		"failed test.fail_without_changes later: Failure!\nfailed cmd.run migrate: exit code 7: no such table\n")
 	run("render", 1, "error: Rendering SLS 'base:render' failed: Jinja variable 'missing' is undefined.*\n")
 	run("absent", 1, "error: No matching sls found for 'nope' in env 'base'\n")
+	run("local-orch", 1, "error: No matching sls found for 'nope' in env 'base'\n")
+	run("empty", 1, "error: there are no states to apply\n")
+	env.must(os.Remove(filepath.Join(env.salt.States, "top.sls")))
+	run("no-top", 1, "error: No Top file .*\n")
 	run("typo", 255, "(?s).*'state.aply' is not available.*")
 	run("echo", 0, `local:\s+a \* web-1\n`)
 
@@ -193,10 +202,10 @@ func TestStateJobs(t *testing.T) {
 	t.Log("a kill and a timeout")
 	release = env.startBlocking(func() { id = env.startRun("blocking") })
 	env.must(env.operator.Kill(env.ctx, id))
-	env.assertResult(id, "web-1", 143, "")
+	env.assertResult(id, "web-1", 143, interrupted)
 	release()
 	release = env.startBlocking(func() { id = env.startRun("limited") })
-	env.assertResult(id, "web-1", 124, "")
+	env.assertResult(id, "web-1", 124, interrupted)
 	release()
 	run("nginx", 0, "") // the ended runs don't block later ones
 
@@ -221,7 +230,7 @@ func TestStateJobWithMasterDown(t *testing.T) {
 	env.must(env.salt.Kill("m1"))
 	env.must(os.Remove(gate))
 	if strings.HasPrefix(os.Getenv("SALT_VERSION"), "3008") { // its salt-call never gives up
-		env.assertResult(run, "web-1", 124, "")
+		env.assertResult(run, "web-1", 124, interrupted)
 	} else {
 		env.assertResult(run, "web-1", 1, `(salt-call: .*\n)*error: no usable result from salt-call.*[Mm]aster.*\n`)
 	}

@@ -14,6 +14,7 @@ import (
 type Answer struct {
 	// isComplete is true if the whole answer was read, and consisted only of state results.
 	isComplete bool
+	hasStates  bool          // there is at least one state, even if it was already correct
 	states     []stateResult // only those that changed, would change or failed
 	messages   []string      // texts that Salt returned in place of state results, such as compile errors
 
@@ -155,6 +156,12 @@ func (a *Answer) decodeState(dec *json.Decoder, key string) error {
 	if raw.Result == nil {
 		return errors.New("a state has no result")
 	}
+	if key == noTopFileKey {
+		a.isComplete = false
+		a.messages = append(a.messages, raw.commentText())
+		return nil
+	}
+	a.hasStates = true
 	if state, isNotable := raw.toResult(key); isNotable {
 		a.states = append(a.states, state)
 	}

@@ -16,39 +16,68 @@ type Call []string
 // stateFunctions are the Salt functions that apply states on the minion and accept the argument "queue".
 var stateFunctions = []string{
 	"state.apply", "state.highstate", "state.sls", "state.sls_id", "state.single", "state.top", "state.test",
-	"state.high", "state.template", "state.template_str",
+	"state.high", "state.template", "state.template_str", "state.run_request",
 }
+
+// unqueuedStateFunctions apply states on the minion, but have no argument "queue".
+var unqueuedStateFunctions = []string{"state.orchestrate", "state.pkg"}
 
 // orchestrationRunners are the names of the runner that applies states on the master.
 var orchestrationRunners = []string{"state.orchestrate", "state.orch", "state.sls"}
+
+// unreadableRunners apply states on the master, but return them in a form that [ReadAnswer] doesn't read.
+var unreadableRunners = []string{"state.orchestrate_single", "state.orchestrate_high"}
 
 // waitInQueue makes salt-call wait for other state runs on the machine. With queue=True, it would instead hand the work
 // to the minion and exit with 0. The number is how many runs may be ahead.
 const waitInQueue = "queue=100"
 
 // AppliesStates reports whether the call's result is a set of state results.
-func (c Call) AppliesStates() bool { return c.appliesMinionStates() || c.isOrchestration() }
+func (c Call) AppliesStates() bool {
+	return c.canQueue() || c.isOneOf(unqueuedStateFunctions...) || slices.Contains(orchestrationRunners, c.runner())
+}
 
-func (c Call) appliesMinionStates() bool { return len(c) > 0 && slices.Contains(stateFunctions, c[0]) }
+// HasUnreadableStates reports whether the call applies states, but its result can't be summarized.
+func (c Call) HasUnreadableStates() bool {
+	return c.isOneOf("state.low") || slices.Contains(unreadableRunners, c.runner())
+}
 
-func (c Call) isOrchestration() bool {
-	return len(c) > 1 && c[0] == "saltutil.runner" && slices.Contains(orchestrationRunners, c[1])
+func (c Call) canQueue() bool { return c.isOneOf(stateFunctions...) }
+
+func (c Call) isOneOf(functions ...string) bool {
+	return len(c) > 0 && slices.Contains(functions, c[0])
+}
+
+// runner returns the name of the runner that the call starts on the master, or "" if it starts none.
+func (c Call) runner() string {
+	if !c.isOneOf("saltutil.runner") {
+		return ""
+	}
+	if name := c.keyword("name"); name != "" {
+		return name
+	}
+	for _, arg := range c[1:] {
+		if strings.Contains(arg, ".") && !strings.ContainsAny(arg, "=/") {
+			return arg
+		}
+	}
+	return ""
 }
 
 // IsTest reports whether the call only reports what would change.
 func (c Call) IsTest() bool {
-	return (len(c) > 0 && c[0] == "state.test") || isTrue(c.keyword("test"))
+	return c.isOneOf("state.test") || isTrue(c.keyword("test"))
 }
 
 // HandsOffToMinion reports whether the call has queue=True. If another state run is active, salt-call then exits with 0
 // before any state is applied.
-func (c Call) HandsOffToMinion() bool { return c.appliesMinionStates() && isTrue(c.keyword("queue")) }
+func (c Call) HandsOffToMinion() bool { return c.canQueue() && isTrue(c.keyword("queue")) }
 
 // WithWaiting returns a call that waits for other state runs on the machine. It keeps an explicit number or False in
 // the argument "queue".
 func (c Call) WithWaiting() Call {
 	queue := c.keyword("queue")
-	if _, err := strconv.Atoi(queue); err == nil || isFalse(queue) || !c.appliesMinionStates() {
+	if _, err := strconv.Atoi(queue); err == nil || isFalse(queue) || !c.canQueue() {
 		return c
 	}
 	isQueue := func(arg string) bool { return strings.HasPrefix(arg, "queue=") }

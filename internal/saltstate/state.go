@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"regexp"
+	"slices"
 	"strings"
 	"unicode"
 )
@@ -11,11 +13,18 @@ import (
 // keySeparator separates the four parts of a state's key: module, ID, name and function.
 const keySeparator = "_|-"
 
+// noTopFileKey is the key of the placeholder state that a highstate returns if no top file matches the minion.
+const noTopFileKey = "no_|-states_|-states_|-None"
+
+// maxCommandLines is how many of a failed command's last lines explain its failure.
+const maxCommandLines = 2
+
 // maxCauseBytes limits the explanation of one failure.
 const maxCauseBytes = 400
 
 // rawState is the result of one state, as Salt encodes it.
 type rawState struct {
+	ID         any             `json:"__id__"` // absent from the results of some failures
 	Result     json.RawMessage `json:"result"` // true, false, or null for a pending change
 	Changes    json.RawMessage `json:"changes"`
 	Comment    any             `json:"comment"` // a text or a list of texts
@@ -35,6 +44,9 @@ func (s *rawState) toResult(key string) (stateResult, bool) {
 	parts := strings.Split(key, keySeparator)
 	function := strings.Join(strings.Fields(parts[0]+"."+parts[len(parts)-1]), "_")
 	result := stateResult{Line: Line{Function: function, ID: parts[1]}, runNumber: s.RunNumber}
+	if id, ok := s.ID.(string); ok && strings.Contains(id, keySeparator) {
+		result.ID = id
+	}
 	switch string(s.Result) {
 	case "true":
 		result.Outcome = Changed
@@ -65,7 +77,7 @@ func (s *rawState) commentText() string {
 	return strings.Join(texts, "\n")
 }
 
-// commandFailure returns the exit code and last line of a failed command, or "" if the state ran none. The comment of
+// commandFailure returns the exit code and last lines of a failed command, or "" if the state ran none. The comment of
 // such a state only repeats the command, which may contain a secret.
 func (s *rawState) commandFailure() string {
 	var command struct {
@@ -80,10 +92,37 @@ func (s *rawState) commandFailure() string {
 	if output == "" {
 		return cause
 	}
-	return cause + ": " + condense(output[strings.LastIndexByte(output, '\n')+1:])
+	if timeout := commandTimeoutPattern.FindString(output); timeout != "" {
+		return cause + ": " + timeout // the text before it is the command
+	}
+	return cause + ": " + lastLines(output)
 }
 
-// condense returns a message from Salt as one short line. It drops source code and diffs, which can contain secrets,
+var commandTimeoutPattern = regexp.MustCompile(`Timed out after [0-9.]+ seconds$`)
+
+// lastLines returns the last line of output, preceded by as many earlier lines as fit into a cause. Programs such as
+// systemctl end with advice, and name the problem one line earlier. Indented lines are source code or details, so
+// nothing before them is included.
+func lastLines(output string) string {
+	lines := strings.Split(output, "\n")
+	last := len(lines) - 1
+	text := condense(lines[last])
+	for _, line := range slices.Backward(lines[max(len(lines)-maxCommandLines, 0):last]) {
+		if line == "" || unicode.IsSpace(rune(line[0])) || len(line)+len(text) > maxCauseBytes {
+			break
+		}
+		text = condense(line) + " / " + text
+	}
+	return text
+}
+
+// These match the parts of a URL that often hold a password or a token.
+var (
+	urlUserPattern  = regexp.MustCompile(`(://)[^/\s]+@`)
+	urlQueryPattern = regexp.MustCompile(`((?:https?://|url: /)[^\s?]*\?)[^\s'")]+`)
+)
+
+// condense returns a message from Salt as one short line. It drops source code, diffs and the credentials in URLs,
 // and reduces a Python traceback to its exception.
 func condense(message string) string {
 	if before, traceback, ok := strings.Cut(message, "Traceback (most recent call last):\n"); ok {
@@ -92,6 +131,8 @@ func condense(message string) string {
 	message, _, _ = strings.Cut(message, "\n---")
 	isSeparator := func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }
 	message = strings.Join(strings.FieldsFunc(message, isSeparator), " ")
+	message = urlUserPattern.ReplaceAllString(message, "${1}…@")
+	message = urlQueryPattern.ReplaceAllString(message, "${1}…")
 	if len(message) > maxCauseBytes {
 		return strings.ToValidUTF8(message[:maxCauseBytes], "") + "…"
 	}

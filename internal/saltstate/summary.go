@@ -89,6 +89,9 @@ func (a Answer) summarizeStates(isTest bool) (lines []string, exitCode int) {
 // describeError explains an answer that is not a plain set of state results. It prefers Salt's own messages to its
 // standard error, which repeats them with tracebacks and source code.
 func (a Answer) describeError(process Process) (lines []string) {
+	if a.isComplete && !a.hasStates {
+		return []string{ErrorLine("there are no states to apply")}
+	}
 	heading := ""
 	for _, message := range a.messages {
 		message = condense(message)
@@ -103,6 +106,9 @@ func (a Answer) describeError(process Process) (lines []string) {
 	}
 	stderr := strings.FieldsFunc(process.Stderr, func(r rune) bool { return r == '\n' })
 	stderr = slices.DeleteFunc(stderr, func(line string) bool { return condense(line) == "" })
+	if usage := slices.Index(stderr, "Usage:"); usage > 0 { // the function's manual follows a wrong argument
+		stderr = stderr[:usage]
+	}
 	last := ErrorLine(fmt.Sprintf("no usable result from salt-call (exit code %d)", process.ExitCode))
 	if len(stderr) == 0 {
 		return []string{last}

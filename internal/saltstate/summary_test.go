@@ -71,7 +71,44 @@ func TestSummarize(t *testing.T) {
 			name: "failed command",
 			stdout: answerOf(state("cmd.run", "a", 0,
 				`"result": false, "comment": "secret", "changes": {"retcode": 4, "stderr": "x\nno disk\n"}`)),
-			want: "failed cmd.run a: exit code 4: no disk", wantCode: ExitStateFailed,
+			want: "failed cmd.run a: exit code 4: x / no disk", wantCode: ExitStateFailed,
+		},
+		{
+			name: "command that prints source code",
+			stdout: answerOf(state("cmd.run", "a", 0,
+				`"result": false, "changes": {"retcode": 1, "stderr": "x\n  f(secret)\nKeyError"}`)),
+			want: "failed cmd.run a: exit code 1: KeyError", wantCode: ExitStateFailed,
+		},
+		{
+			name: "command that times out",
+			stdout: answerOf(state("cmd.run", "a", 0,
+				`"result": false, "changes": {"retcode": 1, "stdout": "x -psecret : Timed out after 1 seconds"}`)),
+			want: "failed cmd.run a: exit code 1: Timed out after 1 seconds", wantCode: ExitStateFailed,
+		},
+		{
+			name: "credentials in a URL",
+			stdout: answerOf(state("x.y", "a", 0,
+				`"result": false, "comment": "Error reading 'https://u:secret@h/f?token=secret': 404"`)),
+			want: "failed x.y a: Error reading 'https://…@h/f?…': 404", wantCode: ExitStateFailed,
+		},
+		{
+			name:   "ID with the separator",
+			stdout: answerOf(state("x.y", "a_|-b", 0, changed+`, "__id__": "a_|-b"`)),
+			want:   "changed x.y a_|-b",
+		},
+		{
+			name: "empty SLS", stdout: answerOf(), process: Process{ExitCode: 2},
+			want: "error: there are no states to apply", wantCode: ExitNoResult,
+		},
+		{
+			name: "no top file", process: Process{ExitCode: 2},
+			stdout: `{"local": {"no_|-states_|-states_|-None": {"result": false, "comment": "No Top file"}}}`,
+			want:   "error: No Top file", wantCode: ExitNoResult,
+		},
+		{
+			name: "wrong argument", process: Process{1, "Passed invalid arguments\n\nUsage:\n  manual\n"},
+			want:     "error: no usable result from salt-call (exit code 1): Passed invalid arguments",
+			wantCode: ExitNoResult,
 		},
 		{
 			name: "exception",
@@ -175,6 +212,22 @@ func TestParseLineInvertsString(t *testing.T) {
 	}
 }
 
+func TestAppliesStates(t *testing.T) {
+	for call, want := range map[string]bool{
+		"state.orchestrate a --local":                    true,
+		"saltutil.runner state.orch arg=[a.b]":           true,
+		"saltutil.runner arg=[a.b] state.orch":           true,
+		"saltutil.runner name=state.orchestrate arg=[a]": true,
+		"saltutil.runner jobs.active":                    false,
+		"test.arg state.orch":                            false,
+		"state.show_sls a":                               false,
+	} {
+		if got := Call(strings.Fields(call)).AppliesStates(); got != want {
+			t.Errorf("%s: got %t, want %t", call, got, want)
+		}
+	}
+}
+
 func TestWithWaiting(t *testing.T) {
 	for call, want := range map[string]string{
 		"state.apply":              "state.apply queue=100",
@@ -182,6 +235,7 @@ func TestWithWaiting(t *testing.T) {
 		"state.apply queue=None":   "state.apply queue=100",
 		"state.apply queue=0":      "state.apply queue=0",
 		"state.apply queue=False":  "state.apply queue=False",
+		"state.orchestrate a":      "state.orchestrate a",
 		"test.arg queue=True":      "test.arg queue=True",
 	} {
 		if got := strings.Join(Call(strings.Fields(call)).WithWaiting(), " "); got != want {

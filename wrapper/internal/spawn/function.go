@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"slices"
 	"strconv"
 	"syscall"
@@ -51,17 +52,40 @@ func FunctionMain(args []string, out io.Writer) int {
 		return saltstate.ExitNoResult
 	}
 	options = append(options, "--out=json", "--out-indent=-1")
-	lines, exitCode := applyStates(exec.Command(program, append(options, call.WithWaiting()...)...), call.IsTest())
+	saltCall := exec.Command(program, append(options, call.WithWaiting()...)...)
+	terminated := make(chan os.Signal, 1)
+	signal.Notify(terminated, syscall.SIGTERM)
+	defer signal.Stop(terminated)
+	results := make(chan stateRunResult, 1)
+	go func() { results <- applyStates(saltCall, call.IsTest()) }()
+	result := interruptedResult
+	select {
+	case result = <-results:
+	case <-terminated: // a kill or timeout, which signals salt-call too
+	}
 	w := bufio.NewWriter(out)
-	for _, line := range lines {
+	for _, line := range result.lines {
 		fmt.Fprintln(w, line)
 	}
 	_ = w.Flush() // the exit code matters even if nobody reads the output
-	return exitCode
+	return result.exitCode
 }
 
-// applyStates runs salt-call, and returns the summary of its answer and the job's exit code.
-func applyStates(saltCall *exec.Cmd, isTest bool) (lines []string, exitCode int) {
+// stateRunResult is the output and exit code of a state job.
+type stateRunResult struct {
+	lines    []string
+	exitCode int
+}
+
+// interruptedResult keeps an interrupted state run from looking like one that changed nothing.
+var interruptedResult = stateRunResult{
+	lines: []string{saltstate.ErrorLine("stopped before Salt answered: " +
+		"it was applying states, or waiting for another state run or for the master")},
+	exitCode: 128 + int(syscall.SIGTERM),
+}
+
+// applyStates runs salt-call, and summarizes its answer.
+func applyStates(saltCall *exec.Cmd, isTest bool) stateRunResult {
 	stdout, stdoutWriter := io.Pipe()
 	stderr := new(bounded.TailBuffer)
 	saltCall.Stdout = stdoutWriter
@@ -70,19 +94,22 @@ func applyStates(saltCall *exec.Cmd, isTest bool) (lines []string, exitCode int)
 	answers := make(chan saltstate.Answer)
 	go func() { answers <- saltstate.ReadAnswer(stdout) }()
 	err := saltCall.Run()
-	stdoutWriter.Close()
+	_ = stdoutWriter.Close() // closing a pipe in memory never fails
 	answer := <-answers
 	if saltCall.ProcessState == nil {
-		return []string{cannotRunLine(err)}, saltstate.ExitNoResult
+		return stateRunResult{[]string{cannotRunLine(err)}, saltstate.ExitNoResult}
 	}
 	process := saltstate.Process{ExitCode: saltCall.ProcessState.ExitCode(), Stderr: stderr.String()}
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && !exit.Exited() {
 		process.Stderr += "\n" + exit.Error() // names the signal
 	}
-	return answer.Summarize(process, isTest)
+	lines, exitCode := answer.Summarize(process, isTest)
+	return stateRunResult{lines, exitCode}
 }
 
-func cannotRunLine(err error) string { return saltstate.ErrorLine("can't run salt-call: " + err.Error()) }
+func cannotRunLine(err error) string {
+	return saltstate.ErrorLine("can't run salt-call: " + err.Error())
+}
 
 // saltConfigOptions returns the options that make salt-call use the given configuration directory, if any.
 func saltConfigOptions(dir string) []string {

@@ -41,6 +41,11 @@ func TestFunctionRunsSaltCall(t *testing.T) {
 			want: "would change x.y a\n",
 		},
 		{
+			name: "interrupted", function: "state.apply",
+			script: "kill $PPID; while kill -0 $PPID; do sleep 0.1; done",
+			want:   interruptedResult.lines[0] + "\n",
+		},
+		{
 			name: "killed", function: "state.apply", script: "kill -9 $$",
 			want: "error: no usable result from salt-call (exit code -1): signal: killed\n",
 		},
