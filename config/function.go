@@ -62,12 +62,19 @@ func (r jobReader) readFunction() {
 func (r jobReader) checkFunction(f yamlField) {
 	words, err := script.SplitWords(r.job.Function)
 	switch {
-	case errors.Is(err, script.ErrNotSimple) && saltFunctionPattern.MatchString(r.job.Function):
-		r.reportError(f, "quote the character, or write command: salt-call …",
-			"can't have a pipe, a redirection or a second command")
-		return
 	case !saltFunctionPattern.MatchString(r.job.Function):
 		r.reportError(f, functionNameHint(r.job.Function), "must begin with a Salt function, such as state.apply")
+		return
+	case errors.Is(err, script.ErrComment):
+		r.reportError(f, "move the comment above the key, or quote the #",
+			"can't have a comment, which would hide the arguments after it")
+		return
+	case errors.Is(err, script.ErrNotSimple) && strings.Contains(r.job.Function, "\n"):
+		r.reportError(f, "write function: >, and indent all lines equally", "can't have a line break")
+		return
+	case errors.Is(err, script.ErrNotSimple):
+		r.reportError(f, "quote the character, or write command: salt-call …",
+			"can't have a pipe, a redirection or a second command")
 		return
 	case err != nil:
 		r.reportError(f, "quote the arguments as for a shell", "can't be split into arguments: %v", err)
@@ -77,6 +84,10 @@ func (r jobReader) checkFunction(f yamlField) {
 	isOutputOption := func(word string) bool { return strings.HasPrefix(word, "--out") }
 	if call.AppliesStates() && slices.ContainsFunc(words, isOutputOption) {
 		r.reportError(f, "leave the option out", "can't choose the output of a state run")
+	}
+	if call.HasUnreadableStates() {
+		r.warn(f, "use state.apply, state.single or state.orchestrate",
+			"keeps Salt's output and exit code: diffs are stored, and a failed state may count as ok")
 	}
 	if call.HandsOffToMinion() {
 		r.warn(f, "leave it out", "queue=True is ignored: the job always waits for other state runs")
@@ -109,7 +120,22 @@ func (r jobReader) warnIfFunctionExposesSecret() {
 	}
 }
 
-var variablePattern = regexp.MustCompile(`\$(\w+)`)
+// warnIfFunctionQuotesParameter warns about a parameter in single quotes, which would reach the states as "$NAME".
+func (r jobReader) warnIfFunctionQuotesParameter() {
+	words, _ := script.SplitWords(r.job.Function)
+	if !saltstate.Call(words).AppliesStates() {
+		return
+	}
+	f, _ := r.lookUpKey("function")
+	quoted := strings.Join(script.SingleQuotedTexts(r.job.Function), " ")
+	for _, m := range variablePattern.FindAllStringSubmatch(quoted, -1) {
+		if r.job.Parameters[m[1]] != "" {
+			r.warn(f, "put the argument in double quotes", "the parameter %s is not expanded in single quotes", m[1])
+		}
+	}
+}
+
+var variablePattern = regexp.MustCompile(`\$\{?(\w+)`)
 
 // rejectArgumentKeys reports keys that hold the function's arguments, and shows how to write them in one line.
 func (r jobReader) rejectArgumentKeys() {

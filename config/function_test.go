@@ -19,10 +19,10 @@ func TestFunctionReplacesCommand(t *testing.T) {
 
 func TestFunctionErrors(t *testing.T) {
 	for keys, want := range map[string]string{
-		"function: state.apply\ncommand: ls":               "can't be combined with function",
-		"function: state.apply\nuser: app":                 "can't be combined with function",
-		"function: state.apply\nshell: pwsh":               "can't be combined with function",
-		"function: state.apply\nuse_wrapper: false":        "needs sp_wrapper",
+		"function: state.apply\ncommand: ls":        "can't be combined with function",
+		"function: state.apply\nuser: app":          "can't be combined with function",
+		"function: state.apply\nshell: pwsh":        "can't be combined with function",
+		"function: state.apply\nuse_wrapper: false": "needs sp_wrapper",
 		"function:":                                        "write function: state.apply",
 		"function: ' '":                                    "write function: state.apply",
 		"function: [state.apply]":                          "a list",
@@ -32,7 +32,8 @@ func TestFunctionErrors(t *testing.T) {
 		"function: state.apply | tee log":                  "can't have a pipe",
 		"function: state.apply > log":                      "can't have a pipe",
 		"function: state.apply &":                          "can't have a pipe",
-		"function: |\n  state.apply a\n  state.apply b":    "can't have a pipe",
+		"function: |\n  state.apply a\n  state.apply b":    "can't have a line break",
+		"function: >\n  state.apply a # why\n  test=True":  "can't have a comment",
 		"function: state.apply 'a":                         "can't be split into arguments",
 		"function: state.apply --out=yaml":                 "can't choose the output",
 		"function: state.apply\ntest: true":                "write function: state.apply test=true",
@@ -50,6 +51,8 @@ func TestFunctionWarnings(t *testing.T) {
 		"command: sudo /usr/bin/salt-call -l quiet state.apply queue=true": "without applying anything",
 		"function: test.echo \"$A\"\nsecrets: {A: {file: /a}}":             "job cache",
 		"function: state.apply $A\nparameters: {A: '.+'}":                  "is not quoted",
+		"function: state.apply 'v=${A}'\nparameters: {A: '.+'}":            "not expanded in single quotes",
+		"function: saltutil.runner state.orchestrate_single":               "may count as ok",
 		"function: state.apply “a”":                                        "only looks like a quote",
 		"function: nightly backup\ncommand: ls":                            "function is not a key",
 	} {

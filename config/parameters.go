@@ -62,6 +62,7 @@ func (r jobReader) readParameters() {
 				"%s has no value unless someone gives one", name)
 		}
 	}
+	r.warnIfFunctionQuotesParameter()
 	isParameter := func(name string) bool { return r.job.Parameters[name] != "" }
 	if name := script.FindUnquotedVariable(r.job.Command, isParameter); name != "" && r.job.Shell == "" {
 		command, ok := r.lookUpKey("command")

@@ -8,16 +8,21 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// ErrNotSimple is returned by [SplitWords] for a valid script that is more than a list of words.
-var ErrNotSimple = errors.New("is more than one simple command")
+// [SplitWords] returns these errors for a valid script that is more than a list of words.
+var (
+	ErrNotSimple = errors.New("is more than one simple command")
+	ErrComment   = errors.New("has a comment")
+)
 
 // SplitWords returns the words of a single POSIX shell command, without their quotes. Variables are written as $NAME.
-// It returns [ErrNotSimple] if text has several commands, a pipe, a redirection or an assignment.
+// It returns [ErrNotSimple] if text has several commands, a pipe, a redirection or an assignment, and
+// [ErrComment] if it has a comment.
 func SplitWords(text string) ([]string, error) {
 	if len(text) > maxCommandLen {
 		return nil, errors.New("is too long")
 	}
-	file, err := syntax.NewParser(syntax.Variant(syntax.LangPOSIX)).Parse(strings.NewReader(text), "")
+	parser := syntax.NewParser(syntax.Variant(syntax.LangPOSIX), syntax.KeepComments(true))
+	file, err := parser.Parse(strings.NewReader(text), "")
 	if parseErr, ok := errors.AsType[syntax.ParseError](err); ok {
 		return nil, errors.New(parseErr.Text)
 	}
@@ -32,7 +37,23 @@ func SplitWords(text string) ([]string, error) {
 	if !ok || stmt.Negated || stmt.Background || len(stmt.Redirs)+len(call.Assigns) > 0 {
 		return nil, ErrNotSimple
 	}
+	if len(stmt.Comments)+len(file.Last) > 0 {
+		return nil, ErrComment
+	}
 	return callArgs(call), nil
+}
+
+// SingleQuotedTexts returns the content of each pair of single quotes in a shell command.
+func SingleQuotedTexts(command string) (texts []string) {
+	for _, stmt := range parseScript(command) {
+		syntax.Walk(stmt, func(node syntax.Node) bool {
+			if quoted, ok := node.(*syntax.SglQuoted); ok {
+				texts = append(texts, quoted.Value)
+			}
+			return true
+		})
+	}
+	return texts
 }
 
 // FindCalls returns the arguments of each call of program in a shell command.
