@@ -21,6 +21,8 @@ type SaltStates struct {
 	Total int `json:"total"`
 	// Uncounted is the number of output lines that were ignored because there were too many different states.
 	Uncounted int `json:"uncounted"`
+	// Truncated is true if a machine's output exceeded output_limit, so that some of its states may be missing.
+	Truncated bool `json:"truncated"`
 	SearchEnd
 }
 
@@ -31,7 +33,9 @@ type SaltState struct {
 	Function string `json:"function"`
 	ID       string `json:"id"`
 	// Cause explains a failure or an error. It is taken from one machine of the newest run.
-	Cause        string   `json:"cause,omitempty"`
+	Cause string `json:"cause,omitempty"`
+	// CauseMachine names that machine if the state also failed with other causes, and is empty otherwise.
+	CauseMachine string   `json:"cause_machine,omitempty"`
 	Machines     []string `json:"machines"` // the first 200 names, sorted
 	MachineCount int      `json:"machine_count"`
 	Jobs         []string `json:"jobs"`
@@ -40,4 +44,12 @@ type SaltState struct {
 	First   Time   `json:"first"`
 	Last    Time   `json:"last"`
 	LastRun string `json:"last_run"`
+}
+
+// CauseText returns the cause for display. It says so if the cause doesn't hold for all machines and runs.
+func (s SaltState) CauseText() string {
+	if s.CauseMachine == "" {
+		return s.Cause
+	}
+	return s.Cause + " (on " + s.CauseMachine + "; the cause varies)"
 }

@@ -32,7 +32,7 @@ func (p *page) listSaltStates(ctx context.Context, run string) saltStateList {
 	states, err := p.state.SaltStates(ctx, search)
 	return saltStateList{
 		Items:      states.Items,
-		Incomplete: err != nil || !states.Complete || states.Total > len(states.Items),
+		Incomplete: err != nil || !states.Complete || states.Truncated || states.Total > len(states.Items),
 	}
 }
 

@@ -91,6 +91,15 @@ type runSaltStates map[saltStateKey]*saltStateTotal
 type saltStateTotal struct {
 	api.SaltState
 	machines bitSet
+	// firstMachine is the machine that Cause was taken from.
+	firstMachine string
+}
+
+// compareCause records whether a machine's cause differs from the one that is shown.
+func (t *saltStateTotal) compareCause(cause, machine string) {
+	if cause != t.Cause && strings.ReplaceAll(cause, machine, t.firstMachine) != t.Cause {
+		t.CauseMachine = t.firstMachine
+	}
 }
 
 // saltStateCollector merges the state lines of many runs. Runs must be added newest first.
@@ -99,12 +108,14 @@ type saltStateCollector struct {
 	machines  nameInterner
 	byKey     map[saltStateKey]*saltStateTotal
 	uncounted int
+	truncated bool
 }
 
 // addLine adds one output line to its run's states, and reports whether it is the first line about its state.
 func (c *saltStateCollector) addLine(
 	states *runSaltStates, _ *saltpeter.Run, t *saltpeter.Target, output *grep.Line,
 ) bool {
+	c.truncated = c.truncated || t.LeftOut > 0
 	line, ok := saltstate.ParseLine(string(output.Text))
 	key := saltStateKey{strings.ReplaceAll(string(line.Outcome), " ", "-"), line.Function, line.ID}
 	if !ok || !c.isWanted(key) {
@@ -123,10 +134,12 @@ func (c *saltStateCollector) addLine(
 			*states = runSaltStates{}
 		}
 		total = &saltStateTotal{
-			SaltState: api.SaltState{Result: key.result, Function: line.Function, ID: line.ID, Cause: line.Cause},
+			SaltState:    api.SaltState{Result: key.result, Function: line.Function, ID: line.ID, Cause: line.Cause},
+			firstMachine: t.Machine,
 		}
 		(*states)[key] = total
 	}
+	total.compareCause(line.Cause, t.Machine)
 	total.machines.add(c.machines.idFor(t.Machine))
 	return !known
 }
@@ -150,6 +163,10 @@ func (c *saltStateCollector) addRun(r *saltpeter.Run, states *runSaltStates) boo
 			total.LastRun = r.ID
 			c.byKey[key] = total
 		}
+		total.compareCause(inRun.Cause, inRun.firstMachine)
+		if inRun.CauseMachine != "" {
+			total.CauseMachine = total.firstMachine
+		}
 		total.machines.addAll(&inRun.machines)
 		total.First = api.Time(r.ClaimedMillis)
 		total.Runs++
@@ -167,7 +184,9 @@ func (c *saltStateCollector) toAPI(end api.SearchEnd) api.SaltStates {
 		totals = append(totals, total)
 	}
 	slices.SortFunc(totals, compareSaltStates)
-	out := api.SaltStates{Items: []api.SaltState{}, Total: len(totals), Uncounted: c.uncounted, SearchEnd: end}
+	out := api.SaltStates{
+		Items: []api.SaltState{}, Total: len(totals), Uncounted: c.uncounted, Truncated: c.truncated, SearchEnd: end,
+	}
 	names := slices.Sorted(maps.Keys(c.machines))
 	for _, total := range totals[:min(len(totals), cmp.Or(c.search.Limit, maxSaltStates))] {
 		for _, name := range names {

@@ -2,8 +2,10 @@ package summary_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -48,5 +50,27 @@ func TestSaltStates(t *testing.T) {
 		if err != nil || !states.Complete || strings.Join(got, "\n") != strings.Join(tc.want, "\n") {
 			t.Errorf("%s: got %q, %v, want %q", name, got, err, tc.want)
 		}
+	}
+}
+
+func TestSaltStatesReportVaryingCauses(t *testing.T) {
+	n := apitest.New()
+	n.AddStateRuns()
+	older := n.AddRun("highstate", n.Now(), "web-1")
+	n.AppendOutput(older.Num, 0, []byte("failed x.y by-run: old cause\n"))
+	run := n.AddRun("highstate", n.Now().Add(time.Second), "web-1", "web-2")
+	for i, machine := range []string{"web-1", "web-2"} {
+		n.AppendOutput(run.Num, i, fmt.Appendf(nil,
+			"failed x.y same: %s is full\nfailed x.y by-machine: code %d\nfailed x.y by-run: new cause\n", machine, i))
+	}
+	states, err := newSearchSummarizer(t, n).SaltStates(t.Context(),
+		summary.SaltStateSearch{Search: summary.Search{Text: "x.y"}})
+	var got []string
+	for _, s := range states.Items {
+		got = append(got, s.CauseText())
+	}
+	want := []string{"code 0 (on web-1; the cause varies)", "new cause (on web-1; the cause varies)", "web-1 is full"}
+	if err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q, %v, want %q", got, err, want)
 	}
 }

@@ -37,6 +37,9 @@ func (c *cli) statesCommand() *cobra.Command {
 		Args: argsInRange(0, "TEXT"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			emptyMessage := "no states changed or failed"
+			if len(args)+len(f.machines) > 0 || result+f.job+f.group+f.state+f.outcome+f.cause+f.person != "" {
+				emptyMessage = "no matching states changed or failed"
+			}
 			withDefaults := f // f stays as given, so that a young history causes no warning
 			if f.since+f.until+run == "" {
 				withDefaults.since = defaultStatesPeriod
@@ -79,8 +82,11 @@ func (c *cli) showSaltStates(all *api.SaltStates) {
 	}
 	for i := range all.Items {
 		s := &all.Items[i]
+		if c.format == formatName && s.Result == api.StateError { // it has no ID
+			continue
+		}
 		t.addRow(saltStateResultCell(s), s.Function, s.ID, s.Runs, c.formatShortTime(s.Last), c.saltStateMachines(s),
-			s.Cause, strings.Join(s.Jobs, ", "), s.LastRun)
+			s.CauseText(), strings.Join(s.Jobs, ", "), s.LastRun)
 	}
 	if len(t.rows) > 0 {
 		c.printTable(t)
@@ -104,7 +110,7 @@ func (c *cli) showSaltStatesOfRun(ctx context.Context, cl *client.Client, run st
 	t := &table{header: []string{"RESULT", "FUNCTION", "ID", "MACHINES", "CAUSE"}, wrapLastColumn: true}
 	for i := range resp.Value.Items {
 		s := &resp.Value.Items[i]
-		t.addRow(saltStateResultCell(s), s.Function, s.ID, c.saltStateMachines(s), s.Cause)
+		t.addRow(saltStateResultCell(s), s.Function, s.ID, c.saltStateMachines(s), s.CauseText())
 	}
 	if len(t.rows) > 0 && c.format != formatName {
 		c.stdout("\n")
@@ -116,6 +122,9 @@ func (c *cli) showSaltStatesOfRun(ctx context.Context, cl *client.Client, run st
 func (c *cli) reportOmittedSaltStates(all *api.SaltStates, advice string) {
 	if more := all.Total - len(all.Items); more > 0 {
 		c.stderrUnlessQuiet("%s not shown: %s\n", units.FormatCount(more, "state"), advice)
+	}
+	if all.Truncated {
+		c.stderr("states may be missing: some output exceeded output_limit\n")
 	}
 	if all.Uncounted > 0 {
 		c.stderr("%s not counted: there are too many different states\n", units.FormatCount(all.Uncounted, "result"))
