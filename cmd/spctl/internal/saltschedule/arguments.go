@@ -51,7 +51,7 @@ func checkArguments(args []any, kwargs map[string]any) error {
 			return fmt.Errorf("the keyword %q can't be passed on Salt's command line", name)
 		}
 	}
-	if value, found := findUnsupportedValue([]any{args, kwargs}); found {
+	if value, found := findUnsupportedValue([]any{args, sortedMapping(kwargs)}); found {
 		return fmt.Errorf("the argument %.80s can't be carried over: quote it if it is text", value)
 	}
 	return nil
@@ -64,9 +64,10 @@ func isKeywordArgument(arg any) bool {
 
 func findUnsupportedValue(v any) (unsupportedValue, bool) {
 	children, _ := v.([]any)
-	mapping, _ := anyKeyed(v)
-	for key, value := range mapping {
-		children = append(children, key, value)
+	if m, ok := v.(*mapping); ok {
+		for _, key := range m.keys {
+			children = append(children, key, m.values[key])
+		}
 	}
 	for _, child := range children {
 		if value, found := findUnsupportedValue(child); found {
@@ -88,17 +89,15 @@ func formatArgument(v any) string {
 	return strings.ReplaceAll(formatValue(v), "#", `\x23`)
 }
 
-// formatValue formats v as YAML 1.1 on one line, with sorted keys.
+// formatValue formats v as YAML 1.1 on one line.
 func formatValue(v any) string {
 	var items []string
-	if mapping, ok := anyKeyed(v); ok {
-		for key, value := range mapping {
-			items = append(items, formatValue(key)+": "+formatValue(value))
-		}
-		slices.Sort(items)
-		return "{" + strings.Join(items, ", ") + "}"
-	}
 	switch v := v.(type) {
+	case *mapping:
+		for _, key := range v.keys {
+			items = append(items, formatValue(key)+": "+formatValue(v.values[key]))
+		}
+		return "{" + strings.Join(items, ", ") + "}"
 	case nil:
 		return "null"
 	case string:

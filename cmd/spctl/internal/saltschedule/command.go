@@ -98,7 +98,7 @@ func (e *scheduleEntry) readCall() (call saltCall, err error) {
 	if !ok && e.has("args") {
 		return call, errors.New("args is not a list, so Salt fails or passes each character separately")
 	}
-	kwargs, ok := e.fields["kwargs"].(map[string]any)
+	kwargs, ok := asTextKeyedMap(e.fields["kwargs"])
 	if !ok && e.has("kwargs") {
 		return call, errors.New("kwargs is not a mapping of names, so Salt doesn't run it")
 	}
@@ -154,7 +154,7 @@ func (c *saltCall) shellCommand() (job crontab.Job, ok bool) {
 // readEnvironment returns false unless v maps variable names to text or integers. Python spells other values its own
 // way, such as True.
 func readEnvironment(v any) (env []crontab.Variable, ok bool) {
-	variables, ok := v.(map[string]any)
+	variables, ok := asTextKeyedMap(v)
 	for _, name := range sortedKeys(variables) {
 		_, isText := variables[name].(string)
 		_, isInteger := variables[name].(int64)

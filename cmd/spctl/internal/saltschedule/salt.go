@@ -95,7 +95,7 @@ func (c *converter) addNote(e *scheduleEntry, skipped bool, text string) {
 func mergeEntries(entries []*scheduleEntry) (merged []*scheduleEntry) {
 	index := make(map[string]*scheduleEntry)
 	for _, e := range entries {
-		key := fmt.Sprintf("%q %q %v %s", e.name, e.src.Zone, e.master, formatValue(e.fields))
+		key := fmt.Sprintf("%q %q %v %s", e.name, e.src.Zone, e.master, sortedMapping(e.fields))
 		if existing := index[key]; existing != nil {
 			existing.targets.add(e.targets)
 			existing.differences = sortedUnique(slices.Concat(existing.differences, e.differences))

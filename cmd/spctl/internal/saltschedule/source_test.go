@@ -101,3 +101,16 @@ func TestRunners(t *testing.T) {
 		}
 	}
 }
+
+func TestMappingArgumentsKeepTheirOrder(t *testing.T) {
+	const steps = `{"stop": 1, "migrate": 2, "begin": 3}`
+	for _, text := range []string{
+		"schedule: {j: {function: a.b, hours: 1, args: [{stop: 1, migrate: 2, begin: 3}]}}",
+		"schedule: {j: {function: a.b, hours: 1, args: [{migrate: 2, <<: {begin: 0, stop: 1}, begin: 3}]}}",
+		`{"web-1": {"j": {"function": "a.b", "hours": 1, "kwargs": {"pillar": {"steps": ` + steps + `}}}}}`,
+	} {
+		if jobs, notes := convertPillar(t, text); !strings.Contains(jobs, steps) {
+			t.Errorf("%s converts to\n%s%swant %s", text, jobs, notes, steps)
+		}
+	}
+}

@@ -2,11 +2,9 @@ package saltschedule
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"strings"
 
@@ -20,7 +18,7 @@ const (
 )
 
 // parseDocuments parses a sequence of JSON values, or else of YAML documents. Each value in the result is nil or a
-// bool, int64, float64, string, unsupportedValue, []any, map[string]any, or map[any]any if a key is not a string.
+// bool, int64, float64, string, unsupportedValue, []any or *mapping.
 func parseDocuments(text []byte) (documents []any, isJSON bool, err error) {
 	documents, jsonErr := parseJSON(text)
 	if jsonErr == nil {
@@ -32,37 +30,6 @@ func parseDocuments(text []byte) (documents []any, isJSON bool, err error) {
 		err = jsonErr
 	}
 	return documents, false, err
-}
-
-// parseJSON returns the values in text. If one is invalid, it returns those before it and an error.
-func parseJSON(text []byte) (documents []any, err error) {
-	decoder := json.NewDecoder(bytes.NewReader(text))
-	decoder.UseNumber()
-	for {
-		var document any
-		if err := decoder.Decode(&document); errors.Is(err, io.EOF) {
-			return documents, nil
-		} else if err != nil {
-			return documents, fmt.Errorf("JSON document %d: %w", len(documents)+1, err)
-		}
-		documents = append(documents, resolveJSONNumbers(document))
-	}
-}
-
-func resolveJSONNumbers(v any) any {
-	switch v := v.(type) {
-	case json.Number:
-		return resolveJSONNumber(v)
-	case []any:
-		for i := range v {
-			v[i] = resolveJSONNumbers(v[i])
-		}
-	case map[string]any:
-		for key := range v {
-			v[key] = resolveJSONNumbers(v[key])
-		}
-	}
-	return v
 }
 
 // explainSyntaxError adds the likely cause to a YAML error if text has a character that is easy to overlook.
@@ -132,7 +99,7 @@ func (r *yamlResolver) resolveSequence(node *yaml.Node, depth int) (any, error) 
 }
 
 func (r *yamlResolver) resolveMapping(node *yaml.Node, depth int) (any, error) {
-	mapping := make(map[any]any)
+	m := newMapping()
 	var merges []any
 	for pair := range slices.Chunk(node.Content, 2) {
 		value, err := r.resolve(pair[1], depth+1)
@@ -147,57 +114,19 @@ func (r *yamlResolver) resolveMapping(node *yaml.Node, depth int) (any, error) {
 			continue
 		}
 		key := resolveScalar(pair[0])
-		if _, duplicate := mapping[key]; duplicate {
+		if m.has(key) {
 			return nil, fmt.Errorf("line %d: duplicate key %q", pair[0].Line, pair[0].Value)
 		}
-		mapping[key] = value
+		m.set(key, value)
 	}
 	for _, merge := range merges {
-		defaults, ok := anyKeyed(merge)
+		defaults, ok := merge.(*mapping)
 		if !ok {
 			return nil, fmt.Errorf("line %d: << needs a mapping", node.Line)
 		}
-		maps.Copy(defaults, mapping)
-		mapping = defaults
+		m.addDefaults(defaults)
 	}
-	return stringKeyedIfPossible(mapping), nil
-}
-
-// anyKeyed returns a copy of v if it is a mapping.
-func anyKeyed(v any) (map[any]any, bool) {
-	if m, ok := v.(map[any]any); ok {
-		return maps.Clone(m), true
-	}
-	m, ok := v.(map[string]any)
-	copied := make(map[any]any, len(m))
-	for key, value := range m {
-		copied[key] = value
-	}
-	return copied, ok
-}
-
-func stringKeyedIfPossible(mapping map[any]any) any {
-	for key := range mapping {
-		if _, ok := key.(string); !ok {
-			return mapping
-		}
-	}
-	m, _ := asMap(mapping)
-	return m
-}
-
-// asMap returns v if it is a mapping. Keys such as 1 or true are converted to text.
-func asMap(v any) (map[string]any, bool) {
-	mixed, ok := v.(map[any]any)
-	if !ok {
-		m, ok := v.(map[string]any)
-		return m, ok
-	}
-	m := make(map[string]any, len(mixed))
-	for key, value := range mixed {
-		m[fmt.Sprint(key)] = value
-	}
-	return m, true
+	return m, nil
 }
 
 // asList returns v if it is a list, or else a list that contains v.
@@ -207,5 +136,3 @@ func asList(v any) []any {
 	}
 	return []any{v}
 }
-
-func sortedKeys(m map[string]any) []string { return slices.Sorted(maps.Keys(m)) }

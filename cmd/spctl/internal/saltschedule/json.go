@@ -1,0 +1,51 @@
+package saltschedule
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+)
+
+// parseJSON returns the values in text. If one is invalid, it returns those before it and an error.
+func parseJSON(text []byte) (documents []any, err error) {
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	for {
+		var raw json.RawMessage // Decode checks the syntax and limits the nesting
+		if err := decoder.Decode(&raw); errors.Is(err, io.EOF) {
+			return documents, nil
+		} else if err != nil {
+			return documents, fmt.Errorf("JSON document %d: %w", len(documents)+1, err)
+		}
+		tokens := json.NewDecoder(bytes.NewReader(raw))
+		tokens.UseNumber()
+		documents = append(documents, readJSONValue(tokens))
+	}
+}
+
+// readJSONValue reads the next value, keeping the order of keys. The input must be valid JSON.
+func readJSONValue(tokens *json.Decoder) any {
+	token, _ := tokens.Token()
+	switch token {
+	case json.Delim('['):
+		list := []any{}
+		for tokens.More() {
+			list = append(list, readJSONValue(tokens))
+		}
+		_, _ = tokens.Token() // the closing bracket
+		return list
+	case json.Delim('{'):
+		m := newMapping()
+		for tokens.More() {
+			key := readJSONValue(tokens)
+			m.set(key, readJSONValue(tokens))
+		}
+		_, _ = tokens.Token() // the closing brace
+		return m
+	}
+	if number, ok := token.(json.Number); ok {
+		return resolveJSONNumber(number)
+	}
+	return token
+}

@@ -1,0 +1,71 @@
+package saltschedule
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// mapping is a YAML mapping or a JSON object. Like Python's dict, it keeps the order of its keys, because states can
+// iterate over an argument.
+type mapping struct {
+	keys   []any
+	values map[any]any
+}
+
+func newMapping() *mapping { return &mapping{values: make(map[any]any)} }
+
+func (m *mapping) String() string { return formatValue(m) }
+
+func (m *mapping) has(key any) bool {
+	_, ok := m.values[key]
+	return ok
+}
+
+func (m *mapping) set(key, value any) {
+	if !m.has(key) {
+		m.keys = append(m.keys, key)
+	}
+	m.values[key] = value
+}
+
+// addDefaults adds the keys that only defaults has. They come first, as they do when Salt reads YAML's << key.
+func (m *mapping) addDefaults(defaults *mapping) {
+	added := slices.DeleteFunc(slices.Clone(defaults.keys), m.has)
+	for _, key := range added {
+		m.values[key] = defaults.values[key]
+	}
+	m.keys = append(added, m.keys...)
+}
+
+// asMap returns the contents of v if it is a mapping. Keys such as 1 or true are converted to text.
+func asMap(v any) (map[string]any, bool) {
+	ordered, ok := v.(*mapping)
+	if !ok {
+		return nil, false
+	}
+	m := make(map[string]any, len(ordered.keys))
+	for _, key := range ordered.keys {
+		m[fmt.Sprint(key)] = ordered.values[key]
+	}
+	return m, true
+}
+
+// asTextKeyedMap is like asMap, but returns false if a key is not text.
+func asTextKeyedMap(v any) (map[string]any, bool) {
+	if m, ok := v.(*mapping); !ok || slices.ContainsFunc(m.keys, isNotText) {
+		return nil, false
+	}
+	return asMap(v)
+}
+
+// sortedMapping returns m as a mapping with sorted keys.
+func sortedMapping(m map[string]any) *mapping {
+	sorted := newMapping()
+	for _, key := range sortedKeys(m) {
+		sorted.set(key, m[key])
+	}
+	return sorted
+}
+
+func sortedKeys(m map[string]any) []string { return slices.Sorted(maps.Keys(m)) }
