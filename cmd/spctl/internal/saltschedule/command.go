@@ -17,6 +17,9 @@ import (
 // directly.
 var shellFunctions = []string{"cmd.run", "cmd.run_all", "cmd.shell", "cmd.run_stdout", "cmd.run_stderr", "cmd.retcode"}
 
+// functionKeys are the keys that can name an entry's function. The last one wins.
+var functionKeys = []string{"fun", "func", "function"}
+
 var (
 	functionName = regexp.MustCompile(`^[A-Za-z_]\w*\.[A-Za-z_]\w*$`)
 	variableName = regexp.MustCompile(`^[A-Za-z_]\w*$`)
@@ -83,7 +86,7 @@ func (e *scheduleEntry) buildRunnerCommand(call saltCall) (job crontab.Job, err 
 }
 
 func (e *scheduleEntry) readCall() (call saltCall, err error) {
-	for _, key := range []string{"fun", "func", "function"} { // the last one wins
+	for _, key := range functionKeys {
 		if e.has(key) {
 			call.function, _ = e.fields[key].(string)
 		}

@@ -40,6 +40,8 @@ type scheduleEntry struct {
 	name    string
 	targets targetSet
 	master  bool
+	listed  bool           // the entry is from a response to schedule.list
+	stateID string         // empty unless the entry is from a state
 	fields  map[string]any // includes the keys inherited from the whole schedule
 	// differences lists how the job differs from the entry. They are reported only if the entry is converted.
 	differences []string
@@ -71,15 +73,17 @@ func Convert(sources []Source, opts Options) ([]crontab.Job, []crontab.Note, err
 		c.usedNames[name] = true
 	}
 	var entries []*scheduleEntry
+	var overrides []override
 	for i := range sources {
 		r := sourceReader{src: &sources[i]}
 		if err := r.read(); err != nil {
 			return nil, nil, fmt.Errorf("read %s: %w", sources[i].Name, err)
 		}
 		entries = append(entries, r.entries...)
+		overrides = append(overrides, r.overrides...)
 		c.notes = append(c.notes, r.notes...)
 	}
-	for _, e := range mergeEntries(entries) {
+	for _, e := range mergeEntries(c.dropOverriddenEntries(entries, overrides)) {
 		if err := c.convertEntry(e); err != nil {
 			c.addNote(e, true, err.Error())
 		}
@@ -91,11 +95,16 @@ func (c *converter) addNote(e *scheduleEntry, skipped bool, text string) {
 	c.notes = append(c.notes, crontab.Note{Source: e.src.Name, Skipped: skipped, Text: e.name + ": " + text})
 }
 
+// mergeKey returns a text that is equal for entries that differ only in their targets.
+func (e *scheduleEntry) mergeKey() string {
+	return fmt.Sprintf("%q %q %v %s", e.name, e.src.Zone, e.master, sortedMapping(e.fields))
+}
+
 // mergeEntries combines identical entries of several machines into one entry that targets all of them.
 func mergeEntries(entries []*scheduleEntry) (merged []*scheduleEntry) {
 	index := make(map[string]*scheduleEntry)
 	for _, e := range entries {
-		key := fmt.Sprintf("%q %q %v %s", e.name, e.src.Zone, e.master, sortedMapping(e.fields))
+		key := e.mergeKey()
 		if existing := index[key]; existing != nil {
 			existing.targets.add(e.targets)
 			existing.differences = sortedUnique(slices.Concat(existing.differences, e.differences))

@@ -23,10 +23,12 @@ var masterKeys = []string{
 
 // sourceReader collects the entries of one source, and a note for each part that it skips.
 type sourceReader struct {
-	src     *Source
-	master  bool
-	entries []*scheduleEntry
-	notes   []crontab.Note
+	src       *Source
+	master    bool
+	listed    bool // the source contains responses to schedule.list
+	entries   []*scheduleEntry
+	overrides []override
+	notes     []crontab.Note
 }
 
 func (r *sourceReader) noteSkipped(format string, args ...any) {
@@ -75,6 +77,9 @@ func isSaltOutput(documents []any, isJSON bool) bool {
 }
 
 func (r *sourceReader) readDocument(document map[string]any) {
+	r.readBlackout(document)
+	r.readExtend(document["extend"])
+	r.readExclude(document["exclude"])
 	if states := scheduleStates(document); len(states) > 0 {
 		r.readStates(states)
 		return
@@ -85,6 +90,12 @@ func (r *sourceReader) readDocument(document map[string]any) {
 		r.readSchedule(parseTargets(r.src.Targets), schedule)
 		return
 	}
+	r.readResponses(document)
+}
+
+// readResponses reads a mapping from minions to their responses to schedule.list.
+func (r *sourceReader) readResponses(document map[string]any) {
+	r.listed = true
 	for _, minion := range sortedKeys(document) {
 		schedule, ok := parseScheduleListResponse(document[minion])
 		switch {
@@ -143,6 +154,7 @@ func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) 
 	if enabled, ok := schedule["enabled"]; ok && !isTruthy(enabled) {
 		expression, _ := targets.resolve()
 		r.noteSkipped("%s: the whole schedule is disabled", strings.Join(expression, ", "))
+		r.addOverride("disables the whole schedule"+mergeAdvice, func(*scheduleEntry) bool { return true })
 		return
 	}
 	var entries []*scheduleEntry
@@ -157,13 +169,17 @@ func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) 
 		own, ok := asMap(schedule[name])
 		if !ok {
 			r.noteSkipped("%s: is not a mapping, so Salt doesn't run it", name)
+			r.addOverride("replaces it"+mergeAdvice, hasName(name))
 			continue
 		}
 		fields := inheritedFields(schedule)
 		maps.Copy(fields, own)
 		delete(fields, "saved") // differs between minions that have the same entry
-		entries = append(entries,
-			&scheduleEntry{src: r.src, name: name, targets: targets, master: r.master, fields: fields})
+		e := &scheduleEntry{
+			src: r.src, name: name, targets: targets, master: r.master, listed: r.listed, fields: fields,
+		}
+		r.overrideIfUnusable(e)
+		entries = append(entries, e)
 	}
 	r.entries = append(r.entries, r.dropUnreachedEntries(entries, faulty)...)
 }

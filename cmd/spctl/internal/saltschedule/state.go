@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
+	"strings"
 )
 
 // stateEntryKeys are the arguments that schedule.present copies to the schedule entry.
@@ -27,6 +29,7 @@ var stateConditionKeys = []string{
 
 // scheduleState is a state of Salt's schedule module.
 type scheduleState struct {
+	id       string
 	name     string
 	function string // such as "present"
 	args     map[string]any
@@ -36,12 +39,15 @@ type scheduleState struct {
 func scheduleStates(document map[string]any) (states []scheduleState) {
 	for _, id := range sortedKeys(document) {
 		declaration, _ := asMap(document[id])
+		if short, ok := document[id].(string); ok { // a state without arguments
+			declaration = map[string]any{short: nil}
+		}
 		for _, function := range []string{"present", "absent", "disabled"} {
 			items, ok := stateArguments(declaration, function)
 			if !ok {
 				continue
 			}
-			state := scheduleState{name: id, function: function, args: make(map[string]any)}
+			state := scheduleState{id: id, name: id, function: function, args: make(map[string]any)}
 			for _, item := range items {
 				argument, _ := asMap(item)
 				maps.Copy(state.args, argument)
@@ -68,23 +74,77 @@ func (r *sourceReader) readStates(states []scheduleState) {
 	removedBy := make(map[string]string)
 	for _, state := range states {
 		if state.function != "present" {
-			removedBy[state.name] = state.function
+			for _, name := range state.entryNames() {
+				removedBy[name] = state.function
+			}
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(removedBy)) {
 		r.noteSkipped("%s: has a schedule.%s state", name, removedBy[name])
+		r.addOverride("has a schedule."+removedBy[name]+" state for it"+mergeAdvice, hasName(name))
 	}
 	for _, state := range states {
 		if removedBy[state.name] != "" {
 			continue
 		}
-		e := &scheduleEntry{src: r.src, name: state.name, targets: parseTargets(r.src.Targets)}
+		e := &scheduleEntry{src: r.src, name: state.name, stateID: state.id, targets: parseTargets(r.src.Targets)}
 		if err := e.setStateArguments(state.args); err != nil {
 			r.noteSkipped("%s: %v", state.name, err)
 			continue
 		}
+		r.overrideIfUnusable(e)
 		r.entries = append(r.entries, e)
 	}
+}
+
+// entryNames returns the names of the entries that the state manages. Each item of "names" is a name, or a mapping
+// from a name to more arguments.
+func (s *scheduleState) entryNames() (names []string) {
+	if !isTruthy(s.args["names"]) {
+		return []string{s.name}
+	}
+	for _, item := range asList(s.args["names"]) {
+		if m, ok := asMap(item); ok {
+			names = append(names, sortedKeys(m)...)
+		} else {
+			names = append(names, fmt.Sprint(item))
+		}
+	}
+	return names
+}
+
+// readExtend records an override for the states that a file extends. Salt finds them by ID or by name.
+func (r *sourceReader) readExtend(v any) {
+	extended, _ := asMap(v)
+	for _, id := range sortedKeys(extended) {
+		r.addOverride("changes it with extend: import the result, with --minions", func(e *scheduleEntry) bool {
+			return e.stateID != "" && (e.stateID == id || e.name == id)
+		})
+	}
+}
+
+// readExclude records an override for the states that a file excludes, by ID or by SLS name.
+func (r *sourceReader) readExclude(v any) {
+	items, _ := v.([]any)
+	for _, item := range items {
+		excluded, ok := asMap(item)
+		if !ok {
+			excluded = map[string]any{"sls": item}
+		}
+		id, hasID := excluded["id"]
+		sls, _ := excluded["sls"].(string)
+		r.addOverride("excludes it", func(e *scheduleEntry) bool {
+			return e.stateID != "" && ((hasID && e.stateID == fmt.Sprint(id)) || matchesSLS(sls, e.src.Name))
+		})
+	}
+}
+
+// matchesSLS reports whether a glob of SLS names may match a file. The root of the state tree is unknown, so it
+// compares only the last part of the name.
+func matchesSLS(glob, file string) bool {
+	name := path.Base(strings.TrimSuffix(strings.TrimSuffix(file, ".sls"), "/init"))
+	matches, _ := path.Match(glob[strings.LastIndex(glob, ".")+1:], name)
+	return matches
 }
 
 // setStateArguments fills in the fields that a schedule.present state with these arguments would add.

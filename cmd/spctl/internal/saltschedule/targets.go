@@ -1,6 +1,7 @@
 package saltschedule
 
 import (
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -36,6 +37,32 @@ func (t *targetSet) add(other targetSet) {
 }
 
 func (t *targetSet) matchesAll() bool { return slices.Contains(t.expressions, "*") }
+
+// mayOverlap reports whether a minion could match expressions of both sets.
+func (t *targetSet) mayOverlap(other targetSet) bool {
+	return slices.ContainsFunc(t.expressions, func(a string) bool {
+		return slices.ContainsFunc(other.expressions, func(b string) bool { return mayMatchSameMinion(a, b) })
+	})
+}
+
+// mayMatchSameMinion returns false only if the expressions are globs that no minion can match both of.
+func mayMatchSameMinion(a, b string) bool {
+	if isCompound(a) || isCompound(b) {
+		return true
+	}
+	if isPattern(b) {
+		a, b = b, a
+	}
+	if !isPattern(b) && !strings.ContainsAny(a+b, `[\/`) { // path.Match differs from Python on these
+		matches, _ := path.Match(a, b)
+		return matches
+	}
+	prefixA, prefixB := wildcardTail.ReplaceAllString(a, ""), wildcardTail.ReplaceAllString(b, "")
+	return strings.HasPrefix(prefixA, prefixB) || strings.HasPrefix(prefixB, prefixA)
+}
+
+// wildcardTail matches a glob from its first wildcard to its end.
+var wildcardTail = regexp.MustCompile(`[*?[].*`)
 
 // resolve returns a job's targets and target_type. An empty type means a glob for one target, and a list for several.
 func (t *targetSet) resolve() (targets []string, targetType string) {
