@@ -123,6 +123,9 @@ var invalidNameChars = regexp.MustCompile(`[^\pL\pN._-]+`)
 // reserveJobName derives a valid, unused job name from saltName and marks it as used.
 func (c *converter) reserveJobName(saltName string) string {
 	base := strings.Trim(invalidNameChars.ReplaceAllString(saltName, "-"), "-.")
+	if strings.HasPrefix(base, "saltpeter_") { // the prefix of the configuration's sections
+		base = "salt-" + base
+	}
 	if saltpeter.CheckJobName(base) != nil {
 		base = "salt-job"
 	}

@@ -33,7 +33,10 @@ func (e *scheduleEntry) saltInterval() (interval int, err error) {
 		}
 		interval += n * unit.length
 	}
-	if interval < 1 {
+	if interval < 0 {
+		return 0, errors.New("has a negative interval, so Salt runs it nonstop")
+	}
+	if interval == 0 {
 		return 0, errors.New("has an interval of 0 once Salt has dropped the fractions, so Salt runs it nonstop")
 	}
 	if interval > maxInterval {

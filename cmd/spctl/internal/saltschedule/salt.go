@@ -24,6 +24,7 @@ type Source struct {
 	Zone     string // time zone of the schedules; empty means UTC
 	Text     []byte
 	Master   bool // the schedule belongs to a Salt master, so its functions are runners
+	Minion   bool // the schedule belongs to minions, even if the file has keys of a master
 	Rendered bool // Salt reads the text as it is, so braces in it are not Jinja
 }
 

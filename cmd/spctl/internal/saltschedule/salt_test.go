@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
 	"github.com/syscollective/saltpeter/config"
 )
 
@@ -24,7 +23,7 @@ func convertSources(t *testing.T, sources ...Source) (jobs, notes string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	yaml, err := crontab.EncodeYAML(jobList)
+	yaml, err := EncodeYAML(jobList)
 	if err != nil {
 		t.Fatal(err)
 	}

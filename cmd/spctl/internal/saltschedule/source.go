@@ -10,7 +10,14 @@ import (
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
 )
 
-var jinjaPattern = regexp.MustCompile(`\{[{%#]`)
+var (
+	jinjaPattern = regexp.MustCompile(`\{[{%#]`)
+	// plainRenderer matches the first line of an SLS file that Salt doesn't pass through Jinja.
+	plainRenderer = regexp.MustCompile(`^#! *(yaml|json)[ \r]*\n`)
+	// internalEntry matches the names of the entries that Salt adds for itself.
+	internalEntry = regexp.MustCompile(
+		`^__(mine_interval|master_alive.*|master_failback|proxy_keepalive|ping_master|update_grains)$`)
+)
 
 // inheritedKeys are the keys directly below "schedule" that apply to each entry without such a key of its own.
 var inheritedKeys = []string{"splay", "skip_during_range", "skip_function"}
@@ -35,9 +42,15 @@ func (r *sourceReader) noteSkipped(format string, args ...any) {
 	r.notes = append(r.notes, crontab.Note{Source: r.src.Name, Skipped: true, Text: fmt.Sprintf(format, args...)})
 }
 
+func (r *sourceReader) note(format string, args ...any) {
+	r.notes = append(r.notes, crontab.Note{Source: r.src.Name, Text: fmt.Sprintf(format, args...)})
+}
+
 func (r *sourceReader) read() error {
-	documents, isJSON, err := parseDocuments(r.src.Text)
-	if !r.src.Rendered && jinjaPattern.Match(r.src.Text) && !isSaltOutput(documents, isJSON) {
+	text := decodeText(r.src.Text)
+	documents, isJSON, err := parseDocuments(text)
+	hasJinja := jinjaPattern.Match(text) && !plainRenderer.Match(text) && !isSaltOutput(documents, isJSON)
+	if hasJinja && !r.src.Rendered {
 		r.noteSkipped(
 			"is a template: import the rendered result, with salt MINION schedule.list --out=json, or --minions")
 		return nil
@@ -45,6 +58,17 @@ func (r *sourceReader) read() error {
 	if err != nil {
 		return err
 	}
+	if len(documents) > 1 && slices.ContainsFunc(documents, isSaltFile) {
+		r.noteSkipped("has %d documents, so Salt can't read it", len(documents))
+		return nil
+	}
+	if hasJinja {
+		r.note("its braces are imported as text: if this file is a template, import the rendered result instead")
+	}
+	return r.readDocuments(documents)
+}
+
+func (r *sourceReader) readDocuments(documents []any) error {
 	documents = slices.DeleteFunc(documents, func(document any) bool { return !isTruthy(document) })
 	if len(documents) == 0 {
 		r.noteSkipped("has no schedule")
@@ -56,17 +80,30 @@ func (r *sourceReader) read() error {
 		}
 		r.readDocument(m)
 	}
+	namesMinions := func(e *scheduleEntry) bool { return len(e.targets.minions) > 0 }
+	if r.src.Targets != "" && slices.ContainsFunc(r.entries, namesMinions) {
+		r.notes = append(r.notes, crontab.Note{
+			Text: fmt.Sprintf("the targets %s are ignored, because %s names its minions", r.src.Targets, r.src.Name),
+		})
+	}
 	return nil
+}
+
+// isSaltFile reports whether document is a pillar, configuration or state file that has a schedule.
+func isSaltFile(document any) bool {
+	m, _ := asMap(document)
+	_, isSchedule := findSchedule(m)
+	return isSchedule || len(scheduleStates(m)) > 0
 }
 
 // isSaltOutput reports whether the documents are responses to schedule.list. YAML could also be a pillar with a nested
 // schedule, so it counts only if each response is text, which is what schedule.list returns by default.
 func isSaltOutput(documents []any, isJSON bool) bool {
 	for _, document := range documents {
-		m, _ := asMap(document)
-		if _, isSchedule := findSchedule(m); isSchedule || len(scheduleStates(m)) > 0 {
+		if isSaltFile(document) {
 			return false
 		}
+		m, _ := asMap(document)
 		for _, response := range m {
 			if text, _ := response.(string); !isJSON && !strings.HasPrefix(text, "schedule:") {
 				return false
@@ -77,6 +114,9 @@ func isSaltOutput(documents []any, isJSON bool) bool {
 }
 
 func (r *sourceReader) readDocument(document map[string]any) {
+	if included := document["include"]; isTruthy(included) {
+		r.note("includes %.80s, which may add or change entries: pass those files too", formatValue(included))
+	}
 	r.readBlackout(document)
 	r.readExtend(document["extend"])
 	r.readExclude(document["exclude"])
@@ -86,7 +126,7 @@ func (r *sourceReader) readDocument(document map[string]any) {
 	}
 	if schedule, ok := findSchedule(document); ok {
 		hasMasterKey := slices.ContainsFunc(masterKeys, func(key string) bool { return document[key] != nil })
-		r.master = r.src.Master || hasMasterKey
+		r.master = r.src.Master || (hasMasterKey && !r.src.Minion)
 		r.readSchedule(parseTargets(r.src.Targets), schedule)
 		return
 	}
@@ -100,13 +140,24 @@ func (r *sourceReader) readResponses(document map[string]any) {
 		schedule, ok := parseScheduleListResponse(document[minion])
 		switch {
 		case !ok:
-			r.noteSkipped("%s: has no schedule: %.80v", minion, document[minion])
+			r.noteSkipped("%s: has no schedule%s", minion, describeResponse(document[minion]))
 		case minion == "local" && len(document) == 1: // the output of salt-call
 			r.readSchedule(parseTargets(r.src.Targets), schedule)
 		default:
 			r.readSchedule(targetSet{minions: []string{minion}}, schedule)
 		}
 	}
+}
+
+// describeResponse returns the suffix for a note about a response that is not a schedule.
+func describeResponse(v any) string {
+	switch v := v.(type) {
+	case nil:
+		return ""
+	case string:
+		return fmt.Sprintf(": %.80s", v)
+	}
+	return fmt.Sprintf(": %.80s", formatValue(v))
 }
 
 // findSchedule returns the Salt schedule in a mapping: the value of its "schedule" key, or else the mapping itself if
@@ -148,8 +199,7 @@ func parseScheduleListResponse(v any) (map[string]any, bool) {
 	return nil, true // the minion's schedule is empty
 }
 
-// readSchedule adds the entries of a schedule, sorted by name. It omits Salt's internal jobs, whose names begin with
-// "__".
+// readSchedule adds the entries of a schedule, sorted by name. It omits Salt's internal jobs.
 func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) {
 	if enabled, ok := schedule["enabled"]; ok && !isTruthy(enabled) {
 		expression, _ := targets.resolve()
@@ -160,7 +210,7 @@ func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) 
 	var entries []*scheduleEntry
 	var faulty []string
 	for _, name := range sortedKeys(schedule) {
-		if name == "enabled" || slices.Contains(inheritedKeys, name) || strings.HasPrefix(name, "__") {
+		if name == "enabled" || slices.Contains(inheritedKeys, name) || internalEntry.MatchString(name) {
 			continue
 		}
 		if abortsScheduler(schedule[name]) {

@@ -1,6 +1,7 @@
 package saltschedule
 
 import (
+	"encoding/binary"
 	"strings"
 	"testing"
 )
@@ -39,6 +40,17 @@ func TestSourceForms(t *testing.T) {
 			"disabled state", "j: {schedule.present: [function: a.b, days: 1]}\nk: {schedule.disabled: [name: j]}",
 			"", "has a schedule.disabled state",
 		},
+		{"two documents", hourlyPillar + "---\na: 1", "", "has 2 documents"},
+		{"no Jinja renderer", "#!yaml\nschedule: " + braces, "echo {{.Names}}", ""},
+		{"Jinja renderer", "#!jinja|yaml\nschedule: " + braces, "", "is a template"},
+		{"include", hourlyPillar + "include: [more]", "j:", `includes ["more"]`},
+		{"user's entry with underscores", "schedule: {__backup: " + hourly + "}", "\n__backup:", ""},
+		{"Salt's own entry", "schedule: {__master_alive_salt-1: " + hourly + "}", "", ""},
+		{"section's name", "schedule: {saltpeter_config: " + hourly + "}", "\nsalt-saltpeter_config:", ""},
+		{"negative interval", "schedule: {j: {function: a.b, minutes: -5}}", "", "has a negative interval"},
+		{"other pillar", "salt: {minion: {a: 1}}", "", `salt: has no schedule: {"minion": {"a": 1}}`},
+		{"empty value", "a:", "", "a: has no schedule\n"},
+		{"timeout", hourlyPillar, "timeout: 0 # no limit, as in Salt\n", ""},
 		{"other states", "nginx: {pkg.installed: []}", "", "nginx: has no schedule"},
 	} {
 		jobs, notes := convertPillar(t, tc.text)
@@ -111,6 +123,20 @@ func TestMappingArgumentsKeepTheirOrder(t *testing.T) {
 	} {
 		if jobs, notes := convertPillar(t, text); !strings.Contains(jobs, steps) {
 			t.Errorf("%s converts to\n%s%swant %s", text, jobs, notes, steps)
+		}
+	}
+}
+
+func TestByteOrderMarks(t *testing.T) {
+	const text = "\ufeff" + `{"a": {"é": {"function": "a.b", "hours": 1}}}` + "\r\n" + `{"b": {}}`
+	var little, big []byte
+	for _, r := range text {
+		little = binary.LittleEndian.AppendUint16(little, uint16(r))
+		big = binary.BigEndian.AppendUint16(big, uint16(r))
+	}
+	for _, encoded := range []string{text, string(little), string(big)} {
+		if jobs, notes := convertPillar(t, encoded); !strings.Contains(jobs, "\né:") || notes != "" {
+			t.Errorf("%q converts to\n%s%swant the job é", encoded, jobs, notes)
 		}
 	}
 }

@@ -1,0 +1,36 @@
+package saltschedule
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+	"unicode/utf16"
+
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
+)
+
+// decodeText removes a byte order mark, and converts text that has UTF-16's mark to UTF-8. Windows PowerShell writes
+// such files when output is redirected.
+func decodeText(text []byte) []byte {
+	var order binary.ByteOrder
+	switch {
+	case len(text)%2 == 0 && bytes.HasPrefix(text, []byte{0xff, 0xfe}):
+		order = binary.LittleEndian
+	case len(text)%2 == 0 && bytes.HasPrefix(text, []byte{0xfe, 0xff}):
+		order = binary.BigEndian
+	default:
+		return bytes.TrimPrefix(text, []byte("\ufeff"))
+	}
+	var codeUnits []uint16
+	for pair := range slices.Chunk(text[2:], 2) {
+		codeUnits = append(codeUnits, order.Uint16(pair))
+	}
+	return []byte(string(utf16.Decode(codeUnits)))
+}
+
+// EncodeYAML is like [crontab.EncodeYAML], but its comments refer to Salt.
+func EncodeYAML(jobs []crontab.Job) ([]byte, error) {
+	const comment = "\n  timeout: 0 # no limit, as in " // can't match within a command, which is indented further
+	text, err := crontab.EncodeYAML(jobs)
+	return bytes.ReplaceAll(text, []byte(comment+"cron\n"), []byte(comment+"Salt\n")), err
+}
