@@ -54,7 +54,7 @@ func (e *scheduleEntry) buildCommand() (job crontab.Job, err error) {
 		if err := call.moveCommandToKeyword(); err != nil {
 			return job, err
 		}
-		if job, ok := call.shellCommand(); ok {
+		if job, ok := call.shellCommand(); ok && !mayNeedBash(job.Command) {
 			return job, nil
 		}
 	}

@@ -50,12 +50,16 @@ func (c *converter) convertEntry(e *scheduleEntry) error {
 		return err
 	}
 	c.addJobs(e, template, plan, schedules)
+	e.noteWindows(cmp.Or(template.Command, template.Function))
 	e.noteUnsupportedKeys()
 	e.noteOverlap(len(schedules))
 	for _, text := range e.differences {
 		c.addNote(e, false, text)
 	}
 	c.counts.add(e, plan, len(schedules))
+	if template.Command != "" && !e.master {
+		c.counts.withCommand += len(schedules)
+	}
 	return nil
 }
 

@@ -9,7 +9,7 @@ import (
 
 // jobCounts counts the jobs for the differences that are so common that each gets one note for the whole import.
 type jobCounts struct {
-	onAllMachines, fromScheduleList, withoutZone, withInterval, withDefaultSplay int
+	onAllMachines, fromScheduleList, withoutZone, withInterval, withDefaultSplay, withCommand int
 }
 
 func (n *jobCounts) add(e *scheduleEntry, plan *startPlan, jobs int) {
@@ -45,5 +45,7 @@ func (n *jobCounts) notes() (notes []crontab.Note) {
 	add(n.withInterval, "Salt timed intervals from each minion's startup, and 3008 also ran them at startup; "+
 		"%s will start at fixed times instead, also after a clock change")
 	add(n.withDefaultSplay, "the minions didn't start together under Salt, so splay now spreads the starts of %s")
+	add(n.withCommand, "Salt ran commands in the minion's shell, often bash, with LC_*=C; "+
+		"%s will use /bin/sh and the machine's locale")
 	return notes
 }
