@@ -2,6 +2,7 @@ package saltschedule
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -55,6 +56,21 @@ func checkArguments(args []any, kwargs map[string]any) error {
 		return fmt.Errorf("the argument %.80s can't be carried over: quote it if it is text", value)
 	}
 	return nil
+}
+
+// hasMappingArgument reports whether an argument other than env contains a mapping with several keys.
+func (e *scheduleEntry) hasMappingArgument() bool {
+	call, _ := e.readCall()
+	delete(call.kwargs, "env")
+	return hasSeveralKeys(call.args) || hasSeveralKeys(slices.Collect(maps.Values(call.kwargs)))
+}
+
+func hasSeveralKeys(v any) bool {
+	if m, ok := v.(*mapping); ok {
+		return len(m.keys) > 1 || hasSeveralKeys(slices.Collect(maps.Values(m.values)))
+	}
+	list, _ := v.([]any)
+	return slices.ContainsFunc(list, hasSeveralKeys)
 }
 
 func isKeywordArgument(arg any) bool {

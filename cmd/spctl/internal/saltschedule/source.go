@@ -30,12 +30,13 @@ var masterKeys = []string{
 
 // sourceReader collects the entries of one source, and a note for each part that it skips.
 type sourceReader struct {
-	src       *Source
-	master    bool
-	listed    bool // the source contains responses to schedule.list
-	entries   []*scheduleEntry
-	overrides []override
-	notes     []crontab.Note
+	src        *Source
+	master     bool
+	listed     bool // the source contains responses to schedule.list
+	keysSorted bool // the current response is YAML text, in which Salt has sorted all keys
+	entries    []*scheduleEntry
+	overrides  []override
+	notes      []crontab.Note
 }
 
 func (r *sourceReader) noteSkipped(format string, args ...any) {
@@ -138,6 +139,7 @@ func (r *sourceReader) readResponses(document map[string]any) {
 	r.listed = true
 	for _, minion := range sortedKeys(document) {
 		schedule, ok := parseScheduleListResponse(document[minion])
+		_, r.keysSorted = document[minion].(string)
 		switch {
 		case !ok:
 			r.noteSkipped("%s: has no schedule%s", minion, describeResponse(document[minion]))
@@ -227,6 +229,9 @@ func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) 
 		delete(fields, "saved") // differs between minions that have the same entry
 		e := &scheduleEntry{
 			src: r.src, name: name, targets: targets, master: r.master, listed: r.listed, fields: fields,
+		}
+		if r.keysSorted && e.hasMappingArgument() {
+			e.addDifference("schedule.list sorted the keys in its arguments: if their order matters, use --minions")
 		}
 		r.overrideIfUnusable(e)
 		entries = append(entries, e)

@@ -40,6 +40,7 @@ func TestSourceForms(t *testing.T) {
 			"disabled state", "j: {schedule.present: [function: a.b, days: 1]}\nk: {schedule.disabled: [name: j]}",
 			"", "has a schedule.disabled state",
 		},
+		{"sorted keys", `a: "schedule: {j: {function: a.b, hours: 1, args: [{c: 1, d: 2}]}}"`, "j:", "sorted the keys"},
 		{"two documents", hourlyPillar + "---\na: 1", "", "has 2 documents"},
 		{"no Jinja renderer", "#!yaml\nschedule: " + braces, "echo {{.Names}}", ""},
 		{"Jinja renderer", "#!jinja|yaml\nschedule: " + braces, "", "is a template"},
