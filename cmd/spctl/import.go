@@ -212,7 +212,7 @@ func readCrontabs(machine, path string) ([]crontab.Source, error) {
 func (c *cli) importCrontabs(im *crontabImportOptions, sources []crontab.Source) error {
 	im.ReservedNames = im.existingJobNames()
 	jobs, notes := crontab.Convert(sources, im.Options)
-	if err := c.writeImportedJobs(im.outputDir, jobs); err != nil {
+	if err := c.writeImportedJobs(im.outputDir, jobs, crontab.EncodeYAML); err != nil {
 		return err
 	}
 	c.reportUnresponsiveMinions(&im.importFlags, "crontabs")
@@ -222,7 +222,11 @@ func (c *cli) importCrontabs(im *crontabImportOptions, sources []crontab.Source)
 
 // writeImportedJobs writes jobs as YAML into dir, one file per crontab, or to standard output if dir is empty. If one
 // of the files already exists, it writes nothing.
-func (c *cli) writeImportedJobs(dir string, jobs []crontab.Job) error {
+func (c *cli) writeImportedJobs(dir string, jobs []crontab.Job, encode func([]crontab.Job) ([]byte, error)) error {
+	if _, err := os.Stat(dir); dir != "" && errors.Is(err, fs.ErrNotExist) {
+		return saltpeter.Errorf(saltpeter.CodeNotFound, "there is no directory %s: nothing was written", dir).
+			WithHint("create it, or choose another directory")
+	}
 	files := map[string][]crontab.Job{}
 	for _, j := range jobs {
 		path := ""
@@ -233,7 +237,7 @@ func (c *cli) writeImportedJobs(dir string, jobs []crontab.Job) error {
 	}
 	texts := map[string][]byte{}
 	for path, fileJobs := range files {
-		text, err := crontab.EncodeYAML(fileJobs)
+		text, err := encode(fileJobs)
 		if err != nil {
 			return err
 		}

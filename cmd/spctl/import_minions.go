@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -54,9 +53,9 @@ type hostCrontabs struct {
 }
 
 // callMinions calls a Salt function on the selected minions through the salt command, and returns each minion's
-// response. It records the minions that did not respond in f.unresponsive.
-func (f *importFlags) callMinions(ctx context.Context, function ...string) (map[string]any, error) {
-	var responses map[string]any
+// response as JSON, which keeps the order of keys. It records the minions that did not respond in f.unresponsive.
+func (f *importFlags) callMinions(ctx context.Context, function ...string) (map[string]json.RawMessage, error) {
+	var responses map[string]json.RawMessage
 	output, err := f.runSalt(ctx, &responses,
 		append([]string{"--static", "--hide-timeout", "-C", f.minions}, function...)...)
 	if err != nil {
@@ -104,9 +103,7 @@ func (f *importFlags) runSalt(ctx context.Context, result any, args ...string) (
 				"or fetch the files yourself and pass them as arguments")
 	}
 	if json.Valid(out) { // otherwise result stays empty, and the caller reports the output
-		decoder := json.NewDecoder(bytes.NewReader(out))
-		decoder.UseNumber() // keeps 1.0 apart from 1, and large integers exact
-		_ = decoder.Decode(result)
+		_ = json.Unmarshal(out, result)
 	}
 	return strings.TrimSpace(string(out) + stderr.String()), nil
 }
@@ -127,7 +124,8 @@ func (im *crontabImportOptions) fetchFromMinions(ctx context.Context) ([]crontab
 	}
 	var sources []crontab.Source
 	for _, minion := range slices.Sorted(maps.Keys(responses)) {
-		text, _ := responses[minion].(string)
+		var text string
+		_ = json.Unmarshal(responses[minion], &text) // other types leave it empty, which parseHostReport reports
 		reported, err := im.parseHostReport(minion, text)
 		if err != nil {
 			return nil, err

@@ -28,7 +28,7 @@ var (
 	// masterConfigPath matches the usual names of a master's configuration files, wherever they were copied to.
 	masterConfigPath = regexp.MustCompile(`/master(\.conf|\.d/[^/]+)?$|/etc/salt/master`)
 	// saltConfigPath matches the configuration files that Salt reads without rendering them.
-	saltConfigPath = regexp.MustCompile(`/etc/salt/(master|minion)(\.d/[^/]+)?$`)
+	saltConfigPath = regexp.MustCompile(`/(master|minion)$|\.conf$|/etc/salt/(master|minion)\.d/[^/]+$`)
 )
 
 func (c *cli) importSaltCommand() *cobra.Command {
@@ -69,7 +69,8 @@ func (im *saltImportOptions) readSources(cmd *cobra.Command, args []string) (sou
 		if len(args) > 0 {
 			return nil, usageErrorf("--minions can't be combined with files")
 		}
-		responses, err := im.callMinions(cmd.Context(), "schedule.list", "return_yaml=False")
+		// Without show_all, Salt also hides the user's entries whose names begin with "__".
+		responses, err := im.callMinions(cmd.Context(), "schedule.list", "return_yaml=False", "show_all=True")
 		if err != nil {
 			return nil, err
 		}
@@ -82,7 +83,7 @@ func (im *saltImportOptions) readSources(cmd *cobra.Command, args []string) (sou
 				"or spctl import salt 'web-*=/srv/pillar/schedule.sls'")
 	}
 	for _, arg := range args {
-		src, err := im.readSource(arg)
+		src, err := im.readSource(arg, !cmd.Flags().Changed("master"))
 		if err != nil {
 			return nil, err
 		}
@@ -92,7 +93,7 @@ func (im *saltImportOptions) readSources(cmd *cobra.Command, args []string) (sou
 }
 
 // readSource reads the file of one [TARGETS=]FILE argument.
-func (im *saltImportOptions) readSource(arg string) (src saltschedule.Source, err error) {
+func (im *saltImportOptions) readSource(arg string, guessMaster bool) (src saltschedule.Source, err error) {
 	src = saltschedule.Source{Name: arg, Zone: im.zone}
 	targets, file, named := strings.Cut(arg, "=")
 	if named && (!strings.Contains(targets, "/") || strings.Contains(targets, "@")) {
@@ -110,7 +111,12 @@ func (im *saltImportOptions) readSource(arg string) (src saltschedule.Source, er
 	if path, err = filepath.Abs(path); err != nil {
 		return src, fmt.Errorf("find %s: %w", src.Name, err)
 	}
-	src.Master = im.master || masterConfigPath.MatchString(path)
+	src.Master = im.master
+	src.Minion = !im.master
+	if guessMaster {
+		src.Minion = filepath.Base(filepath.Dir(path)) == "minion.d"
+		src.Master = !src.Minion && masterConfigPath.MatchString(path)
+	}
 	src.Rendered = saltConfigPath.MatchString(path)
 	return src, nil
 }
@@ -121,7 +127,7 @@ func (c *cli) importSalt(im *saltImportOptions, sources []saltschedule.Source) e
 	if err != nil {
 		return usageErrorf("%v", err).WithHint("nothing was imported; correct the file, or use --minions")
 	}
-	if err := c.writeImportedJobs(im.outputDir, jobs); err != nil {
+	if err := c.writeImportedJobs(im.outputDir, jobs, saltschedule.EncodeYAML); err != nil {
 		return err
 	}
 	c.reportUnresponsiveMinions(&im.importFlags, "schedules")

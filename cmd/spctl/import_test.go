@@ -104,11 +104,12 @@ func TestImportSalt(t *testing.T) {
 	bin := t.TempDir()
 	mustWriteFile(t, filepath.Join(bin, "salt"), `#!/bin/sh
 case "$*" in
-  *"-C web-* schedule.list return_yaml=False") ;;
+  *"-C web-* schedule.list return_yaml=False show_all=True") ;;
   *"--preview-target -C web-*") echo '["web-4", "web-1", "web-2", "web-3"]'; exit;;
   *) exit 1;;
 esac
-echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1},' \
+echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1,' \
+  '"kwargs": {"pillar": {"z": 1.0, "a": 2}}},' \
   '"off": {"function": "a.b", "enabled": false}}}, "web-2": false}'
 `)
 	if err := os.Chmod(filepath.Join(bin, "salt"), 0o755); err != nil {
@@ -119,6 +120,9 @@ echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1},'
 		"Europe/Zurich")
 	if code != 0 || !strings.Contains(out, "timezone: Europe/Zurich") || !strings.Contains(out, "targets: web-1") {
 		t.Errorf("exit %d, want 0 and a job for web-1 in Europe/Zurich: %s\n%s", code, errs, out)
+	}
+	if !strings.Contains(out, `{"z": 1.0, "a": 2}`) || !strings.Contains(out, "as in Salt") {
+		t.Errorf("want the pillar in its original order, and a comment about Salt:\n%s", out)
 	}
 	for _, want := range []string{
 		"off: is disabled", "web-2: has no schedule",
@@ -153,6 +157,13 @@ func TestImportSaltFileArguments(t *testing.T) {
 	const schedule = "schedule: {j: {function: site.deploy, hours: 1}}\n"
 	mustWriteFile(t, "master", schedule)
 	mustWriteFile(t, "other.conf", schedule)
+	if err := os.Mkdir("minion.d", 0o755); err != nil {
+		t.Fatal(err)
+	}
+	mustWriteFile(t, "minion.d/master.conf", schedule)
+	mustWriteFile(t, "keys.sls", schedule+"interface: eth0\n")
+	mustWriteFile(t, "minion", "schedule: {j: {function: cmd.run, args: ['echo {{.Names}}'], hours: 1}}\n")
+	mustWriteFile(t, "answers.json", `{"web-1": {"j": {"function": "a.b", "hours": 1}}}`)
 	mustWriteFile(t, "broken.json", `{"web-1": {}} {"web-2": `)
 	for _, tc := range []struct {
 		args string
@@ -163,6 +174,12 @@ func TestImportSaltFileArguments(t *testing.T) {
 		{"master", false, "must not run on all machines"},
 		{"--master salt-1=other.conf", true, "command: salt-run site.deploy"},
 		{"S@10.0.0.0/8=other.conf", true, "targets: S@10.0.0.0/8\n  target_type: compound\n  function: site.deploy"},
+		{"minion.d/master.conf", true, "function: site.deploy"},
+		{"--master=false master", true, "function: site.deploy"},
+		{"--master=false keys.sls", true, "function: site.deploy"},
+		{"minion", true, "command: echo {{.Names}}"},
+		{"db*=answers.json", true, "the targets db* are ignored"},
+		{"--write missing other.conf", false, "there is no directory missing"},
 		{"other.conf broken.json", false, "read broken.json: JSON document 2"},
 	} {
 		args := append([]string{"import", "salt"}, strings.Fields(tc.args)...)
