@@ -59,8 +59,8 @@ func (e *scheduleEntry) isDisabled() bool {
 }
 
 func (e *scheduleEntry) isComplete() bool {
-	_, err := e.readKind()
-	return err == nil && slices.ContainsFunc(functionKeys, e.has)
+	hasTime := e.hasInterval() || slices.ContainsFunc([]string{kindCron, kindWhen, kindOnce}, e.has)
+	return hasTime && slices.ContainsFunc(functionKeys, e.has)
 }
 
 // dropOverriddenEntries removes the entries that an override or another definition changes, and adds a note for each.

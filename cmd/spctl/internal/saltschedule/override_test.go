@@ -57,3 +57,10 @@ func TestOverridesInTheSameFile(t *testing.T) {
 		}
 	}
 }
+
+func TestOverrideCheckAddsNoNotes(t *testing.T) {
+	_, notes := convertPillar(t, "schedule: {j: {function: a.b, hours: 1, when: 1am}}")
+	if strings.Count(notes, "Salt ignores") != 1 {
+		t.Errorf("want one note on when; got\n%s", notes)
+	}
+}
