@@ -212,7 +212,7 @@ func readCrontabs(machine, path string) ([]crontab.Source, error) {
 func (c *cli) importCrontabs(im *crontabImportOptions, sources []crontab.Source) error {
 	im.ReservedNames = im.existingJobNames()
 	jobs, notes := crontab.Convert(sources, im.Options)
-	if err := c.writeImportedJobs(im.outputDir, jobs, crontab.EncodeYAML); err != nil {
+	if err := c.writeImportedJobs(im.outputDir, jobs); err != nil {
 		return err
 	}
 	c.reportUnresponsiveMinions(&im.importFlags, "crontabs")
@@ -222,7 +222,7 @@ func (c *cli) importCrontabs(im *crontabImportOptions, sources []crontab.Source)
 
 // writeImportedJobs writes jobs as YAML into dir, one file per crontab, or to standard output if dir is empty. If one
 // of the files already exists, it writes nothing.
-func (c *cli) writeImportedJobs(dir string, jobs []crontab.Job, encode func([]crontab.Job) ([]byte, error)) error {
+func (c *cli) writeImportedJobs(dir string, jobs []crontab.Job) error {
 	if _, err := os.Stat(dir); dir != "" && errors.Is(err, fs.ErrNotExist) {
 		return saltpeter.Errorf(saltpeter.CodeNotFound, "there is no directory %s: nothing was written", dir).
 			WithHint("create it, or choose another directory")
@@ -237,7 +237,7 @@ func (c *cli) writeImportedJobs(dir string, jobs []crontab.Job, encode func([]cr
 	}
 	texts := map[string][]byte{}
 	for path, fileJobs := range files {
-		text, err := encode(fileJobs)
+		text, err := crontab.EncodeYAML(fileJobs)
 		if err != nil {
 			return err
 		}

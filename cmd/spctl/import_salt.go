@@ -127,7 +127,7 @@ func (c *cli) importSalt(im *saltImportOptions, sources []saltschedule.Source) e
 	if err != nil {
 		return usageErrorf("%v", err).WithHint("nothing was imported; correct the file, or use --minions")
 	}
-	if err := c.writeImportedJobs(im.outputDir, jobs, saltschedule.EncodeYAML); err != nil {
+	if err := c.writeImportedJobs(im.outputDir, jobs); err != nil {
 		return err
 	}
 	c.reportUnresponsiveMinions(&im.importFlags, "schedules")

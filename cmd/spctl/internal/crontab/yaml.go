@@ -88,7 +88,7 @@ func (j *Job) yamlNode() *yaml.Node {
 		add("env", env)
 	}
 	addIfSet("overlap", j.Overlap)
-	add("timeout", &yaml.Node{Kind: yaml.ScalarNode, Value: "0", LineComment: "# no limit, as in cron"})
+	add("timeout", &yaml.Node{Kind: yaml.ScalarNode, Value: "0", LineComment: "# no limit, as before the import"})
 	return mapping
 }
 

@@ -5,8 +5,6 @@ import (
 	"encoding/binary"
 	"slices"
 	"unicode/utf16"
-
-	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
 )
 
 // decodeText removes a byte order mark, and converts text that has UTF-16's mark to UTF-8. Windows PowerShell writes
@@ -26,11 +24,4 @@ func decodeText(text []byte) []byte {
 		codeUnits = append(codeUnits, order.Uint16(pair))
 	}
 	return []byte(string(utf16.Decode(codeUnits)))
-}
-
-// EncodeYAML is like [crontab.EncodeYAML], but its comments refer to Salt.
-func EncodeYAML(jobs []crontab.Job) ([]byte, error) {
-	const comment = "\n  timeout: 0 # no limit, as in " // can't match within a command, which is indented further
-	text, err := crontab.EncodeYAML(jobs)
-	return bytes.ReplaceAll(text, []byte(comment+"cron\n"), []byte(comment+"Salt\n")), err
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
 	"github.com/syscollective/saltpeter/config"
 )
 
@@ -23,7 +24,7 @@ func convertSources(t *testing.T, sources ...Source) (jobs, notes string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	yaml, err := EncodeYAML(jobList)
+	yaml, err := crontab.EncodeYAML(jobList)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -51,7 +51,7 @@ func TestSourceForms(t *testing.T) {
 		{"negative interval", "schedule: {j: {function: a.b, minutes: -5}}", "", "has a negative interval"},
 		{"other pillar", "salt: {minion: {a: 1}}", "", `salt: has no schedule: {"minion": {"a": 1}}`},
 		{"empty value", "a:", "", "a: has no schedule\n"},
-		{"timeout", hourlyPillar, "timeout: 0 # no limit, as in Salt\n", ""},
+		{"timeout", hourlyPillar, "timeout: 0 # no limit, as before the import\n", ""},
 		{"other states", "nginx: {pkg.installed: []}", "", "nginx: has no schedule"},
 	} {
 		jobs, notes := convertPillar(t, tc.text)
