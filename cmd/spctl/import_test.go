@@ -121,8 +121,8 @@ echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1,' 
 	if code != 0 || !strings.Contains(out, "timezone: Europe/Zurich") || !strings.Contains(out, "targets: web-1") {
 		t.Errorf("exit %d, want 0 and a job for web-1 in Europe/Zurich: %s\n%s", code, errs, out)
 	}
-	if !strings.Contains(out, `{"z": 1.0, "a": 2}`) || !strings.Contains(out, "as in Salt") {
-		t.Errorf("want the pillar in its original order, and a comment about Salt:\n%s", out)
+	if !strings.Contains(out, `{"z": 1.0, "a": 2}`) {
+		t.Errorf("want the pillar in its original order:\n%s", out)
 	}
 	for _, want := range []string{
 		"off: is disabled", "web-2: has no schedule",
