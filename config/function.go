@@ -89,6 +89,9 @@ func (r jobReader) checkFunction(f yamlField) {
 		r.warn(f, "use state.apply, state.single or state.orchestrate",
 			"keeps Salt's output and exit code: diffs are stored, and a failed state may count as ok")
 	}
+	if call.IsMock() {
+		r.warn(f, "write test=True for a dry run", "with mock=True, the job succeeds without checking any state")
+	}
 	if call.HandsOffToMinion() {
 		r.warn(f, "leave it out", "queue=True is ignored: the job always waits for other state runs")
 	}

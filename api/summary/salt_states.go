@@ -96,8 +96,8 @@ type saltStateTotal struct {
 }
 
 // compareCause records whether a machine's cause differs from the one that is shown.
-func (t *saltStateTotal) compareCause(cause, machine string) {
-	if cause != t.Cause && strings.ReplaceAll(cause, machine, t.firstMachine) != t.Cause {
+func (t *saltStateTotal) compareCause(cause string) {
+	if cause != t.Cause {
 		t.CauseMachine = t.firstMachine
 	}
 }
@@ -139,7 +139,7 @@ func (c *saltStateCollector) addLine(
 		}
 		(*states)[key] = total
 	}
-	total.compareCause(line.Cause, t.Machine)
+	total.compareCause(line.Cause)
 	total.machines.add(c.machines.idFor(t.Machine))
 	return !known
 }
@@ -163,7 +163,7 @@ func (c *saltStateCollector) addRun(r *saltpeter.Run, states *runSaltStates) boo
 			total.LastRun = r.ID
 			c.byKey[key] = total
 		}
-		total.compareCause(inRun.Cause, inRun.firstMachine)
+		total.compareCause(inRun.Cause)
 		if inRun.CauseMachine != "" {
 			total.CauseMachine = total.firstMachine
 		}

@@ -59,9 +59,9 @@ func TestSaltStatesReportVaryingCauses(t *testing.T) {
 	older := n.AddRun("highstate", n.Now(), "web-1")
 	n.AppendOutput(older.Num, 0, []byte("failed x.y by-run: old cause\n"))
 	run := n.AddRun("highstate", n.Now().Add(time.Second), "web-1", "web-2")
-	for i, machine := range []string{"web-1", "web-2"} {
+	for i := range 2 {
 		n.AppendOutput(run.Num, i, fmt.Appendf(nil,
-			"failed x.y same: %s is full\nfailed x.y by-machine: code %d\nfailed x.y by-run: new cause\n", machine, i))
+			"failed x.y same: disk full\nfailed x.y by-machine: code %d\nfailed x.y by-run: new cause\n", i))
 	}
 	states, err := newSearchSummarizer(t, n).SaltStates(t.Context(),
 		summary.SaltStateSearch{Search: summary.Search{Text: "x.y"}})
@@ -69,7 +69,7 @@ func TestSaltStatesReportVaryingCauses(t *testing.T) {
 	for _, s := range states.Items {
 		got = append(got, s.CauseText())
 	}
-	want := []string{"code 0 (on web-1; the cause varies)", "new cause (on web-1; the cause varies)", "web-1 is full"}
+	want := []string{"code 0 (on web-1; the cause varies)", "new cause (on web-1; the cause varies)", "disk full"}
 	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %q, %v, want %q", got, err, want)
 	}

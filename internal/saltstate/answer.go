@@ -14,13 +14,17 @@ import (
 type Answer struct {
 	// isComplete is true if the whole answer was read, and consisted only of state results.
 	isComplete bool
-	hasStates  bool          // there is at least one state, even if it was already correct
-	states     []stateResult // only those that changed, would change or failed
-	messages   []string      // texts that Salt returned in place of state results, such as compile errors
+	// resultCounts counts the results of each state, including those that were already correct. A state with "names" has
+	// one result per name.
+	resultCounts map[stateID]int
+	states       []stateResult // only those that changed, would change or failed
+	messages     []string      // texts that Salt returned in place of state results, such as compile errors
 
 	// An answer with the keys that surround an orchestration's states is incomplete without those states.
 	looksLikeOrchestration, hasOrchestration bool
 }
+
+type stateID struct{ function, id string }
 
 // answerStart matches what follows the opening brace of salt-call's JSON output.
 var answerStart = regexp.MustCompile(`^\s{0,32}"local"\s{0,8}:`)
@@ -57,7 +61,7 @@ func decodeAnswer(dec *json.Decoder) Answer {
 			return Answer{}
 		}
 	}
-	answer := Answer{isComplete: true}
+	answer := Answer{isComplete: true, resultCounts: map[stateID]int{}}
 	err := answer.decodeValue(dec)
 	end, endErr := dec.Token()
 	lacksStates := answer.looksLikeOrchestration && !answer.hasOrchestration
@@ -161,8 +165,9 @@ func (a *Answer) decodeState(dec *json.Decoder, key string) error {
 		a.messages = append(a.messages, raw.commentText())
 		return nil
 	}
-	a.hasStates = true
-	if state, isNotable := raw.toResult(key); isNotable {
+	state, isNotable := raw.toResult(key)
+	a.resultCounts[stateID{state.Function, state.ID}]++
+	if isNotable {
 		a.states = append(a.states, state)
 	}
 	return nil

@@ -5,6 +5,7 @@
 package saltstate
 
 import (
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,8 +26,10 @@ var unqueuedStateFunctions = []string{"state.orchestrate", "state.pkg"}
 // orchestrationRunners are the names of the runner that applies states on the master.
 var orchestrationRunners = []string{"state.orchestrate", "state.orch", "state.sls"}
 
-// unreadableRunners apply states on the master, but return them in a form that [ReadAnswer] doesn't read.
-var unreadableRunners = []string{"state.orchestrate_single", "state.orchestrate_high"}
+// stateFunctionPattern finds the name of a function or runner that applies states, also within an argument of another
+// function, such as salt.execute.
+var stateFunctionPattern = regexp.MustCompile(
+	`\bstate\.(apply|highstate|high|low|sls|sls_id|single|top|orch|orchestrate(_single|_high)?)\b`)
 
 // waitInQueue makes salt-call wait for other state runs on the machine. With queue=True, it would instead hand the work
 // to the minion and exit with 0. The number is how many runs may be ahead.
@@ -39,8 +42,11 @@ func (c Call) AppliesStates() bool {
 
 // HasUnreadableStates reports whether the call applies states, but its result can't be summarized.
 func (c Call) HasUnreadableStates() bool {
-	return c.isOneOf("state.low") || slices.Contains(unreadableRunners, c.runner())
+	return !c.AppliesStates() && slices.ContainsFunc(c, stateFunctionPattern.MatchString)
 }
+
+// IsMock reports whether Salt only pretends to run the states, and reports them all as correct.
+func (c Call) IsMock() bool { return c.AppliesStates() && isTrue(c.keyword("mock")) }
 
 func (c Call) canQueue() bool { return c.isOneOf(stateFunctions...) }
 

@@ -16,6 +16,9 @@ const keySeparator = "_|-"
 // noTopFileKey is the key of the placeholder state that a highstate returns if no top file matches the minion.
 const noTopFileKey = "no_|-states_|-states_|-None"
 
+// modulesReturningOutput are the state modules whose "changes" hold the output of a call, even if nothing changed.
+var modulesReturningOutput = []string{"cmd", "module", "salt"}
+
 // maxCommandLines is how many of a failed command's last lines explain its failure.
 const maxCommandLines = 2
 
@@ -35,8 +38,10 @@ type rawState struct {
 // stateResult is a state that changed, would change or failed.
 type stateResult struct {
 	Line
-	runNumber float64 // position in the order of execution
-	notRun    bool    // the state failed only because a state that it requires failed
+	name       string  // the state's argument "name"; empty if it is a command, which may contain a secret
+	hasChanges bool    // the state failed after it had changed something
+	runNumber  float64 // position in the order of execution
+	notRun     bool    // the state failed only because a state that it requires failed
 }
 
 // toResult converts the state with the given key. It returns false if the state was already correct.
@@ -47,6 +52,9 @@ func (s *rawState) toResult(key string) (stateResult, bool) {
 	if id, ok := s.ID.(string); ok && strings.Contains(id, keySeparator) {
 		result.ID = id
 	}
+	if len(parts) == 4 && parts[0] != "cmd" {
+		result.name = parts[2]
+	}
 	switch string(s.Result) {
 	case "true":
 		result.Outcome = Changed
@@ -55,6 +63,7 @@ func (s *rawState) toResult(key string) (stateResult, bool) {
 		result.Outcome = WouldChange
 	default:
 		result.Outcome = Failed
+		result.hasChanges = !isEmptyJSON(s.Changes) && !slices.Contains(modulesReturningOutput, parts[0])
 		// Salt 3006 has no skip reasons.
 		result.notRun = s.SkipReason == "require_failed" ||
 			strings.HasPrefix(s.commentText(), "One or more requisite failed")
@@ -88,12 +97,13 @@ func (s *rawState) commandFailure() string {
 		return ""
 	}
 	cause := fmt.Sprintf("exit code %d", command.Retcode)
-	output := cmp.Or(strings.TrimSpace(command.Stderr), strings.TrimSpace(command.Stdout))
+	stdout := strings.TrimSpace(command.Stdout)
+	if timeout := commandTimeoutPattern.FindString(stdout); timeout != "" {
+		return cause + ": " + timeout // the text before it is the command
+	}
+	output := strings.TrimSpace(stdout + "\n" + strings.TrimSpace(command.Stderr))
 	if output == "" {
 		return cause
-	}
-	if timeout := commandTimeoutPattern.FindString(output); timeout != "" {
-		return cause + ": " + timeout // the text before it is the command
 	}
 	return cause + ": " + lastLines(output)
 }

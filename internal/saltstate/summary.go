@@ -48,11 +48,17 @@ func (a Answer) summarizeStates(isTest bool) (lines []string, exitCode int) {
 		return cmp.Compare(x.runNumber, y.runNumber)
 	})
 	var changes, pending, failures []string
-	seen := map[Line]bool{} // a state with several names has one result for each
+	seen := map[Line]bool{} // the results of a state with several commands can be equal
 	notRun := 0
 	for _, state := range states {
 		if isTest && state.Outcome == Changed {
 			state.Outcome = WouldChange
+		}
+		if state.name != "" && a.resultCounts[stateID{state.Function, state.ID}] > 1 {
+			state.ID += " (" + condense(state.name) + ")"
+		}
+		if state.hasChanges && !isTest {
+			changes = append(changes, Line{Outcome: Changed, Function: state.Function, ID: state.ID}.String())
 		}
 		if state.notRun {
 			notRun++
@@ -89,7 +95,7 @@ func (a Answer) summarizeStates(isTest bool) (lines []string, exitCode int) {
 // describeError explains an answer that is not a plain set of state results. It prefers Salt's own messages to its
 // standard error, which repeats them with tracebacks and source code.
 func (a Answer) describeError(process Process) (lines []string) {
-	if a.isComplete && !a.hasStates {
+	if a.isComplete && len(a.resultCounts) == 0 {
 		return []string{ErrorLine("there are no states to apply")}
 	}
 	heading := ""

@@ -43,7 +43,28 @@ func TestSummarize(t *testing.T) {
 		{
 			name:   "one state with several names",
 			stdout: answerOf(state("pkg.installed", "a", 1, changed), state("pkg.installed", "a", 2, changed)),
-			want:   "changed pkg.installed a",
+			want:   "changed pkg.installed a (name1)\nchanged pkg.installed a (name2)",
+		},
+		{
+			name:   "one of several names changes",
+			stdout: answerOf(state("x.y", "a", 1, unchanged), state("x.y", "a", 2, changed)),
+			want:   "changed x.y a (name2)",
+		},
+		{
+			name:   "several commands",
+			stdout: answerOf(state("cmd.run", "a", 1, changed), state("cmd.run", "a", 2, changed)),
+			want:   "changed cmd.run a",
+		},
+		{
+			name:   "failure after a change",
+			stdout: answerOf(state("x.y", "a", 0, `"result": false, "changes": {"diff": "secret"}, "comment": "Bad"`)),
+			want:   "changed x.y a\nfailed x.y a: Bad", wantCode: ExitStateFailed,
+		},
+		{
+			name: "command that writes to both outputs",
+			stdout: answerOf(state("cmd.run", "a", 0,
+				`"result": false, "changes": {"retcode": 1, "stdout": "x\nERROR", "stderr": "warning"}`)),
+			want: "failed cmd.run a: exit code 1: ERROR / warning", wantCode: ExitStateFailed,
 		},
 		{
 			name:   "pending change without details",
