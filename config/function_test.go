@@ -54,7 +54,7 @@ func TestFunctionWarnings(t *testing.T) {
 		"function: state.apply 'v=${A}'\nparameters: {A: '.+'}":            "not expanded in single quotes",
 		"function: saltutil.runner state.orchestrate_single":               "may count as ok",
 		"function: saltutil.runner salt.execute arg=[a,state.apply]":       "may count as ok",
-		"function: state.apply mock=True":                                  "without checking any state",
+		"function: state.apply mock=1":                                     "without checking any state",
 		"function: state.apply “a”":                                        "only looks like a quote",
 		"function: nightly backup\ncommand: ls":                            "function is not a key",
 	} {

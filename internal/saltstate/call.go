@@ -29,7 +29,8 @@ var orchestrationRunners = []string{"state.orchestrate", "state.orch", "state.sl
 // stateFunctionPattern finds the name of a function or runner that applies states, also within an argument of another
 // function, such as salt.execute.
 var stateFunctionPattern = regexp.MustCompile(
-	`\bstate\.(apply|highstate|high|low|sls|sls_id|single|top|orch|orchestrate(_single|_high)?)\b`)
+	`\b(state|chroot|docker)\.(apply|highstate|high|low|sls|sls_id|single|top|request|` +
+		`orch|orchestrate(_single|_high)?)\b`)
 
 // waitInQueue makes salt-call wait for other state runs on the machine. With queue=True, it would instead hand the work
 // to the minion and exit with 0. The number is how many runs may be ahead.
@@ -46,7 +47,7 @@ func (c Call) HasUnreadableStates() bool {
 }
 
 // IsMock reports whether Salt only pretends to run the states, and reports them all as correct.
-func (c Call) IsMock() bool { return c.AppliesStates() && isTrue(c.keyword("mock")) }
+func (c Call) IsMock() bool { return c.AppliesStates() && isSwitchedOn(c.keyword("mock")) }
 
 func (c Call) canQueue() bool { return c.isOneOf(stateFunctions...) }
 
@@ -72,7 +73,7 @@ func (c Call) runner() string {
 
 // IsTest reports whether the call only reports what would change.
 func (c Call) IsTest() bool {
-	return c.isOneOf("state.test") || isTrue(c.keyword("test"))
+	return c.isOneOf("state.test") || isSwitchedOn(c.keyword("test"))
 }
 
 // HandsOffToMinion reports whether the call has queue=True. If another state run is active, salt-call then exits with 0
@@ -98,6 +99,12 @@ func (c Call) keyword(name string) string {
 		}
 	}
 	return ""
+}
+
+// isSwitchedOn reports whether text is a boolean or number that Python treats as true.
+func isSwitchedOn(text string) bool {
+	number, _ := strconv.Atoi(text)
+	return isTrue(text) || number != 0
 }
 
 // isTrue reports whether Salt reads text as the YAML boolean true.

@@ -55,6 +55,9 @@ func (e *scheduleEntry) buildCommand() (job crontab.Job, err error) {
 			return job, err
 		}
 		if job, ok := call.shellCommand(); ok && !mayNeedBash(job.Command) {
+			if job.User != "" {
+				e.addDifference("Salt read the login profile of %s, but the job doesn't: check PATH", job.User)
+			}
 			return job, nil
 		}
 	}
@@ -81,6 +84,10 @@ func (e *scheduleEntry) buildRunnerCommand(call saltCall) (job crontab.Job, err 
 	}
 	words, err := formatCall(call.function, call.args, call.kwargs)
 	e.addDifference("salt-run exits with 0 even if a runner doesn't exist: check with salt-run -d %s", call.function)
+	if (saltstate.Call{"saltutil.runner", call.function}).AppliesStates() {
+		e.addDifference("salt-run prints diffs, which are stored with the output: " +
+			"to list only the steps, use saltutil.runner; see spctl help salt-states")
+	}
 	job.Command = "salt-run " + words
 	return job, err
 }

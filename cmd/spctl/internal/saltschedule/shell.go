@@ -10,8 +10,13 @@ import (
 
 var (
 	// bashSyntax matches common bash features that a POSIX shell parses without an error, but runs differently.
-	bashSyntax = regexp.MustCompile(`&>|\$'|\{\S*(,|\.\.)\S*\}|\$\{?(RANDOM|PIPESTATUS|BASH)|\bpipefail\b|` +
-		`(^|[\s;&|(])(\[\[|\(\(|echo -e|(source|shopt|declare|let|pushd)\s)`)
+	bashSyntax = regexp.MustCompile(strings.Join([]string{
+		`&>|\$'|\{\S*(,|\.\.)\S*\}|\s==\s|\[\^|\+=`, // operators, quotes and patterns
+		`\$\{?(RANDOM|PIPESTATUS|BASH|HOSTNAME|HOSTTYPE|OSTYPE|E?UID|SECONDS|EPOCH|SHLVL)`,
+		`\bpipefail\b|\bkill\s.*SIG|\becho\s.*\\`,
+		`(^|[\s;&|(])(\[\[|\(\(|echo -[neE]*[eE])`,
+		`(^|[\s;&|(])(source|shopt|declare|typeset|let|pushd|popd|mapfile|disown|read|trap|time|ulimit|printf)\s`,
+	}, "|"))
 	windowsTarget  = regexp.MustCompile(`(?i)(^|\(|\band |\bor )\s*[A-Z]@(os|os_family|kernel):win`)
 	windowsCommand = regexp.MustCompile(`(?i)\b[a-z]:\\|\.(bat|ps1|exe)\b|^win_\w+\.`)
 )

@@ -9,6 +9,7 @@ import (
 func TestBashCommandsStayFunctions(t *testing.T) {
 	for command, needsBash := range map[string]bool{
 		"[[ -f a ]] && b": true, "a &> log": true, "cd /; source env; a": true, "diff <(a) b": true, "rm a.{1,2}": true,
+		`[ "$a" == b ]`: true, "tar cf $HOSTNAME.tar .": true, "kill -SIGHUP 1": true, "rm [^a]*": true,
 		"[ -f a ] && b > log 2>&1": false, "backup --source /a": false, "find . -exec rm {} +": false,
 	} {
 		jobs, _ := convertPillar(t, fmt.Sprintf("schedule: {j: {function: cmd.run, args: [%q], hours: 1}}", command))

@@ -157,7 +157,7 @@ func describeResponse(v any) string {
 	case nil:
 		return ""
 	case string:
-		return fmt.Sprintf(": %.80s", v)
+		return fmt.Sprintf(" in its response: %.120s", v)
 	}
 	return fmt.Sprintf(": %.80s", formatValue(v))
 }

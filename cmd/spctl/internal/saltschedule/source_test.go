@@ -50,6 +50,15 @@ func TestSourceForms(t *testing.T) {
 		{"section's name", "schedule: {saltpeter_config: " + hourly + "}", "\nsalt-saltpeter_config:", ""},
 		{"negative interval", "schedule: {j: {function: a.b, minutes: -5}}", "", "has a negative interval"},
 		{"other pillar", "salt: {minion: {a: 1}}", "", `salt: has no schedule: {"minion": {"a": 1}}`},
+		{"error from Salt", "web-1: Passed invalid arguments", "", "has no schedule in its response: Passed"},
+		{
+			"runas", "schedule: {j: {function: cmd.run, args: [a], kwargs: {runas: app}, hours: 1}}",
+			"user: app", "login profile of app",
+		},
+		{
+			"orchestration", "worker_threads: 5\nschedule: {j: {function: state.orch, args: [a], hours: 1}}",
+			"salt-run state.orch a", "prints diffs",
+		},
 		{"empty value", "a:", "", "a: has no schedule\n"},
 		{"timeout", hourlyPillar, "timeout: 0 # no limit, as before the import\n", ""},
 		{"other states", "nginx: {pkg.installed: []}", "", "nginx: has no schedule"},
