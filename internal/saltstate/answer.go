@@ -14,8 +14,8 @@ import (
 type Answer struct {
 	// isComplete is true if the whole answer was read, and consisted only of state results.
 	isComplete bool
-	// resultCounts counts the results of each state, including those that were already correct. A state with "names" has
-	// one result per name.
+	// resultCounts counts the results of each state, including those that were already correct. A state with "names"
+	// has one result per name.
 	resultCounts map[stateID]int
 	states       []stateResult // only those that changed, would change or failed
 	messages     []string      // texts that Salt returned in place of state results, such as compile errors

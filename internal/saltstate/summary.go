@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/syscollective/saltpeter/internal/units"
 )
 
 // The exit codes of a state job. All but ExitDrift are also Salt's own.
@@ -79,7 +77,7 @@ func (a Answer) summarizeStates(isTest bool) (lines []string, exitCode int) {
 	}
 	lines = slices.Concat(changes, pending)
 	if notRun > 0 {
-		lines = append(lines, units.FormatCount(notRun, "state")+" not run because others failed")
+		lines = append(lines, notRunLine(notRun))
 	}
 	lines = append(lines, moveFirstToEnd(failures)...)
 	switch {
@@ -90,6 +88,14 @@ func (a Answer) summarizeStates(isTest bool) (lines []string, exitCode int) {
 	default:
 		return lines, ExitOK
 	}
+}
+
+// notRunLine doesn't use the package units, which would add the time zone database to sp_wrapper.
+func notRunLine(count int) string {
+	if count == 1 {
+		return "1 state not run because others failed"
+	}
+	return fmt.Sprintf("%d states not run because others failed", count)
 }
 
 // describeError explains an answer that is not a plain set of state results. It prefers Salt's own messages to its
