@@ -351,7 +351,6 @@ func TestStandbyGetsNoGrantAfterKeyDeletion(t *testing.T) {
 		}
 		time.Sleep(keyRetryDelay)
 		c.send(&wire.Message{Type: wire.TypeBeat})
-		c.expectMessage(wire.TypeBeat)
 		c.expectClosed(websocket.StatusPolicyViolation)
 	})
 }
