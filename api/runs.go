@@ -62,7 +62,7 @@ type Run struct {
 	Machine *Machine `json:"machine,omitempty"`
 }
 
-// Attempt gives a run's position among the original run and its automatic retries. The last attempt decides the overall
+// Attempt is a run's position among the original run and its automatic retries. The last attempt decides the overall
 // result.
 type Attempt struct {
 	Number int    `json:"number"` // 0 for the first run, 1 for the first retry, and so on

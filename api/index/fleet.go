@@ -185,7 +185,7 @@ func IsFailure(s saltpeter.TargetState) bool {
 }
 
 // lastSeenMillis returns when the machine last reported on its part of a run, in Unix milliseconds. A result that the
-// cluster presumed, without a report from the machine, does not count.
+// cluster assumed, without a report from the machine, does not count.
 func lastSeenMillis(t *saltpeter.Target) int64 {
 	at := max(t.GrantedMillis, t.StartedMillis)
 	switch t.State {

@@ -294,7 +294,7 @@ func (l *Leader) RefuseLock(ctx context.Context, refusal saltpeter.LockRefusal) 
 
 // Heartbeats records a heartbeat for each of the given targets, from the wrapper that runs its command.
 //
-// A target that was presumed lost is marked as running again, so that the check for overlapping runs sees it.
+// A target that was assumed lost is marked as running again, so that the check for overlapping runs sees it.
 // Heartbeats commits a "started" report for such a target, because the wrapper never repeats its own.
 func (l *Leader) Heartbeats(ctx context.Context, refs []saltpeter.TargetRef) (struct{}, error) {
 	view := l.options.State.View()

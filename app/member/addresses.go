@@ -24,7 +24,7 @@ func (m *Membership) AdvertiseAddr() (string, error) {
 	})
 }
 
-// stubDNSLookup stands in for a DNS lookup. It always succeeds with a placeholder address.
+// stubDNSLookup replaces a DNS lookup. It always succeeds with a placeholder address.
 func stubDNSLookup(string) ([]string, error) { return []string{"0.0.0.0"}, nil }
 
 // Addresses returns the addresses at which other nodes may be found: first those of the members, then the join
