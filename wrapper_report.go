@@ -13,7 +13,7 @@ type WrapperInfo struct {
 	Host    string   `cbor:"4,keyasint,omitempty"`
 	// Version is the version of the wrapper.
 	Version string `cbor:"5,keyasint,omitempty"`
-	// Remark is a warning based on the wrapper's journal, such as "command may still run: …".
+	// Remark is a warning based on the wrapper's journal, such as "command may still be running: …".
 	Remark string `cbor:"6,keyasint,omitempty"`
 }
 

@@ -265,12 +265,12 @@ func (b apiBackend) Reload(ctx context.Context, actor saltpeter.Actor, force boo
 	return result, nil
 }
 
-// PushConfig activates a configuration that a user uploaded. It works on any node.
+// PushConfig activates a configuration that a user pushed. It works on any node.
 func (b apiBackend) PushConfig(ctx context.Context, actor saltpeter.Actor, p api.ConfigPush) (api.ConfigPushed, error) {
 	return files.Pusher{Files: b.files, Peers: b.peers, State: b.state}.Push(ctx, actor, p)
 }
 
-// UseFiles switches from a configuration that a user uploaded back to the leader's configuration files. The result
+// UseFiles switches from a configuration that a user pushed back to the leader's configuration files. The result
 // lists the nodes whose files differ from the leader's.
 func (b apiBackend) UseFiles(
 	ctx context.Context, actor saltpeter.Actor, baseRevision uint64, dryRun bool,

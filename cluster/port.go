@@ -87,7 +87,7 @@ func (c *trackedConn) Close() error {
 	return err
 }
 
-// trackConn registers conn so that closing the port also closes it. If the port is already closed, track closes conn
+// trackConn registers conn so that closing the port also closes it. If the port is already closed, it closes conn
 // and returns ErrClosed.
 func (p *peerPortMux) trackConn(conn net.Conn, release func()) (*trackedConn, error) {
 	c := &trackedConn{Conn: conn, port: p, release: release}
@@ -163,7 +163,7 @@ func (p *peerPortMux) reject(conn net.Conn, reason string, err error) {
 func (p *peerPortMux) handleConn(ctx context.Context, raw net.Conn, release, releaseHandshake func()) {
 	p.metrics.conns.Inc()
 	tracked, err := p.trackConn(raw, func() { release(); p.metrics.conns.Dec() })
-	if err != nil { // track has closed the connection and released its slot
+	if err != nil { // trackConn has closed the connection and released its slot
 		releaseHandshake()
 		return
 	}

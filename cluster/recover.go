@@ -20,7 +20,7 @@ const recoveryTermIncrement = 1 << 20
 var ErrNothingToRecover = errors.New("there is no raft state")
 
 // Lost describes the cluster's members and the end of the Raft log, as recorded in the data directory of a stopped
-// node. Inspect and Recover return it.
+// node. InspectDataDir and Recover return it.
 type Lost struct {
 	Members   []Member // from the latest configuration in the log, committed or not
 	LastIndex uint64

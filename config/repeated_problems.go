@@ -21,7 +21,7 @@ type problemGroupKey struct {
 // problemGroupCount counts similar problems at one YAML key, so that those beyond maxProblemsPerKey can be summarized.
 type problemGroupCount struct {
 	total        int
-	summaryIndex int // index in report.problems of the "N more problems" entry
+	summaryIndex int // index in problemReport.problems of the "N more problems" entry
 }
 
 // suppressExcessProblem counts p against the limit of maxProblemsPerKey problems for its YAML key, and reports whether

@@ -225,7 +225,7 @@ func (h *runHistory) removeInMemoryRun(r *run) {
 	}
 }
 
-// replaceBlock stores buildRunBlock in place of oldBlock, which may be nil. If buildRunBlock has no runs left, the
+// replaceBlock stores newBlock in place of oldBlock, which may be nil. If newBlock has no runs left, the
 // block is deleted instead.
 func (h *runHistory) replaceBlock(oldBlock, newBlock *runBlock) {
 	if oldBlock != nil && (newBlock.liveRows == 0 || oldBlock.endTimeIndexKey() != newBlock.endTimeIndexKey()) {

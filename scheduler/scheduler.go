@@ -91,8 +91,8 @@ type Launcher interface {
 	// Publish starts wrappers on the launch's machines under the launch's ID, and passes them the start window. It may
 	// be called again with the same ID and fewer machines.
 	//
-	// It returns a [saltpeter.UnreachedError] error if it reached only some machines, and a [saltpeter.UnstartedError]
-	// error if some machines certainly can't start a wrapper.
+	// It returns a [saltpeter.UnreachedError] if it reached only some machines, and a [saltpeter.UnstartedError] if
+	// some machines certainly can't start a wrapper.
 	Publish(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) error
 	// Certain reports whether a successful Publish guarantees that every wrapper was started. If it does not, Publish
 	// is repeated for machines that stay silent, because they may have been briefly down or not reachable through the

@@ -86,7 +86,7 @@ func TestJSONCacheSizeIsBounded(t *testing.T) {
 	}
 }
 
-// An preencodedListPage must encode to the same bytes as a etagListPage with the same items.
+// A preencodedListPage must encode to the same bytes as an etagListPage with the same items.
 func TestEncodedPageMatchesListPage(t *testing.T) {
 	var cache jsonCache[uint64, int]
 	page := preencodedListPage{nextCursor: encodeNumericCursor(cursorRuns, 7), index: 12}

@@ -13,14 +13,14 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// FinishPushRequest asks the leader to commit the last part of an uploaded configuration, which activates that
+// FinishPushRequest asks the leader to commit the last part of a pushed configuration, which activates that
 // configuration. It can be passed to scheduler.Scheduler.Apply in place of a [Revision].
 type FinishPushRequest struct {
 	By   saltpeter.Actor  `cbor:"1,keyasint"`
 	Part *fsm.ApplyConfig `cbor:"2,keyasint"`
 }
 
-// Push activates an uploaded configuration atomically, through the leader. Repeating it with the same revision ID has
+// Push activates a pushed configuration atomically, through the leader. Repeating it with the same revision ID has
 // no further effect.
 //
 // To avoid one large message, the configuration is sent in parts. The job definitions and the earlier parts are staged
@@ -65,7 +65,7 @@ func NewFinishPushHandler(s *scheduler.Scheduler) func(context.Context, FinishPu
 	}
 }
 
-// finishPush commits the last part of an uploaded configuration, on behalf of the user who uploaded it.
+// finishPush commits the last part of a pushed configuration, on behalf of the user who pushed it.
 func (l *Leadership) finishPush(ctx context.Context, req *FinishPushRequest, now time.Time) error {
 	if req.Part == nil {
 		return errors.New("the push is missing its last part")

@@ -60,7 +60,7 @@ type Files struct {
 }
 
 // LastStartSettings returns the settings that the node saved the last time it ran, or false if it saved none. They may
-// come from the node's own files or from an uploaded configuration.
+// come from the node's own files or from a pushed configuration.
 func LastStartSettings(n *config.Node) (saltpeter.Settings, bool) {
 	settings := saltpeter.DefaultSettings()
 	text, err := os.ReadFile(filepath.Join(n.DataDir, settingsFile))
@@ -237,7 +237,7 @@ func (f *Files) fileProblems() []saltpeter.Problem {
 	return out
 }
 
-// problemsWhileFilesIgnored returns the configuration problems to report while an uploaded configuration overrides this
+// problemsWhileFilesIgnored returns the configuration problems to report while a pushed configuration overrides this
 // node's files. Having no files at all is then not a problem.
 func (f *Files) problemsWhileFilesIgnored() (out []saltpeter.Problem) {
 	if f.latest.Counts.Files > 0 {

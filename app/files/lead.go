@@ -202,7 +202,7 @@ func (f *Files) activateFilesIfAllowed(
 }
 
 // newFilesIgnoredError returns the error that explains that the configuration files are ignored, because a user has
-// uploaded (pushed) the active configuration.
+// pushed the active configuration.
 func newFilesIgnoredError(pushed *saltpeter.Revision, diff *api.ConfigChanges) error {
 	reason := "revision " + fmt.Sprint(pushed.Number) + " was pushed by " + pushed.Actor
 	if diff != nil && !diff.Empty() {

@@ -166,7 +166,7 @@ func (f *Files) BaseDigest() string {
 }
 
 // Refresh rereads the configuration files and returns how they differ from the active configuration. It returns nil if
-// there is no difference, or if an uploaded configuration overrides the files.
+// there is no difference, or if a pushed configuration overrides the files.
 func (f *Files) Refresh(ctx context.Context, active func() *saltpeter.Revision) (*api.ConfigChanges, error) {
 	if _, err := f.watcher.Reload(ctx); err != nil {
 		return nil, err

@@ -21,17 +21,17 @@ import (
 // maxPushAttempts is how many times a push is tried when its parts get interleaved with those of another push.
 const maxPushAttempts = 5
 
-// Pusher replaces the active configuration with files that a user uploads. It works on any node.
+// Pusher replaces the active configuration with files that a user pushes. It works on any node.
 type Pusher struct {
 	Files *Files // this node's files; the node's options also apply to pushed settings
 	Peers *peer.Client
 	State *fsm.Store
 }
 
-// Push parses uploaded configuration files and compares them with the active configuration. If the upload is based on
+// Push parses pushed configuration files and compares them with the active configuration. If the push is based on
 // the active revision, Push asks the leader to activate it.
 func (p Pusher) Push(ctx context.Context, actor saltpeter.Actor, req api.ConfigPush) (api.ConfigPushed, error) {
-	files := p.Files.parseUploadedFiles(req.Files)
+	files := p.Files.parsePushedFiles(req.Files)
 	if err := p.Peers.Barrier(ctx); err != nil {
 		return api.ConfigPushed{}, err
 	}
@@ -77,11 +77,11 @@ func (p Pusher) Push(ctx context.Context, actor saltpeter.Actor, req api.ConfigP
 	return out, nil
 }
 
-// parseUploadedFiles parses configuration files that a user uploaded. The result omits the compatibility notes about
+// parsePushedFiles parses configuration files that a user pushed. The result omits the compatibility notes about
 // Saltpeter's Python version, which only an explicit check of the files shows.
-func (f *Files) parseUploadedFiles(uploaded []api.ConfigFile) *config.Result {
-	list := make([]config.File, len(uploaded))
-	for i, file := range uploaded {
+func (f *Files) parsePushedFiles(pushed []api.ConfigFile) *config.Result {
+	list := make([]config.File, len(pushed))
+	for i, file := range pushed {
 		list[i] = config.File{Name: file.Name, Data: file.Data}
 		if file.Data == nil {
 			list[i].Data = []byte(file.Text)
@@ -114,7 +114,7 @@ func previewPush(view *fsm.View, files *config.Result) (api.ConfigPushed, error)
 	return out, err
 }
 
-// Reload rereads the leader's configuration files, like [Files.Reload]. A dry run previews a switch from an uploaded
+// Reload rereads the leader's configuration files, like [Files.Reload]. A dry run previews a switch from a pushed
 // configuration back to the files. Its response also estimates how much history the switch would delete.
 func (p Pusher) Reload(ctx context.Context, req ReloadRequest) (api.FilesRead, error) {
 	out, err := p.Files.Reload(ctx, req)
@@ -199,7 +199,7 @@ func newInvalidFilesError(files *config.Result) error {
 	return e
 }
 
-// newOutdatedFilesError returns the error for uploaded files that are based on baseRevision instead of the active
+// newOutdatedFilesError returns the error for pushed files that are based on baseRevision instead of the active
 // revision. The error lists what the files would change, and which newer edits they would undo.
 func newOutdatedFilesError(view *fsm.View, baseRevision uint64, changes *api.ConfigChanges) error {
 	active := view.Revision()

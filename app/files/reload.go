@@ -111,7 +111,7 @@ func truncateChanges(changes *api.ConfigChanges) *api.ConfigChanges {
 // problemsForReloadResponse returns the configuration problems to report after a reload. These are normally the same as
 // [Files.Problems].
 //
-// While an uploaded configuration overrides the files, there are two differences. Errors are not downgraded to
+// While a pushed configuration overrides the files, there are two differences. Errors are not downgraded to
 // warnings. Unless dryRun is set, an extra problem explains why the files are ignored.
 func (f *Files) problemsForReloadResponse(dryRun bool) []saltpeter.Problem {
 	f.mu.Lock()

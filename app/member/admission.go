@@ -107,7 +107,7 @@ type AdminRequest struct {
 	Force bool
 }
 
-// AdminResponse is the leader's response to a [AdminRequest].
+// AdminResponse is the leader's response to an [AdminRequest].
 type AdminResponse struct {
 	_        struct{} `cbor:",toarray"`
 	ID, Name string

@@ -99,7 +99,7 @@ func (l segmentList) totalBytes() int64 {
 }
 
 // trimOldestSegments removes the oldest segments from the list until the rest fit in maxBytes, but always keeps the
-// newest. Release deletes their files later.
+// newest. DeleteObsoleteSegments deletes their files later.
 func (s *Store) trimOldestSegments(maxBytes int64) error {
 	s.mu.Lock()
 	n := 0

@@ -48,7 +48,7 @@ type indexEntry struct {
 	target                    uint32
 	nextInRun                 uint32 // ID of the next entry in the run's circular list
 	seg, off, diskBytes       uint32 // the key's only extent, if overflowID is 0
-	overflowID                uint32 // position in index.overflows plus 1, or 0 for none
+	overflowID                uint32 // position in frameIndex.overflows plus 1, or 0 for none
 }
 
 // indexEntryOverflow holds the data that does not fit in an indexEntry. A key needs one if it has several extents

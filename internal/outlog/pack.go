@@ -172,7 +172,7 @@ type packDirectory struct {
 // packDirectoryEntry locates one target's output within the merged outputs of a run.
 type packDirectoryEntry struct {
 	target, textID         uint32
-	framesStart, framesEnd uint32 // byte range in pack.data that describes the frames
+	framesStart, framesEnd uint32 // byte range in packDirectory.data that describes the frames
 }
 
 // parsePackDirectory parses and validates the directory of a pack (a run's merged outputs), given its first bytes and

@@ -1,6 +1,6 @@
 // Package wire defines version 1 of the protocol between sp_wrapper and a node's gateway. The protocol uses WebSocket
 // over TLS. Control messages ([Message]) are JSON in text frames, and output ([Frame]) is sent in binary frames. A
-// machine authenticates with a [IdentityProof].
+// machine authenticates with an [IdentityProof].
 //
 // This package is the authority on names and formats, and PROTOCOL.md explains the design. The package starts no
 // goroutines and opens no connections.

@@ -41,7 +41,7 @@ type outputFrameQueue struct {
 	largeSizes map[uint64]uint64 // by sequence number, for sizes that overflow uint32
 }
 
-// bufferedFrame is a frame in a outputFrameQueue. Its payload is in data, or in the spool file at spoolOffset.
+// bufferedFrame is a frame in an outputFrameQueue. Its payload is in data, or in the spool file at spoolOffset.
 type bufferedFrame struct {
 	kind        wire.FrameKind
 	seq         uint64

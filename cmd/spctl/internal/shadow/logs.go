@@ -16,7 +16,7 @@ import (
 // pythonTimeLayout is the time format in the Python Saltpeter's logs. A fraction may follow the seconds.
 const pythonTimeLayout = "2006-01-02 15:04:05-07:00"
 
-// maxEntryLength is the length of the longest log line that is parsed as an LogEntry. An entry has only a job name, a
+// maxEntryLength is the length of the longest log line that is parsed as a LogEntry. An entry has only a job name, a
 // machine name and a few words, so longer lines are command output.
 const maxEntryLength = 64 << 10
 
