@@ -117,7 +117,7 @@ func TestChunkOverheadCountsTowardOutputTotal(t *testing.T) {
 
 // View.DecidedGrant returns the same result as a StartTarget command would. It declines to answer if the command would
 // change the state.
-func TestSettledMatchesStartTarget(t *testing.T) {
+func TestDecidedGrantMatchesStartTarget(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 	_, launch := h.launchRun("j", t0+1, "m")

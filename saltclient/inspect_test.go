@@ -87,7 +87,7 @@ func TestAcceptedKeys(t *testing.T) {
 	})
 }
 
-// Ask reaches each machine exactly once, even one that listens to a single master, and returns when all have replied.
+// A query reaches each machine once, even one that listens to a single master, and returns when all have replied.
 func TestQueryMinions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet := salttest.NewFleet("a", "b", "c", "down")

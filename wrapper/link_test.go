@@ -162,7 +162,7 @@ func TestLinkOutlivesDialContext(t *testing.T) {
 	}
 }
 
-func TestDialFirst(t *testing.T) {
+func TestDialFirstUsable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		state := newFakeState(defaultSpec())
 		net := fakeNet{

@@ -212,7 +212,7 @@ func TestPingsAreRateLimited(t *testing.T) {
 	})
 }
 
-func TestAppendAckOrExpectMatchesEncode(t *testing.T) {
+func TestAppendAckOrResendRequestMatchesEncode(t *testing.T) {
 	for _, m := range []wire.Message{
 		{Type: wire.TypeAck},
 		{Type: wire.TypeAck, Run: 3, Next: 1 << 60, Started: true, Ended: true},

@@ -20,14 +20,14 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// BareVoter is a bare BareVoter voter, with a log on disk and a state machine that does nothing.
+// BareVoter is a bare Raft voter, with a log on disk and a state machine that does nothing.
 type BareVoter struct {
 	raft      *raft.Raft
 	store     *raftboltdb.BoltStore
 	transport *raft.NetworkTransport // nil for a single voter, which uses no network
 }
 
-// noopFSM is a BareVoter state machine that does nothing. It also serves as its own snapshot.
+// noopFSM is a Raft state machine that does nothing. It also serves as its own snapshot.
 type noopFSM struct{}
 
 func (noopFSM) Apply(*raft.Log) any                 { return nil }
@@ -36,14 +36,14 @@ func (noopFSM) Restore(rc io.ReadCloser) error      { return rc.Close() }
 func (noopFSM) Persist(s raft.SnapshotSink) error   { return s.Close() }
 func (noopFSM) Release()                            {}
 
-// BareSpec configures a bare BareVoter voter.
+// BareSpec configures a bare Raft voter.
 type BareSpec struct {
 	Dir    string   // must exist and be empty
 	Self   string   // host:port of this voter's transport
 	Voters []string // addresses of all voters; empty for a single voter without a network
 }
 
-// OpenBareVoter starts a bare BareVoter voter. If it is the only voter, it is the leader when this function returns.
+// OpenBareVoter starts a bare Raft voter. If it is the only voter, it is the leader when this function returns.
 func OpenBareVoter(spec BareSpec) (*BareVoter, error) {
 	store, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(spec.Dir, "bare.db"),
 		BoltOptions: &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType}})
@@ -112,7 +112,7 @@ func (r *BareVoter) Close() error {
 }
 
 // bareRaftRole is the role of a bare prototype of a node, without a state machine. It batches the output chunks that
-// arrive over WebSockets into BareVoter entries, and acknowledges them cumulatively after the commit. An entry holds up
+// arrive over WebSockets into Raft entries, and acknowledges them cumulatively after the commit. An entry holds up
 // to 1,024 chunks or 256 KiB, and two entries can be in flight.
 type bareRaftRole struct {
 	bareServer
@@ -130,7 +130,7 @@ type bareRaftRole struct {
 	loops        sync.WaitGroup
 }
 
-// proposal is a BareVoter entry in flight, together with the acks to send once it is committed.
+// proposal is a Raft entry in flight, together with the acks to send once it is committed.
 type proposal struct {
 	future raft.ApplyFuture
 	acks   map[*bareConn]uint64

@@ -8,5 +8,5 @@
 // output. In the child, the role owns its goroutines from setUp to tearDown.
 //
 // The node role assembles package app as cmd/saltpeter does. It uses app's hooks to record when claims were committed,
-// how many bytes were written to the BareVoter log, and how long snapshots took.
+// how many bytes were written to the Raft log, and how long snapshots took.
 package rig

@@ -250,7 +250,7 @@ func (n *nodeRole) hooks() app.Hooks {
 	return hooks
 }
 
-// NodeState summarizes a node's replicated state and BareVoter log.
+// NodeState summarizes a node's replicated state and Raft log.
 type NodeState struct {
 	Serving    bool // the node is doing the leader's work
 	Jobs       int

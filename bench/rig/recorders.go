@@ -112,7 +112,7 @@ func (c *ClaimStats) countOutcome(o saltpeter.ClaimOutcome) {
 	}
 }
 
-// logCounter counts the bytes and entries that are stored in the BareVoter log.
+// logCounter counts the bytes and entries that are stored in the Raft log.
 type logCounter struct{ bytes, entries atomic.Int64 }
 
 type countingLogStore struct {
@@ -130,7 +130,7 @@ func (l *countingLogStore) StoreLogs(entries []*raft.Log) error {
 	return l.LogStore.StoreLogs(entries)
 }
 
-// SnapshotStats describes one BareVoter snapshot: how long it blocked applying entries, and how long it took to write.
+// SnapshotStats describes one Raft snapshot: how long it blocked applying entries, and how long it took to write.
 type SnapshotStats struct {
 	Pause, Write time.Duration
 	Bytes        int64

@@ -18,7 +18,7 @@ type Usage struct {
 	CPU        time.Duration // user and system time since the process started
 	ChildCPU   time.Duration // user and system time of the children that it waited for
 	RSS        int64         // resident bytes
-	AnonRSS    int64         // resident bytes not backed by a file, which excludes the mapped BareVoter log
+	AnonRSS    int64         // resident bytes not backed by a file, which excludes the mapped Raft log
 	HeapInUse  uint64        // measured after garbage collection, if that was requested
 	StackInUse uint64
 	Goroutines int

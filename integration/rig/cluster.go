@@ -29,7 +29,7 @@ type Cluster struct {
 	Wrapper      string // path of the wrapper that machines run
 	extraConfig  string // lines appended to the saltpeter_config section
 	MachineCount int    // number of simulated machines, named m1, m2, …
-	UseSalt      bool   // use real UseSalt minions named m1, m2, … instead
+	UseSalt      bool   // use real Salt minions named m1, m2, … instead
 
 	nextNode    atomic.Uint32 // round-robin counter that picks the node for a request
 	EditVersion int           // version number in the command of jobs that set Edited

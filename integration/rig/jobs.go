@@ -33,7 +33,7 @@ type Job struct {
 	StopAfter int
 	// OverlapByMachine skips the machines on which the previous run is still running, and starts on the others.
 	OverlapByMachine bool
-	// Slow, if set, is the only machine on which commands last for Seconds. On the others they take 0.1 seconds.
+	// SlowMachine, if set, is the only machine on which commands last for Seconds. Elsewhere they take 0.1 seconds.
 	SlowMachine string
 	Splay       int // seconds over which the starts on the machines are spread
 	// After, if set, replaces the schedule. The job then starts whenever the named job succeeds.

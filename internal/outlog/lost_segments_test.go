@@ -19,7 +19,7 @@ func mustReadStream(t *testing.T, s *Store, k Key) string {
 
 // After DiscardLostSegments, both existing and newly appended output can be read. A node that had the segments ends up
 // with the same segment list, and a restart changes nothing.
-func TestLoseEmptiesLostSegments(t *testing.T) {
+func TestDiscardLostSegmentsEmptiesThem(t *testing.T) {
 	a, b, disk, _ := newRestoredPair(t)
 	lost := b.Missing()
 	if len(lost) != 4 {
@@ -57,7 +57,7 @@ func TestLoseEmptiesLostSegments(t *testing.T) {
 	}
 }
 
-func TestLoseKeepsOtherSegments(t *testing.T) {
+func TestDiscardLostSegmentsKeepsOthers(t *testing.T) {
 	a, b, _, _ := newRestoredPair(t)
 	for _, no := range []uint64{1, 3, 4} {
 		r, err := a.Segment(no)

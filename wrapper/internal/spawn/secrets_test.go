@@ -111,7 +111,7 @@ func TestReadSecretsFromPillar(t *testing.T) {
 	}
 }
 
-func TestAwaitResultAbandonsHungRead(t *testing.T) {
+func TestCallOrAbandonLeavesHungRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), saltpeter.MaxExecWithin)
 		defer cancel()
