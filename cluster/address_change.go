@@ -168,8 +168,8 @@ func (p addressApprovalPoll) allApprove(others []Member) bool {
 
 // requiredApprovals returns how many other voters must approve this node's new address.
 //
-// Normally, so many must approve that a process still at the old address can't form a majority with the rest. If an
-// operator forces the change, a simple majority including this node is enough.
+// Normally, the remaining voters must be too few to form a majority with a process that still runs at the old address.
+// If an operator forces the change, a simple majority including this node is enough.
 func (p addressApprovalPoll) requiredApprovals(forced bool) int {
 	quorum := p.voters/2 + 1
 	if forced {

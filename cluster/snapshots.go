@@ -70,8 +70,8 @@ func (u *gaplessSnapshotStore) isUsable(meta *raft.SnapshotMeta) bool {
 	return meta.Index+1 >= u.first
 }
 
-// verify checks that at least one usable snapshot can be opened, which includes verifying its checksum. No snapshot is
-// required if the log is complete without one.
+// verify checks that at least one snapshot opens and has a valid checksum. A node that still has its whole log needs no
+// snapshot.
 func (u *gaplessSnapshotStore) verify() error {
 	usable, err := u.List()
 	if err != nil {

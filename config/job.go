@@ -287,18 +287,18 @@ func (r jobReader) readLaunchOptions(s *settingsWithJobDefaults) {
 	}
 	if !j.UseWrapper {
 		if ok && j.Start == saltpeter.StartClaim {
-			r.reportError(f, "leave "+r.wrapperlessSetting()+" out, or write start: direct",
+			r.reportError(f, "leave "+r.keyThatDisabledWrapper()+" out, or write start: direct",
 				"start: claim needs the wrapper")
 		}
 		j.Start = saltpeter.StartDirect
 		for _, name := range []string{"secrets", "limits"} {
 			if f, ok := r.lookUpKey(name); ok {
-				r.reportError(f, "leave "+r.wrapperlessSetting()+" out", "needs sp_wrapper on the machines")
+				r.reportError(f, "leave "+r.keyThatDisabledWrapper()+" out", "needs sp_wrapper on the machines")
 			}
 		}
 		if envField, ok := r.lookUpKey("env"); ok {
 			r.warn(envField, "put the variables into the command",
-				"is not passed to the command with %s, as in the Python program", r.wrapperlessSetting())
+				"is not passed to the command with %s, as in the Python program", r.keyThatDisabledWrapper())
 		}
 	}
 	j.WrapperPath = r.readWrapperPath("wrapper_path", cmp.Or(s.wrapperPath, defaultWrapperPath))

@@ -96,7 +96,7 @@ const maxSplay = 24 * time.Hour
 func (r jobReader) readSplay() {
 	r.job.Splay = r.readDuration("splay", 0, 0, maxSplay)
 	if f, ok := r.lookUpKey("splay"); ok && r.job.Splay > 0 && !r.job.UseWrapper {
-		r.reportError(f, "leave out splay or "+r.wrapperlessSetting(),
+		r.reportError(f, "leave out splay or "+r.keyThatDisabledWrapper(),
 			"needs the wrapper, which does the waiting on each machine")
 	}
 }

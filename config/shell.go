@@ -45,8 +45,8 @@ func (r jobReader) readUseWrapper() bool {
 	return false
 }
 
-// wrapperlessSetting returns the setting that turned the job's wrapper off, for use in messages.
-func (r jobReader) wrapperlessSetting() string {
+// keyThatDisabledWrapper returns the setting that turned the job's wrapper off, for use in messages.
+func (r jobReader) keyThatDisabledWrapper() string {
 	if r.job.Shell != "" {
 		return "shell"
 	}

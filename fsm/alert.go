@@ -32,7 +32,7 @@ func (a *applier) updateJobAlertLegacy(r *run, alreadyFailed bool) {
 }
 
 // recordFailureAndAlert adds the failed run r to the job's failure streak, and raises an alert. It is for runs that
-// will not be retried. If alreadyFailed is true, r is already in the streak and is not added again.
+// will not be retried. If alreadyFailed is true, the streak already includes r and stays unchanged.
 func (a *applier) recordFailureAndAlert(j *job, r *run, alreadyFailed bool, event saltpeter.Event) {
 	if !alreadyFailed {
 		j.FailureStreak++

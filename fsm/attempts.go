@@ -10,8 +10,8 @@ import (
 // This file derives what a retry needs to know about earlier attempts. If a job runs on only some of its matching
 // machines (number_of_targets), any of them can do the work, so its retry picks machines again.
 
-// requestedMachines returns the machines that were explicitly named for r, if any. If r is a retry that moves to other
-// machines, it returns the failed machines that r replaces.
+// requestedMachines returns the machine names that r was created with, if any. They are the machines to run on, except
+// in a retry on other machines: there they are the failed machines to replace.
 func (r *run) requestedMachines() []string {
 	if r.Attempt != nil && len(r.Attempt.Instead) > 0 {
 		return r.Attempt.Instead

@@ -301,8 +301,7 @@ func (s *state) deleteOpenFailures(job string) {
 	}
 }
 
-// isFailingOrAwaitingRetry reports whether j is failing, or has a run with a scheduled retry. In both cases, even a run
-// on a subset of the machines can make the job healthy again.
+// isFailingOrAwaitingRetry reports whether j is failing, or has a run with a scheduled retry.
 func (s *state) isFailingOrAwaitingRetry(j *job) bool {
 	return j.FailureStreak > 0 || len(s.runsAwaitingRetry(j.Name)) > 0
 }

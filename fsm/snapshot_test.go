@@ -378,7 +378,7 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 	r.Command = "c"
 	r.OutputDropped = true
 	r.PackedBytes = 1
-	h.store.state.PackDraft = partialOutputPack{Key: 1, OutputSize: 1, NextPart: 1, Bytes: 1}
+	h.store.state.PackDraft = partialPackUpload{Key: 1, OutputSize: 1, NextPart: 1, Bytes: 1}
 	r.Parameters = map[string]string{"A": "1"}
 	r.OnFailureStarted = true
 	r.EndReason = saltpeter.ReasonReplaced

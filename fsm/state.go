@@ -93,7 +93,7 @@ type clusterMetadata struct {
 	// modified.
 	AlertEvents   []saltpeter.Event      `cbor:"30,keyasint,omitempty"`
 	ClusterAlerts []saltpeter.Alert      `cbor:"31,keyasint,omitempty"`
-	PackDraft     partialOutputPack      `cbor:"32,keyasint,omitzero"`
+	PackDraft     partialPackUpload      `cbor:"32,keyasint,omitzero"`
 	DelayedLimits delayedRetentionLimits `cbor:"33,keyasint,omitzero"`
 	DiskLimit     DiskLimit              `cbor:"34,keyasint,omitzero"`
 }

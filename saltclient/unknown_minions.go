@@ -22,9 +22,8 @@ func (e unknownMinionsError) Unknown() map[string]string { return e }
 // with the same key.
 const renameDetectionWindow = 10 * time.Minute
 
-// checkRenamedMinions returns an unknownMinionsError that lists those of the given machines that seem to have been
-// renamed. A machine seems renamed if it recently missed a ping, while a wrapper with the same key recently connected
-// under another name.
+// checkRenamedMinions returns an unknownMinionsError if any of the machines seem to have been renamed. A machine seems
+// renamed if it recently missed a ping, and a wrapper with the same key recently connected under another name.
 func (m *Masters) checkRenamedMinions(machines []string) error {
 	since := time.Now().Add(-renameDetectionWindow)
 	renamed := make(unknownMinionsError)

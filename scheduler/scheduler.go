@@ -168,7 +168,7 @@ var (
 )
 
 // Scheduler does the leader's work during each term in which this node leads. Its methods are safe for concurrent use
-// and may be called at any time. Only Lead, Apply and ApplyConfigBeforeLead wait for the replicated state.
+// and may be called at any time. Only Lead, Apply and ApplyConfigBeforeLead block on Raft.
 type Scheduler struct {
 	options Options
 	current atomic.Pointer[leadership]
@@ -227,7 +227,7 @@ func (s *Scheduler) WrapperConnected(info saltpeter.WrapperInfo) {
 }
 
 // Doubts reports whether the target's machine may have rebooted, because the wrapper that runs its command has gone
-// silent. For such a target, a new boot ID does not have to mean that a second host uses the machine's name.
+// silent. Callers use it to tell a reboot from a second host with the same name, since both show a new boot ID.
 func (s *Scheduler) Doubts(ref saltpeter.TargetRef) bool {
 	l := s.current.Load()
 	return l != nil && l.reboots.isSuspect(ref)

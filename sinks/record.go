@@ -35,8 +35,8 @@ func isLogged(t saltpeter.EventType) bool {
 	}
 }
 
-// formatTimestamp formats Unix milliseconds in UTC, like Python's str(datetime). Unlike Python, it also writes a
-// fraction of zero, because timestamps in the Python Saltpeter's logs always had six fractional digits.
+// formatTimestamp formats Unix milliseconds in UTC with six fractional digits, even if they are all zero. This matches
+// the timestamps in the Python Saltpeter's logs.
 func formatTimestamp(millis int64) string {
 	return time.UnixMilli(millis).UTC().Format("2006-01-02 15:04:05.000000-07:00")
 }

@@ -258,8 +258,7 @@ func dedupURLs(urls []string) (unique, preferred []string) {
 	return unique, preferred
 }
 
-// stateBaseDir returns the directory that holds the files shared by all wrappers on this host, and a subdirectory for
-// each cluster.
+// stateBaseDir returns the root state directory of all wrappers on this host. Each cluster has a subdirectory in it.
 func stateBaseDir() string { return fileutil.StateDir(fileutil.WrapperProgram) }
 
 // defaultStateDir returns the state directory that a wrapper uses if --state is not set.

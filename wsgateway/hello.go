@@ -166,11 +166,10 @@ func toRunEntries(runs []saltpeter.LaunchedRun) []wire.RunAssignment {
 	return entries
 }
 
-// rejectHello sends a final rejection of a wrapper's opening (hello) message.
+// rejectHello rejects a wrapper's opening (hello) message, and tells the wrapper not to repeat it.
 //
-// The connection stays open, subject to the limits for unauthenticated peers. The wrapper may still need it to resume a
-// run that it started on an earlier connection. Resuming requires only the wrapper's secret, not a token or identity
-// proof.
+// The connection stays open, subject to the limits for unauthenticated peers. The wrapper may still use it to resume a
+// run from an earlier connection, which needs no accepted hello.
 func (s *session) rejectHello(text string) error {
 	s.gateway.metrics.requests.WithLabelValues("turned down").Inc()
 	s.helloRejected = true

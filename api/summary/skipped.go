@@ -17,9 +17,9 @@ const (
 	maxSkipSummaries = 100
 )
 
-// skippedStartCauseKey identifies a common cause of skipped starts, such as one maintenance window, or one minute in
+// skipGroupKey identifies a common cause of skipped starts, such as one maintenance window, or one minute in
 // which several jobs missed a start.
-type skippedStartCauseKey struct {
+type skipGroupKey struct {
 	reason saltpeter.SkipReason
 	detail string
 	job    string
@@ -61,14 +61,14 @@ func isShadowModeSkip(s saltpeter.Skip) bool { return s.Reason == saltpeter.Skip
 func (s *Summarizer) summarizeSkippedStarts(
 	jobs []*jobWithHistory, periodStart time.Time, periodEndUnix int64,
 ) []api.SkipSummary {
-	groupByKey := map[skippedStartCauseKey]*skippedStartGroup{}
+	groupByKey := map[skipGroupKey]*skippedStartGroup{}
 	var groups []*skippedStartGroup
 	for _, j := range jobs {
 		if j.Skipped == 0 {
 			continue
 		}
 		for _, skip := range s.skippedStartsBetween(j.Job.Name, periodStart.Unix(), periodEndUnix) {
-			key := skippedStartCauseKey{reason: skip.Reason, detail: skip.Detail}
+			key := skipGroupKey{reason: skip.Reason, detail: skip.Detail}
 			switch skip.Reason {
 			case saltpeter.SkipMissed:
 				key.minute = skip.First / 60

@@ -34,8 +34,8 @@ func (c ClusterLeadership) Known(digest string) bool {
 
 // Have reports whether all or most members have configuration files with the given digest. It implements [Leadership].
 //
-// Members announce when their files arrived only from the state machine version fsm.CodeRules2 on. Before that version,
-// the result's Came field is always true.
+// The result's Came field depends on when each member got its files. Members older than fsm.CodeRules2 don't report
+// that time, so the field is always true until the cluster has that version.
 func (c ClusterLeadership) Have(digest, activeDigest string) MembersWithSameFiles {
 	members, count := c.Members(), 0
 	out := MembersWithSameFiles{Came: !c.Roster.State.View().RulesActive(fsm.CodeRules2)}

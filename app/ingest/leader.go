@@ -142,11 +142,11 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 	return resp, nil
 }
 
-// lookupGrantDecision returns the answer to a wrapper's request to start its command, if the answer is already
-// decided and needs no commit. It waits for a Raft barrier before it trusts the replicated state.
+// lookupGrantDecision returns the answer to a wrapper's request to start its command, if the answer is already decided
+// and needs no commit. It waits for a Raft barrier before it trusts the replicated state.
 //
-// It refuses at once if another wrapper got the permission and then went silent. The machine may have rebooted, and a
-// commit would wrongly record it as a second host with the same name.
+// It refuses at once if another wrapper got the permission and then went silent. The request may then come from the
+// same machine after a reboot. Committing it would wrongly record that two hosts share the machine's name.
 func (l *Leader) lookupGrantDecision(
 	ctx context.Context, ref saltpeter.TargetRef, info *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
 ) (outcome fsm.GrantResult, decided bool, err error) {

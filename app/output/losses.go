@@ -136,8 +136,8 @@ func (s SegmentReplicator) findSegmentsMissingOnAll(ctx context.Context, feed bo
 	return missingOnAll
 }
 
-// CheckRemoval returns an error if the leaving member has the only copy of an output segment. force overrides the check
-// only if that member does not respond and so may never return. The output is then lost.
+// CheckRemoval returns an error if the leaving member has the only copy of an output segment. If that member does not
+// respond, force allows the removal anyway, and the output is lost.
 func (s SegmentReplicator) CheckRemoval(ctx context.Context, leaving cluster.Member, force bool) error {
 	var remaining []string
 	for _, m := range s.peers.Members() {

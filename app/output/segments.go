@@ -65,8 +65,8 @@ func (s SegmentReplicator) WithSpaceLimit(available func() uint64) SegmentReplic
 	return s
 }
 
-// MissingCount returns the number of segment files that this node is waiting for. The output store and the feed store
-// each count as at least 1 while they are unreadable, even if they lack no file.
+// MissingCount returns the number of segment files that this node is waiting for. An unreadable output store or feed
+// store counts as at least one file.
 func (s SegmentReplicator) MissingCount() (n int) {
 	for _, feed := range []bool{false, true} {
 		if store := s.segmentStore(feed); store != nil && !store.Complete() {

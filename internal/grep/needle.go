@@ -60,8 +60,8 @@ func minNeedleLength(needles []needle) int {
 
 // newNeedle returns a needle (a byte string to search for) that finds the given literal.
 //
-// A case-insensitive needle can't hold a character whose upper and lower case differ in byte length. If the literal has
-// any, the needle covers only its longest stretch without them.
+// A case-insensitive needle can't hold a character whose upper and lower case differ in byte length. The literal is
+// split at such characters, and the longest part becomes the needle.
 func newNeedle(literal []rune, ignoreCase bool) needle {
 	var best needle
 	part := needle{exact: true}

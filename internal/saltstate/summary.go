@@ -39,8 +39,8 @@ func (a Answer) Summarize(process Process, isTest bool) (lines []string, exitCod
 	return lines, ExitNoResult
 }
 
-// summarizeStates returns a line for each state that changed, would change or failed. The failures come last, and the
-// first of them is at the very end.
+// summarizeStates returns a line for each state that changed, would change or failed. The last line is the earliest
+// failure, because that is usually the cause of the others.
 func (a Answer) summarizeStates(isTest bool) (lines []string, exitCode int) {
 	states := slices.SortedStableFunc(slices.Values(a.states), func(x, y stateResult) int {
 		return cmp.Compare(x.runNumber, y.runNumber)

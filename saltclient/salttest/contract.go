@@ -48,8 +48,8 @@ type SubjectFault struct {
 	Begin, End func(t *testing.T)
 }
 
-// Setup prepares a master for one contract test, and passes it to the check callback. For a fake master, it creates a
-// new Subject in a synctest bubble on each call. For real Salt, it reuses one Subject.
+// Setup creates the Subject (a master and its minions) for one contract test, and calls check with it. A fake master is
+// created anew in a synctest bubble on each call. A real Salt master is reused.
 type Setup func(t *testing.T, check func(t *testing.T, s *Subject))
 
 // RunContract tests the behavior that all users of a saltclient.Master rely on.

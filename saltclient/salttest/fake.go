@@ -64,7 +64,7 @@ func (m *FakeMaster) ClearFaults() {
 	m.faults = nil
 }
 
-// SetHealth sets the result of Health, which fills in the number of minions itself.
+// SetHealth sets what Health returns. Health overwrites the number of minions with the current one.
 func (m *FakeMaster) SetHealth(h saltclient.Health) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

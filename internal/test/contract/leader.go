@@ -28,7 +28,8 @@ type StateView interface {
 }
 
 // TestLeader checks that an implementation of the replicated state behaves as the scheduler expects. newLeader must
-// create a state in which job j has just become active. Its second result must return the current view of that state.
+// create a state in which job j has just become active. It returns the state's Leader, and a function that reads the
+// state's current view.
 func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Leader, func() StateView)) {
 	synctest.Test(t, func(t *testing.T) {
 		job := &saltpeter.Job{
