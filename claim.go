@@ -16,6 +16,8 @@ const (
 	CauseManual = "manual"
 	// CauseRerun means that a user started the job again on machines of an earlier run.
 	CauseRerun = "rerun"
+	// CauseCatchUp means that the run is for machines that were unreachable in a scheduled run. See [Job.CatchUp].
+	CauseCatchUp = "catch-up"
 )
 
 // Claim asks the state machine to create the run for one scheduled time (tick) of a job, or to record why that tick is
@@ -76,6 +78,37 @@ type StartRequest struct {
 	// by the Digest field. The request is rejected if another definition is active.
 	Parameters map[string]string `cbor:"6,keyasint,omitempty" since:"38,parameters"`
 	Digest     string            `cbor:"7,keyasint,omitempty" since:"38,parameters"`
+	// At is the time at which to start, in Unix seconds, or 0 to start now. If it is set, the request creates a
+	// [PlannedStart], and the key stays valid until 24 hours after that start has ended.
+	At int64 `cbor:"8,keyasint,omitempty" since:"42,spctl start --at"`
+}
+
+// The possible values of [PlannedStart.State].
+const (
+	// StartPlanned means that the start is waiting for its time.
+	StartPlanned = "planned"
+	// StartSkipped means that something prevented the start when it was due.
+	StartSkipped = "skipped"
+	// StartCanceled means that the start was called off before it was due.
+	StartCanceled = "canceled"
+)
+
+// PlannedStart is a manual start that was requested for a later time. When it is due, it is replaced by a run with the
+// same ID. A start that was skipped or canceled is kept for 24 hours.
+type PlannedStart struct {
+	ID    string `cbor:"1,keyasint"`
+	State string `cbor:"2,keyasint"`
+	// Request is the original request. Its machines and parameters are dropped when the start is skipped or canceled.
+	Request StartRequest `cbor:"3,keyasint"`
+	// Group is the job's group at the time of the request.
+	Group string `cbor:"4,keyasint,omitempty"`
+	// Actor is the user who planned the start, and Origin is where the request came from.
+	Actor         string `cbor:"5,keyasint,omitempty"`
+	Origin        string `cbor:"6,keyasint,omitempty"`
+	PlannedMillis int64  `cbor:"7,keyasint"` // when the request was made
+	// EndedMillis and Text tell when and why the start was skipped or canceled.
+	EndedMillis int64  `cbor:"8,keyasint,omitempty"`
+	Text        string `cbor:"9,keyasint,omitempty"`
 }
 
 // TargetEnd is an outcome that the leader assigns to one machine of a run, in place of a reported result. It is used if

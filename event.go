@@ -51,6 +51,14 @@ const (
 	EventAlertRaised
 	// EventAlertEnded means that an [Alert] is resolved and users should be notified.
 	EventAlertEnded
+	// EventOutput means that machines of a run succeeded with output, which [Event.Channels] should receive.
+	EventOutput
+	// EventStartPlanned means that a user created a [PlannedStart]. [Event.Run] is its ID, and [Event.Since] its time.
+	EventStartPlanned
+	// EventStartDropped means that a [PlannedStart] ended without a run. [Event.Run] is its ID, [Event.Since] its time,
+	// [Event.State] its final state and [Event.Text] the reason. [Event.Actor] is the user who planned it.
+	// [Event.Channels] lists the channels to notify.
+	EventStartDropped
 )
 
 var eventTypeNames = [...]string{
@@ -77,6 +85,9 @@ var eventTypeNames = [...]string{
 	EventRetryDropped:        "retry-dropped",
 	EventAlertRaised:         "alert-raised",
 	EventAlertEnded:          "alert-ended",
+	EventOutput:              "output",
+	EventStartPlanned:        "start-planned",
+	EventStartDropped:        "start-dropped",
 }
 
 // String returns the event type's name as used in messages and the API.

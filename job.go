@@ -109,6 +109,8 @@ const (
 type Job struct {
 	Name  string `json:"name"`
 	Group string `json:"group"`
+	// Description is free text for people. It has no effect on runs, so older nodes may ignore it.
+	Description string `json:"description,omitempty" since:"-"`
 
 	Schedule Schedule `json:"schedule"`
 
@@ -145,6 +147,8 @@ type Job struct {
 	StopAfter MachineLimit `json:"stop_after_failures,omitzero" since:"34,stop_after_failures"`
 
 	Retry Retry `json:"retry,omitzero" since:"34,retry"`
+	// CatchUp is how long after a scheduled time a machine that was unreachable may still run the job, or 0 for never.
+	CatchUp time.Duration `json:"catch_up,omitempty" since:"42,catch_up"`
 
 	// After names a job whose success starts this job, in addition to this job's own schedule.
 	After string `json:"after,omitempty" since:"34,after"`
@@ -188,6 +192,8 @@ type Job struct {
 	// which notifications begin, with 0 meaning the first failure.
 	Notify      []string `json:"notify,omitempty" since:"34,notify"`
 	NotifyAfter int      `json:"notify_after,omitempty" since:"34,notify_after"`
+	// NotifyOutput names the channels that receive the output of the job's successful machines.
+	NotifyOutput []string `json:"notify_output,omitempty" since:"42,notify_output"`
 	// FinishWithin is how long after its scheduled time the job must be finished before users are alerted. With 0,
 	// there is no alert.
 	FinishWithin time.Duration `json:"finish_within,omitempty" since:"34,finish_within"`
