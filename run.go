@@ -117,7 +117,7 @@ type Run struct {
 	Actor string `cbor:"11,keyasint,omitempty"`
 	// Origin is the node, socket or address from which the run was started.
 	Origin string `cbor:"12,keyasint,omitempty"`
-	// Parent is the ID of the run that this run repeats or was triggered by, if any.
+	// Parent is the ID of the run that this run repeats, catches up on or was triggered by, if any.
 	Parent string `cbor:"13,keyasint,omitempty"`
 	// Cause is one of the Cause constants, such as [CauseTick].
 	Cause string `cbor:"14,keyasint,omitempty"`
@@ -137,6 +137,8 @@ type Run struct {
 	OutputNotRestored bool `cbor:"51,keyasint,omitempty"`
 	// After is the ID of the other job's run that triggered the original run. It is set only on retries and reruns.
 	After string `cbor:"48,keyasint,omitempty"`
+	// PlannedMillis is the time when a user requested the run, if it comes from a [PlannedStart].
+	PlannedMillis int64 `cbor:"52,keyasint,omitempty"`
 	// Splay is set on an unfinished run whose machines are launched only after their splay delay.
 	Splay *SplayProgress `cbor:"49,keyasint,omitempty"`
 	// Attempt links the run to its retries and earlier attempts. It is nil if there are none and will be none.
@@ -263,7 +265,8 @@ const (
 	SkipNoLauncher
 	// SkipShadow means that another scheduler runs the job, and this cluster only records the tick.
 	SkipShadow
-	// SkipChanged means that the job was deleted or rescheduled while all nodes were down.
+	// SkipChanged means that the job was deleted or rescheduled while all nodes were down, or that an edit of the job
+	// prevented a [PlannedStart].
 	SkipChanged
 )
 

@@ -108,6 +108,6 @@ func MachineWords() (names []string) {
 func CauseWords() []string {
 	return []string{
 		saltpeter.CauseTick, saltpeter.CauseMisfire, saltpeter.CauseManual, saltpeter.CauseRerun, saltpeter.CauseRetry,
-		saltpeter.CauseAfter, saltpeter.CauseExec,
+		saltpeter.CauseAfter, saltpeter.CauseExec, saltpeter.CauseCatchUp,
 	}
 }

@@ -33,7 +33,7 @@ var jobKeys = append([]string{
 	"schedule", "every", "except", "after", "after_failure", "start_within", "uses", "parameters", "timezone",
 	"day_match", "command", "function", "user", "cwd", "env", "secrets", "limits", "targets", "target_type",
 	"number_of_targets", "batch_size", "stop_after_failures", "splay", "unreachable", "success", "retry", "timeout",
-	"soft_timeout",
+	"soft_timeout", "catch_up",
 	"hard_timeout", "kill_grace", "misfire_grace", "output_limit", "allow_overlap", "overlap", "lockfile",
 	"wait_for_children", "use_wrapper", "start", "wrapper_path", "wrapper_loglevel", "wrapper_logdir",
 	"saltpeter_server_host", "group", "utc", "notify", "notify_after", "finish_within", "heartbeat_url", "shell",
@@ -79,6 +79,7 @@ func readJob(
 	r.readParameters()
 	r.readLaunchOptions(settings)
 	r.readSplay()
+	r.readCatchUp()
 	r.warnIfDelayPastStartDeadline()
 	r.warnIfReplacingRunMayNotStart()
 	r.readUTCAndGroupKeys()

@@ -75,6 +75,9 @@ func (c *RevokeToken) apply(a *applier) any {
 	a.emitEvent(saltpeter.Event{
 		Type: saltpeter.EventTokenRevoked, Actor: a.env.Actor, Text: t.Name + " (" + t.RoleSpec() + ")",
 	})
+	if !c.KeepStarts {
+		a.cancelStartsPlannedByToken(t.Name)
+	}
 	return TokenResult{Token: t}
 }
 

@@ -73,6 +73,7 @@ func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 		skip.First = claim.Tick
 		skip.Last = lastTick
 		skip.Count = count
+		a.alertOnMissedStart(j, &skip)
 		a.recordSkip(j, skip)
 		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimSkipped, Skip: skip.Reason}
 	}
@@ -276,7 +277,6 @@ func (s *state) pruneSkips(j *job, now int64) {
 // one entry.
 func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 	j.SkippedTicks += skip.Count
-	a.alertOnMissedStart(j, &skip)
 	if skip.Reason == saltpeter.SkipOverlap {
 		blocker := skip.Detail
 		if a.s.rulesActive(CodeRules3) {
@@ -314,6 +314,19 @@ func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 	}
 }
 
+// recordUnscheduledSkip records that a start which did not come from j's schedule is skipped now. The skip is kept out
+// of the series of skipped ticks.
+func (a *applier) recordUnscheduledSkip(j *job, skip saltpeter.Skip) {
+	now := a.env.Tick()
+	a.s.pruneSkips(j, now)
+	skip.First = now
+	skip.Last = now
+	skip.Count = 1
+	j.SkipSeriesOpen = false
+	a.recordSkip(j, skip)
+	j.SkipSeriesOpen = false
+}
+
 // newRun returns a new run of j, which the caller must add to the state with registerNewRun. The run's ID is derived
 // from the Unix time idSecond.
 func (a *applier) newRun(j *job, def *saltpeter.Job, idSecond int64) *run {
@@ -328,12 +341,16 @@ func (a *applier) newRun(j *job, def *saltpeter.Job, idSecond int64) *run {
 }
 
 // unusedRunID returns a free run ID, made of the job's name and a Unix time in seconds. If the ID for the given second
-// is taken, it uses a later second.
+// is taken by a run or a planned start, it uses a later second.
 //
 // The search is exponential, because a job that starts more than once per second uses up IDs far into the future.
 func (s *state) unusedRunID(job string, second int64) string {
 	idAt := func(offset int) string { return formatRunID(job, second+int64(offset)) }
-	isFree := func(offset int) bool { return s.runs.findByID(idAt(offset)) == nil }
+	isFree := func(offset int) bool {
+		id := idAt(offset)
+		_, isPlanned := s.planned.byID.Get(id)
+		return !isPlanned && s.runs.findByID(id) == nil
+	}
 	span := 0
 	for !isFree(span) {
 		span = max(2*span, 1)

@@ -210,6 +210,7 @@ func (a *applier) replaceJobs(oldJobs, newJobs []saltpeter.JobDigest) (summary s
 		j.Digest = jd.Digest
 		j.Group = def.job.Group
 		j.Revision = s.revision.Number
+		s.endCatchUpIfDisabled(j)
 	}
 	for _, jd := range oldJobs {
 		if active[jd.Name] {
@@ -218,6 +219,7 @@ func (a *applier) replaceJobs(oldJobs, newJobs []saltpeter.JobDigest) (summary s
 		j := s.mutableJob(jd.Name)
 		j.Active, j.FailureStreak = false, 0
 		a.endAlert(j, saltpeter.Event{Text: "the job was removed"})
+		s.endCatchUpIfDisabled(j)
 		s.trackRemovedJob(j)
 		summary.Removed++
 	}

@@ -28,8 +28,8 @@ func (c *BeginEpoch) apply(a *applier) any {
 }
 
 // resetAfterRestoreOrRecovery resets all work in progress after a restore or recovery, because what happened since this
-// state is unknown. It ends unfinished runs, cancels retries, skips past scheduled times and puts all jobs under
-// maintenance. It returns the number of targets that it ended.
+// state is unknown. It ends unfinished runs, cancels retries, planned starts and catching up, skips past scheduled
+// times and puts all jobs under maintenance. It returns the number of targets that it ended.
 func (a *applier) resetAfterRestoreOrRecovery(reason string) (ended int) {
 	s := a.s
 	s.LastRun += epochRunNumberGap
@@ -43,6 +43,8 @@ func (a *applier) resetAfterRestoreOrRecovery(reason string) (ended int) {
 		ended += a.endRunInterruptedByRestore(s.mutableRun(num))
 	}
 	a.cancelAllRetries(restoredText)
+	a.cancelPlannedStartsAfterRestore()
+	s.awaited = newAwaitedMachines()
 	a.changingEpoch = false
 	a.markPastTicksDecided()
 	s.setWindow(saltpeter.Window{
@@ -256,6 +258,7 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 		return true
 	})
 	restored.carryOverJobProgress(&old)
+	restored.carryOverPlannedStarts(&old)
 	// Use a generation that no existing object has. No view shares the restored state.
 	restored.gen = max(old.gen, restored.gen) + 1
 	restored.Index = old.Index

@@ -22,13 +22,17 @@ func (c *Kill) apply(a *applier) any {
 	actor := cmp.Or(a.env.Actor, "somebody")
 	cancelsRetry := r.awaitsRetry() && len(c.Machines) == 0 // killing the whole run also cancels its retry
 	isRepeat := r.KilledBy == actor && r.KilledMillis == a.env.Millis
-	if r.State.Final() && !cancelsRetry && !a.canKillFinishedRun(r, indexes) && !isRepeat {
+	endsCatchUp := len(c.Machines) == 0 && a.s.canKillEndCatchUp(r, a.env.Millis)
+	if r.State.Final() && !cancelsRetry && !endsCatchUp && !a.canKillFinishedRun(r, indexes) && !isRepeat {
 		return newRefusal(saltpeter.CodeConflict, "run %s is finished (%s)", r.ID, r.State)
 	}
 	if len(c.Machines) == 0 && r.KilledBy == "" {
 		r.KilledBy = actor
 		r.KilledMillis = a.env.Millis
 		a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventRunKilled, Actor: actor})
+	}
+	if endsCatchUp {
+		a.s.stopAwaitingAllMachines(r.Job)
 	}
 	if cancelsRetry {
 		a.cancelRetry(r, "killed by "+actor)

@@ -25,13 +25,17 @@ func (c *StartRun) apply(a *applier) any {
 			j.Group).
 			withHint("start it there, or take the group over: taken_over in saltpeter_config")
 	}
-	if w := s.windows.activeForJob(j.Name, j.Group, a.env.Millis, false); w != nil {
+	later := req.At != 0 && s.rulesActive(CodeRules5)
+	if w := s.windows.activeForJob(j.Name, j.Group, a.env.Millis, false); w != nil && !later {
 		return newRefusal(saltpeter.CodeConflict, "not started: %s%s", describeWindow(w), w.UntilText(a.env.Millis)).
 			withHint("%s", howToEndMaintenance(w))
 	}
 	if req.Digest != "" && req.Digest != j.Digest.String() {
 		return newRefusal(saltpeter.CodeConflict, "not started: job %q has changed just now", req.Job).
 			withHint("try again")
+	}
+	if later {
+		return a.planStart(j, def, req)
 	}
 	blocker := s.findOverlapBlocker(j, def, req.Machines, nil, a.env.Millis)
 	if blocker.runID != "" && !s.canQueue(j, def) {
@@ -66,6 +70,9 @@ func (c *RunCommand) apply(a *applier) any {
 	}
 	if len(a.env.Groups) > 0 {
 		return newRefusal(saltpeter.CodeForbidden, "a role limited to groups can't use spctl exec")
+	}
+	if c.Request.At != 0 && s.rulesActive(CodeRules5) {
+		return newRefusal(saltpeter.CodeInvalid, "spctl exec can't be planned for later")
 	}
 	def, err := saltpeter.DecodeJob(c.Definition)
 	if err != nil || !def.OneOff || def.Name != saltpeter.ExecJob {
@@ -122,20 +129,9 @@ func (a *applier) startManualRun(
 	if refusal := a.checkManualRunLimits(j, req); refusal != nil {
 		return refusal
 	}
-	r := a.newRun(j, def, a.env.Tick())
-	a.s.namedMachines += len(req.Machines)
-	r.Key = req.Key
-	r.Note = req.Note
-	r.Machines = req.Machines
-	r.Parent = req.Parent
-	r.Parameters = req.Parameters
-	r.Cause = cause
+	r := a.newManualRun(j, def, req, cause)
 	r.Actor = a.env.Actor
 	r.Origin = a.env.Origin
-	if r.Parent != "" {
-		r.Cause = saltpeter.CauseRerun
-		a.s.inheritTriggeringRun(r, a.s.runs.findByID(r.Parent))
-	}
 	if def.OneOff {
 		r.Command = strings.ToValidUTF8(def.Command[:min(len(def.Command), maxShownCommandBytes)], "")
 	}
@@ -144,6 +140,23 @@ func (a *applier) startManualRun(
 		Key: req.Key, Run: r.Num, RunID: r.ID, RequestDigest: requestDigest(req, defDigest), Millis: a.env.Millis,
 	})
 	return RunStarted{Run: r.Num, RunID: r.ID}
+}
+
+// newManualRun is like newRun, and also fills in the fields that come from req.
+func (a *applier) newManualRun(j *job, def *saltpeter.Job, req *saltpeter.StartRequest, cause string) *run {
+	r := a.newRun(j, def, a.env.Tick())
+	a.s.namedMachines += len(req.Machines)
+	r.Key = req.Key
+	r.Note = req.Note
+	r.Machines = req.Machines
+	r.Parent = req.Parent
+	r.Parameters = req.Parameters
+	r.Cause = cause
+	if r.Parent != "" {
+		r.Cause = saltpeter.CauseRerun
+		a.s.inheritTriggeringRun(r, a.s.runs.findByID(r.Parent))
+	}
+	return r
 }
 
 // requestDigest hashes the content of req, excluding its idempotency key. For a one-off job, the hash also covers

@@ -46,6 +46,7 @@ func (c *Retain) apply(a *applier) any {
 	s.endDeletionDelayIfDue(now)
 	s.pruneWindows(now)
 	s.pruneIdempotencyKeys(now)
+	s.planned.pruneEnded(now)
 	s.pruneRemovedJobs(now / 1000)
 	if s.restoreDraft != nil && s.restoreDraft.lastPartMillis < now-restoreDraftTTLMillis {
 		// The client has abandoned the restore, and its parts may be as large as the rest of the state.
@@ -364,11 +365,13 @@ func (s *state) pruneIdempotencyKeys(millis int64) {
 }
 
 // pruneRemovedJobs deletes jobs that were removed from the configuration and have no runs left. A job is kept for
-// removedJobTTLSeconds after its last scheduled time.
+// removedJobTTLSeconds after its last scheduled time, and while it has planned starts.
 func (s *state) pruneRemovedJobs(tick int64) {
 	var names []string
 	s.removedJobs.Scan(func(name string, _ struct{}) bool {
-		if j, ok := s.jobs.Get(name); !ok || j.HighWaterMark < tick-removedJobTTLSeconds {
+		j, ok := s.jobs.Get(name)
+		expired := !ok || j.HighWaterMark < tick-removedJobTTLSeconds
+		if expired && len(s.planned.pendingOfJob(name)) == 0 {
 			names = append(names, name)
 		}
 		return true

@@ -131,7 +131,7 @@ func (a *applier) selectTargets(r *run) {
 			t.EndedMillis = a.env.Millis
 			t.Text = notMatchedText
 			a.s.setTargetEndReason(&t, saltpeter.ReasonNotMatched)
-			if a.s.isRetryOfEditedJob(r) { // the edited job no longer matches this machine
+			if a.s.isRetryOfEditedJob(r) || r.Cause == saltpeter.CauseCatchUp { // the job no longer matches it
 				t.State, t.Code = saltpeter.Unmatched, 0
 			}
 			targets = append(targets, t)

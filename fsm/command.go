@@ -57,6 +57,10 @@ const (
 	CodeRules4         Code = 40
 	CodePackOutput     Code = 41
 	CodeRules5         Code = 42
+
+	CodeStartPlanned       Code = 43
+	CodeCancelPlannedStart Code = 44
+	CodeCatchUp            Code = 45
 )
 
 // commandVersion is the version of the envelope format. It is the second byte of every encoded command.
@@ -132,6 +136,10 @@ var commandFactories = [...]func() Command{
 	CodeRules4:         func() Command { return new(Rules4) },
 	CodePackOutput:     func() Command { return new(PackOutput) },
 	CodeRules5:         func() Command { return new(Rules5) },
+
+	CodeStartPlanned:       func() Command { return new(StartPlanned) },
+	CodeCancelPlannedStart: func() Command { return new(CancelPlannedStart) },
+	CodeCatchUp:            func() Command { return new(CatchUp) },
 }
 
 // NewestCode is the highest command code that is defined.
@@ -176,7 +184,7 @@ type ClaimRuns struct {
 	Claims []saltpeter.Claim `cbor:"1,keyasint"`
 }
 
-// StartRun starts a manual run of a job. Request.Key must be set.
+// StartRun starts a manual run of a job, or plans one if Request.At is set. Request.Key must be set.
 type StartRun struct {
 	Request saltpeter.StartRequest `cbor:"1,keyasint"`
 }
@@ -302,6 +310,9 @@ type PutToken struct {
 // newer token with the same name.
 type RevokeToken struct {
 	Hash saltpeter.Digest `cbor:"1,keyasint"`
+	// KeepStarts keeps the starts that were planned with the token, for example when a user only signs out. An older
+	// node may ignore the field, because no start can be planned while it is a member.
+	KeepStarts bool `cbor:"2,keyasint,omitempty" since:"-"`
 }
 
 // SetLaunchKey selects the cluster key that future launches use.

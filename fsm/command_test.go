@@ -131,6 +131,9 @@ func goldenCommands() []Command {
 		&Rules4{},
 		&PackOutput{Parts: []PackPart{{Run: 9, Key: 1, Takes: 70, Part: 2, Last: true, Data: []byte("p")}}},
 		&Rules5{},
+		&StartPlanned{IDs: []string{"j_1", "j_2"}},
+		&CancelPlannedStart{ID: "j_1"},
+		&CatchUp{Job: "j", Machines: []string{"m", "n"}},
 	}
 }
 

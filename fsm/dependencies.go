@@ -117,16 +117,8 @@ func (a *applier) triggerOnFailureJobs(job, runID string) {
 func (a *applier) startDependentJob(j *job, parentID string) {
 	def := a.s.definitionByDigest(j.Digest).job
 	if skip := a.checkJobCanStart(j, def, nil, nil); skip.Reason != 0 {
-		now := a.env.Tick()
-		a.s.pruneSkips(j, now)
-		// Keep this skip out of the series of skipped scheduled ticks.
-		j.SkipSeriesOpen = false
-		skip.First = now
-		skip.Last = now
-		skip.Count = 1
 		skip.Detail += "; due after " + cmp.Or(parentID, "a missed start")
-		a.recordSkip(j, skip)
-		j.SkipSeriesOpen = false
+		a.recordUnscheduledSkip(j, skip)
 		return
 	}
 	next := a.newRun(j, def, a.env.Tick())
@@ -151,10 +143,17 @@ func (a *applier) checkJobCanStart(j *job, def *saltpeter.Job, machines []string
 	w := a.s.windows.findBlockingWindow(j.Name, j.Group, func(w *saltpeter.Window) bool {
 		return isWindowActive(w, a.env.Millis)
 	})
-	switch {
-	case w != nil:
+	if w != nil {
 		return newWindowSkip(w)
-	case a.s.isInShadowMode(j.Group):
+	}
+	return a.checkShadowModeAndOverlap(j, def, machines, ignoredRun)
+}
+
+// checkShadowModeAndOverlap is like checkJobCanStart, but ignores maintenance and pauses.
+func (a *applier) checkShadowModeAndOverlap(
+	j *job, def *saltpeter.Job, machines []string, ignoredRun *run,
+) saltpeter.Skip {
+	if a.s.isInShadowMode(j.Group) {
 		return saltpeter.Skip{Reason: saltpeter.SkipShadow, Detail: "another scheduler starts the jobs of this group"}
 	}
 	blocker := a.s.findOverlapBlocker(j, def, machines, ignoredRun, a.env.Millis)

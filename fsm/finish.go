@@ -30,6 +30,9 @@ func (a *applier) setTargetState(r *run, i uint32, to saltpeter.TargetState) *ta
 	r.Counts[from]--
 	r.Counts[to]++
 	t.State = to
+	if to == saltpeter.Granted {
+		a.s.stopAwaitingMachine(r.Job, t.machine.Value())
+	}
 	a.updateResourceUsage(r, t, from, heldSlots)
 	a.markRunChanged(r.Num)
 	return t
@@ -188,6 +191,7 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 		j.recordLatestOutcome(r)
 		a.scheduleRetry(j, r)
 		a.recordNoRetryReason(j, r)
+		a.updateAwaitedMachines(j, r)
 		if r.awaitsRetry() && s.isFullRunOfJob(r) {
 			s.forgetDependencySuccess(j.Name)
 		}
@@ -228,6 +232,8 @@ func (s *state) describeWhyNoMachineRan(r *run) string {
 		return "no machine matched"
 	case int(r.Counts[saltpeter.Unmatched]) == int(r.numTargets()):
 		return s.textForActiveRules(noneMatchedOwnDataText)
+	case r.Counts[saltpeter.Unreachable] > 0:
+		return "the machines to catch up on were unreachable again"
 	case r.Counts[saltpeter.Unmatched] > 0:
 		return "no machine that matched could take part"
 	case r.Counts[saltpeter.InMaintenance] == 0:

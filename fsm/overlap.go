@@ -210,16 +210,23 @@ func (s *state) predictMatchedMachines(j *job, def *saltpeter.Job) (names []stri
 	return names
 }
 
+// countFailuresForStop returns how many machines of r count as failed for stop_after_failures, and how many take part
+// in the run.
+func (r *run) countFailuresForStop(def *saltpeter.Job) (failed, total int) {
+	counts := &r.Counts
+	failed = counts.Counted() - int(counts[saltpeter.OK]) - r.DownAtStart
+	total = counts.Total() - counts.Skipped()
+	unreachable := int(counts[saltpeter.Unreachable])
+	if def.Unreachable.CompareRatio(unreachable, total) <= 0 || r.Cause == saltpeter.CauseCatchUp {
+		failed -= unreachable - r.DownAtStart
+	}
+	return failed, total
+}
+
 // enforceStopAfterFailures ends all waiting targets of r if the run has reached the job's stop_after_failures limit.
 func (a *applier) enforceStopAfterFailures(r *run) {
 	def := a.s.definitionByDigest(r.Digest).job
-	counts := &r.Counts
-	failed := counts.Counted() - int(counts[saltpeter.OK]) - r.DownAtStart
-	unreachable := int(counts[saltpeter.Unreachable]) - r.DownAtStart
-	total := counts.Total() - counts.Skipped()
-	if def.Unreachable.CompareRatio(int(counts[saltpeter.Unreachable]), total) <= 0 {
-		failed -= unreachable
-	}
+	failed, total := r.countFailuresForStop(def)
 	if !def.StopAfter.Reached(failed, total) {
 		return
 	}

@@ -133,9 +133,11 @@ func (s *state) describeParameterMismatch(j *job, r *run) string {
 	if problem == nil {
 		return ""
 	}
-	// Truncate the message, because it may quote a long value.
-	return fmt.Sprintf("the job's parameters have changed: %.300s", problem.Message)
+	return fmt.Sprintf(parametersChangedFormat, problem.Message)
 }
+
+// parametersChangedFormat truncates its argument, which may quote a long value.
+const parametersChangedFormat = "the job's parameters have changed: %.300s"
 
 // waitingRunCancelReason returns why the waiting run r should no longer start, or "" if it still should. Pausing the
 // job does not cancel a manual run.

@@ -33,7 +33,7 @@ type Retried struct {
 	Runs []uint64
 }
 
-// RunStarted is the result of StartRun and RunCommand.
+// RunStarted is the result of StartRun and RunCommand. For a planned start, Run is 0.
 type RunStarted struct {
 	Run   uint64
 	RunID string

@@ -25,6 +25,8 @@ func (r *run) computeOutcome(job *saltpeter.Job) runOutcome {
 		return runOutcome{state: saltpeter.RunKilled}
 	case r.Counts.Counted() == 0:
 		return runOutcome{state: saltpeter.RunNoTargets}
+	case r.Cause == saltpeter.CauseCatchUp && tally[saltpeter.Unreachable] > 0:
+		outcome = outcomeIgnoringUnreachable(job, succeeded, int(tally[saltpeter.Unreachable]), counted)
 	case hasThresholds(job):
 		outcome = outcomeByThresholds(job, succeeded, int(tally[saltpeter.Unreachable]), counted)
 	case counted == succeeded:
@@ -35,6 +37,16 @@ func (r *run) computeOutcome(job *saltpeter.Job) runOutcome {
 			formatRetryCountSuffix(n)
 	}
 	return outcome
+}
+
+// outcomeIgnoringUnreachable returns the outcome of a catch-up run in which some machines were unreachable again. They
+// are no new failure, because the scheduled run has already counted them.
+func outcomeIgnoringUnreachable(job *saltpeter.Job, succeeded, unreachable, counted int) runOutcome {
+	if unreachable == counted {
+		return runOutcome{state: saltpeter.RunNoTargets, ignored: unreachable}
+	}
+	tolerant := saltpeter.Job{Unreachable: saltpeter.FullShare, Success: job.Success}
+	return outcomeByThresholds(&tolerant, succeeded, unreachable, counted)
 }
 
 // hasThresholds reports whether the job sets a "success" or "unreachable" threshold, which lets a run succeed even if
@@ -83,7 +95,7 @@ func (a *applier) evaluateRun(r *run) saltpeter.RunState {
 	job := a.s.definitionByDigest(r.Digest).job
 	outcome := r.computeOutcome(job)
 	r.Ignored = outcome.ignored
-	if (hasThresholds(job) || r.retryNumber() > 0) && outcome.state != saltpeter.RunNoTargets {
+	if (hasThresholds(job) || r.retryNumber() > 0 || r.Ignored > 0) && outcome.state != saltpeter.RunNoTargets {
 		r.Text = outcome.text
 	}
 	return outcome.state

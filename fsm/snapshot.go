@@ -38,7 +38,8 @@ const (
 	kindStartKey
 	kindNode
 	kindRestoreChunk
-	kindRows // since Rules4
+	kindRows         // since Rules4
+	kindPlannedStart // since Rules5
 )
 
 var (
@@ -136,6 +137,7 @@ func (s *snapshot) writeRecords(w *snapshotWriter) {
 	})
 	w.writeRuns(s.state)
 	s.state.startKeys.Scan(func(_ string, k idempotencyRecord) bool { return w.writeRecord(kindStartKey, k) })
+	s.state.planned.byID.Scan(func(_ string, p *plannedStart) bool { return w.writeRecord(kindPlannedStart, p) })
 	s.state.nodes.Scan(func(_ string, n NodeRecord) bool { return w.writeRecord(kindNode, n) })
 	if s.state.restoreDraft != nil {
 		for _, chunk := range s.state.restoreDraft.stateChunks {

@@ -62,6 +62,8 @@ func (l *snapshotLoader) loadRecord(kind recordKind, body []byte) error {
 			return fmt.Errorf("key: %w", err)
 		}
 		l.s.addIdempotencyRecord(k)
+	case kindPlannedStart:
+		return l.loadPlannedStartRecord(body)
 	case kindNode:
 		var n NodeRecord
 		if err := snapshotDecoder.Unmarshal(body, &n); err != nil {
@@ -153,8 +155,24 @@ func (l *snapshotLoader) loadJobRecord(body []byte) error {
 		failure.Job = j.Name
 		l.s.openFailures.Set(failure)
 	}
+	for _, m := range record.Awaited {
+		m.Job = j.Name
+		l.s.awaited.Set(m)
+	}
 	l.s.jobs.Set(j.Name, &j)
 	l.jobs[j.Name] = &j
+	return nil
+}
+
+func (l *snapshotLoader) loadPlannedStartRecord(body []byte) error {
+	p := new(plannedStart)
+	if err := snapshotDecoder.Unmarshal(body, p); err != nil {
+		return fmt.Errorf("planned start: %w", err)
+	}
+	if p.isPending() && l.jobs[p.Request.Job] == nil {
+		return fmt.Errorf("planned start %s has no job", p.ID)
+	}
+	l.s.planned.put(p)
 	return nil
 }
 

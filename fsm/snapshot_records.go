@@ -55,11 +55,13 @@ type jobRecord struct {
 	Skips        []saltpeter.Skip `cbor:"13,keyasint,omitempty"`
 	OpenFailures []openFailure    `cbor:"19,keyasint,omitempty"`
 	// BlockingRuns maps an index in Skips to that skip's BlockingRun, for which the encoding of a skip has no room.
-	BlockingRuns map[int]string `cbor:"21,keyasint,omitempty"`
+	BlockingRuns map[int]string   `cbor:"21,keyasint,omitempty"`
+	Awaited      []awaitedMachine `cbor:"23,keyasint,omitempty"`
 }
 
 func (s *state) newJobRecord(j *job) *jobRecord {
 	record := &jobRecord{job: *j, Skips: j.skipHistory(), OpenFailures: s.openFailuresOf(j.Name)}
+	record.Awaited = s.awaitedMachinesOf(j.Name)
 	record.BlockingRuns = map[int]string{}
 	for i, skip := range record.Skips {
 		if skip.BlockingRun != "" {

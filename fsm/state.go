@@ -34,8 +34,10 @@ type state struct {
 	retriesByTime   *btree.BTreeG[timeKey[uint64]] // runs that await a retry, by due time
 	retriesByJob    *btree.BTreeG[jobRunKey]       // runs that await a retry, by job
 	openFailures    *btree.BTreeG[openFailure]     // see open_failures.go
-	overfullJobs    *btree.Map[string, struct{}]   // jobs with more runs than history_runs
-	removedJobs     *btree.Map[string, struct{}]   // inactive jobs that have no runs
+	awaited         *btree.BTreeG[awaitedMachine]  // see catch_up.go
+	planned         plannedStartSet
+	overfullJobs    *btree.Map[string, struct{}] // jobs with more runs than history_runs
+	removedJobs     *btree.Map[string, struct{}] // inactive jobs that have no runs
 	usage           resourceUsage
 	startKeys       *btree.Map[string, idempotencyRecord]
 	startKeysByTime *btree.BTreeG[timeKey[string]]
@@ -138,6 +140,8 @@ type job struct {
 	// SucceededDeps lists the jobs in AfterAll that have succeeded since this job last started. It is never modified in
 	// place.
 	SucceededDeps []string `cbor:"20,keyasint,omitempty"`
+	// CatchUp is nil unless the job has catch_up, and a scheduled run has finished since it got that key.
+	CatchUp *catchUpState `cbor:"22,keyasint,omitempty"`
 
 	runsGen uint64           // generation in which Runs was last copied, and may be modified in place
 	skips   []saltpeter.Skip // all series of skipped ticks except the newest
@@ -170,6 +174,20 @@ type timeKey[T cmp.Ordered] struct {
 func newTimeIndex[T cmp.Ordered]() *btree.BTreeG[timeKey[T]] {
 	less := func(a, b timeKey[T]) bool { return a.millis < b.millis || (a.millis == b.millis && a.id < b.id) }
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
+}
+
+// dueEntries returns the IDs of up to limit entries of index whose time is at most nowMillis. It also returns the time
+// of the earliest other entry, or 0 if there is none.
+func dueEntries[T cmp.Ordered](index *btree.BTreeG[timeKey[T]], nowMillis int64, limit int) (due []T, next int64) {
+	index.Scan(func(key timeKey[T]) bool {
+		if key.millis > nowMillis || len(due) == limit {
+			next = key.millis
+			return false
+		}
+		due = append(due, key.id)
+		return true
+	})
+	return due, next
 }
 
 // idempotencyRecord holds the idempotency key of a manual run, and the run that it created.
@@ -239,6 +257,8 @@ func newState(p runPackingConfig) *state {
 		retriesByJob:    newJobRunIndex(),
 		activeRuns:      newJobRunIndex(),
 		openFailures:    newOpenFailures(),
+		awaited:         newAwaitedMachines(),
+		planned:         newPlannedStartSet(),
 		overfullJobs:    new(btree.Map[string, struct{}]),
 		removedJobs:     new(btree.Map[string, struct{}]),
 		usage:           newResourceUsage(),
@@ -267,6 +287,8 @@ func (s *state) immutableCopy() *state {
 	c.activeRuns = s.activeRuns.Copy()
 	c.retriesByJob = s.retriesByJob.Copy()
 	c.openFailures = s.openFailures.Copy()
+	c.awaited = s.awaited.Copy()
+	c.planned = s.planned.clone()
 	c.assumedRuns = s.assumedRuns.Copy()
 	c.removedJobs = s.removedJobs.Copy()
 	c.startKeys = s.startKeys.Copy()

@@ -175,15 +175,7 @@ func (v *View) Unfinished(yield func(*saltpeter.Run) bool) {
 // Retries returns up to limit runs whose retry is due at nowMillis. It also returns when the earliest other retry is
 // due, or 0 if there is none.
 func (v *View) Retries(nowMillis int64, limit int) (due []uint64, next int64) {
-	v.s.retriesByTime.Scan(func(key timeKey[uint64]) bool {
-		if key.millis > nowMillis || len(due) == limit {
-			next = key.millis
-			return false
-		}
-		due = append(due, key.id)
-		return true
-	})
-	return due, next
+	return dueEntries(v.s.retriesByTime, nowMillis, limit)
 }
 
 // Backs calls yield, oldest first, for each run with a machine that was assumed lost, but came back and is still

@@ -38,6 +38,8 @@ type tickClaimLoop struct {
 	latestMark int64
 	// nextRetryMillis is the time when the next retry is due, as of the last iteration, or 0 if there is none.
 	nextRetryMillis int64
+	// nextPlannedMillis is the same for planned starts.
+	nextPlannedMillis int64
 	// lastMarkCheck is when rewindFutureHighWaterMarks last compared this node's clock with the other nodes. It is zero
 	// if no high-water mark is in the future.
 	lastMarkCheck time.Time
@@ -126,12 +128,16 @@ func (c *tickClaimLoop) runOnce(ctx context.Context) (time.Duration, error) {
 		c.lastPrefetchSecond = sec
 		c.leader.prefetcher.upcoming.add(c.planner.upcomingTicks(sec, sec+int64(prefetchLeadTime/time.Second)))
 	}
-	// Retries come after claims, because a scheduled run that is due replaces a pending retry.
+	started, err := c.startDuePlannedStarts(ctx, now)
+	if err != nil {
+		return 0, err
+	}
+	// Retries come last, because a new run replaces a pending retry.
 	retried, err := c.startDueRetries(ctx, now)
 	if err != nil {
 		return 0, err
 	}
-	if replan || retried {
+	if replan || started || retried {
 		// Configurations must wait until all earlier ticks are decided.
 		return replanDelay, nil
 	}
@@ -164,6 +170,19 @@ func (c *tickClaimLoop) claimDueTicks(ctx context.Context, now time.Time) (repla
 	return replan, nil
 }
 
+// startDuePlannedStarts proposes the planned starts that are due by the given time, and reports whether there were any.
+func (c *tickClaimLoop) startDuePlannedStarts(ctx context.Context, now time.Time) (started bool, err error) {
+	due, next := c.leader.state.View().DuePlannedStarts(now.UnixMilli(), maxClaimsPerPlan)
+	c.nextPlannedMillis = next
+	if len(due) == 0 {
+		return false, nil
+	}
+	if err := c.leader.state.StartPlanned(ctx, due); err != nil {
+		return false, fmt.Errorf("start %d planned runs: %w", len(due), err)
+	}
+	return true, nil
+}
+
 // startDueRetries proposes the retries of failed runs that are due by the given time, and reports whether there were
 // any.
 func (c *tickClaimLoop) startDueRetries(ctx context.Context, now time.Time) (retried bool, err error) {
@@ -192,8 +211,8 @@ func (c *tickClaimLoop) applyPendingConfigs(ctx context.Context, now time.Time) 
 	return true
 }
 
-// nextSleepDuration returns the time until the next tick or retry, but at most maxClaimLoopSleep. It also updates the
-// loop's status.
+// nextSleepDuration returns the time until the next tick, retry or planned start, but at most maxClaimLoopSleep. It
+// also updates the loop's status.
 func (c *tickClaimLoop) nextSleepDuration() time.Duration {
 	wait := maxClaimLoopSleep
 	now := c.wallClock.wall()
@@ -201,8 +220,10 @@ func (c *tickClaimLoop) nextSleepDuration() time.Duration {
 	if ok {
 		wait = min(wait, time.Unix(tick, 0).Sub(now))
 	}
-	if c.nextRetryMillis != 0 {
-		wait = min(wait, time.UnixMilli(c.nextRetryMillis).Sub(now))
+	for _, millis := range [...]int64{c.nextRetryMillis, c.nextPlannedMillis} {
+		if millis != 0 {
+			wait = min(wait, time.UnixMilli(millis).Sub(now))
+		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -327,6 +327,26 @@ func (s memoryState) Retry(_ context.Context, runs []uint64) error {
 	})
 }
 
+func (s memoryState) StartPlanned(_ context.Context, ids []string) error {
+	return s.model.apply(s.term, "planned", func() ([]uint64, bool) {
+		for _, id := range ids {
+			delete(s.model.planned, id)
+			s.model.logfLocked("start planned %s", id)
+		}
+		return nil, false
+	})
+}
+
+func (s memoryState) CatchUp(_ context.Context, job string, machines []string) error {
+	return s.model.apply(s.term, "catch-up", func() ([]uint64, bool) {
+		s.model.awaited[job] = slices.DeleteFunc(slices.Clone(s.model.awaited[job]), func(machine string) bool {
+			return slices.Contains(machines, machine)
+		})
+		s.model.logfLocked("catch up %s on %v", job, machines)
+		return nil, false
+	})
+}
+
 func (s memoryState) PullMarks(_ context.Context, tick int64) error {
 	return s.model.apply(s.term, "pull", func() ([]uint64, bool) {
 		for _, j := range s.model.jobs {

@@ -23,7 +23,9 @@ type model struct {
 	runs     map[uint64]*modelRun
 	order    []uint64
 	launches int
-	retries  map[uint64]int64 // time of each run's pending retry, in Unix milliseconds
+	retries  map[uint64]int64    // time of each run's pending retry, in Unix milliseconds
+	planned  map[string]int64    // time of each planned start, in Unix milliseconds
+	awaited  map[string][]string // machines that each job awaits
 
 	maintenance map[string]bool // machines under maintenance
 	log         []string
@@ -59,6 +61,8 @@ func newModel(wall func() time.Time) *model {
 		defs:        map[saltpeter.Digest]*saltpeter.Job{},
 		maintenance: map[string]bool{},
 		retries:     map[uint64]int64{},
+		planned:     map[string]int64{},
+		awaited:     map[string][]string{},
 		runs:        map[uint64]*modelRun{},
 		start:       time.Now(),
 		onChange:    func([]uint64, bool) {},

@@ -115,9 +115,29 @@ func (v modelView) Unfinished(yield func(*saltpeter.Run) bool) {
 func (v modelView) Retries(millis int64, limit int) (due []uint64, next int64) {
 	v.model.mu.Lock()
 	defer v.model.mu.Unlock()
-	for _, num := range slices.Sorted(maps.Keys(v.model.retries)) {
-		if dueMillis := v.model.retries[num]; dueMillis <= millis && len(due) < limit {
-			due = append(due, num)
+	return dueKeys(v.model.retries, millis, limit)
+}
+
+func (v modelView) DuePlannedStarts(millis int64, limit int) (due []string, next int64) {
+	v.model.mu.Lock()
+	defer v.model.mu.Unlock()
+	return dueKeys(v.model.planned, millis, limit)
+}
+
+func (v modelView) CatchUpCandidates(_ int64, yield func(string, []string)) {
+	v.model.mu.Lock()
+	awaited := maps.Clone(v.model.awaited)
+	v.model.mu.Unlock()
+	for _, job := range slices.Sorted(maps.Keys(awaited)) {
+		yield(job, slices.Clone(awaited[job]))
+	}
+}
+
+// dueKeys returns up to limit keys whose time is at most millis, and the earliest time of the other keys.
+func dueKeys[K cmp.Ordered](times map[K]int64, millis int64, limit int) (due []K, next int64) {
+	for _, key := range slices.Sorted(maps.Keys(times)) {
+		if dueMillis := times[key]; dueMillis <= millis && len(due) < limit {
+			due = append(due, key)
 		} else if next == 0 || dueMillis < next {
 			next = dueMillis
 		}

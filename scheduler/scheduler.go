@@ -25,6 +25,11 @@ type View interface {
 	// Retries returns the runs whose retry is due by nowMillis, up to the given limit. It also returns the time when
 	// the next retry is due, or 0 if there is none.
 	Retries(nowMillis int64, limit int) (due []uint64, next int64)
+	// DuePlannedStarts is like Retries, but returns the IDs of planned starts.
+	DuePlannedStarts(nowMillis int64, limit int) (due []string, next int64)
+	// CatchUpCandidates yields each job that could catch up now, with the machines that it awaits. The callee may
+	// modify the slice.
+	CatchUpCandidates(nowMillis int64, yield func(job string, machines []string))
 	// Backs yields the runs in which a wrapper reconnected after the leader had assumed its result.
 	Backs(yield func(*saltpeter.Run) bool)
 	// Held returns the earlier run that the given run is waiting for, or nil if it is not waiting.
@@ -78,6 +83,11 @@ type ReplicatedState interface {
 	EndRun(ctx context.Context, run uint64, state saltpeter.RunState, text string) error
 	// Retry starts the retries that are due for the given runs.
 	Retry(ctx context.Context, runs []uint64) error
+	// StartPlanned turns the planned starts that are due into runs, or skips them.
+	StartPlanned(ctx context.Context, ids []string) error
+	// CatchUp starts the job on those of the machines that it still awaits. If the list is very long, it may leave some
+	// for a later call.
+	CatchUp(ctx context.Context, job string, machines []string) error
 	// PullMarks moves the jobs' high-water marks back to the given tick if they are later.
 	PullMarks(ctx context.Context, tick int64) error
 }

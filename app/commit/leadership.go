@@ -108,6 +108,25 @@ func (l *Leadership) Retry(ctx context.Context, runs []uint64) error {
 	return nil
 }
 
+// StartPlanned commits a run or a skip for each of the given planned starts.
+func (l *Leadership) StartPlanned(ctx context.Context, ids []string) error {
+	for _, part := range Split(ids, estimateStringSize) {
+		if _, err := l.Propose(ctx, cluster.High, &fsm.StartPlanned{IDs: part}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// CatchUp commits a catch-up run of the job, on as many of the machines as fit into one log entry. There must be at
+// least one machine.
+func (l *Leadership) CatchUp(ctx context.Context, job string, machines []string) error {
+	_, err := l.Propose(ctx, cluster.Normal, &fsm.CatchUp{Job: job, Machines: Split(machines, estimateStringSize)[0]})
+	return err
+}
+
+func estimateStringSize(s string) int { return len(s) + 3 }
+
 // SetTargets commits the machines of a run, in several parts if necessary.
 func (l *Leadership) SetTargets(ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine) error {
 	attempt := uuid.New()

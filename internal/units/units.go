@@ -152,6 +152,11 @@ func FormatDuration(d time.Duration) string {
 	return b.String()
 }
 
+// FormatUTC formats a Unix time in seconds, such as "2027-03-06 02:00:00 UTC".
+func FormatUTC(unixSeconds int64) string {
+	return time.Unix(unixSeconds, 0).UTC().Format("2006-01-02 15:04:05 UTC")
+}
+
 // FormatRoundedDuration formats a duration rounded to its two largest units. For example, 1h29m59s is "1h30m". A
 // negative duration is "0".
 func FormatRoundedDuration(d time.Duration) string {

@@ -1,0 +1,41 @@
+package config
+
+import (
+	"time"
+
+	"github.com/syscollective/saltpeter/internal/cronexpr"
+)
+
+const maxCatchUp = 35 * 24 * time.Hour
+
+// readCatchUp reads the "catch_up" key, which lets a machine that was unreachable run the job when it is back. The keys
+// that it can't be combined with must have been read.
+func (r jobReader) readCatchUp() {
+	f, ok := r.lookUpKey("catch_up")
+	if !ok || f.val.isEmptyOrFalse() {
+		return
+	}
+	if f.val.kind == kindBool {
+		r.reportError(f, "for example, catch_up: 20h", "must say for how long after the scheduled time")
+		return
+	}
+	j := r.job
+	j.CatchUp = r.readDuration("catch_up", 0, time.Minute, maxCatchUp)
+	switch {
+	case j.NumberOfTargets > 0:
+		r.reportError(f, "leave one of them out",
+			"can't be combined with number_of_targets, which picks among the machines that are up")
+	case j.StartWithin > 0:
+		r.reportError(f, "leave one of them out", "can't be combined with start_within, which forbids late starts")
+	case !j.UseWrapper:
+		r.reportError(f, "leave out catch_up or "+r.keyThatDisabledWrapper(),
+			"needs the wrapper: without it, a machine that was unreachable may have run the command")
+	case !hasUpcomingTime(cronexpr.CompileCached(&j.Schedule)):
+		r.warn(f, "add a schedule, or leave it out", "has no effect: only scheduled runs are caught up")
+	}
+}
+
+func hasUpcomingTime(schedule *cronexpr.Schedule) bool {
+	_, ok := schedule.NextUnix(time.Now().Unix())
+	return ok
+}

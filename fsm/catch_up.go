@@ -1,0 +1,299 @@
+package fsm
+
+import (
+	"slices"
+	"unique"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/tidwall/btree"
+)
+
+// If a job sets catch_up, the machines that were unreachable in its newest scheduled run are awaited. The leader pings
+// them, and proposes CatchUp with those that answer. Only applying that command decides where the job runs.
+//
+// Unreachable is a confirmed result, so the scheduled run never starts on an awaited machine. A machine is no longer
+// awaited once any run of the job gets a grant there. Together, these give at most one start per machine and tick.
+
+// maxCatchUpTries is how many catch-up runs may fail to reach a machine. The limit keeps a machine that only answers
+// pings from causing a run every minute.
+const maxCatchUpTries = 10
+
+// catchUpState describes the scheduled run whose unreachable machines a job awaits. It is never modified in place.
+type catchUpState struct {
+	Run   uint64 `cbor:"1,keyasint"` // the first attempt of the scheduled run
+	RunID string `cbor:"2,keyasint"`
+	Tick  int64  `cbor:"3,keyasint"`
+	// Failed and Total are the figures for stop_after_failures. Failed includes the catch-up runs.
+	Failed int `cbor:"4,keyasint,omitempty"`
+	Total  int `cbor:"5,keyasint,omitempty"`
+}
+
+// awaitedMachine is a machine on which a job still has to catch up. Snapshots store the struct as an array.
+type awaitedMachine struct {
+	_       struct{} `cbor:",toarray"`
+	Job     string   `cbor:"-"`
+	Machine string
+	Tries   int // number of catch-up runs that included the machine
+}
+
+func newAwaitedMachines() *btree.BTreeG[awaitedMachine] {
+	less := func(a, b awaitedMachine) bool { return a.Job < b.Job || (a.Job == b.Job && a.Machine < b.Machine) }
+	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
+}
+
+// awaitedMachinesOf returns the machines that the job awaits, sorted by name. It ignores the catch_up deadline.
+func (s *state) awaitedMachinesOf(job string) (list []awaitedMachine) {
+	s.awaited.Ascend(awaitedMachine{Job: job}, func(m awaitedMachine) bool {
+		if m.Job == job {
+			list = append(list, m)
+		}
+		return m.Job == job
+	})
+	return list
+}
+
+func (s *state) stopAwaitingMachine(job, machine string) {
+	key := awaitedMachine{Job: job, Machine: machine}
+	if _, ok := s.awaited.Get(key); ok { // Delete would copy shared nodes even for a missing key
+		s.awaited.Delete(key)
+	}
+}
+
+func (s *state) stopAwaitingAllMachines(job string) {
+	for _, m := range s.awaitedMachinesOf(job) {
+		s.awaited.Delete(m)
+	}
+}
+
+// catchUpDeadline returns the time until which j may catch up, in Unix milliseconds, or 0 if it can't. It follows the
+// job's current definition.
+func (s *state) catchUpDeadline(j *job) int64 {
+	if j.CatchUp == nil || !j.Active {
+		return 0
+	}
+	return j.CatchUp.Tick*1000 + s.definitionByDigest(j.Digest).job.CatchUp.Milliseconds()
+}
+
+// endCatchUpIfDisabled forgets the awaited machines of j, if the job was removed or no longer has catch_up.
+func (s *state) endCatchUpIfDisabled(j *job) {
+	if j.CatchUp != nil && (!j.Active || s.definitionByDigest(j.Digest).job.CatchUp == 0) {
+		s.stopAwaitingAllMachines(j.Name)
+		j.CatchUp = nil
+	}
+}
+
+// firstAttemptOf returns the run that r retries, directly or indirectly. It returns r if r is not a retry, or if that
+// run was deleted.
+func (s *state) firstAttemptOf(r *run) *run {
+	if r.retryNumber() > 0 {
+		if first := s.runs.findByID(r.Attempt.First); first != nil {
+			return first
+		}
+	}
+	return r
+}
+
+// isPartOfCatchUp reports whether r is the scheduled run whose machines j awaits, one of its catch-up runs, or a retry
+// of either.
+func (s *state) isPartOfCatchUp(j *job, r *run) bool {
+	if j == nil || j.CatchUp == nil {
+		return false
+	}
+	first := s.firstAttemptOf(r)
+	return first.Num == j.CatchUp.Run || (first.Cause == saltpeter.CauseCatchUp && first.Parent == j.CatchUp.RunID)
+}
+
+// canKillEndCatchUp reports whether killing the whole run r would keep awaited machines from catching up.
+func (s *state) canKillEndCatchUp(r *run, nowMillis int64) bool {
+	j, _ := s.jobs.Get(r.Job)
+	return s.isPartOfCatchUp(j, r) && nowMillis <= s.catchUpDeadline(j) && len(s.awaitedMachinesOf(r.Job)) > 0
+}
+
+// updateAwaitedMachines updates which machines j awaits, after its run r has finished.
+func (a *applier) updateAwaitedMachines(j *job, r *run) {
+	s := a.s
+	if !j.Active || s.definitionByDigest(j.Digest).job.CatchUp == 0 || a.changingEpoch {
+		return
+	}
+	first := s.firstAttemptOf(r)
+	// A run that got no machines, for example because Salt was down, replaces nothing. Its retry may.
+	coversAllMachines := len(r.requestedMachines()) == 0 && (r.numTargets() > 0 || r.KilledBy != "")
+	switch {
+	case first.Tick != 0 && coversAllMachines && (j.CatchUp == nil || first.Num > j.CatchUp.Run):
+		s.awaitUnreachableMachines(j, first, r)
+	case !s.isPartOfCatchUp(j, r):
+	case r.KilledBy != "":
+		s.stopAwaitingAllMachines(j.Name)
+	case r.Cause == saltpeter.CauseCatchUp:
+		s.recordCatchUpResults(j, r)
+	}
+}
+
+// awaitUnreachableMachines replaces the awaited machines of j with the unreachable machines of r. That run is the
+// scheduled run, or its retry if the scheduled run got no machines.
+func (s *state) awaitUnreachableMachines(j *job, scheduled, r *run) {
+	s.stopAwaitingAllMachines(j.Name)
+	def := s.definitionByDigest(r.Digest).job
+	failed, total := r.countFailuresForStop(def)
+	j.CatchUp = &catchUpState{
+		Run: scheduled.Num, RunID: scheduled.ID, Tick: scheduled.Tick, Failed: failed, Total: total,
+	}
+	// The run's definition can differ from the current one, if catch_up was added while it ran.
+	unsupported := !def.UseWrapper || def.NumberOfTargets > 0
+	if r.Counts[saltpeter.Unreachable] == 0 || r.KilledBy != "" || def.StopAfter.Reached(failed, total) || unsupported {
+		return
+	}
+	for i := range r.numTargets() {
+		if t := r.targetAt(i); t.State == saltpeter.Unreachable {
+			s.awaited.Set(awaitedMachine{Job: j.Name, Machine: t.machine.Value()})
+		}
+	}
+	// Later runs may have reached some of the machines while r was unfinished.
+	index, _ := slices.BinarySearch(j.Runs, scheduled.Num)
+	for _, num := range j.Runs[index:] {
+		later, ok := s.runs.Get(num)
+		for i := uint32(0); ok && num != r.Num && i < later.numTargets(); i++ {
+			if t := later.targetAt(i); t.GrantedMillis != 0 {
+				s.stopAwaitingMachine(j.Name, t.machine.Value())
+			}
+		}
+	}
+}
+
+// recordCatchUpResults updates the awaited machines of j from the finished catch-up run r. A machine stays awaited only
+// if it was unreachable again, or if its start was postponed.
+func (s *state) recordCatchUpResults(j *job, r *run) {
+	if r.numTargets() == 0 && r.State == saltpeter.RunNoTargets && r.EndReason != saltpeter.ReasonCanceled {
+		for _, machine := range r.Machines { // the job's targets no longer match them
+			s.stopAwaitingMachine(j.Name, machine)
+		}
+	}
+	for i := range r.numTargets() {
+		switch t := r.targetAt(i); t.State {
+		case saltpeter.Unreachable, saltpeter.InMaintenance, saltpeter.Overlapping:
+		default:
+			s.stopAwaitingMachine(j.Name, t.machine.Value())
+		}
+	}
+	def := s.definitionByDigest(j.Digest).job
+	failed, total := r.countFailuresForStop(def)
+	updated := *j.CatchUp
+	updated.Failed += failed
+	j.CatchUp = &updated
+	wasStopped := r.Counts[saltpeter.NotStarted] > 0 && def.StopAfter.Reached(failed, total)
+	if wasStopped || def.StopAfter.Reached(updated.Failed, updated.Total) {
+		s.stopAwaitingAllMachines(j.Name)
+	}
+}
+
+// machinesReadyToCatchUp returns the awaited machines on which j could start at nowMillis, sorted by name.
+func (s *state) machinesReadyToCatchUp(j *job, nowMillis int64) (ready []awaitedMachine) {
+	if nowMillis > s.catchUpDeadline(j) {
+		return nil
+	}
+	def := s.definitionByDigest(j.Digest).job
+	if (&View{s}).Keeps(def, nowMillis) || s.isInShadowMode(j.Group) || s.mustCatchUpWaitForRuns(j, def) {
+		return nil
+	}
+	busy := s.busyMachines(j.Name)
+	return slices.DeleteFunc(s.awaitedMachinesOf(j.Name), func(m awaitedMachine) bool {
+		isBusy := len(busy) > 0 && busy[unique.Make(m.Machine)] != ""
+		return m.Tries >= maxCatchUpTries || isBusy || s.windows.activeForMachine(m.Machine, nowMillis) != nil
+	})
+}
+
+// mustCatchUpWaitForRuns reports whether an active run keeps j from catching up on any machine.
+func (s *state) mustCatchUpWaitForRuns(j *job, def *saltpeter.Job) (wait bool) {
+	// A second run would exceed batch_size. With a queue, it would wait for the active run or kill it.
+	if def.Batch.Size > 0 || def.Queue != "" {
+		return j.ActiveRuns > 0
+	}
+	s.eachActiveRun(j.Name, func(r *run) bool {
+		wait = !r.State.Final() && (r.Cause == saltpeter.CauseCatchUp || len(r.Machines) == 0)
+		return !wait
+	})
+	return wait || j.ActiveRuns >= s.activeRunLimit(j)
+}
+
+// CatchUp is the command that starts a job on awaited machines that have answered a ping. It ignores the machines that
+// are no longer awaited or can't start now.
+type CatchUp struct {
+	Job      string   `cbor:"1,keyasint" since:"42,catch_up"`
+	Machines []string `cbor:"2,keyasint" since:"42,catch_up"`
+}
+
+// Code implements [Command].
+func (*CatchUp) Code() Code { return CodeCatchUp }
+
+func (c *CatchUp) apply(a *applier) any {
+	if refusal := a.checkLeaderTerm(); refusal != nil {
+		return refusal
+	}
+	s := a.s
+	j := s.mutableJob(c.Job)
+	if j == nil {
+		return Done{}
+	}
+	answered := slices.Sorted(slices.Values(c.Machines))
+	ready := slices.DeleteFunc(s.machinesReadyToCatchUp(j, a.env.Millis), func(m awaitedMachine) bool {
+		_, found := slices.BinarySearch(answered, m.Machine)
+		return !found
+	})
+	if len(ready) == 0 || s.namedMachines+len(ready) > s.maxInMemoryTargets() {
+		return Done{}
+	}
+	r := a.newRun(j, s.definitionByDigest(j.Digest).job, a.env.Tick())
+	for _, m := range ready {
+		m.Tries++
+		s.awaited.Set(m)
+		r.Machines = append(r.Machines, m.Machine)
+	}
+	r.Cause = saltpeter.CauseCatchUp
+	r.Parent = j.CatchUp.RunID
+	r.Actor = a.env.Actor
+	r.Origin = a.env.Origin
+	s.namedMachines += len(r.Machines)
+	a.registerNewRun(j, r)
+	return Done{}
+}
+
+// CatchUpCandidates calls yield for each job that could catch up at nowMillis, with the machines that only need to be
+// reachable. It reads no finished runs, and visits no job that awaits nothing.
+func (v *View) CatchUpCandidates(nowMillis int64, yield func(job string, machines []string)) {
+	next, ok := v.s.awaited.Min()
+	for ok {
+		j, _ := v.s.jobs.Get(next.Job)
+		if ready := v.s.machinesReadyToCatchUp(j, nowMillis); len(ready) > 0 {
+			yield(j.Name, namesOfAwaitedMachines(ready))
+		}
+		ok = false
+		v.s.awaited.Ascend(awaitedMachine{Job: j.Name + "\x00"}, func(m awaitedMachine) bool {
+			next, ok = m, true
+			return false
+		})
+	}
+}
+
+// AwaitedMachines returns the machines that may still catch up on the given scheduled run, sorted by name, and the time
+// until which they may, in Unix milliseconds. It returns nil for any other run.
+func (v *View) AwaitedMachines(run *saltpeter.Run, nowMillis int64) (machines []string, untilMillis int64) {
+	j, ok := v.s.jobs.Get(run.Job)
+	if !ok || nowMillis > v.s.catchUpDeadline(j) || j.CatchUp == nil {
+		return nil, 0
+	}
+	isRetry := run.Attempt != nil && run.Attempt.First == j.CatchUp.RunID
+	if run.Num != j.CatchUp.Run && !isRetry {
+		return nil, 0
+	}
+	awaited := slices.DeleteFunc(v.s.awaitedMachinesOf(j.Name), func(m awaitedMachine) bool {
+		return m.Tries >= maxCatchUpTries
+	})
+	return namesOfAwaitedMachines(awaited), v.s.catchUpDeadline(j)
+}
+
+func namesOfAwaitedMachines(list []awaitedMachine) (names []string) {
+	for _, m := range list {
+		names = append(names, m.Machine)
+	}
+	return names
+}

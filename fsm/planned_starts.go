@@ -1,0 +1,360 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/jobparams"
+	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/tidwall/btree"
+)
+
+// A manual start can be requested for a later time (saltpeter.StartRequest.At). The state keeps the request and
+// reserves a run ID for it, and the leader proposes StartPlanned when it is due. The run is created only then. An
+// earlier run would block the job's scheduled starts, and its low number would make it older than the runs before it.
+
+const (
+	maxPlannedStartsPerJob = 100
+	// maxPlannedStarts limits the planned starts of all jobs, including those that are kept after they ended.
+	maxPlannedStarts    = 10_000
+	maxPlanAheadSeconds = 366 * 24 * 3600
+	// onTimeMillis is how late a planned start may be, however short its job's misfire_grace is.
+	onTimeMillis = 2000
+)
+
+// plannedStart is a saltpeter.PlannedStart with its internal fields. It is never modified in place.
+type plannedStart struct {
+	saltpeter.PlannedStart
+	// AllowedGroups is the Envelope.Groups of the request.
+	AllowedGroups []string `cbor:"20,keyasint,omitempty"`
+	// Notify lists the job's channels at the time of the request. They are used if the job is removed.
+	Notify []string `cbor:"21,keyasint,omitempty"`
+}
+
+func (p *plannedStart) isPending() bool { return p.State == saltpeter.StartPlanned }
+
+func (p *plannedStart) dueMillis() int64 { return p.Request.At * 1000 }
+
+// plannedStartSet holds the planned starts and their indexes.
+type plannedStartSet struct {
+	byID     *btree.Map[string, *plannedStart]
+	pending  *btree.BTreeG[timeKey[string]] // by due time
+	ended    *btree.BTreeG[timeKey[string]] // by end time
+	machines int                            // number of machines that the requests name
+}
+
+func newPlannedStartSet() plannedStartSet {
+	return plannedStartSet{
+		byID: new(btree.Map[string, *plannedStart]), pending: newTimeIndex[string](), ended: newTimeIndex[string](),
+	}
+}
+
+func (set *plannedStartSet) clone() plannedStartSet {
+	return plannedStartSet{set.byID.Copy(), set.pending.Copy(), set.ended.Copy(), set.machines}
+}
+
+// put adds p, or replaces the start with the same ID.
+func (set *plannedStartSet) put(p *plannedStart) {
+	set.remove(p.ID)
+	set.byID.Set(p.ID, p)
+	set.machines += len(p.Request.Machines)
+	if p.isPending() {
+		set.pending.Set(timeKey[string]{p.dueMillis(), p.ID})
+	} else {
+		set.ended.Set(timeKey[string]{p.EndedMillis, p.ID})
+	}
+}
+
+func (set *plannedStartSet) remove(id string) {
+	if p, ok := set.byID.Delete(id); ok {
+		set.machines -= len(p.Request.Machines)
+		set.pending.Delete(timeKey[string]{p.dueMillis(), id})
+		set.ended.Delete(timeKey[string]{p.EndedMillis, id})
+	}
+}
+
+// allPending returns the pending starts of all jobs, earliest first.
+func (set *plannedStartSet) allPending() (list []*plannedStart) {
+	set.pending.Scan(func(key timeKey[string]) bool {
+		p, _ := set.byID.Get(key.id)
+		list = append(list, p)
+		return true
+	})
+	return list
+}
+
+// pendingOfJob returns the job's pending starts, earliest first.
+func (set *plannedStartSet) pendingOfJob(job string) (list []*plannedStart) {
+	prefix := job + "_"
+	set.byID.Ascend(prefix, func(id string, p *plannedStart) bool {
+		if p.Request.Job == job && p.isPending() {
+			list = append(list, p)
+		}
+		return strings.HasPrefix(id, prefix)
+	})
+	slices.SortStableFunc(list, func(a, b *plannedStart) int { return cmp.Compare(a.Request.At, b.Request.At) })
+	return list
+}
+
+// pruneEnded deletes the starts that ended more than a day before millis.
+func (set *plannedStartSet) pruneEnded(millis int64) {
+	for range maxDropsPerRound {
+		oldest, ok := set.ended.Min()
+		if !ok || oldest.millis >= millis-idempotencyKeyTTLMillis {
+			return
+		}
+		set.remove(oldest.id)
+	}
+}
+
+// planStart stores req, whose At field is set, as a planned start of j.
+func (a *applier) planStart(j *job, def *saltpeter.Job, req *saltpeter.StartRequest) any {
+	if refusal := a.checkPlannedStart(req); refusal != nil {
+		return refusal
+	}
+	p := &plannedStart{
+		PlannedStart: saltpeter.PlannedStart{
+			ID: a.s.unusedRunID(j.Name, req.At), State: saltpeter.StartPlanned, Request: *req, Group: j.Group,
+			Actor: a.env.Actor, Origin: a.env.Origin, PlannedMillis: a.env.Millis,
+		},
+		AllowedGroups: a.env.Groups,
+		Notify:        def.Notify,
+	}
+	a.s.planned.put(p)
+	// The key is dated in the future, so that it does not expire while the start is pending.
+	a.s.addIdempotencyRecord(idempotencyRecord{
+		Key: req.Key, RunID: p.ID, RequestDigest: requestDigest(req, saltpeter.Digest{}), Millis: maxMillis,
+	})
+	a.emitEvent(saltpeter.Event{
+		Type: saltpeter.EventStartPlanned, Job: j.Name, Group: j.Group, Run: p.ID, Actor: p.Actor,
+		Since: p.dueMillis(), Text: req.Note,
+	})
+	return RunStarted{RunID: p.ID}
+}
+
+// checkPlannedStart rejects a planned start if its time is invalid or a limit is reached.
+func (a *applier) checkPlannedStart(req *saltpeter.StartRequest) *Refusal {
+	planned := &a.s.planned
+	now := a.env.Tick()
+	switch {
+	case req.At <= now:
+		return newRefusal(saltpeter.CodeInvalid, "not planned: %s is in the past", units.FormatUTC(req.At)).
+			withHint("the cluster's time is %s", units.FormatUTC(now))
+	case req.At > now+maxPlanAheadSeconds:
+		return newRefusal(saltpeter.CodeInvalid, "not planned: %s is more than a year ahead", units.FormatUTC(req.At))
+	case len(planned.pendingOfJob(req.Job)) >= maxPlannedStartsPerJob:
+		return newRefusal(saltpeter.CodeTooMany, "not planned: the job already has %d planned starts",
+			maxPlannedStartsPerJob).withHint("give the job a schedule, or cancel some: spctl jobs show %s", req.Job)
+	case planned.byID.Len() >= maxPlannedStarts:
+		return newRefusal(saltpeter.CodeTooMany, "not planned: the limit of %d planned starts is reached",
+			maxPlannedStarts).withHint("canceled and skipped starts count for 24 hours")
+	case planned.machines+len(req.Machines) > a.s.maxInMemoryTargets():
+		return newRefusal(saltpeter.CodeTooMany, "not planned: planned starts already list %d machines (limit %d)",
+			planned.machines, a.s.maxInMemoryTargets())
+	default:
+		return nil
+	}
+}
+
+// StartPlanned is the command that turns planned starts into runs, or records why they are skipped. It ignores starts
+// that are not due.
+type StartPlanned struct {
+	IDs []string `cbor:"1,keyasint" since:"42,spctl start --at"`
+}
+
+// Code implements [Command].
+func (*StartPlanned) Code() Code { return CodeStartPlanned }
+
+func (c *StartPlanned) apply(a *applier) any {
+	if refusal := a.checkLeaderTerm(); refusal != nil {
+		return refusal
+	}
+	a.s.clampFutureWindowCancellations(a.env.Tick() * 1000)
+	for _, id := range c.IDs {
+		p, ok := a.s.planned.byID.Get(id)
+		if !ok || !p.isPending() || p.dueMillis() > a.env.Millis {
+			continue
+		}
+		j := a.s.mutableJob(p.Request.Job)
+		if skip := a.checkPlannedStartCanRun(j, p); skip.Reason != 0 {
+			a.skipPlannedStart(j, p, skip)
+		} else {
+			a.runPlannedStart(j, p)
+		}
+	}
+	return Done{}
+}
+
+// checkPlannedStartCanRun returns why the due start p of job j must be skipped. The result's Reason is 0 if it can run.
+// Like any manual start, it ignores a pause.
+func (a *applier) checkPlannedStartCanRun(j *job, p *plannedStart) saltpeter.Skip {
+	jobChanged := func(format string, args ...any) saltpeter.Skip {
+		return saltpeter.Skip{Reason: saltpeter.SkipChanged, Detail: fmt.Sprintf(format, args...)}
+	}
+	if !j.Active {
+		return jobChanged("%s", jobRemovedText.current)
+	}
+	def := a.s.definitionByDigest(j.Digest).job
+	if len(p.AllowedGroups) > 0 && !slices.Contains(p.AllowedGroups, j.Group) {
+		return jobChanged("the job has moved to group %s, in which %s may not start jobs", j.Group, p.Actor)
+	}
+	if problem := jobparams.Check(def, p.Request.Parameters); problem != nil {
+		return jobChanged(parametersChangedFormat, problem.Message)
+	}
+	if late := a.env.Millis - p.dueMillis(); late > max(def.MisfireGrace.Milliseconds(), onTimeMillis) {
+		detail := fmt.Sprintf("no leader was ready until %s later (misfire_grace)", formatLateness(late))
+		return saltpeter.Skip{Reason: saltpeter.SkipMissed, Detail: detail}
+	}
+	if w := a.s.windows.activeForJob(j.Name, j.Group, a.env.Millis, false); w != nil {
+		return newWindowSkip(w)
+	}
+	return a.checkShadowModeAndOverlap(j, def, p.Request.Machines, nil)
+}
+
+// runPlannedStart replaces p with a run that has the same ID.
+func (a *applier) runPlannedStart(j *job, p *plannedStart) {
+	r := a.newManualRun(j, a.s.definitionByDigest(j.Digest).job, &p.Request, saltpeter.CauseManual)
+	r.ID = p.ID
+	r.Actor = p.Actor
+	r.Origin = p.Origin
+	r.PlannedMillis = p.PlannedMillis
+	a.s.planned.remove(p.ID)
+	a.s.restartKeyLifetime(p, a.env.Millis)
+	a.registerNewRun(j, r)
+}
+
+func (a *applier) skipPlannedStart(j *job, p *plannedStart, skip saltpeter.Skip) {
+	a.dropPlannedStart(p, saltpeter.StartSkipped, skip.Detail, true)
+	skip.Detail += fmt.Sprintf("; %s was planned by %s for %s", p.ID, p.Actor, units.FormatUTC(p.Request.At))
+	a.recordUnscheduledSkip(j, skip)
+}
+
+// dropPlannedStart ends the pending start p without a run. If notify is true, the job's channels are told.
+func (a *applier) dropPlannedStart(p *plannedStart, state, reason string, notify bool) {
+	ended := *p
+	ended.State = state
+	ended.Text = sanitizeEventText(reason)
+	ended.EndedMillis = a.env.Millis
+	ended.Request.Machines = nil
+	ended.Request.Parameters = nil
+	a.s.planned.put(&ended)
+	a.s.restartKeyLifetime(p, a.env.Millis)
+	event := saltpeter.Event{
+		Type: saltpeter.EventStartDropped, Job: p.Request.Job, Group: a.s.currentGroupOf(p), Run: p.ID, Actor: p.Actor,
+		Since: p.dueMillis(), State: state, Text: reason,
+	}
+	if notify {
+		event.Channels = p.Notify
+		if j, ok := a.s.jobs.Get(p.Request.Job); ok && j.Active {
+			event.Channels = a.s.definitionByDigest(j.Digest).job.Notify
+		}
+	}
+	a.emitEvent(event)
+}
+
+// currentGroupOf returns the group that p's job is in now, or was in last.
+func (s *state) currentGroupOf(p *plannedStart) string {
+	if j, ok := s.jobs.Get(p.Request.Job); ok {
+		return j.Group
+	}
+	return p.Group
+}
+
+// restartKeyLifetime makes the idempotency key of p expire a day after millis.
+func (s *state) restartKeyLifetime(p *plannedStart, millis int64) {
+	record, ok := s.startKeys.Get(p.Request.Key)
+	if !ok || record.RunID != p.ID {
+		return // a restore has replaced the keys
+	}
+	s.startKeysByTime.Delete(timeKey[string]{record.Millis, record.Key})
+	record.Millis = millis
+	s.addIdempotencyRecord(record)
+}
+
+// CancelPlannedStart is the command that cancels a planned start. Canceling it again changes nothing.
+type CancelPlannedStart struct {
+	ID string `cbor:"1,keyasint" since:"42,spctl start --at"`
+}
+
+// Code implements [Command].
+func (*CancelPlannedStart) Code() Code { return CodeCancelPlannedStart }
+
+func (c *CancelPlannedStart) apply(a *applier) any {
+	p, ok := a.s.planned.byID.Get(c.ID)
+	if !ok {
+		return newRefusal(saltpeter.CodeNotFound, "there is no planned start %s", c.ID)
+	}
+	if refusal := a.checkGroupAccess("job "+p.Request.Job, a.s.currentGroupOf(p)); refusal != nil {
+		return refusal
+	}
+	switch p.State {
+	case saltpeter.StartSkipped:
+		return newRefusal(saltpeter.CodeConflict, "the planned start %s was already skipped: %s", p.ID, p.Text)
+	case saltpeter.StartPlanned:
+		a.dropPlannedStart(p, saltpeter.StartCanceled, "canceled by "+cmp.Or(a.env.Actor, "somebody"), false)
+	}
+	return Done{}
+}
+
+// cancelStartsPlannedByToken cancels the pending starts that were planned under the name of a revoked token.
+func (a *applier) cancelStartsPlannedByToken(name string) {
+	for _, p := range a.s.planned.allPending() {
+		if p.Actor == name {
+			a.dropPlannedStart(p, saltpeter.StartCanceled, "the token "+name+" was revoked", true)
+		}
+	}
+}
+
+// cancelPlannedStartsAfterRestore cancels all pending starts, because the lost part of the log may have started or
+// canceled them. Users are told only about future starts, since the others have probably run.
+func (a *applier) cancelPlannedStartsAfterRestore() {
+	for _, p := range a.s.planned.allPending() {
+		a.dropPlannedStart(p, saltpeter.StartCanceled, "the cluster was restored or recovered",
+			p.dueMillis() > a.env.Millis)
+	}
+}
+
+// carryOverPlannedStarts adds the planned starts of the old state to the restored state s, so that the pending ones are
+// canceled with a notification instead of vanishing.
+func (s *state) carryOverPlannedStarts(old *state) {
+	for _, p := range old.planned.byID.Values() {
+		if replaced, ok := s.planned.byID.Get(p.ID); ok {
+			s.restartKeyLifetime(replaced, p.PlannedMillis)
+		}
+		s.planned.put(p)
+	}
+}
+
+// PlannedStart returns the planned start with the given ID. It also finds one that was skipped or canceled within the
+// last day, but not one that has become a run.
+func (v *View) PlannedStart(id string) (saltpeter.PlannedStart, bool) {
+	p, ok := v.s.planned.byID.Get(id)
+	if !ok {
+		return saltpeter.PlannedStart{}, false
+	}
+	return p.PlannedStart, true
+}
+
+// PlannedStarts returns the job's pending starts, earliest first. An empty job means all jobs, including removed ones.
+func (v *View) PlannedStarts(job string) []saltpeter.PlannedStart {
+	var pending []*plannedStart
+	if job == "" {
+		pending = v.s.planned.allPending()
+	} else {
+		pending = v.s.planned.pendingOfJob(job)
+	}
+	list := make([]saltpeter.PlannedStart, len(pending))
+	for i, p := range pending {
+		list[i] = p.PlannedStart
+	}
+	return list
+}
+
+// DuePlannedStarts returns the IDs of up to limit planned starts that are due at nowMillis. It also returns when the
+// earliest other start is due, or 0 if there is none.
+func (v *View) DuePlannedStarts(nowMillis int64, limit int) (due []string, next int64) {
+	return dueEntries(v.s.planned.pending, nowMillis, limit)
+}

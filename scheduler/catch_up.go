@@ -1,0 +1,76 @@
+package scheduler
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+)
+
+const (
+	// catchUpInterval is the time between two rounds of pings to the machines that jobs with catch_up await.
+	catchUpInterval = 30 * time.Second
+	// maxCatchUpPings is the maximum number of awaited machines that are pinged at a time.
+	maxCatchUpPings = 500
+)
+
+// catchUpReturnedMachines starts jobs on the machines that missed a scheduled run and are back, until ctx is done. It
+// keeps no state, so a new leader continues without a special path.
+func (l *leadership) catchUpReturnedMachines(ctx context.Context) {
+	ticker := time.NewTicker(catchUpInterval)
+	defer ticker.Stop()
+	for {
+		l.catchUpOnce(ctx)
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+	}
+}
+
+// catchUpOnce pings each awaited machine once, however many jobs await it. It then proposes one catch-up run for each
+// job whose machines answered.
+func (l *leadership) catchUpOnce(ctx context.Context) {
+	now := l.options.Wall().UnixMilli()
+	awaited := make(map[string]bool)
+	l.state.View().CatchUpCandidates(now, func(_ string, machines []string) {
+		for _, machine := range machines {
+			awaited[machine] = true
+		}
+	})
+	up := l.pingAwaitedMachines(ctx, slices.Sorted(maps.Keys(awaited)))
+	if len(up) == 0 {
+		return
+	}
+	l.state.View().CatchUpCandidates(l.options.Wall().UnixMilli(), func(job string, machines []string) {
+		machines = slices.DeleteFunc(machines, func(machine string) bool { return !up[machine] })
+		if len(machines) == 0 {
+			return
+		}
+		if err := l.state.CatchUp(ctx, job, machines); err != nil && ctx.Err() == nil {
+			l.log.Warn("can't yet catch up on machines that are back", "job", job, "err", err)
+		}
+	})
+}
+
+// pingAwaitedMachines returns the machines that answer a ping.
+func (l *leadership) pingAwaitedMachines(ctx context.Context, machines []string) map[string]bool {
+	settings := l.state.View().Settings()
+	launcher := l.launcherFor(settings)
+	if launcher == nil {
+		return nil
+	}
+	var up []string
+	for part := range slices.Chunk(machines, maxCatchUpPings) {
+		pingCtx, cancel := context.WithTimeout(ctx, settings.PingTimeout)
+		answered, err := launcher.Ping(pingCtx, part)
+		cancel()
+		if err != nil { // the next round tries again
+			l.log.Debug("ping awaited machines", "machines", len(part), "err", err)
+			continue
+		}
+		up = append(up, answered...)
+	}
+	return toSet(up)
+}
