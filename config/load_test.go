@@ -163,6 +163,8 @@ func TestJobKeys(t *testing.T) {
 		{"batch_size: 5\nstop_after_failures: 2.5%",
 			func(j *saltpeter.Job) bool { return j.StopAfter == saltpeter.MachineLimit{Share: 250} }},
 		{"splay: 10m", func(j *saltpeter.Job) bool { return j.Splay == 10*time.Minute }},
+		{"catch_up: 20h", func(j *saltpeter.Job) bool { return j.CatchUp == 20*time.Hour }},
+		{"catch_up: false", func(j *saltpeter.Job) bool { return j.CatchUp == 0 }},
 		{"retry: 2", func(j *saltpeter.Job) bool { return j.Retry == saltpeter.Retry{Times: 2, Delay: time.Minute} }},
 		{"retry: {times: 3, delay: 5m, lost: true}", func(j *saltpeter.Job) bool {
 			return j.Retry == saltpeter.Retry{Times: 3, Delay: 5 * time.Minute, Lost: true}

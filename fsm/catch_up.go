@@ -215,6 +215,20 @@ func (s *state) mustCatchUpWaitForRuns(j *job, def *saltpeter.Job) (wait bool) {
 	return wait || j.ActiveRuns >= s.activeRunLimit(j)
 }
 
+// machinesCatchingUp returns the machines of the job's active catch-up runs, each mapped to that run's ID.
+func (s *state) machinesCatchingUp(job string) map[unique.Handle[string]]string {
+	machines := make(map[unique.Handle[string]]string)
+	s.eachActiveRun(job, func(r *run) bool {
+		if r.Cause == saltpeter.CauseCatchUp {
+			for _, name := range r.Machines {
+				machines[unique.Make(name)] = r.ID
+			}
+		}
+		return true
+	})
+	return machines
+}
+
 // CatchUp is the command that starts a job on awaited machines that have answered a ping. It ignores the machines that
 // are no longer awaited or can't start now.
 type CatchUp struct {

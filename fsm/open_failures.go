@@ -233,18 +233,18 @@ func (s *state) reassignFailuresToRetry(failedRun, retry *run) {
 //
 // The newer run then either succeeds and clears the failure, or is retried itself.
 func (s *state) reassignFailuresToNewerRuns(r *run, def *saltpeter.Job) {
-	if !s.rulesActive(CodeRules5) || (def.AllowOverlap && def.CatchUp == 0) {
+	if !s.rulesActive(CodeRules5) {
 		return
 	}
-	busy := s.busyMachines(r.Job)
+	// Even a job that allows overlap must not run twice for one scheduled time.
+	findBusy := s.busyMachines
+	if def.AllowOverlap {
+		findBusy = s.machinesCatchingUp
+	}
+	busy := findBusy(r.Job)
 	for _, failure := range s.openFailuresOf(r.Job) {
-		newer := s.runs.findByID(busy[unique.Make(failure.Machine)])
-		if failure.LastRun != r.Num || newer == nil || newer.Num <= r.Num {
-			continue
-		}
-		// Even a job that allows overlap must not run twice for one scheduled time.
-		if !def.AllowOverlap || newer.Cause == saltpeter.CauseCatchUp {
-			failure.LastRun = newer.Num
+		if newer := s.runs.numberOf(busy[unique.Make(failure.Machine)]); failure.LastRun == r.Num && newer > r.Num {
+			failure.LastRun = newer
 			s.openFailures.Set(failure)
 		}
 	}

@@ -19,6 +19,9 @@ type openFailureModel struct {
 	overwritten map[string]bool
 	// firstAttempt maps each retry to the first run in its chain of attempts.
 	firstAttempt map[uint64]uint64
+	// clearingRunBefore maps each failure that was open at the last check to its newest clearing run then. If runs
+	// overlap, an older run can fail after a newer one has succeeded, and that success clears nothing.
+	clearingRunBefore map[openFailure]uint64
 }
 
 func newOpenFailureModel(s *state) *openFailureModel {
@@ -95,6 +98,8 @@ func (m *openFailureModel) check(t testingT, s *state) {
 			}
 		}
 	}
+	previous := m.clearingRunBefore
+	m.clearingRunBefore = make(map[openFailure]uint64)
 	for _, failure := range s.openFailures.Items() {
 		j, ok := s.jobs.Get(failure.Job)
 		// A run that began between two attempts may take a failure over, and is then older than the retry.
@@ -104,12 +109,18 @@ func (m *openFailureModel) check(t testingT, s *state) {
 			failure.LastRun > s.LastRun {
 			t.Fatalf("open failure %+v has no job or inconsistent run numbers; job = %+v", failure, j)
 		}
-		if num := m.newestClearingRun(failure.Job, failure.Machine); num >= failure.LastRun {
+		num := m.newestClearingRun(failure.Job, failure.Machine)
+		key := openFailure{Job: failure.Job, Machine: failure.Machine, LastRun: failure.LastRun}
+		m.clearingRunBefore[key] = num
+		if before, wasOpen := previous[key]; wasOpen && num >= failure.LastRun && num != before {
 			t.Fatalf("failure %+v is still open although run %d cleared it", failure, num)
 		}
 	}
 	for _, j := range s.jobs.Values() {
-		if r, ok := s.runs.Get(j.StatusRun); ok && r.State == saltpeter.RunOK && s.newestFailedRun(j.Name) != 0 {
+		r, ok := s.runs.Get(j.StatusRun)
+		// A retry on some machines can be ok by the job's thresholds, and still leave one of their failures open.
+		isPartialRetry := ok && r.retryNumber() > 0 && !s.isFullRunOfJob(r)
+		if ok && r.State == saltpeter.RunOK && s.newestFailedRun(j.Name) != 0 && !isPartialRetry {
 			t.Fatalf("job %s has open failures %+v, but its status run %d is ok",
 				j.Name, s.openFailuresOf(j.Name), r.Num)
 		}

@@ -160,8 +160,8 @@ func (t *target) isRetryable(retryLost bool) bool {
 // counts of all other machines, including machines from earlier attempts.
 func (s *state) partitionMachinesForRetry(r *run, retryLost bool) (machines []string, others saltpeter.Counts) {
 	others = r.Attempt.Before
-	if r.State == saltpeter.RunLaunchFailed {
-		return r.requestedMachines(), others // the run never got any targets
+	if r.State == saltpeter.RunLaunchFailed { // the run never got any targets
+		return s.machinesToRetryAfterFailedLaunch(r), others
 	}
 	for i := range r.numTargets() {
 		if t := r.targetAt(i); t.isRetryable(retryLost) && s.ownsUnresolvedFailure(r, t) {
@@ -171,6 +171,18 @@ func (s *state) partitionMachinesForRetry(r *run, retryLost bool) (machines []st
 		}
 	}
 	return machines, others
+}
+
+// machinesToRetryAfterFailedLaunch returns the machines that r was meant for. If the job catches up, it omits those
+// that a newer run has handled since, because a catch-up run may have started there.
+func (s *state) machinesToRetryAfterFailedLaunch(r *run) []string {
+	if len(r.Machines) == 0 || s.definitionByDigest(r.Digest).job.CatchUp == 0 {
+		return r.requestedMachines()
+	}
+	return slices.DeleteFunc(slices.Clone(r.Machines), func(machine string) bool {
+		failure, _ := s.openFailures.Get(openFailure{Job: r.Job, Machine: machine})
+		return failure.LastRun != r.Num
+	})
 }
 
 // startRetry starts the scheduled retry of r, or cancels it and records the reason.
@@ -218,6 +230,9 @@ func (a *applier) startRetry(r *run) {
 func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines []string) string {
 	if a.s.rulesActive(CodeRules3) && r.State == saltpeter.RunFailed && len(machines) == 0 &&
 		!a.s.hasConfirmedFailure(j.Name, r.Num) {
+		return nothingToRetryText
+	}
+	if r.State == saltpeter.RunLaunchFailed && len(machines) == 0 && len(r.Machines) > 0 {
 		return nothingToRetryText
 	}
 	anyRetryable, anyOpen := a.s.hasRetryableTargets(r, def.Retry.Lost)

@@ -23,6 +23,8 @@ func (sim *simulation) step() {
 		sim.driveRun()
 	case n < 50:
 		sim.requestGrant()
+	case n < 54:
+		sim.laterStartStep()
 	case n < 69:
 		sim.report()
 	case n < 72:
@@ -452,7 +454,7 @@ func (sim *simulation) applyRareCommand() {
 		}
 	case 4:
 		t := saltpeter.Token{
-			Name: pick(sim, "name", "ci", "bot", ""),
+			Name: pick(sim, "name", "ci", "ann", ""),
 			Role: saltpeter.Role(sim.intn(5, "role")),
 			Hash: saltpeter.Digest{byte(sim.intn(4, "hash"))},
 		}

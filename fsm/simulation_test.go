@@ -90,6 +90,7 @@ type simulation struct {
 	index, term    uint64
 	now            int64
 	transitions    *transitionChecker
+	laterStarts    *laterStartModel
 	views          []savedView
 	acceptedOutput map[saltpeter.TargetRef][]byte
 	backupParts    []RestorePart // a backup that includes output
@@ -109,6 +110,7 @@ func newSimulation(t *rapid.T) *simulation {
 		term:           1,
 		now:            t0 * 1000,
 		transitions:    newTransitionChecker(),
+		laterStarts:    newLaterStartModel(),
 		acceptedOutput: make(map[saltpeter.TargetRef][]byte),
 		commandCounts:  make(map[Code]int),
 	}
@@ -151,6 +153,7 @@ func (sim *simulation) apply(c Command) any {
 	sim.transitions.check(sim.t, s, sim.now/1000, c.Code() == CodePullMarks)
 	sim.checkMaintenance(c, env, startsBefore)
 	checkCombinedKeys(sim.t, before.s, s, c, env)
+	sim.laterStarts.check(sim.t, s, c, env, res)
 	return res
 }
 
@@ -270,7 +273,7 @@ func (sim *simulation) checkMaintenance(c Command, env Envelope, before struct{ 
 		for num := uint64(before.runs) + 1; num <= uint64(after.runs); num++ {
 			r, ok := s.runs.Get(num)
 			if ok && anyActiveWindow(func(win *saltpeter.Window) bool {
-				return win.CoversJob(r.Job, r.Group) && (!win.Pause || r.Tick != 0)
+				return win.CoversJob(r.Job, r.Group) && (!win.Pause || r.Tick != 0 || r.Cause == saltpeter.CauseCatchUp)
 			}) {
 				sim.t.Fatalf("run %s started under maintenance", r.ID)
 			}
@@ -400,6 +403,9 @@ func (sim *simulation) configure() {
 				j.AfterAll = pick(sim, "after all", nil, []string{"a", "b"})
 				j.AfterFailure = pick(sim, "after failure", "", "a")
 			}
+		}
+		if sim.primary.store.View().RulesActive(CodeRules5) && name != "c" && j.StartWithin == 0 {
+			j.CatchUp = pick(sim, "catch up", time.Hour, time.Hour, time.Minute, 0)
 		}
 		enc, err := j.Encode()
 		if err != nil {

@@ -1,0 +1,362 @@
+package fsm
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// catchUpHarness is a harness with a job "j" that ignores unreachable machines and catches up for an hour.
+type catchUpHarness struct {
+	*harness
+	job *saltpeter.Job
+}
+
+func newCatchUpHarness(t *testing.T, change func(*saltpeter.Job)) *catchUpHarness {
+	h := &catchUpHarness{newHarness(t), testJob("j")}
+	h.apply(&Rules5{})
+	h.job.CatchUp = time.Hour
+	h.job.Unreachable = saltpeter.FullShare
+	h.job.Notify = []string{"ops"}
+	h.edit(change)
+	return h
+}
+
+func (h *catchUpHarness) edit(change func(*saltpeter.Job)) {
+	if change != nil {
+		change(h.job)
+	}
+	h.configure(saltpeter.DefaultSettings(), h.job)
+}
+
+// runScheduled runs the next tick to its end. Machine "up" exits with code, and the other machines are unreachable.
+func (h *catchUpHarness) runScheduled(code int, unreachable ...string) *saltpeter.Run {
+	h.t.Helper()
+	h.now += 1000
+	num := h.claim("j", h.now/1000).Run
+	cmd := &SetTargets{Run: num, Attempt: "1", Last: true, Machines: append([]string{"up"}, unreachable...)}
+	for i := range unreachable {
+		cmd.Down = append(cmd.Down, i+1)
+	}
+	mustAccept(h.t, h.applyAsLeader(cmd))
+	h.endTargets(h.launchNext(num), code)
+	return h.run(num)
+}
+
+// catchUp reports the machines as back, and returns the new run, or nil if none was created.
+func (h *catchUpHarness) catchUp(machines ...string) *saltpeter.Run {
+	h.t.Helper()
+	last := h.store.state.LastRun
+	mustAccept(h.t, h.applyAsLeader(&CatchUp{Job: "j", Machines: machines}))
+	if h.store.state.LastRun == last {
+		return nil
+	}
+	return h.run(last + 1)
+}
+
+// finish runs r on its named machines, with one element of codes for each.
+func (h *catchUpHarness) finish(r *saltpeter.Run, codes ...int) *saltpeter.Run {
+	h.t.Helper()
+	h.endTargets(h.launchNext(h.resolveTo(r.Num, r.Machines...)), codes...)
+	return h.run(r.Num)
+}
+
+func (h *catchUpHarness) startOn(machines ...string) *saltpeter.Run {
+	h.t.Helper()
+	h.now += 1000
+	result := h.apply(&StartRun{Request: saltpeter.StartRequest{
+		Job: "j", Key: formatRunID("j", h.now), Machines: machines,
+	}})
+	mustAccept(h.t, result)
+	return h.run(result.(RunStarted).Run)
+}
+
+// assertCandidates checks which machines the leader would ping now.
+func (h *catchUpHarness) assertCandidates(want ...string) {
+	h.t.Helper()
+	var got []string
+	h.store.View().CatchUpCandidates(h.now, func(_ string, machines []string) { got = append(got, machines...) })
+	if !slices.Equal(got, want) {
+		h.t.Fatalf("machines to catch up on = %q, want %q", got, want)
+	}
+}
+
+func TestCatchUpRunsOnceOnMachinesThatAreBack(t *testing.T) {
+	h := newCatchUpHarness(t, nil)
+	scheduled := h.runScheduled(1, "a", "b")
+	machines, until := h.store.View().AwaitedMachines(scheduled, h.now)
+	if !slices.Equal(machines, []string{"a", "b"}) || until != (scheduled.Tick+3600)*1000 {
+		t.Fatalf("awaited = %q until %d, want a and b for an hour after the tick", machines, until)
+	}
+	r := h.catchUp("up", "a", "a", "stranger")
+	if r.Cause != saltpeter.CauseCatchUp || r.Parent != scheduled.ID || !slices.Equal(r.Machines, []string{"a"}) {
+		t.Fatalf("run = %+v, want a catch-up of %s on a alone", r, scheduled.ID)
+	}
+	if h.catchUp("a", "b") != nil {
+		t.Error("a second catch-up run began while the first was unfinished")
+	}
+	h.finish(r, 1)
+	h.assertCandidates("b")
+	if h.catchUp("a") != nil {
+		t.Error("a repeated proposal started the job again on a machine where it failed")
+	}
+	h.now = until + 1
+	h.assertCandidates()
+	if h.catchUp("b") != nil {
+		t.Error("the job caught up after its deadline")
+	}
+}
+
+func TestCatchUpIgnoresLostMachinesAndManualRuns(t *testing.T) {
+	h := newCatchUpHarness(t, nil)
+	_, launch := h.launchRun("j", t0+1, "lost", "off")
+	h.endTargets(launch, asLost, asUnreachable)
+	h.assertCandidates("off")
+	h.endTargets(h.launchNext(h.resolveTo(h.startManually("j", nil), "other")), asUnreachable)
+	h.assertCandidates("off")
+}
+
+func TestCatchUpEndsWhenAnotherRunReachesMachine(t *testing.T) {
+	t.Run("manual run", func(t *testing.T) {
+		h := newCatchUpHarness(t, nil)
+		h.runScheduled(0, "a", "b")
+		manual := h.startOn("a")
+		h.assertCandidates("b")
+		h.finish(manual, 1)
+		h.assertCandidates("b")
+	})
+	t.Run("manual run before the scheduled run ends", func(t *testing.T) {
+		h := newCatchUpHarness(t, nil)
+		_, launch := h.launchRun("j", t0+1, "a", "slow")
+		h.endTargets(launch, asUnreachable)
+		h.finish(h.startOn("a"), 0)
+		h.requestGrant(launch, 1, 2)
+		h.report(targetRef(launch, 1), 2, resultUpdate(1, 0))
+		h.assertCandidates()
+	})
+	t.Run("retry", func(t *testing.T) {
+		h := newCatchUpHarness(t, func(j *saltpeter.Job) { j.Unreachable, j.Retry = 0, saltpeter.Retry{Times: 1} })
+		_, launch := h.launchRetry(h.runScheduled(0, "a", "b").Num)
+		h.assertCandidates()
+		h.endTargets(launch, 1, asUnreachable)
+		h.assertCandidates("b")
+	})
+	t.Run("next scheduled run", func(t *testing.T) {
+		h := newCatchUpHarness(t, nil)
+		h.runScheduled(0, "a", "b")
+		_, launch := h.launchRun("j", h.now/1000+1, "a", "c")
+		h.assertCandidates()
+		h.endTargets(launch, 0, asUnreachable)
+		h.assertCandidates("c")
+	})
+}
+
+func TestRetrySkipsMachinesThatCatchUp(t *testing.T) {
+	for _, allowOverlap := range []bool{false, true} {
+		for _, finished := range []bool{false, true} {
+			h := newCatchUpHarness(t, func(j *saltpeter.Job) {
+				j.Unreachable = 0
+				j.Retry = saltpeter.Retry{Times: 1}
+				j.AllowOverlap = allowOverlap
+			})
+			scheduled := h.runScheduled(0, "a", "b")
+			if r := h.catchUp("a"); finished {
+				h.finish(r, 0)
+			}
+			if retry, _ := h.launchRetry(scheduled.Num); !slices.Equal(retry.Machines, []string{"b"}) {
+				t.Errorf("overlap %t, finished %t: the retry is on %q, want b", allowOverlap, finished, retry.Machines)
+			}
+		}
+	}
+}
+
+func TestRetryOfFailedLaunchSkipsMachinesThatCaughtUp(t *testing.T) {
+	for _, c := range []struct{ caughtUp, want []string }{{[]string{"a"}, []string{"b"}}, {[]string{"a", "b"}, nil}} {
+		h := newCatchUpHarness(t, func(j *saltpeter.Job) { j.Retry = saltpeter.Retry{Times: 1} })
+		h.runScheduled(0, "a", "b")
+		h.finish(h.startOn("up"), 1) // keeps the job failing, so that no recovery cancels the retry
+		failed := h.catchUp("a", "b")
+		h.applyAsLeader(&EndRun{Run: failed.Num, State: saltpeter.RunLaunchFailed})
+		h.finish(h.catchUp(c.caughtUp...), make([]int, len(c.caughtUp))...)
+		next := h.applyAsLeader(&RetryRuns{Runs: []uint64{failed.Num}}).(Retried).Runs[0]
+		if (next != 0) != (c.want != nil) || (next != 0 && !slices.Equal(h.run(next).Machines, c.want)) {
+			t.Errorf("after catching up on %q, the retry is run %d, want one on %q", c.caughtUp, next, c.want)
+		}
+	}
+}
+
+func TestScheduledRunWithoutMachinesKeepsAwaitedMachines(t *testing.T) {
+	h := newCatchUpHarness(t, func(j *saltpeter.Job) { j.Retry = saltpeter.Retry{Times: 1} })
+	h.runScheduled(0, "a")
+	h.now += 1000
+	failed := h.claim("j", h.now/1000).Run
+	h.applyAsLeader(&EndRun{Run: failed, State: saltpeter.RunLaunchFailed})
+	h.assertCandidates("a")
+	retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{failed}}).(Retried).Runs[0]
+	h.endTargets(h.launchNext(h.resolveTo(retry, "a", "b")), 0, asUnreachable)
+	if r := h.catchUp("a", "b"); r.Parent != h.run(failed).ID || !slices.Equal(r.Machines, []string{"b"}) {
+		t.Errorf("run = %+v, want a catch-up of the retried run on b", r)
+	}
+}
+
+func TestCatchUpWaitsForRunsOfJobWithBatchesOrQueue(t *testing.T) {
+	for name, change := range map[string]func(*saltpeter.Job){
+		"batch_size": func(j *saltpeter.Job) { j.Batch.Size = 1 },
+		"replace":    func(j *saltpeter.Job) { j.Queue = saltpeter.QueueReplace },
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newCatchUpHarness(t, change)
+			h.runScheduled(0, "a")
+			manual := h.startOn("up")
+			h.assertCandidates()
+			h.finish(manual, 0)
+			h.assertCandidates("a")
+		})
+	}
+}
+
+func TestKillEndsCatchUp(t *testing.T) {
+	t.Run("unfinished scheduled run", func(t *testing.T) {
+		h := newCatchUpHarness(t, nil)
+		r, launch := h.launchRun("j", t0+1, "a", "up")
+		h.endTargets(launch, asUnreachable)
+		mustAccept(t, h.apply(&Kill{Run: r.Num}))
+		h.assertCandidates()
+	})
+	t.Run("finished scheduled run", func(t *testing.T) {
+		h := newCatchUpHarness(t, nil)
+		r := h.runScheduled(0, "a")
+		mustAccept(t, h.apply(&Kill{Run: r.Num}))
+		h.assertCandidates()
+		if state := h.run(r.Num).State; state != saltpeter.RunOK {
+			t.Errorf("the finished run became %s, want ok", state)
+		}
+	})
+	t.Run("catch-up run", func(t *testing.T) {
+		h := newCatchUpHarness(t, nil)
+		h.runScheduled(0, "a", "b")
+		mustAccept(t, h.apply(&Kill{Run: h.catchUp("a").Num}))
+		h.assertCandidates()
+	})
+	t.Run("but not of another run", func(t *testing.T) {
+		h := newCatchUpHarness(t, nil)
+		h.runScheduled(0, "a")
+		mustAccept(t, h.apply(&Kill{Run: h.startOn("up").Num}))
+		h.assertCandidates("a")
+	})
+}
+
+func TestStopAfterFailuresEndsCatchUp(t *testing.T) {
+	limit := func(n int) func(*saltpeter.Job) {
+		return func(j *saltpeter.Job) { j.Batch.Size, j.StopAfter.Machines = 5, n }
+	}
+	h := newCatchUpHarness(t, limit(1))
+	h.runScheduled(1, "a")
+	h.assertCandidates()
+
+	// The failures of the scheduled run and of all catch-up runs add up.
+	h = newCatchUpHarness(t, limit(3))
+	h.runScheduled(1, "a", "b", "c")
+	h.finish(h.catchUp("a"), 1)
+	h.finish(h.catchUp("b"), asUnreachable)
+	h.assertCandidates("b", "c")
+	h.finish(h.catchUp("b"), 1)
+	h.assertCandidates()
+}
+
+func TestMaintenanceAndPausePostponeCatchUp(t *testing.T) {
+	for _, w := range []saltpeter.Window{
+		{Scope: saltpeter.ScopeAll},
+		{Scope: saltpeter.ScopeJob, Name: "j", Pause: true},
+		{Scope: saltpeter.ScopeMachine, Name: "a"},
+	} {
+		h := newCatchUpHarness(t, nil)
+		h.runScheduled(0, "a")
+		mustAccept(t, h.apply(&SetWindow{Window: w}))
+		if h.catchUp("a") != nil {
+			t.Errorf("the job caught up during %+v", w)
+		}
+		mustAccept(t, h.apply(&LiftWindow{Scope: w.Scope, Name: w.Name, Pause: w.Pause}))
+		h.now++
+		h.assertCandidates("a")
+	}
+}
+
+func TestMachineThatIsUnreachableAgainStaysAwaited(t *testing.T) {
+	h := newCatchUpHarness(t, nil)
+	h.runScheduled(0, "a", "b")
+	if r := h.finish(h.catchUp("a", "b"), asUnreachable, 0); r.State != saltpeter.RunOK {
+		t.Errorf("the run is %s: %s, want ok", r.State, r.Text)
+	}
+	for range maxCatchUpTries - 1 {
+		h.assertCandidates("a")
+		if r := h.finish(h.catchUp("a"), asUnreachable); r.State != saltpeter.RunNoTargets {
+			t.Fatalf("the run is %s: %s, want no-targets", r.State, r.Text)
+		}
+	}
+	h.assertCandidates()
+	if status, _ := h.store.View().Job("j"); status.Failures != 0 || len(h.store.View().Told()) > 0 {
+		t.Errorf("the job has %d failures and alerts %+v, want none", status.Failures, h.store.View().Told())
+	}
+}
+
+func TestCatchUpForgetsMachinesThatNoLongerMatch(t *testing.T) {
+	h := newCatchUpHarness(t, nil)
+	h.runScheduled(0, "a", "b", "c")
+	r := h.catchUp("a", "b")
+	h.endTargets(h.launchNext(h.resolveTo(r.Num, "a")), 0)
+	h.applyAsLeader(&EndRun{Run: h.catchUp("c").Num, State: saltpeter.RunNoTargets})
+	h.assertCandidates()
+	if state := h.run(r.Num).State; state != saltpeter.RunOK || len(h.store.View().Told()) > 0 {
+		t.Errorf("the run is %s with alerts %+v, want ok and none", state, h.store.View().Told())
+	}
+}
+
+func TestCatchUpMakesFailingJobRecover(t *testing.T) {
+	h := newCatchUpHarness(t, func(j *saltpeter.Job) { j.Unreachable = 0 })
+	h.runScheduled(0, "a")
+	h.finish(h.catchUp("a"), 0)
+	if told := h.store.View().Told(); len(told) != 2 || told[1].Type != saltpeter.EventAlertEnded {
+		t.Errorf("alert events = %+v, want one that is raised and ended", told)
+	}
+}
+
+func TestCatchUpFollowsEditedJob(t *testing.T) {
+	h := newCatchUpHarness(t, nil)
+	h.runScheduled(0, "a", "b")
+	h.now += 2 * 3600_000
+	h.edit(func(j *saltpeter.Job) { j.CatchUp, j.Command = 3*time.Hour, "new" })
+	r := h.catchUp("a")
+	if def, _ := h.store.View().Definition(r.Digest); def.Command != "new" {
+		t.Errorf("the catch-up run has the command %q, want the current one", def.Command)
+	}
+	h.finish(r, 0)
+	h.edit(func(j *saltpeter.Job) { j.CatchUp = 0 })
+	h.edit(func(j *saltpeter.Job) { j.CatchUp = 3 * time.Hour })
+	h.assertCandidates()
+}
+
+func TestAwaitedMachinesSurviveSnapshotButNotRestore(t *testing.T) {
+	h := newCatchUpHarness(t, nil)
+	h.runScheduled(0, "a")
+	loaded, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), eagerPacking)
+	if err != nil || len(loaded.awaitedMachinesOf("j")) != 1 {
+		t.Fatalf("load the snapshot: %v, or it lacks the awaited machine", err)
+	}
+	mustAccept(t, h.restore("r", h.takeBackup(false)))
+	mustAccept(t, h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}))
+	h.now++
+	h.assertCandidates()
+}
+
+// The leader asks for the candidates all the time, so the answer must not come from the packed history.
+func TestCatchUpOutlivesItsScheduledRun(t *testing.T) {
+	h := newCatchUpHarness(t, nil)
+	scheduled, _ := h.store.state.runs.Get(h.runScheduled(0, "a").Num)
+	(&applier{s: h.store.state, effects: (*storeEffects)(h.store)}).dropRun(scheduled)
+	h.store.view = nil
+	h.assertCandidates("a")
+}

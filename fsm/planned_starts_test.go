@@ -1,0 +1,279 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// plannedAt is the time for which the tests plan their starts: two days after t0.
+const plannedAt = t0 + 2*24*3600
+
+// plannedJob returns a job "j" with a parameter V and a notification channel.
+func plannedJob() *saltpeter.Job {
+	j := testJob("j")
+	j.Parameters = map[string]string{"V": "[0-9]+"}
+	j.Env = map[string]string{"V": "0"}
+	j.Notify = []string{"ops"}
+	j.MisfireGrace = time.Minute
+	return j
+}
+
+func newPlanningHarness(t *testing.T) *harness {
+	h := newHarness(t)
+	h.apply(&Rules5{})
+	h.configure(saltpeter.DefaultSettings(), plannedJob())
+	return h
+}
+
+func planCommand(key string, at int64) *StartRun {
+	return &StartRun{Request: saltpeter.StartRequest{
+		Job: "j", Key: key, At: at, Note: "release", Parameters: map[string]string{"V": "14"},
+	}}
+}
+
+// plan plans a start for plannedAt as the user "ann", who is limited to group "g", and returns its ID.
+func (h *harness) plan(key string) string {
+	h.t.Helper()
+	result := h.applyWith(Envelope{Millis: h.now, Actor: "ann", Groups: []string{"g"}}, planCommand(key, plannedAt))
+	mustAccept(h.t, result)
+	return result.(RunStarted).RunID
+}
+
+// startPlanned proposes the start at the given time, and returns its run, or nil if it has none.
+func (h *harness) startPlanned(id string, millis int64) *saltpeter.Run {
+	h.t.Helper()
+	h.now = millis
+	mustAccept(h.t, h.applyAsLeader(&StartPlanned{IDs: []string{id}}))
+	r, _ := h.store.View().RunByID(id)
+	return r
+}
+
+// assertDropped checks that the start ended in state for a reason that contains text, and who was notified.
+func (h *harness) assertDropped(id, state, text string, channels ...string) {
+	h.t.Helper()
+	if p, _ := h.store.View().PlannedStart(id); p.State != state || !strings.Contains(p.Text, text) {
+		h.t.Errorf("the start is %q: %q, want %q: %q", p.State, p.Text, state, text)
+	}
+	events := slices.DeleteFunc(h.events(), func(e saltpeter.Event) bool {
+		return e.Type != saltpeter.EventStartDropped || e.Run != id
+	})
+	if len(events) != 1 || !slices.Equal(events[0].Channels, channels) {
+		h.t.Errorf("events = %+v, want one for the channels %q", events, channels)
+	}
+}
+
+func TestPlannedStartBecomesRunOnlyWhenDue(t *testing.T) {
+	h := newPlanningHarness(t)
+	id := h.plan("k")
+	scheduled := h.runToEnd("j", 0)
+	if due, next := h.store.View().DuePlannedStarts(h.now, 10); len(due) > 0 || next != plannedAt*1000 {
+		t.Fatalf("due = %q, next = %d, want only the planned time", due, next)
+	}
+	if h.startPlanned(id, plannedAt*1000-1) != nil {
+		t.Fatal("the run was created early")
+	}
+	edited := plannedJob()
+	edited.Command = "new"
+	h.configure(saltpeter.DefaultSettings(), edited)
+	mustAccept(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}}))
+	r := h.startPlanned(id, plannedAt*1000)
+	if r == nil || r.Num <= scheduled || r.Actor != "ann" || r.Cause != saltpeter.CauseManual ||
+		r.Parameters["V"] != "14" || r.Note != "release" || r.PlannedMillis != t0*1000 {
+		t.Fatalf("run = %+v, want ann's request as the job's newest run", r)
+	}
+	if def, _ := h.store.View().Definition(r.Digest); def.Command != "new" {
+		t.Errorf("the run has the command %q, want the current one", def.Command)
+	}
+	h.term++
+	h.startPlanned(id, h.now+1)
+	if h.store.state.LastRun != r.Num || len(h.store.View().PlannedStarts("")) > 0 {
+		t.Error("the next leader started it again, or it is still listed")
+	}
+}
+
+func TestPlannedStartReservesItsID(t *testing.T) {
+	h := newPlanningHarness(t)
+	first, second := h.plan("k1"), h.plan("k2")
+	h.now = plannedAt * 1000
+	if tick := h.claim("j", plannedAt).RunID; first == second || tick == first || tick == second {
+		t.Errorf("the IDs %s, %s and %s are not distinct", first, second, tick)
+	}
+}
+
+func TestKeyOfPlannedStartLastsUntilDayAfterIt(t *testing.T) {
+	h := newPlanningHarness(t)
+	id := h.plan("k")
+	assertRepeatAt := func(second int64) {
+		t.Helper()
+		h.now = second * 1000
+		h.apply(&Retain{})
+		if got := h.plan("k"); got != id {
+			t.Fatalf("the repeated request returned %s, want %s", got, id)
+		}
+	}
+	assertRepeatAt(plannedAt - 1)
+	mustReject(t, h.apply(planCommand("k", plannedAt+1)), saltpeter.CodeMismatch)
+	h.startPlanned(id, plannedAt*1000)
+	assertRepeatAt(plannedAt + 23*3600)
+	h.now += 2 * 3600_000
+	h.apply(&Retain{})
+	if h.store.View().HasIdempotencyKey("k") {
+		t.Error("the key was not deleted a day after the start")
+	}
+}
+
+func TestPlannedStartIsSkippedWithReason(t *testing.T) {
+	edit := func(change func(*saltpeter.Job)) func(*harness) {
+		return func(h *harness) {
+			j := plannedJob()
+			change(j)
+			h.configure(saltpeter.DefaultSettings(), j)
+		}
+	}
+	for _, c := range []struct {
+		text       string
+		reason     saltpeter.SkipReason
+		lateMillis int64
+		prevent    func(*harness)
+	}{
+		{"the job was removed", saltpeter.SkipChanged, 0, func(h *harness) {
+			h.configure(saltpeter.DefaultSettings())
+			h.now = plannedAt*1000 - 1
+			h.apply(&Retain{})
+		}},
+		{"moved to group other", saltpeter.SkipChanged, 0, edit(func(j *saltpeter.Job) { j.Group = "other" })},
+		{`V="14" is not allowed`, saltpeter.SkipChanged, 0, edit(func(j *saltpeter.Job) { j.Parameters["V"] = "0" })},
+		{"W", saltpeter.SkipChanged, 0, edit(func(j *saltpeter.Job) { j.Parameters["W"] = ".+" })},
+		{"misfire_grace", saltpeter.SkipMissed, 60_001, func(*harness) {}},
+		{"is still running", saltpeter.SkipOverlap, 0, func(h *harness) { h.launchRun("j", t0+1, "m") }},
+		{"maintenance of", saltpeter.SkipMaintenance, 0, func(h *harness) {
+			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll}})
+		}},
+	} {
+		t.Run(c.text, func(t *testing.T) {
+			h := newPlanningHarness(t)
+			id := h.plan("k")
+			c.prevent(h)
+			if r := h.startPlanned(id, plannedAt*1000+c.lateMillis); r != nil {
+				t.Fatalf("run = %+v, want none", r)
+			}
+			h.startPlanned(id, h.now)
+			h.assertDropped(id, saltpeter.StartSkipped, c.text, "ops")
+			skips := h.store.View().Skips("j")
+			if len(skips) != 1 || skips[0].Reason != c.reason || !strings.Contains(skips[0].Detail, id) {
+				t.Errorf("skips = %+v, want one for %s that names %s", skips, c.reason, id)
+			}
+			mustReject(t, h.apply(&CancelPlannedStart{ID: id}), saltpeter.CodeConflict)
+		})
+	}
+}
+
+func TestPlannedStartRunsLateOrQueued(t *testing.T) {
+	h := newPlanningHarness(t)
+	if h.startPlanned(h.plan("k"), plannedAt*1000+60_000) == nil {
+		t.Error("a start within misfire_grace was skipped")
+	}
+	h = newPlanningHarness(t)
+	j := plannedJob()
+	j.Queue = saltpeter.QueueWait
+	h.configure(saltpeter.DefaultSettings(), j)
+	h.launchRun("j", t0+1, "m")
+	if r := h.startPlanned(h.plan("k"), plannedAt*1000); r == nil || h.store.View().Held(r.Num) == nil {
+		t.Errorf("run = %+v, want one that waits for the unfinished run", r)
+	}
+}
+
+func TestPlanningIgnoresCurrentMaintenanceAndOverlap(t *testing.T) {
+	h := newPlanningHarness(t)
+	h.launchRun("j", t0+1, "m")
+	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll}})
+	if id := h.plan("k"); id != formatRunID("j", plannedAt) {
+		t.Errorf("ID = %s, want one with the planned time", id)
+	}
+}
+
+func TestPlanningRejectsInvalidTimesAndTooManyStarts(t *testing.T) {
+	h := newPlanningHarness(t)
+	for _, at := range []int64{-1, t0, t0 + maxPlanAheadSeconds + 1, 1 << 62} {
+		mustReject(t, h.apply(planCommand("k", at)), saltpeter.CodeInvalid)
+	}
+	mustReject(t, h.applyWith(Envelope{Millis: h.now, Groups: []string{"other"}}, planCommand("k", plannedAt)),
+		saltpeter.CodeForbidden)
+	var id string
+	for i := range maxPlannedStartsPerJob {
+		id = h.plan(fmt.Sprint(i))
+	}
+	mustReject(t, h.apply(planCommand("k", plannedAt)), saltpeter.CodeTooMany)
+	mustAccept(t, h.apply(&CancelPlannedStart{ID: id}))
+	h.plan("k")
+}
+
+func TestCanceledPlannedStartNeverRuns(t *testing.T) {
+	h := newPlanningHarness(t)
+	id := h.plan("k")
+	cancel := &CancelPlannedStart{ID: id}
+	mustReject(t, h.applyWith(Envelope{Millis: h.now, Groups: []string{"other"}}, cancel), saltpeter.CodeForbidden)
+	mustAccept(t, h.apply(cancel))
+	if h.plan("k") != id {
+		t.Error("a repeated request planned the canceled start again")
+	}
+	other := h.plan("k2")
+	mustAccept(t, h.apply(cancel)) // a delayed copy must not hit the new start for the same time
+	h.assertDropped(id, saltpeter.StartCanceled, "canceled by tester")
+	if h.startPlanned(id, plannedAt*1000) != nil || h.startPlanned(other, h.now) == nil {
+		t.Error("the canceled start ran, or the other one did not")
+	}
+	h.apply(&Retain{})
+	mustReject(t, h.apply(cancel), saltpeter.CodeNotFound)
+}
+
+func TestRevokedTokenLosesItsPlannedStarts(t *testing.T) {
+	h := newPlanningHarness(t)
+	id := h.plan("k")
+	putToken(h, "bob", 1)
+	putToken(h, "ann", 2)
+	h.apply(&RevokeToken{Hash: saltpeter.Digest{1}})
+	h.apply(&RevokeToken{Hash: saltpeter.Digest{2}, KeepStarts: true})
+	if len(h.store.View().PlannedStarts("j")) != 1 {
+		t.Fatal("another user's token, or signing out, canceled the start")
+	}
+	putToken(h, "ann", 3)
+	h.apply(&RevokeToken{Hash: saltpeter.Digest{3}})
+	h.assertDropped(id, saltpeter.StartCanceled, "the token ann was revoked", "ops")
+}
+
+func TestRestoreCancelsPlannedStarts(t *testing.T) {
+	h := newPlanningHarness(t)
+	inBackup := h.plan("k1")
+	parts := h.takeBackup(false)
+	later := h.plan("k2")
+	mustAccept(t, h.restore("r", parts))
+	for _, id := range []string{inBackup, later} {
+		h.assertDropped(id, saltpeter.StartCanceled, "restored", "ops")
+	}
+}
+
+func TestPlannedStartsAreListedByJobAndTime(t *testing.T) {
+	h := newHarness(t)
+	h.apply(&Rules5{})
+	h.configure(saltpeter.DefaultSettings(), testJob("j"), testJob("j_1"))
+	for i, job := range []string{"j", "j_1", "j"} {
+		mustAccept(t, h.apply(&StartRun{
+			Request: saltpeter.StartRequest{Job: job, Key: fmt.Sprint(i), At: plannedAt - int64(i)},
+		}))
+	}
+	for job, want := range map[string][]string{"": {"2", "1", "0"}, "j": {"2", "0"}, "j_1": {"1"}} {
+		var keys []string
+		for _, p := range h.store.View().PlannedStarts(job) {
+			keys = append(keys, p.Request.Key)
+		}
+		if !slices.Equal(keys, want) {
+			t.Errorf("starts of %q have the keys %q, want %q", job, keys, want)
+		}
+	}
+}
