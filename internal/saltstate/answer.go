@@ -14,11 +14,12 @@ import (
 type Answer struct {
 	// isComplete is true if the whole answer was read, and consisted only of state results.
 	isComplete bool
-	// resultCounts counts the results of each state, including those that were already correct. A state with "names"
-	// has one result per name.
-	resultCounts map[stateID]int
+	// runNumbers holds the run number of each result of each state, including those that were already correct. A state
+	// with "names" has one result per name.
+	runNumbers   map[stateID][]float64
 	states       []stateResult // only those that changed, would change or failed
 	messages     []string      // texts that Salt returned in place of state results, such as compile errors
+	lacksTopFile bool          // no top file matches the minion, or the top file is broken
 
 	// An answer with the keys that surround an orchestration's states is incomplete without those states.
 	looksLikeOrchestration, hasOrchestration bool
@@ -48,7 +49,8 @@ func ReadAnswer(stdout io.Reader) Answer {
 		if next, _ := in.Peek(maxAnswerStartBytes); !answerStart.Match(next) {
 			continue
 		}
-		dec := json.NewDecoder(io.MultiReader(strings.NewReader("{"), in))
+		dec := json.NewDecoder(io.MultiReader(strings.NewReader("{"), &pythonJSONReader{in: in}))
+		dec.UseNumber() // Python's integers can exceed a float64
 		answer = decodeAnswer(dec)
 		in = bufio.NewReader(io.MultiReader(dec.Buffered(), in))
 	}
@@ -61,7 +63,7 @@ func decodeAnswer(dec *json.Decoder) Answer {
 			return Answer{}
 		}
 	}
-	answer := Answer{isComplete: true, resultCounts: map[stateID]int{}}
+	answer := Answer{isComplete: true, runNumbers: map[stateID][]float64{}}
 	err := answer.decodeValue(dec)
 	end, endErr := dec.Token()
 	lacksStates := answer.looksLikeOrchestration && !answer.hasOrchestration
@@ -161,12 +163,14 @@ func (a *Answer) decodeState(dec *json.Decoder, key string) error {
 		return errors.New("a state has no result")
 	}
 	if key == noTopFileKey {
+		a.lacksTopFile = true
 		a.isComplete = false
 		a.messages = append(a.messages, raw.commentText())
 		return nil
 	}
 	state, isNotable := raw.toResult(key)
-	a.resultCounts[stateID{state.Function, state.ID}]++
+	id := stateID{state.Function, state.ID}
+	a.runNumbers[id] = append(a.runNumbers[id], state.runNumber)
 	if isNotable {
 		a.states = append(a.states, state)
 	}

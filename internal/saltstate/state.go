@@ -1,6 +1,7 @@
 package saltstate
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -33,6 +34,7 @@ type rawState struct {
 	Comment    any             `json:"comment"` // a text or a list of texts
 	RunNumber  float64         `json:"__run_num__"`
 	SkipReason any             `json:"__skip_reason__"`
+	StartTime  any             `json:"start_time"`
 }
 
 // stateResult is a state that changed, would change or failed.
@@ -42,6 +44,9 @@ type stateResult struct {
 	hasChanges bool    // the state failed after it had changed something
 	runNumber  float64 // position in the order of execution
 	notRun     bool    // the state failed only because a state that it requires failed
+	// isPrediction is true if the result comes only from the test run that Salt makes for a "prereq". Salt returns that
+	// result if the other state then fails. Unlike the result of a state with "test: True", it has no start time.
+	isPrediction bool
 }
 
 // toResult converts the state with the given key. It returns false if the state was already correct.
@@ -61,15 +66,41 @@ func (s *rawState) toResult(key string) (stateResult, bool) {
 		return result, !isEmptyJSON(s.Changes)
 	case "null":
 		result.Outcome = WouldChange
+		result.isPrediction = s.StartTime == nil
 	default:
 		result.Outcome = Failed
-		result.hasChanges = !isEmptyJSON(s.Changes) && !slices.Contains(modulesReturningOutput, parts[0])
+		result.hasChanges = s.hasChangesDespiteFailure(parts[0])
 		// Salt 3006 has no skip reasons.
 		result.notRun = s.SkipReason == "require_failed" ||
 			strings.HasPrefix(s.commentText(), "One or more requisite failed")
 		result.Cause = cmp.Or(s.commandFailure(), condense(s.commentText()))
 	}
 	return result, true
+}
+
+// hasChangesDespiteFailure reports whether a failed state of the given module changed something.
+func (s *rawState) hasChangesDespiteFailure(module string) bool {
+	if !slices.Contains(modulesReturningOutput, module) {
+		return !isEmptyJSON(s.Changes)
+	}
+	// The output of an orchestration step holds the results of the states that it applied.
+	dec := json.NewDecoder(bytes.NewReader(s.Changes))
+	dec.UseNumber()
+	for {
+		token, err := dec.Token()
+		if err != nil {
+			return false
+		}
+		key, _ := token.(string)
+		var nested rawState
+		if !strings.Contains(key, keySeparator) || dec.Decode(&nested) != nil {
+			continue
+		}
+		result, isNotable := nested.toResult(key)
+		if result.hasChanges || (isNotable && result.Outcome == Changed) {
+			return true
+		}
+	}
 }
 
 func (s *rawState) commentText() string {

@@ -16,13 +16,14 @@ const (
 	ExitPillarError = 5
 )
 
-// maxStderrLines is how many of the last lines of Salt's standard error are shown if Salt gave no result.
-const maxStderrLines = 10
+// brokenTopFileMessage begins the error that Salt logs for a top file with a YAML or Jinja error. Its answer then only
+// says that no top file matches.
+const brokenTopFileMessage = "Unable to render top file"
 
 // Process describes how salt-call ended.
 type Process struct {
 	ExitCode int
-	Stderr   string // the end of its standard error
+	Stderr   []string // the result of [StderrFilter.Messages]
 }
 
 // Summarize returns the output and the exit code of a state job. The last line names the cause of a failure, because
@@ -46,26 +47,21 @@ func (a Answer) summarizeStates(isTest bool) (lines []string, exitCode int) {
 		return cmp.Compare(x.runNumber, y.runNumber)
 	})
 	var changes, pending, failures []string
-	seen := map[Line]bool{} // the results of a state with several commands can be equal
 	notRun := 0
+	hasFailure := slices.ContainsFunc(states, func(s stateResult) bool { return s.Outcome == Failed })
 	for _, state := range states {
 		if isTest && state.Outcome == Changed {
 			state.Outcome = WouldChange
 		}
-		if state.name != "" && a.resultCounts[stateID{state.Function, state.ID}] > 1 {
-			state.ID += " (" + condense(state.name) + ")"
-		}
+		state.ID += a.nameSuffix(state)
 		if state.hasChanges && !isTest {
 			changes = append(changes, Line{Outcome: Changed, Function: state.Function, ID: state.ID}.String())
 		}
-		if state.notRun {
+		isBlockedByPrereq := state.isPrediction && hasFailure && !isTest
+		if state.notRun || isBlockedByPrereq {
 			notRun++
 			continue
 		}
-		if seen[state.Line] {
-			continue
-		}
-		seen[state.Line] = true
 		switch state.Outcome {
 		case Changed:
 			changes = append(changes, state.String())
@@ -90,6 +86,25 @@ func (a Answer) summarizeStates(isTest bool) (lines []string, exitCode int) {
 	}
 }
 
+// nameSuffix returns the text that distinguishes the results of a state with several names, or "" for other states. A
+// name that can't be shown is replaced with its position.
+func (a Answer) nameSuffix(state stateResult) string {
+	runNumbers := a.runNumbers[stateID{state.Function, state.ID}]
+	if len(runNumbers) == 1 {
+		return ""
+	}
+	if state.name != "" {
+		return " (" + condense(state.name) + ")"
+	}
+	position := 1
+	for _, runNumber := range runNumbers {
+		if runNumber < state.runNumber {
+			position++
+		}
+	}
+	return fmt.Sprintf(" (%d of %d)", position, len(runNumbers))
+}
+
 // notRunLine doesn't use the package units, which would add the time zone database to sp_wrapper.
 func notRunLine(count int) string {
 	if count == 1 {
@@ -101,8 +116,13 @@ func notRunLine(count int) string {
 // describeError explains an answer that is not a plain set of state results. It prefers Salt's own messages to its
 // standard error, which repeats them with tracebacks and source code.
 func (a Answer) describeError(process Process) (lines []string) {
-	if a.isComplete && len(a.resultCounts) == 0 {
+	if a.isComplete && len(a.runNumbers) == 0 {
 		return []string{ErrorLine("there are no states to apply")}
+	}
+	for _, message := range process.Stderr {
+		if a.lacksTopFile && strings.HasPrefix(message, brokenTopFileMessage) {
+			return []string{ErrorLine(message)}
+		}
 	}
 	heading := ""
 	for _, message := range a.messages {
@@ -116,19 +136,17 @@ func (a Answer) describeError(process Process) (lines []string) {
 	if len(lines) > 0 {
 		return moveFirstToEnd(lines)
 	}
-	stderr := strings.FieldsFunc(process.Stderr, func(r rune) bool { return r == '\n' })
-	stderr = slices.DeleteFunc(stderr, func(line string) bool { return condense(line) == "" })
-	if usage := slices.Index(stderr, "Usage:"); usage > 0 { // the function's manual follows a wrong argument
-		stderr = stderr[:usage]
-	}
 	last := ErrorLine(fmt.Sprintf("no usable result from salt-call (exit code %d)", process.ExitCode))
-	if len(stderr) == 0 {
-		return []string{last}
+	stderr := process.Stderr
+	// salt-call exits with 0 on SIGTERM. Its last message is then about an earlier state, and is not the cause.
+	if len(stderr) > 0 && process.ExitCode != 0 {
+		last += ": " + stderr[len(stderr)-1]
+		stderr = stderr[:len(stderr)-1]
 	}
-	for _, line := range stderr[max(len(stderr)-maxStderrLines, 0) : len(stderr)-1] {
-		lines = append(lines, "salt-call: "+condense(line))
+	for _, message := range stderr {
+		lines = append(lines, "salt-call: "+message)
 	}
-	return append(lines, last+": "+condense(stderr[len(stderr)-1]))
+	return append(lines, last)
 }
 
 func moveFirstToEnd(lines []string) []string {

@@ -19,6 +19,13 @@ func state(function, id string, runNumber int, fields string) string {
 
 func answerOf(states ...string) string { return `{"local": {` + strings.Join(states, ", ") + "}}\n" }
 
+// exited describes a salt-call that wrote stderr and then exited with code.
+func exited(code int, stderr string) Process {
+	var filter StderrFilter
+	fmt.Fprint(&filter, stderr)
+	return Process{ExitCode: code, Stderr: filter.Messages()}
+}
+
 const (
 	unchanged = `"result": true, "changes": {}`
 	changed   = `"result": true, "changes": {"diff": "+secret"}`
@@ -53,7 +60,15 @@ func TestSummarize(t *testing.T) {
 		{
 			name:   "several commands",
 			stdout: answerOf(state("cmd.run", "a", 1, changed), state("cmd.run", "a", 2, changed)),
-			want:   "changed cmd.run a",
+			want:   "changed cmd.run a (1 of 2)\nchanged cmd.run a (2 of 2)",
+		},
+		{
+			name: "commands that fail alike",
+			stdout: answerOf(state("cmd.run", "a", 7, `"result": false, "changes": {"retcode": 1}`),
+				state("cmd.run", "a", 5, `"result": false, "changes": {"retcode": 1}`),
+				state("cmd.run", "a", 6, unchanged)),
+			want:     "failed cmd.run a (3 of 3): exit code 1\nfailed cmd.run a (1 of 3): exit code 1",
+			wantCode: ExitStateFailed,
 		},
 		{
 			name:   "failure after a change",
@@ -83,7 +98,7 @@ func TestSummarize(t *testing.T) {
 				state("x.y", "old", 2, `"result": false, "comment": "One or more requisite failed: a.first"`),
 				state("x.y", "new", 3, `"result": false, "__skip_reason__": "require_failed"`),
 				state("x.y", "first", 1, `"result": false, "comment": "Bad\u001b template\n---\nsecret"`)),
-			process: Process{ExitCode: 2, Stderr: "[ERROR] secret"},
+			process: exited(2, "[ERROR   ] A secret"),
 			want: "2 states not run because others failed\nfailed x.y second: two lines\n" +
 				"failed x.y first: Bad template",
 			wantCode: ExitStateFailed,
@@ -127,7 +142,7 @@ func TestSummarize(t *testing.T) {
 			want:   "error: No Top file", wantCode: ExitNoResult,
 		},
 		{
-			name: "wrong argument", process: Process{1, "Passed invalid arguments\n\nUsage:\n  manual\n"},
+			name: "wrong argument", process: exited(1, "Passed invalid arguments\n\nUsage:\n  manual\n"),
 			want:     "error: no usable result from salt-call (exit code 1): Passed invalid arguments",
 			wantCode: ExitNoResult,
 		},
@@ -139,7 +154,7 @@ func TestSummarize(t *testing.T) {
 		},
 		{
 			name:   "compile errors",
-			stdout: `{"local": ["First\n\n---\nsecret\n---", "Second"]}`, process: Process{1, "traceback"},
+			stdout: `{"local": ["First\n\n---\nsecret\n---", "Second"]}`, process: exited(1, "traceback"),
 			want: "error: Second\nerror: First", wantCode: ExitNoResult,
 		},
 		{
@@ -163,10 +178,54 @@ func TestSummarize(t *testing.T) {
 		},
 		{
 			name:    "no output",
-			process: Process{1, "retrying\n\nUnable to sign_in to master\n"},
+			process: exited(1, "retrying\n\nUnable to sign_in to master\n"),
 			want: "salt-call: retrying\n" +
 				"error: no usable result from salt-call (exit code 1): Unable to sign_in to master",
 			wantCode: ExitNoResult,
+		},
+		{
+			name: "terminated after a failed state", process: exited(0, "[ERROR   ] No such user\n"+diffRecord),
+			want: "salt-call: No such user\n" + noResult, wantCode: ExitNoResult,
+		},
+		{
+			name:   "broken top file",
+			stdout: `{"local": {"no_|-states_|-states_|-None": {"result": false, "comment": "No Top file"}}}`,
+			process: exited(2, "[ERROR   ] Unable to render top file: while parsing a flow sequence\n"+
+				"  in \"<unicode string>\", line 2, column 8\n"),
+			want:     "error: Unable to render top file: while parsing a flow sequence, line 2, column 8",
+			wantCode: ExitNoResult,
+		},
+		{
+			name: "numbers that only Python writes",
+			stdout: answerOf(state("x.y", `NaN "Infinity\`, 0,
+				`"result": true, "changes": {"a": [NaN, Infinity,-Infinity]}, "comment": 1`+strings.Repeat("0", 400))),
+			want: `changed x.y NaN "Infinity\`,
+		},
+		{
+			name: "orchestration step that changes one minion and fails on another",
+			stdout: answerOf(state("salt.state", "a", 0, `"result": false, "comment": "Bad", "changes": {"ret": {`+
+				`"web-2": ["no a_|-b"], "web-3": false, "web-1": {`+state("x.y", "b", 0, changed)+`}}}`)),
+			want: "changed salt.state a\nfailed salt.state a: Bad", wantCode: ExitStateFailed,
+		},
+		{
+			name: "orchestration step that fails without changes",
+			stdout: answerOf(state("salt.state", "a", 0, `"result": false, "comment": "Bad", "changes": {"ret": {`+
+				`"web-1": {`+state("x.y", "b", 0, unchanged)+", "+
+				state("x.y", "c", 1, `"result": null, "changes": {"a": 1}`)+", "+
+				state("cmd.run", "d", 2, `"result": false, "changes": {"retcode": 1}`)+`}}}`)),
+			want: "failed salt.state a: Bad", wantCode: ExitStateFailed,
+		},
+		{
+			name: "failed prereq",
+			stdout: answerOf(state("x.y", "first", 0, `"result": false`), state("x.y", "blocked", 1, `"result": null`),
+				state("x.y", "tested", 2, `"result": null, "start_time": "12:00:00"`)),
+			want:     "would change x.y tested\n1 state not run because others failed\nfailed x.y first",
+			wantCode: ExitStateFailed,
+		},
+		{
+			name:   "failed prereq during a test",
+			stdout: answerOf(state("x.y", "a", 0, `"result": false`), state("x.y", "b", 1, `"result": null`)),
+			isTest: true, want: "would change x.y b\nfailed x.y a", wantCode: ExitStateFailed,
 		},
 		{
 			name:   "good answer with a bad exit code",

@@ -13,7 +13,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/bounded"
 	"github.com/syscollective/saltpeter/internal/saltstate"
 )
 
@@ -87,7 +86,7 @@ var interruptedResult = stateRunResult{
 // applyStates runs salt-call, and summarizes its answer.
 func applyStates(saltCall *exec.Cmd, isTest bool) stateRunResult {
 	stdout, stdoutWriter := io.Pipe()
-	stderr := new(bounded.TailBuffer)
+	stderr := new(saltstate.StderrFilter)
 	saltCall.Stdout = stdoutWriter
 	saltCall.Stderr = stderr
 	saltCall.WaitDelay = saltOutputWait
@@ -99,9 +98,9 @@ func applyStates(saltCall *exec.Cmd, isTest bool) stateRunResult {
 	if saltCall.ProcessState == nil {
 		return stateRunResult{[]string{cannotRunLine(err)}, saltstate.ExitNoResult}
 	}
-	process := saltstate.Process{ExitCode: saltCall.ProcessState.ExitCode(), Stderr: stderr.String()}
+	process := saltstate.Process{ExitCode: saltCall.ProcessState.ExitCode(), Stderr: stderr.Messages()}
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && !exit.Exited() {
-		process.Stderr += "\n" + exit.Error() // names the signal
+		process.Stderr = append(process.Stderr, exit.Error()) // names the signal
 	}
 	lines, exitCode := answer.Summarize(process, isTest)
 	return stateRunResult{lines, exitCode}

@@ -30,8 +30,8 @@ func TestFunctionRunsSaltCall(t *testing.T) {
 			want: "-c|/etc/my salt|--retcode-passthrough|test.arg|/*|x; y|a  b|",
 		},
 		{
-			name: "state arguments", function: "state.apply a queue=True", script: printArgs + " >&2",
-			want: "error: no usable result from salt-call (exit code 0): " +
+			name: "state arguments", function: "state.apply a queue=True", script: printArgs + " >&2; exit 1",
+			want: "error: no usable result from salt-call (exit code 1): " +
 				"-c|/etc/my salt|--retcode-passthrough|--out=json|--out-indent=-1|state.apply|a|queue=100|\n",
 		},
 		{
@@ -46,8 +46,9 @@ func TestFunctionRunsSaltCall(t *testing.T) {
 			want:   interruptedResult.lines[0] + "\n",
 		},
 		{
-			name: "killed", function: "state.apply", script: "kill -9 $$",
-			want: "error: no usable result from salt-call (exit code -1): signal: killed\n",
+			name: "killed after a long diff", function: "state.apply",
+			script: "{ echo '[ERROR   ] File changed:'; yes +secret | head -n 2000; } >&2; kill -9 $$",
+			want:   "error: no usable result from salt-call (exit code -1): signal: killed\n",
 		},
 	} {
 		spec := &saltpeter.CommandSpec{

@@ -1,0 +1,128 @@
+package saltstate
+
+import (
+	"bytes"
+	"regexp"
+	"strings"
+)
+
+const (
+	// maxStderrLines is how many messages from Salt's standard error are shown if Salt gave no result.
+	maxStderrLines = 10
+	// maxStderrLineBytes is how much of each line of the standard error is read.
+	maxStderrLineBytes = 4 << 10
+)
+
+var (
+	colorPattern = regexp.MustCompile(`\x1b\[[0-9;]*m`)
+	// logRecordPattern matches the first line of a log record in Salt's default format.
+	logRecordPattern = regexp.MustCompile(`^\[([A-Z][A-Z ]{7})\] (.*)`)
+	// otherLogPattern matches lines that show that Salt is logging in another format (log_fmt_console).
+	otherLogPattern = regexp.MustCompile(`\b(CRITICAL|ERROR|WARNING|INFO|PROFILE|DEBUG|TRACE|GARBAGE)\b|` +
+		`^(\{|---|(stdout|stderr|output): )|File changed:|Made the following changes:|Command ['"]`)
+	// sentencePattern matches a message that begins with a capitalized word, unlike Salt's dumps of changes and of a
+	// command's output.
+	sentencePattern = regexp.MustCompile(`^[A-Z][A-Za-z]*:? `)
+	// stateDetailPattern matches the sentences that introduce a state's changes or quote its command.
+	stateDetailPattern = regexp.MustCompile(`^(File changed:|Made the following changes:)|[Cc]ommand:? ['"\[]`)
+	// exitMessagePattern matches the messages that salt-call prints without logging them, just before it exits.
+	exitMessagePattern = regexp.MustCompile(`^(Passed invalid arguments|Error running '|Command required for '|` +
+		`'[\w.]+' is not available|Unable to sign_in to master|Attempt to authenticate |No master could be reached|` +
+		`Minion failed to authenticate |(Pillar|Message) timed out|Cannot write to process directory)`)
+	exceptionPattern = regexp.MustCompile(`^[A-Za-z_][\w.]*(: |$)`)
+	// yamlDetailPattern matches the lines of a YAML error that give its position or the missing token.
+	yamlDetailPattern = regexp.MustCompile(
+		`^  in "[^"]*", (line \d+, column \d+):?$|^((?:did|could) not find expected .{1,30})$`)
+	// pythonDataPattern matches a line from the start of a Python dictionary or list.
+	pythonDataPattern = regexp.MustCompile(`[{\[]\(?b?['"][\w/].*`)
+)
+
+// StderrFilter is a writer for the standard error of salt-call. Salt logs diffs, source code and commands there, so
+// the filter keeps only these messages:
+//
+//   - the first line of a record at level ERROR or CRITICAL, if it is a sentence, and the position of a YAML error;
+//   - the exception at the end of a Python traceback;
+//   - plain messages from before the first record, and afterwards the known messages with which salt-call exits.
+//
+// It must receive the output from its beginning, because a record's later lines can look like anything.
+type StderrFilter struct {
+	line     []byte // the unfinished line
+	messages []string
+
+	hasLogged    bool // unrecognized lines may continue a record, an exception or an exit message
+	inKeptRecord bool // the last message is the first line of the current record
+	inTraceback  bool // a stack frame has been read, and its exception has not
+}
+
+// Write implements io.Writer. It never fails.
+func (f *StderrFilter) Write(p []byte) (int, error) {
+	for part := range bytes.Lines(p) {
+		f.line = append(f.line, part[:min(len(part), maxStderrLineBytes-len(f.line))]...)
+		if part[len(part)-1] == '\n' {
+			f.endLine()
+		}
+	}
+	return len(p), nil
+}
+
+// Messages returns the last messages that were kept, oldest first. Call it after the last write.
+func (f *StderrFilter) Messages() []string {
+	f.endLine()
+	return f.messages
+}
+
+func (f *StderrFilter) endLine() {
+	line := strings.TrimRight(string(f.line), "\r\n")
+	f.line = f.line[:0]
+	if strings.Contains(line, "\x1b") {
+		line = colorPattern.ReplaceAllString(line, "")
+	}
+	if record := logRecordPattern.FindStringSubmatch(line); record != nil {
+		f.beginRecord(strings.TrimSpace(record[1]), record[2])
+		return
+	}
+	switch {
+	case strings.HasPrefix(line, `  File "`):
+		f.hasLogged = true
+		f.inKeptRecord = false
+		f.inTraceback = true
+	case f.inKeptRecord && yamlDetailPattern.MatchString(line):
+		last := &f.messages[len(f.messages)-1]
+		*last = condense(*last + yamlDetailPattern.ReplaceAllString(line, ", $1$2"))
+	case line == "", line[0] == ' ', line[0] == '\t', strings.HasPrefix(line, "Traceback ("):
+		return
+	case f.inTraceback:
+		f.inTraceback = false
+		if exceptionPattern.MatchString(line) {
+			f.keep(line)
+		}
+	case exitMessagePattern.MatchString(line):
+		f.hasLogged = true
+		f.inKeptRecord = false
+		f.keep(line)
+	case f.hasLogged || otherLogPattern.MatchString(line):
+		f.hasLogged = true
+		f.inKeptRecord = false
+	default:
+		f.keep(line)
+	}
+}
+
+func (f *StderrFilter) beginRecord(level, message string) {
+	isError := level == "ERROR" || level == "CRITICAL"
+	f.hasLogged = true
+	f.inTraceback = false
+	f.inKeptRecord = isError && sentencePattern.MatchString(message) && !stateDetailPattern.MatchString(message)
+	if f.inKeptRecord {
+		f.keep(message)
+	}
+}
+
+func (f *StderrFilter) keep(line string) {
+	message := condense(pythonDataPattern.ReplaceAllString(line, "…"))
+	if message == "" {
+		return
+	}
+	f.messages = append(f.messages, message)
+	f.messages = f.messages[max(len(f.messages)-maxStderrLines, 0):]
+}
