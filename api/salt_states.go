@@ -2,7 +2,7 @@ package api
 
 // The values of [SaltState.Result], from most to least severe.
 const (
-	StateError       = "error" // Salt applied no states, for example because they didn't compile
+	StateError       = "error" // Salt gave no answer, or applied no states because they didn't compile
 	StateFailed      = "failed"
 	StateWouldChange = "would-change"
 	StateChanged     = "changed"

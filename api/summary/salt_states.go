@@ -32,6 +32,7 @@ type SaltStateSearch struct {
 func (s *Summarizer) SaltStates(ctx context.Context, search SaltStateSearch) (api.SaltStates, error) {
 	collector := saltStateCollector{
 		search: &search, machines: nameInterner{}, byKey: map[saltStateKey]*saltStateTotal{},
+		answeredByRun: map[uint64]*bitSet{},
 	}
 	appliesStates := s.newStateRunCheck()
 	search.selects = appliesStates
@@ -50,7 +51,11 @@ func (s *Summarizer) SaltStates(ctx context.Context, search SaltStateSearch) (ap
 		onLine: collector.addLine, onRun: collector.addRun, keepAlive: func(uint64) bool { return true },
 	}
 	end, err := s.runSearchWhenAdmitted(ctx, &search.Search, func(scope searchRunRange) (api.SearchEnd, error) {
-		return scanner.scan(ctx, s, &search.Search, scope, pattern)
+		end, err := scanner.scan(ctx, s, &search.Search, scope, pattern)
+		if err != nil {
+			return end, err
+		}
+		return end, s.addUnansweredMachines(ctx, &collector, end)
 	})
 	return collector.toAPI(end), err
 }
@@ -109,20 +114,36 @@ type saltStateCollector struct {
 	byKey     map[saltStateKey]*saltStateTotal
 	uncounted int
 	truncated bool
+	// answeredByRun maps a run's number to the indexes of its unsuccessful machines that printed a state line.
+	answeredByRun map[uint64]*bitSet
 }
 
 // addLine adds one output line to its run's states, and reports whether it is the first line about its state.
 func (c *saltStateCollector) addLine(
-	states *runSaltStates, _ *saltpeter.Run, t *saltpeter.Target, output *grep.Line,
+	states *runSaltStates, r *saltpeter.Run, t *saltpeter.Target, output *grep.Line,
 ) bool {
 	c.truncated = c.truncated || t.LeftOut > 0
 	line, ok := saltstate.ParseLine(string(output.Text))
+	if !ok {
+		return false
+	}
+	if t.State != saltpeter.OK {
+		if c.answeredByRun[r.Num] == nil {
+			c.answeredByRun[r.Num] = new(bitSet)
+		}
+		c.answeredByRun[r.Num].add(int(t.Ref.Target))
+	}
+	return c.addState(states, t.Machine, line)
+}
+
+// addState adds one machine's result to its run's states, and reports whether it is the first result of its state.
+func (c *saltStateCollector) addState(states *runSaltStates, machine string, line saltstate.Line) bool {
 	key := saltStateKey{strings.ReplaceAll(string(line.Outcome), " ", "-"), line.Function, line.ID}
-	if !ok || !c.isWanted(key) {
+	if !c.isWanted(key) {
 		return false
 	}
 	if line.Outcome == saltstate.Error {
-		key.id = string(grep.AppendNormalized(nil, line.Cause, t.Machine))
+		key.id = string(grep.AppendNormalized(nil, line.Cause, machine))
 	}
 	total, known := (*states)[key]
 	if !known {
@@ -135,12 +156,12 @@ func (c *saltStateCollector) addLine(
 		}
 		total = &saltStateTotal{
 			SaltState:    api.SaltState{Result: key.result, Function: line.Function, ID: line.ID, Cause: line.Cause},
-			firstMachine: t.Machine,
+			firstMachine: machine,
 		}
 		(*states)[key] = total
 	}
 	total.compareCause(line.Cause)
-	total.machines.add(c.machines.idFor(t.Machine))
+	total.machines.add(c.machines.idFor(machine))
 	return !known
 }
 

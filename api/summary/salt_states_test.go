@@ -74,3 +74,42 @@ func TestSaltStatesReportVaryingCauses(t *testing.T) {
 		t.Errorf("got %q, %v, want %q", got, err, want)
 	}
 }
+
+func TestSaltStatesListMachinesWithoutAnswer(t *testing.T) {
+	n := apitest.New()
+	n.AddStateRuns()
+	run := n.AddRun("highstate", n.Now(), "lost", "rebooted", "answered", "running", "never-started")
+	for i := range 4 {
+		n.StartTarget(run.Num, i)
+	}
+	n.FinishTarget(run.Num, 0, saltpeter.Lost, 253)
+	n.FinishTarget(run.Num, 1, saltpeter.Failed, 137)
+	n.UpdateTarget(run.Num, 1, func(t *saltpeter.Target) { t.Text = "it rebooted" })
+	n.AppendOutput(run.Num, 2, []byte("failed x.y a\n"))
+	n.FinishTarget(run.Num, 2, saltpeter.Failed, 2)
+	n.FinishTarget(run.Num, 4, saltpeter.Killed, 143)
+	const (
+		rebooted = "[rebooted] no answer from Salt: failed with 137 (it rebooted)"
+		lost     = "[lost] no answer from Salt: lost"
+	)
+	check := func(name string, search summary.SaltStateSearch, want ...string) {
+		t.Helper()
+		states, err := newSearchSummarizer(t, n).SaltStates(t.Context(), search)
+		var got []string
+		for _, s := range states.Items {
+			got = append(got, fmt.Sprint(s.Machines, " ", s.Cause))
+		}
+		if err != nil || !slices.Equal(got, want) {
+			t.Errorf("%s: got %q, %v, want %q", name, got, err, want)
+		}
+	}
+	onlyErrors := []string{api.StateError}
+	check("all runs", summary.SaltStateSearch{Results: onlyErrors},
+		"[web-3] Rendering SLS 'base:site' failed", rebooted, lost)
+	check("other result", summary.SaltStateSearch{Run: run.ID, Results: []string{api.StateChanged}})
+	var oneMachine summary.SaltStateSearch
+	oneMachine.Machines = []string{"lo*"}
+	check("one machine", oneMachine, lost)
+	n.DropOutput(run.Num, false)
+	check("deleted output", summary.SaltStateSearch{Run: run.ID, Results: onlyErrors}, rebooted, lost)
+}
