@@ -57,7 +57,22 @@ func (s *Summarizer) SaltStates(ctx context.Context, search SaltStateSearch) (ap
 		}
 		return end, s.addUnansweredMachines(ctx, &collector, end)
 	})
+	if end.HistoryFrom != 0 && !mayLackDeletedRuns(s.View, &search.RunQuery) {
+		end.HistoryFrom = 0
+	}
 	return collector.toAPI(end), err
+}
+
+// mayLackDeletedRuns reports whether runs in the query's period may have been deleted. A history can also begin late
+// because the job or the cluster is new.
+func mayLackDeletedRuns(v View, q *RunQuery) bool {
+	if job, ok := v.Job(q.Job); ok && job.Trimmed {
+		return true
+	}
+	from := v.HistoryFrom("")
+	firstRun, ok := v.Run(1)
+	beginsWithFirstRun := ok && firstRun.ClaimedMillis == from
+	return from > q.SinceMillis && !beginsWithFirstRun
 }
 
 // limitToRun narrows the search to the given run.

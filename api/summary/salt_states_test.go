@@ -113,3 +113,18 @@ func TestSaltStatesListMachinesWithoutAnswer(t *testing.T) {
 	n.DropOutput(run.Num, false)
 	check("deleted output", summary.SaltStateSearch{Run: run.ID, Results: onlyErrors}, rebooted, lost)
 }
+
+func TestSaltStatesReportHistoryStartOnlyAfterDeletion(t *testing.T) {
+	for _, isTrimmed := range []bool{false, true} {
+		n := apitest.New()
+		n.AddStateRuns()
+		n.AddJob("new", func(s *saltpeter.JobStatus) { s.Trimmed = isTrimmed })
+		n.AddRun("new", n.Now(), "web-1")
+		var search summary.SaltStateSearch
+		search.Job = "new"
+		states, err := newSearchSummarizer(t, n).SaltStates(t.Context(), search)
+		if err != nil || (states.HistoryFrom != 0) != isTrimmed {
+			t.Errorf("trimmed is %t: the history begins at %v, %v", isTrimmed, states.HistoryFrom, err)
+		}
+	}
+}
