@@ -53,6 +53,10 @@ type MachineGroup struct {
 	Same bool `json:"same"`
 	// Line is the last line of the first machine's output, or else the reason why the run ended there.
 	Line string `json:"line"`
+	// MoreLines is set for machines that failed in a run of Salt states. It is the number of output lines before Line,
+	// which describe other states. If MoreLinesAtLeast is true, some of the machines may have more.
+	MoreLines        int  `json:"more_lines,omitempty"`
+	MoreLinesAtLeast bool `json:"more_lines_at_least,omitempty"`
 	// EndReason is "canceled", "too-late", "restored", "not-matched" or "declined". It is omitted if the state needs no
 	// explanation.
 	EndReason string `json:"end_reason,omitempty"`

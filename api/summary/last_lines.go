@@ -117,6 +117,8 @@ type outputTail struct {
 	// may be the result.
 	exactDigest saltpeter.Digest
 	lastLine    string
+	// lineCount is the number of whole lines in the last tailBytes of the output.
+	lineCount int
 }
 
 type outputTailKey struct {
@@ -136,6 +138,7 @@ func summarizeOutputTail(data []byte, t *saltpeter.Target) outputTail {
 		normalized = append(grep.AppendNormalized(normalized, line, t.Machine), '\n')
 	}
 	tail := outputTail{normalizedDigest: saltpeter.DigestOf(normalized), lastLine: lastNonBlankLine(string(data))}
+	tail.lineCount = len(lines)
 	if t.State == saltpeter.OK {
 		tail.exactDigest = saltpeter.DigestOf([]byte(strings.ReplaceAll(text, t.Machine, "\x00")))
 	}

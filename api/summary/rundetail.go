@@ -66,6 +66,7 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 		nowMillis:      s.Now.UnixMilli(),
 		compareRunning: r.Counts[saltpeter.Started] <= maxRunningToCompare,
 		outputDropped:  r.OutputDropped,
+		appliesStates:  s.newStateRunCheck()(r),
 		groups:         map[machineGroupKey]*api.MachineGroup{},
 	}
 	grouper.addRun(s.View, r, query)
@@ -125,6 +126,7 @@ type machineGrouper struct {
 	nowMillis      int64
 	compareRunning bool // true if few enough machines are running to group them by output
 	outputDropped  bool
+	appliesStates  bool
 	groups         map[machineGroupKey]*api.MachineGroup
 	order          []machineGroupKey
 	unread         int
@@ -204,8 +206,27 @@ func (g *machineGrouper) addTarget(t *saltpeter.Target) *api.MachineGroup {
 		g.groups[key] = group
 		g.order = append(g.order, key)
 	}
+	if g.appliesStates && t.State == saltpeter.Failed && key.outputRead {
+		g.countMoreLines(group, t)
+	}
 	addMachineToGroup(group, t)
 	return group
+}
+
+// countMoreLines updates a group's MoreLines for a machine that is about to be added to it.
+func (g *machineGrouper) countMoreLines(group *api.MachineGroup, t *saltpeter.Target) {
+	tail, _ := g.lastLines.outputTailOf(t) // keyOf has read it
+	moreLines := max(tail.lineCount-1, 0)
+	if group.Count == 0 {
+		group.MoreLines = moreLines
+	}
+	mergeMoreLines(group, moreLines, t.Stored > tailBytes || t.LeftOut > 0)
+}
+
+// mergeMoreLines makes a group's MoreLines hold for further machines too.
+func mergeMoreLines(group *api.MachineGroup, moreLines int, atLeast bool) {
+	group.MoreLinesAtLeast = group.MoreLinesAtLeast || atLeast || moreLines != group.MoreLines
+	group.MoreLines = min(group.MoreLines, moreLines)
 }
 
 // addMachineToGroup adds a machine to a group and updates the group's times.
@@ -286,6 +307,7 @@ func (g *machineGrouper) sortedGroups() []api.MachineGroup {
 func mergeMachineGroups(dst, src *api.MachineGroup) {
 	dst.Same = false
 	dst.Count += src.Count
+	mergeMoreLines(dst, src.MoreLines, src.MoreLinesAtLeast)
 	capacity := max(maxGroupNames-len(dst.Machines), 0)
 	dst.Machines = append(dst.Machines, src.Machines[:min(len(src.Machines), capacity)]...)
 	dst.MinMillis = min(dst.MinMillis, src.MinMillis)

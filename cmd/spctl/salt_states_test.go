@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
@@ -34,6 +35,26 @@ func TestStatesCommands(t *testing.T) {
 		code, out, errs := runSpctl(t.Context(), n, addr, nil, strings.Fields(tc.args)...)
 		if code != tc.code || !regexp.MustCompile(tc.want).MatchString(out+errs) {
 			t.Errorf("%s: exit %d, want %d with %q:\n%s", tc.args, code, tc.code, tc.want, out+errs)
+		}
+	}
+}
+
+func TestWhyCountsOtherStateLines(t *testing.T) {
+	n := apitest.New()
+	n.AddStateRuns()
+	run := n.AddRun("highstate", n.Now(), "web-1", "web-2", "web-3", "web-4")
+	for i, moreLines := range []int{0, 1, 20, 12} {
+		n.AppendOutput(run.Num, i, []byte(strings.Repeat("would change x.y a\n", moreLines)+"would change x.y b\n"))
+		n.FinishTarget(run.Num, i, saltpeter.Failed, 3)
+	}
+	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "why", "highstate")
+	for _, want := range []string{
+		"web-1 — would change x.y b\n",
+		"web-2 — would change x.y b (and 1 more line)\n",
+		"web-3, web-4 — would change x.y b (and at least 12 more lines)\n",
+	} {
+		if !strings.Contains(out, want) {
+			t.Errorf("the output lacks %q:\n%s", want, out)
 		}
 	}
 }

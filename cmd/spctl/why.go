@@ -350,6 +350,18 @@ func (c *cli) runSummaryLine(r *api.Run) string {
 	return joinNonEmpty("; ", line, c.retryLine(r))
 }
 
+// moreLinesSuffix says how many lines about other Salt states a group's machines printed. It returns "" for none.
+func moreLinesSuffix(group *api.MachineGroup) string {
+	if group.MoreLines == 0 {
+		return ""
+	}
+	count := units.FormatCount(group.MoreLines, "more line")
+	if group.MoreLinesAtLeast {
+		count = "at least " + count
+	}
+	return " (and " + count + ")"
+}
+
 func (c *cli) describeRun(detail *api.RunDetail) []string {
 	r := &detail.Run
 	lines := []string{c.runSummaryLine(r)}
@@ -374,7 +386,7 @@ func (c *cli) describeRun(detail *api.RunDetail) []string {
 			state += fmt.Sprintf(" with %d", group.Code)
 		}
 		text := fmt.Sprintf("  %s on %s: %s", state, units.FormatCount(group.Count, "machine"), names)
-		lines = append(lines, joinNonEmpty(" — ", text, group.Line))
+		lines = append(lines, joinNonEmpty(" — ", text, group.Line)+moreLinesSuffix(group))
 		if s, ok := saltpeter.ParseTargetState(group.State); ok && s.Final() && !s.IsSkipped() {
 			failedCount += group.Count
 			waitedTooLong = waitedTooLong || group.EndReason == saltpeter.ReasonTooLate.String()
