@@ -121,7 +121,8 @@ func (r *sourceReader) readDocument(document map[string]any) {
 	r.readBlackout(document)
 	r.readExtend(document["extend"])
 	r.readExclude(document["exclude"])
-	if states := scheduleStates(document); len(states) > 0 {
+	hasScheduleCall := r.readIndirectChanges(document)
+	if states := scheduleStates(document); len(states) > 0 || hasScheduleCall {
 		r.readStates(states)
 		return
 	}

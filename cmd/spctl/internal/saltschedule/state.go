@@ -18,8 +18,12 @@ var stateEntryKeys = []string{
 
 // stateControlKeys are the arguments of a state that don't affect the entry.
 var stateControlKeys = []string{
-	"name", "persist", "offline", "order", "failhard", "require", "require_in", "watch", "watch_in",
+	"name", "persist", "offline", "test", "order", "failhard", "require_in", "watch_in", "listen", "listen_in",
+	"onchanges_in", "onfail_in", "prereq_in", "use_in",
 }
+
+// stateRequirementKeys are the arguments that name states which must succeed first. They usually do.
+var stateRequirementKeys = []string{"require", "require_any", "watch", "watch_any"}
 
 // stateConditionKeys are the arguments with which only the minion can tell whether the state adds the entry.
 var stateConditionKeys = []string{
@@ -33,6 +37,8 @@ type scheduleState struct {
 	name     string
 	function string // such as "present"
 	args     map[string]any
+	// malformed is true if the arguments are a mapping instead of a list.
+	malformed bool
 }
 
 // scheduleStates returns the schedule states in a state file, sorted by their ID.
@@ -48,6 +54,7 @@ func scheduleStates(document map[string]any) (states []scheduleState) {
 				continue
 			}
 			state := scheduleState{id: id, name: id, function: function, args: make(map[string]any)}
+			_, state.malformed = asMap(declaration["schedule."+function])
 			for _, item := range items {
 				argument, _ := asMap(item)
 				maps.Copy(state.args, argument)
@@ -88,7 +95,7 @@ func (r *sourceReader) readStates(states []scheduleState) {
 			continue
 		}
 		e := &scheduleEntry{src: r.src, name: state.name, stateID: state.id, targets: parseTargets(r.src.Targets)}
-		if err := e.setStateArguments(state.args); err != nil {
+		if err := e.setStateArguments(state); err != nil {
 			r.noteSkipped("%s: %v", state.name, err)
 			continue
 		}
@@ -147,8 +154,10 @@ func matchesSLS(glob, file string) bool {
 	return matches
 }
 
-// setStateArguments fills in the fields that a schedule.present state with these arguments would add.
-func (e *scheduleEntry) setStateArguments(args map[string]any) error {
+// setStateArguments fills in the fields that a schedule.present state would add. It returns an error if the state
+// doesn't add the entry, or might not.
+func (e *scheduleEntry) setStateArguments(state scheduleState) error {
+	args := state.args
 	e.fields = make(map[string]any)
 	for _, key := range sortedKeys(args) {
 		switch {
@@ -160,11 +169,31 @@ func (e *scheduleEntry) setStateArguments(args map[string]any) error {
 			e.fields[key] = args[key]
 		case slices.Contains(stateConditionKeys, key):
 			return fmt.Errorf("depends on %s: import the result, with --minions", key)
+		case slices.Contains(stateRequirementKeys, key):
+			e.addDifference("Salt added it only where the states in %s succeeded; the job runs on all targets", key)
 		case !slices.Contains(stateControlKeys, key):
 			e.addDifference("schedule.present ignores %s, and so does the job", key)
 		}
 	}
-	if e.hasInterval() && (e.has("when") || e.has("cron")) {
+	if isTruthy(args["offline"]) {
+		e.addDifference("with offline, Salt only saved the entry for the minion's next start: check that it ran")
+	}
+	return e.checkStateAddsEntry(state)
+}
+
+// checkStateAddsEntry has those checks of Salt's state compiler and of schedule.add that a pillar entry would pass.
+func (e *scheduleEntry) checkStateAddsEntry(state scheduleState) error {
+	splay, isRange := asMap(e.fields["splay"])
+	switch {
+	case state.malformed:
+		return errors.New("its arguments are not a list, so Salt refuses the state")
+	case isTruthy(state.args["test"]):
+		return errors.New("has test, so schedule.present doesn't add it: to test states, put test in job_kwargs")
+	case state.name == "":
+		return errors.New("schedule.present refuses an empty name")
+	case isRange && (splay["start"] == nil || splay["end"] == nil):
+		return errors.New("schedule.present refuses a splay without start and end")
+	case e.hasInterval() && (e.has("when") || e.has("cron")):
 		return errors.New("schedule.present refuses an interval together with when or cron")
 	}
 	return nil

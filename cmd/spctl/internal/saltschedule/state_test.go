@@ -1,0 +1,48 @@
+package saltschedule
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestStatesThatDoNotAddTheirEntry(t *testing.T) {
+	const state = "j: {schedule.present: [function: a.b, hours: 1, "
+	for _, tc := range []struct{ text, job, note string }{
+		{state + "test: True]}", "", "has test, so schedule.present doesn't add it"},
+		{state + "test: 'False']}", "", "has test"},
+		{state + "test: False]}", "\nj:", ""},
+		{state + "require: [a]]}", "\nj:", "only where the states in require succeeded"},
+		{state + "name: '']}", "", "refuses an empty name"},
+		{state + "splay: {}]}", "", "refuses a splay"},
+		{state + "offline: True]}", "\nj:", "the minion's next start"},
+		{"j: {schedule.present: {function: a.b, hours: 1}}", "", "are not a list"},
+		{"j: {schedule.present: [{function: a.b, hours: 1}]}", "\nj:", ""},
+		{hourlyState + "k: {test.nop: [onchanges_in: [schedule: id]]}", "", "names it in onchanges_in of k"},
+		{hourlyState + "k: {test.nop: [onfail_in: [j]]}", "", "names it in onfail_in of k"},
+		{hourlyState + "k: {test.nop: [use_in: [sls: p]]}", "", "names it in use_in of k"},
+		{hourlyState + "k: {test.nop: [onchanges_in: [file: id, schedule: other]]}", "\nj:", ""},
+	} {
+		jobs, notes := convertPillar(t, tc.text)
+		if !containsOrBothEmpty(jobs, tc.job) || !containsOrBothEmpty(notes, tc.note) {
+			t.Errorf("%s: got\n%s%swant the job %q and the note %q", tc.text, jobs, notes, tc.job, tc.note)
+		}
+	}
+}
+
+func TestStatesThatCallTheScheduleModule(t *testing.T) {
+	for _, tc := range []struct {
+		state, function string
+		keepsJob        bool
+	}{
+		{"k: {module.run: [schedule.add: [name: i, function: a.b, hours: 1]]}", "add", true},
+		{"k: {module: [run, name: schedule.add, m_name: i]}", "add", true},
+		{"k: {module.wait: [schedule.disable_job: [name: j]]}", "disable_job", false},
+		{"schedule.purge: {module.run: []}", "purge", false},
+		{"k: {cmd.run: [name: salt-call schedule.delete j]}", "delete", false},
+	} {
+		jobs, notes := convertPillar(t, hourlyState+tc.state)
+		if (jobs != "") != tc.keepsJob || !strings.Contains(notes, "p.sls: calls schedule."+tc.function+" in ") {
+			t.Errorf("%s: got\n%s%swant a note on the call, and the job: %v", tc.state, jobs, notes, tc.keepsJob)
+		}
+	}
+}
