@@ -75,7 +75,8 @@ func (im *saltImportOptions) readSources(cmd *cobra.Command, args []string) (sou
 			return nil, err
 		}
 		text, err := json.Marshal(responses)
-		return []saltschedule.Source{{Name: "schedule.list", Zone: im.zone, Text: text, Rendered: true}}, err
+		src := saltschedule.Source{Name: "schedule.list", Zone: im.zone, Text: text, Rendered: true, Listed: true}
+		return []saltschedule.Source{src}, err
 	}
 	if len(args) == 0 {
 		return nil, usageErrorf("no file given").
@@ -118,6 +119,7 @@ func (im *saltImportOptions) readSource(arg string, guessMaster bool) (src salts
 		src.Master = !src.Minion && masterConfigPath.MatchString(path)
 	}
 	src.Rendered = saltConfigPath.MatchString(path)
+	src.SaltFile = src.Rendered || filepath.Ext(path) == ".sls"
 	return src, nil
 }
 

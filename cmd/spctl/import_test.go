@@ -108,8 +108,9 @@ case "$*" in
   *"--preview-target -C web-*") echo '["web-4", "web-1", "web-2", "web-3"]'; exit;;
   *) exit 1;;
 esac
-echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1,' \
+echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1, "enabled": true,' \
   '"kwargs": {"pillar": {"z": 1.0, "a": 2}}},' \
+  '"null": {"function": "a.b", "hours": 1},' \
   '"off": {"function": "a.b", "enabled": false}}}, "web-2": false}'
 `)
 	if err := os.Chmod(filepath.Join(bin, "salt"), 0o755); err != nil {
@@ -125,9 +126,9 @@ echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1,' 
 		t.Errorf("want the pillar in its original order:\n%s", out)
 	}
 	for _, want := range []string{
-		"off: is disabled", "web-2: has no schedule",
+		"off: is disabled", "null: is disabled", "web-2: has no schedule",
 		"the schedules of 2 minions, which did not answer: web-3, web-4\n", "splay now spreads the starts of 1 job",
-		"1 job; 2 left out", "add new minions yourself", "schedule.list hides dry_run",
+		"1 job; 3 left out", "add new minions yourself", "schedule.list hides dry_run",
 	} {
 		if !strings.Contains(errs, want) {
 			t.Errorf("stderr does not contain %q:\n%s", want, errs)
@@ -164,6 +165,8 @@ func TestImportSaltFileArguments(t *testing.T) {
 	mustWriteFile(t, "keys.sls", schedule+"interface: eth0\n")
 	mustWriteFile(t, "minion", "schedule: {j: {function: cmd.run, args: ['echo {{.Names}}'], hours: 1}}\n")
 	mustWriteFile(t, "answers.json", `{"web-1": {"j": {"function": "a.b", "hours": 1}}}`)
+	mustWriteFile(t, "nested.sls", `{"salt": {"j": {"function": "a.b", "hours": 1}}}`)
+	mustWriteFile(t, "id.conf", "id: web-7\n"+schedule)
 	mustWriteFile(t, "broken.json", `{"web-1": {}} {"web-2": `)
 	for _, tc := range []struct {
 		args string
@@ -179,6 +182,9 @@ func TestImportSaltFileArguments(t *testing.T) {
 		{"--master=false keys.sls", true, "function: site.deploy"},
 		{"minion", true, "command: echo {{.Names}}"},
 		{"db*=answers.json", true, "the targets db* are ignored"},
+		{"db*=nested.sls", false, "salt: j: is not below a top-level"},
+		{"id.conf", true, "targets: web-7\n"},
+		{"db*=id.conf", true, "targets: db*\n"},
 		{"--write missing other.conf", false, "there is no directory missing"},
 		{"other.conf broken.json", false, "read broken.json: JSON document 2"},
 	} {

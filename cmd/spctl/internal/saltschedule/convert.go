@@ -37,6 +37,9 @@ func (c *converter) convertEntry(e *scheduleEntry) error {
 	if err := e.checkEnabled(); err != nil {
 		return err
 	}
+	if err := e.checkNotEncrypted(); err != nil {
+		return err
+	}
 	template, err := e.buildCommand()
 	if err != nil {
 		return err
@@ -83,6 +86,9 @@ func (c *converter) addJobs(e *scheduleEntry, job crontab.Job, plan *startPlan, 
 }
 
 func (e *scheduleEntry) checkEnabled() error {
+	if e.listed && e.fields["enabled"] == false {
+		return errors.New("is disabled, unless it has enabled: 'false' in quotes, which Salt lists alike but runs")
+	}
 	if e.has("enabled") && !isTruthy(e.fields["enabled"]) {
 		return errors.New("is disabled")
 	}

@@ -9,7 +9,7 @@ import (
 
 // decodeText removes a byte order mark, and converts text that has UTF-16's mark to UTF-8. Windows PowerShell writes
 // such files when output is redirected.
-func decodeText(text []byte) []byte {
+func decodeText(text []byte) (decoded []byte, isUTF16 bool) {
 	var order binary.ByteOrder
 	switch {
 	case len(text)%2 == 0 && bytes.HasPrefix(text, []byte{0xff, 0xfe}):
@@ -17,11 +17,11 @@ func decodeText(text []byte) []byte {
 	case len(text)%2 == 0 && bytes.HasPrefix(text, []byte{0xfe, 0xff}):
 		order = binary.BigEndian
 	default:
-		return bytes.TrimPrefix(text, []byte("\ufeff"))
+		return bytes.TrimPrefix(text, []byte("\ufeff")), false
 	}
 	var codeUnits []uint16
 	for pair := range slices.Chunk(text[2:], 2) {
 		codeUnits = append(codeUnits, order.Uint16(pair))
 	}
-	return []byte(string(utf16.Decode(codeUnits)))
+	return []byte(string(utf16.Decode(codeUnits))), true
 }

@@ -68,4 +68,19 @@ func sortedMapping(m map[string]any) *mapping {
 	return sorted
 }
 
+// nestedKeys returns the keys of all mappings in v, at any depth.
+func nestedKeys(v any) (keys []string) {
+	children, _ := v.([]any)
+	if m, ok := v.(*mapping); ok {
+		for _, key := range m.keys {
+			keys = append(keys, fmt.Sprint(key))
+			children = append(children, m.values[key])
+		}
+	}
+	for _, child := range children {
+		keys = append(keys, nestedKeys(child)...)
+	}
+	return keys
+}
+
 func sortedKeys(m map[string]any) []string { return slices.Sorted(maps.Keys(m)) }

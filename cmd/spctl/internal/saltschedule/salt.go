@@ -26,6 +26,8 @@ type Source struct {
 	Master   bool // the schedule belongs to a Salt master, so its functions are runners
 	Minion   bool // the schedule belongs to minions, even if the file has keys of a master
 	Rendered bool // Salt reads the text as it is, so braces in it are not Jinja
+	SaltFile bool // the name is that of an SLS or configuration file
+	Listed   bool // the text is known to be the output of schedule.list
 }
 
 // Options holds the conversion settings that can't be derived from the sources.
@@ -75,10 +77,10 @@ func Convert(sources []Source, opts Options) ([]crontab.Job, []crontab.Note, err
 	}
 	var entries []*scheduleEntry
 	var overrides []override
-	for i := range sources {
-		r := sourceReader{src: &sources[i]}
+	for _, src := range sources {
+		r := sourceReader{src: &src}
 		if err := r.read(); err != nil {
-			return nil, nil, fmt.Errorf("read %s: %w", sources[i].Name, err)
+			return nil, nil, fmt.Errorf("read %s: %w", src.Name, err)
 		}
 		entries = append(entries, r.entries...)
 		overrides = append(overrides, r.overrides...)

@@ -173,7 +173,7 @@ func TestConvertRealScheduleList(t *testing.T) {
 	}
 	const want = "p.sls: disk: Salt read the login profile of nobody, but the job doesn't: check PATH\n" +
 		"p.sls: disk: ran every 1m30s; the closest regular schedule runs every 2m\n" +
-		"p.sls: dormant: is disabled\n" +
+		"p.sls: dormant: is disabled, unless it has enabled: 'false' in quotes, which Salt lists alike but runs\n" +
 		"p.sls: highstate: Salt added the splay to each interval, so it ran every 30m to 31m; " +
 		"the job runs every 30m\n" +
 		"p.sls: spread: Salt added the splay to each interval, so it ran every 1h10s to 1h1m30s; " +

@@ -12,8 +12,6 @@ import (
 
 var (
 	jinjaPattern = regexp.MustCompile(`\{[{%#]`)
-	// plainRenderer matches the first line of an SLS file that Salt doesn't pass through Jinja.
-	plainRenderer = regexp.MustCompile(`^#! *(yaml|json)[ \r]*\n`)
 	// internalEntry matches the names of the entries that Salt adds for itself.
 	internalEntry = regexp.MustCompile(
 		`^__(mine_interval|master_alive.*|master_failback|proxy_keepalive|ping_master|update_grains)$`)
@@ -30,8 +28,9 @@ var masterKeys = []string{
 
 // sourceReader collects the entries of one source, and a note for each part that it skips.
 type sourceReader struct {
-	src        *Source
+	src        *Source // a copy, which the reader completes from the text
 	master     bool
+	isJSON     bool
 	listed     bool // the source contains responses to schedule.list
 	keysSorted bool // the current response is YAML text, in which Salt has sorted all keys
 	entries    []*scheduleEntry
@@ -48,9 +47,19 @@ func (r *sourceReader) note(format string, args ...any) {
 }
 
 func (r *sourceReader) read() error {
-	text := decodeText(r.src.Text)
+	text, isUTF16 := decodeText(r.src.Text)
+	renderer := rendererLine{supported: true, jinja: true}
+	if !r.src.Rendered {
+		renderer, text = cutRendererLine(text)
+	}
+	if !renderer.supported {
+		r.noteSkipped("needs the renderer %.80q: import the rendered result, with --minions", renderer.text)
+		return nil
+	}
+	r.src.SaltFile = r.src.SaltFile || renderer.text != ""
 	documents, isJSON, err := parseDocuments(text)
-	hasJinja := jinjaPattern.Match(text) && !plainRenderer.Match(text) && !isSaltOutput(documents, isJSON)
+	r.isJSON = isJSON
+	hasJinja := renderer.jinja && jinjaPattern.Match(text) && !isSaltOutput(documents, isJSON)
 	if hasJinja && !r.src.Rendered {
 		r.noteSkipped(
 			"is a template: import the rendered result, with salt MINION schedule.list --out=json, or --minions")
@@ -58,6 +67,14 @@ func (r *sourceReader) read() error {
 	}
 	if err != nil {
 		return err
+	}
+	if renderer.json && !isJSON {
+		r.noteSkipped("has the renderer json but is not JSON, so Salt can't read it")
+		return nil
+	}
+	if isUTF16 && slices.ContainsFunc(documents, isSaltFile) {
+		r.noteSkipped("is UTF-16, so Salt can't read it: if only this copy is, convert it to UTF-8")
+		return nil
 	}
 	if len(documents) > 1 && slices.ContainsFunc(documents, isSaltFile) {
 		r.noteSkipped("has %d documents, so Salt can't read it", len(documents))
@@ -126,47 +143,42 @@ func (r *sourceReader) readDocument(document map[string]any) {
 		r.readStates(states)
 		return
 	}
-	if schedule, ok := findSchedule(document); ok {
+	schedule, ok := findSchedule(document)
+	_, hasScheduleKey := lookUpScheduleKey(document)
+	switch {
+	case !ok:
+		r.readResponses(document)
+	case hasScheduleKey || (!r.src.SaltFile && hasListingKeys(schedule)):
 		hasMasterKey := slices.ContainsFunc(masterKeys, func(key string) bool { return document[key] != nil })
 		r.master = r.src.Master || (hasMasterKey && !r.src.Minion)
+		r.readMinionID(document["id"])
 		r.readSchedule(parseTargets(r.src.Targets), schedule)
-		return
+	default:
+		r.noteMisplacedEntries("", schedule)
 	}
-	r.readResponses(document)
 }
 
-// readResponses reads a mapping from minions to their responses to schedule.list.
-func (r *sourceReader) readResponses(document map[string]any) {
-	r.listed = true
-	for _, minion := range sortedKeys(document) {
-		schedule, ok := parseScheduleListResponse(document[minion])
-		_, r.keysSorted = document[minion].(string)
-		switch {
-		case !ok:
-			r.noteSkipped("%s: has no schedule%s", minion, describeResponse(document[minion]))
-		case minion == "local" && len(document) == 1: // the output of salt-call
-			r.readSchedule(parseTargets(r.src.Targets), schedule)
-		default:
-			r.readSchedule(targetSet{minions: []string{minion}}, schedule)
+// readMinionID makes the id in a minion's configuration the default target.
+func (r *sourceReader) readMinionID(id any) {
+	if r.src.Rendered && !r.master && r.src.Targets == "" && isTruthy(id) {
+		r.src.Targets = fmt.Sprint(id)
+		r.note("its jobs target %s, which is its id: for other minions, write TARGETS=FILE", r.src.Targets)
+	}
+}
+
+// noteMisplacedEntries reports entries that are not where Salt looks for them.
+func (r *sourceReader) noteMisplacedEntries(prefix string, schedule map[string]any) {
+	for _, name := range sortedKeys(schedule) {
+		if fields, _ := asMap(schedule[name]); fields["function"] != nil {
+			r.noteSkipped(`%s%s: is not below a top-level "schedule" key, so Salt doesn't run it`, prefix, name)
 		}
 	}
-}
-
-// describeResponse returns the suffix for a note about a response that is not a schedule.
-func describeResponse(v any) string {
-	switch v := v.(type) {
-	case nil:
-		return ""
-	case string:
-		return fmt.Sprintf(" in its response: %.120s", v)
-	}
-	return fmt.Sprintf(": %.80s", formatValue(v))
 }
 
 // findSchedule returns the Salt schedule in a mapping: the value of its "schedule" key, or else the mapping itself if
 // it contains jobs. It returns false if there is no schedule.
 func findSchedule(m map[string]any) (map[string]any, bool) {
-	if inner, ok := asMap(m["schedule"]); ok && inner["function"] == nil {
+	if inner, ok := lookUpScheduleKey(m); ok {
 		return inner, true
 	}
 	for _, v := range m {
@@ -177,29 +189,10 @@ func findSchedule(m map[string]any) (map[string]any, bool) {
 	return nil, false
 }
 
-// parseScheduleListResponse returns the schedule in one minion's response to schedule.list. The response is either a
-// mapping or a string that contains YAML.
-func parseScheduleListResponse(v any) (map[string]any, bool) {
-	if text, ok := v.(string); ok {
-		documents, err := parseYAML([]byte(text))
-		if err != nil || len(documents) != 1 || !strings.HasPrefix(text, "schedule:") {
-			return nil, false
-		}
-		v = documents[0]
-	}
-	m, ok := asMap(v)
-	if !ok {
-		return nil, false
-	}
-	if schedule, ok := findSchedule(m); ok {
-		return schedule, true
-	}
-	for key := range m {
-		if key != "enabled" && !slices.Contains(inheritedKeys, key) && (key != "schedule" || m[key] != nil) {
-			return nil, false
-		}
-	}
-	return nil, true // the minion's schedule is empty
+// lookUpScheduleKey returns the value of a mapping's "schedule" key, unless that is a single entry or no mapping.
+func lookUpScheduleKey(m map[string]any) (map[string]any, bool) {
+	inner, ok := asMap(m["schedule"])
+	return inner, ok && inner["function"] == nil
 }
 
 // readSchedule adds the entries of a schedule, sorted by name. It omits Salt's internal jobs.
@@ -231,8 +224,8 @@ func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) 
 		e := &scheduleEntry{
 			src: r.src, name: name, targets: targets, master: r.master, listed: r.listed, fields: fields,
 		}
-		if r.keysSorted && e.hasMappingArgument() {
-			e.addDifference("schedule.list sorted the keys in its arguments: if their order matters, use --minions")
+		if r.listed {
+			r.undoListing(e, own)
 		}
 		r.overrideIfUnusable(e)
 		entries = append(entries, e)

@@ -6,11 +6,15 @@ import (
 	"testing"
 )
 
-const hourly = "{function: a.b, hours: 1}"
+const (
+	hourly     = "{function: a.b, hours: 1}"
+	hourlyJSON = `{"function": "a.b", "hours": 1}`
+)
 
 func TestSourceForms(t *testing.T) {
 	const braces = `{"j": {"function": "cmd.run", "args": ["echo {{.Names}}"], "hours": 1}}`
-	const listed = `"schedule:\n  j: {function: cmd.run, args: ['echo {{.Names}}'], hours: 1, saved: `
+	const listed = `"schedule:\n  j: {function: cmd.run, args: ['echo {{.Names}}'], hours: 1, ` +
+		`enabled: true, saved: `
 	for _, tc := range []struct{ name, text, job, note string }{
 		{"braces in a response", `{"a": ` + braces + `}`, "echo {{.Names}}", ""},
 		{"braces in a response as YAML", `a: ` + listed + `true}"`, "echo {{.Names}}", ""},
@@ -27,7 +31,7 @@ func TestSourceForms(t *testing.T) {
 		},
 		{"after a faulty entry", "schedule: {z: {function: a.b, when: 17:00}, j: " + hourly + "}", "", "never reaches"},
 		{"before a faulty entry", "schedule: {j: " + hourly + ", a: 5}", "j:", "a: is not a mapping"},
-		{"beside a faulty entry", "web-1: {a: 5, j: " + hourly + "}", "j:", "check that this one ran"},
+		{"beside a faulty entry", `{"web-1": {"a": 5, "j": ` + hourlyJSON + "}}", "j:", "check that this one ran"},
 		{
 			"state", "schedule:\n  schedule.present: [function: a.b, hours: 1, job_args: [c], job_kwargs: {d: 1}]",
 			"function: a.b c d=1\n", "",
@@ -147,6 +151,85 @@ func TestByteOrderMarks(t *testing.T) {
 	for _, encoded := range []string{text, string(little), string(big)} {
 		if jobs, notes := convertPillar(t, encoded); !strings.Contains(jobs, "\né:") || notes != "" {
 			t.Errorf("%q converts to\n%s%swant the job é", encoded, jobs, notes)
+		}
+	}
+}
+
+func TestEntriesOutsideTheScheduleKey(t *testing.T) {
+	const misplaced = `j: is not below a top-level "schedule" key`
+	const listed = "{function: a.b, hours: 1, name: j, enabled: true}"
+	for _, tc := range []struct {
+		text      string
+		saltFile  bool
+		job, note string
+	}{
+		{"j: " + hourly, false, "", misplaced},
+		{"schedule:\nj: " + hourly, false, "", misplaced},
+		{"schedule: " + hourly, false, "", "schedule: is not below"},
+		{"salt: {schedule: {j: " + hourly + "}}", false, "", "salt: " + misplaced},
+		{"Schedule: {j: " + hourly + "}", false, "", "Schedule: " + misplaced},
+		{"local: {j: " + hourly + "}", false, "", "local: " + misplaced},
+		{"schedules: {j: " + listed + "}", true, "", "schedules: " + misplaced},
+		{"#!json\n" + `{"schedules": {"j": ` + hourlyJSON + "}}", false, "", "schedules: " + misplaced},
+		{"password: hunter2", true, "", "password: is not a top-level \"schedule\" key\n"},
+		{"web-1: {schedule: {j: " + listed + "}}", false, "targets: web-1", ""},
+		{"j: " + listed, false, "targets: web-*", ""},
+		{`{"web-1": "schedule: {j: ` + hourly + `}"}`, true, "targets: web-1", ""},
+	} {
+		jobs, notes := convertSources(t,
+			Source{Name: "file", Targets: "web-*", Text: []byte(tc.text), SaltFile: tc.saltFile})
+		if !containsOrBothEmpty(jobs, tc.job) || !containsOrBothEmpty(notes, tc.note) {
+			t.Errorf("%s: got\n%s%swant the job %q and the note %q", tc.text, jobs, notes, tc.job, tc.note)
+		}
+	}
+}
+
+func TestUTF16PillarIsLeftOut(t *testing.T) {
+	var text []byte
+	for _, r := range "\ufeff" + hourlyPillar {
+		text = binary.LittleEndian.AppendUint16(text, uint16(r))
+	}
+	if jobs, notes := convertPillar(t, string(text)); jobs != "" || !strings.Contains(notes, "is UTF-16") {
+		t.Errorf("got\n%s%swant only a note on UTF-16", jobs, notes)
+	}
+}
+
+func TestRenderers(t *testing.T) {
+	const pgp = `{function: a.b, hours: 1, args: ["-----BEGIN PGP MESSAGE-----\nhF4D\n-----END PGP MESSAGE-----"]}`
+	for _, tc := range []struct{ text, job, note string }{
+		{"#!yaml|gpg\nschedule: {j: " + pgp + "}", "", "j: has an encrypted value"},
+		{"#!jinja | yaml | gpg\r\nschedule: {j: " + hourly + ", k: " + pgp + "}", "\nj:", "k: has an encrypted value"},
+		{"schedule: {j: {function: a.b, hours: 1, kwargs: {a: ['NACL[eA==]']}}}", "", "has an encrypted value"},
+		{"#!py\ndef run():\n  return {}", "", `needs the renderer "py"`},
+		{"#!mako|yaml\n" + hourlyPillar, "", `needs the renderer "mako|yaml"`},
+		{"#!yaml|pass\n" + hourlyPillar, "", "needs the renderer"},
+		{"#!jinja\n" + hourlyPillar, "", "needs the renderer"},
+		{"#!json\n" + hourlyPillar, "", "is not JSON"},
+		{"#!json\n" + `{"schedule": {"j": ` + hourlyJSON + "}}", "\nj:", ""},
+		{"#!yaml_jinja\n" + hourlyPillar + "a: '{{ b }}'", "", "is a template"},
+		{"#!/usr/bin/env salt\n" + hourlyPillar, "\nj:", ""},
+	} {
+		jobs, notes := convertPillar(t, tc.text)
+		if !containsOrBothEmpty(jobs, tc.job) || !containsOrBothEmpty(notes, tc.note) {
+			t.Errorf("%s: got\n%s%swant the job %q and the note %q", tc.text, jobs, notes, tc.job, tc.note)
+		}
+	}
+}
+
+func TestChangesByScheduleList(t *testing.T) {
+	const entry = `{"j": {"function": "a.b", "hours": 1, `
+	for _, tc := range []struct{ response, job, note string }{
+		{entry + `"kwargs": {"pillar": {"ports": {"80": "http"}}}}}`, "\nj:", `if "80" in its arguments had no quotes`},
+		{entry + `"args": [[{"true": 1}]]}}`, "\nj:", `if "true" in its arguments`},
+		{entry + `"args": [{"080": "80"}]}}`, "\nj:", ""},
+		{`"schedule: {j: {function: a.b, hours: 1, args: [{80: http}]}}"`, `{80: "http"}`, ""},
+		{entry + `"enabled": false}}`, "", "unless it has enabled: 'false' in quotes"},
+		{`"schedule: {j: {function: a.b, hours: 1, saved: false}}"`, "", "j: is disabled\n"},
+		{`"Passed invalid arguments to schedule.list: argument of type 'int' is not iterable"`, "", "splay: 30"},
+	} {
+		jobs, notes := convertPillar(t, `{"web-1": `+tc.response+"}")
+		if !containsOrBothEmpty(jobs, tc.job) || !containsOrBothEmpty(notes, tc.note) {
+			t.Errorf("%s: got\n%s%swant the job %q and the note %q", tc.response, jobs, notes, tc.job, tc.note)
 		}
 	}
 }

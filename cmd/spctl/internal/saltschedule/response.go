@@ -1,0 +1,112 @@
+package saltschedule
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// convertedKey matches the text that Salt's JSON output writes for a key that is a number, a boolean or null.
+var convertedKey = regexp.MustCompile(`^(-?(0|[1-9]\d*)(\.\d+)?(e[-+]\d+)?|true|false|null)$`)
+
+// readResponses reads a mapping from minions to their responses to schedule.list.
+func (r *sourceReader) readResponses(document map[string]any) {
+	r.listed = true
+	for _, minion := range sortedKeys(document) {
+		schedule, ok := parseScheduleListResponse(document[minion])
+		_, r.keysSorted = document[minion].(string)
+		switch {
+		case !ok && r.src.SaltFile:
+			r.noteSkipped(`%s: is not a top-level "schedule" key`, minion) // the value could be a secret
+		case !ok:
+			r.noteSkipped("%s: %s", minion, describeResponse(document[minion]))
+		case !r.keysSorted && !r.isResponse(schedule):
+			r.noteMisplacedEntries(minion+": ", schedule)
+		case minion == "local" && len(document) == 1: // the output of salt-call
+			r.readSchedule(parseTargets(r.src.Targets), schedule)
+		default:
+			r.readSchedule(targetSet{minions: []string{minion}}, schedule)
+		}
+	}
+}
+
+// isResponse reports whether a schedule below some key is a minion's response. A pillar with a misspelled or nested
+// "schedule" key has the same structure, so the format, the file's name and the entries' keys decide.
+func (r *sourceReader) isResponse(schedule map[string]any) bool {
+	if r.isJSON {
+		return !r.src.SaltFile || hasListingKeys(schedule)
+	}
+	return !r.src.SaltFile && hasListingKeys(schedule)
+}
+
+// hasListingKeys reports whether an entry has keys that a running minion adds.
+func hasListingKeys(schedule map[string]any) bool {
+	for _, v := range schedule {
+		fields, _ := asMap(v)
+		e := scheduleEntry{fields: fields}
+		if e.has("saved") || e.has("_next_fire_time") || (e.has("name") && e.has("enabled")) {
+			return true
+		}
+	}
+	return false
+}
+
+// describeResponse returns the reason for skipping a response that is not a schedule.
+func describeResponse(v any) string {
+	switch v := v.(type) {
+	case nil:
+		return "has no schedule"
+	case string:
+		if strings.HasPrefix(v, "Passed invalid arguments to schedule.list") { // Salt's message for any TypeError
+			return `schedule.list failed, as it does if a key directly below "schedule" has no mapping, ` +
+				"such as splay: 30: import the pillar or configuration file instead"
+		}
+		return fmt.Sprintf("has no schedule in its response: %.120s", v)
+	}
+	return fmt.Sprintf("has no schedule: %.80s", formatValue(v))
+}
+
+// parseScheduleListResponse returns the schedule in one minion's response to schedule.list. The response is either a
+// mapping or a string that contains YAML.
+func parseScheduleListResponse(v any) (map[string]any, bool) {
+	if text, ok := v.(string); ok {
+		documents, err := parseYAML([]byte(text))
+		if err != nil || len(documents) != 1 || !strings.HasPrefix(text, "schedule:") {
+			return nil, false
+		}
+		v = documents[0]
+	}
+	m, ok := asMap(v)
+	if !ok {
+		return nil, false
+	}
+	if schedule, ok := findSchedule(m); ok {
+		return schedule, true
+	}
+	for key := range m {
+		if key != "enabled" && !slices.Contains(inheritedKeys, key) && (key != "schedule" || m[key] != nil) {
+			return nil, false
+		}
+	}
+	return nil, true // the minion's schedule is empty
+}
+
+// undoListing restores what schedule.list changed in an entry, or else adds a difference. listed is the entry as it
+// appears in the response.
+func (r *sourceReader) undoListing(e *scheduleEntry, listed map[string]any) {
+	// schedule.list adds "enabled" to each entry that lacks it, and then removes the keys whose value is null.
+	if _, hasSaved := listed["saved"]; (hasSaved || r.src.Listed) && !e.has("enabled") {
+		e.fields["enabled"] = nil
+	}
+	if r.keysSorted && e.hasMappingArgument() {
+		e.addDifference("schedule.list sorted the keys in its arguments: if their order matters, use --minions")
+	}
+	call, _ := e.readCall()
+	delete(call.kwargs, "env") // the names of variables are always text
+	keys := nestedKeys([]any{call.args, sortedMapping(call.kwargs)})
+	if i := slices.IndexFunc(keys, convertedKey.MatchString); i >= 0 && r.isJSON && !r.keysSorted {
+		e.addDifference("JSON turns all keys into text: if %q in its arguments had no quotes, remove them in the job",
+			keys[i])
+	}
+}
