@@ -1,9 +1,10 @@
 package config
 
 import (
-	"regexp"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/syscollective/saltpeter/internal/script"
 )
 
 // maxShownLineLen is the maximum length in bytes of a source line that is shown with a problem.
@@ -144,17 +145,13 @@ func byteOffset(line string, chars int) int {
 	return offset
 }
 
-// secretPattern matches text that may contain a password: the value of a key with a name like "password" or "token", or
-// credentials in a URL.
-var secretPattern = regexp.MustCompile(`(?i)(?:passw|secret|token|key.file)[\w-]*['"]?\s*[:=]\s*\S|[^\s/:]+:[^\s@]+@`)
-
 // sourceLine returns the line of the file to show with a problem. It returns "" if the line is too long to be useful,
 // or may contain a password that others could read in the output.
 func (p sourcePosition) sourceLine() string {
 	if p.src == nil || p.secret {
 		return ""
 	}
-	if l := p.src.line(p.line); len(l) <= maxShownLineLen && !secretPattern.MatchString(l) {
+	if l := p.src.line(p.line); len(l) <= maxShownLineLen && !script.MayContainSecret(l) {
 		return l
 	}
 	return ""

@@ -21,7 +21,6 @@ var (
 	homeDirPattern        = regexp.MustCompile(`(?:^|:)(~|%h)(?:/|:|$)`)
 	commandSubstPattern   = regexp.MustCompile(
 		"^\\$\\([^()]+\\)$|^`[^`]+`$|\\$\\(" + commonCommandExpr + "[^()]*\\)|`" + commonCommandExpr + "[^`]*`")
-	secretNamePattern = regexp.MustCompile(`(?i)pass|pwd|secret|token|key`)
 	// pathListPattern matches a list of directories, as in PATH. Such a value is safe to show.
 	pathListPattern = regexp.MustCompile(
 		`^(?:(?:~|%h|\$\{?(?:HOME|PATH|USER|LOGNAME|PWD|TMPDIR)\}?)?(?:/[\w.+-]+)*/?(?::|$))+$`)
@@ -45,7 +44,7 @@ func FindUnexpandedShellSyntax(name, value string, isDefined func(name string) b
 	}
 	if found == "" {
 		switch {
-		case variableInPathPattern.MatchString(value) && !secretNamePattern.MatchString(name):
+		case variableInPathPattern.MatchString(value) && !IsSecretName(name):
 			found = "a variable"
 		case commandSubstPattern.MatchString(value):
 			found = "a command"

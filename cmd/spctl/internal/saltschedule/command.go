@@ -11,6 +11,7 @@ import (
 
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
 	"github.com/syscollective/saltpeter/internal/saltstate"
+	"github.com/syscollective/saltpeter/internal/script"
 )
 
 // shellFunctions are the Salt functions that run a shell command. Where possible, the converted job runs that command
@@ -117,6 +118,22 @@ func (e *scheduleEntry) readCall() (call saltCall, err error) {
 	maps.Copy(call.kwargs, kwargs)
 	maps.DeleteFunc(call.kwargs, func(name string, _ any) bool { return strings.HasPrefix(name, "__pub_") })
 	return call, nil
+}
+
+// noteSecrets adds a difference if the entry's arguments or variables look like secrets. It never shows their values.
+func (e *scheduleEntry) noteSecrets() {
+	arguments := []any{e.fields["args"], e.fields["kwargs"]}
+	subject := "an argument"
+	names := slices.DeleteFunc(nestedKeys(arguments), func(name string) bool {
+		return name == "key" || !script.IsSecretName(name) // many functions call a lookup name "key"
+	})
+	if len(names) > 0 {
+		subject = strings.Join(sortedUnique(names), ", ")
+	} else if !script.MayContainSecret(formatValue(arguments)) {
+		return
+	}
+	e.addDifference("%s may be secret, but anyone who can read the job sees it: use secrets; see spctl help jobs",
+		subject)
 }
 
 // moveCommandToKeyword passes the only argument of a shell function as cmd=, so that it may start with NAME=.

@@ -54,6 +54,7 @@ func (c *converter) convertEntry(e *scheduleEntry) error {
 	}
 	c.addJobs(e, template, plan, schedules)
 	e.noteWindows(cmp.Or(template.Command, template.Function))
+	e.noteSecrets()
 	e.noteUnsupportedKeys()
 	e.noteOverlap(len(schedules))
 	for _, text := range e.differences {

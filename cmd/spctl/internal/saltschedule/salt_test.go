@@ -182,3 +182,18 @@ func TestConvertRealScheduleList(t *testing.T) {
 		t.Errorf("want 7 jobs and the expected notes; got\n%s\n%s", jobs, notes)
 	}
 }
+
+func TestSecretsGetANote(t *testing.T) {
+	for arguments, want := range map[string]string{
+		"args: [pg_dump], kwargs: {env: {PGPASSWORD: hunter2, A: b}}": "j: PGPASSWORD may be secret",
+		"args: [x], kwargs: {env: [API_KEY: hunter2]}":                "j: API_KEY may be secret",
+		"args: [mysqldump --password=hunter2]":                        "j: an argument may be secret",
+		"args: ['curl https://me:hunter2@example.org']":               "j: an argument may be secret",
+		"args: [date], kwargs: {key: a}":                              "",
+	} {
+		_, notes := convertPillar(t, "schedule: {j: {function: cmd.run, hours: 1, "+arguments+"}}")
+		if !containsOrBothEmpty(notes, want) || strings.Contains(notes, "hunter2") {
+			t.Errorf("%s: notes = %q, want %q and no value", arguments, notes, want)
+		}
+	}
+}

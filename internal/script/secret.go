@@ -1,0 +1,15 @@
+package script
+
+import "regexp"
+
+var (
+	secretNamePattern = regexp.MustCompile(`(?i)pass|pwd|secret|token|key`)
+	secretPattern     = regexp.MustCompile(
+		`(?i)(?:passw|secret|token|key.file)[\w-]*['"]?\s*[:=]\s*\S|[^\s/:]+:[^\s@]+@`)
+)
+
+// IsSecretName reports whether a variable's name suggests that its value is a secret.
+func IsSecretName(name string) bool { return secretNamePattern.MatchString(name) }
+
+// MayContainSecret reports whether text has a value for a name like "password" or "token", or credentials in a URL.
+func MayContainSecret(text string) bool { return secretPattern.MatchString(text) }
