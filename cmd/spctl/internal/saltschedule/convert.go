@@ -53,7 +53,7 @@ func (c *converter) convertEntry(e *scheduleEntry) error {
 		return err
 	}
 	c.addJobs(e, template, plan, schedules)
-	e.noteWindows(cmp.Or(template.Command, template.Function))
+	e.notePlatform(cmp.Or(template.Command, template.Function))
 	e.noteSecrets()
 	e.noteUnsupportedKeys()
 	e.noteOverlap(len(schedules))

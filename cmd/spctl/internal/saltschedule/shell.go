@@ -9,29 +9,96 @@ import (
 )
 
 var (
-	// bashSyntax matches common bash features that a POSIX shell parses without an error, but runs differently.
+	// bashSyntax matches bash features that a POSIX parser takes for ordinary words.
 	bashSyntax = regexp.MustCompile(strings.Join([]string{
-		`&>|\$'|\{\S*(,|\.\.)\S*\}|\s==\s|\[\^|\+=`, // operators, quotes and patterns
-		`\$\{?(RANDOM|PIPESTATUS|BASH|HOSTNAME|HOSTTYPE|OSTYPE|E?UID|SECONDS|EPOCH|SHLVL)`,
-		`\bpipefail\b|\bkill\s.*SIG|\becho\s.*\\`,
-		`(^|[\s;&|(])(\[\[|\(\(|echo -[neE]*[eE])`,
-		`(^|[\s;&|(])(source|shopt|declare|typeset|let|pushd|popd|mapfile|disown|read|trap|time|ulimit|printf)\s`,
+		`&>|\$['"\[]|\{\S*(,|\.\.)\S*\}|\s==\s|\[\^|\+=|~[-+]`, // operators, quotes and patterns
+		`(^|[\s;&|(])\(\(|\w\[\S*\]=|/dev/(tcp|udp)/|\becho\s.*\\`,
 	}, "|"))
-	windowsTarget  = regexp.MustCompile(`(?i)(^|\(|\band |\bor )\s*[A-Z]@(os|os_family|kernel):win`)
-	windowsCommand = regexp.MustCompile(`(?i)\b[a-z]:\\|\.(bat|ps1|exe)\b|^win_\w+\.`)
+	// bashVariable matches the variables that bash sets, and other shells don't.
+	bashVariable = regexp.MustCompile(`^(S?RANDOM|PIPESTATUS|BASH.*|HOSTNAME|(HOST|OS|MACH)TYPE|E?UID|GROUPS|SECONDS|` +
+		`EPOCH.*|SHLVL|SHELLOPTS|LINENO|FUNCNAME|DIRSTACK|_|0)$`)
+	// portableArithmetic matches the text of an arithmetic expansion that has only the basic operators, and no ++, --
+	// or **.
+	portableArithmetic = regexp.MustCompile(`^([-+*]?[\w\s$(){}/%])*$`)
+	portableDescriptor = regexp.MustCompile(`^[0-9-]$`)
+	shellWord          = regexp.MustCompile(`\w+`)
+)
+
+// bashBuiltins are the commands that bash runs itself.
+var bashBuiltins = strings.Fields(`. : [ [[ alias bg bind break builtin caller cd command compgen complete compopt
+	continue coproc declare dirs disown echo enable eval exec exit export false fc fg function getopts hash help history
+	jobs kill let local logout mapfile popd printf pushd pwd read readarray readonly return select set shift shopt
+	source suspend test time times trap true type typeset ulimit umask unalias unset wait`)
+
+// portableOptions lists the builtins that work the same in any shell, each with the options for which that is true.
+var portableOptions = map[string]*regexp.Regexp{
+	":": noOptions, "true": noOptions, "false": noOptions, "break": noOptions, "continue": noOptions, "cd": noOptions,
+	"pwd": noOptions, "exit": noOptions, "export": noOptions, "unset": noOptions, "umask": noOptions, "wait": noOptions,
+	"[": testOptions, "test": testOptions,
+	"command": regexp.MustCompile(`^-v$`),
+	"echo":    regexp.MustCompile(`^(-n|--.*)$`),
+	"exec":    noOptions,
+	"kill":    regexp.MustCompile(`^-(\d+|HUP|INT|QUIT|KILL|TERM|USR[12]|STOP|CONT)$`),
+	"set":     regexp.MustCompile(`^[-+][aefux]+$`),
+}
+
+var (
+	noOptions   = regexp.MustCompile(`^--$`)
+	testOptions = regexp.MustCompile(`^-([bcdefghLnprSstuwxz]|eq|ne|[gl][te]|[no]t|ef)$`)
 )
 
 // mayNeedBash reports whether command might work differently in /bin/sh. A false positive is harmless, because the
-// job then calls Salt's function.
+// job then calls Salt's function. So builtins, descriptors and arithmetic pass only in forms known to be portable.
 func mayNeedBash(command string) bool {
-	_, err := syntax.NewParser(syntax.Variant(syntax.LangPOSIX)).Parse(strings.NewReader(command), "")
-	return err != nil || bashSyntax.MatchString(command)
+	file, err := syntax.NewParser(syntax.Variant(syntax.LangPOSIX)).Parse(strings.NewReader(command), "")
+	if err != nil || bashSyntax.MatchString(command) {
+		return true
+	}
+	portable := true
+	syntax.Walk(file, func(node syntax.Node) bool {
+		portable = portable && isPortable(node, command)
+		return portable
+	})
+	return !portable
 }
 
-// noteWindows adds a difference if the entry's targets or the job's command suggest Windows.
-func (e *scheduleEntry) noteWindows(command string) {
-	if slices.ContainsFunc(e.targets.expressions, windowsTarget.MatchString) || windowsCommand.MatchString(command) {
-		e.addDifference("seems to be for Windows, which has no wrapper: " +
-			"the job needs shell and a command there; see spctl help salt")
+// isPortable checks one node of command's syntax tree, without its children.
+func isPortable(node syntax.Node, command string) bool {
+	switch node := node.(type) {
+	case *syntax.CallExpr:
+		return len(node.Args) == 0 || isPortableCall(node.Args)
+	case *syntax.Redirect:
+		copiesDescriptor := node.Op == syntax.DplOut || node.Op == syntax.DplIn
+		if copiesDescriptor && !portableDescriptor.MatchString(node.Word.Lit()) {
+			return false
+		}
+		return node.N == nil || portableDescriptor.MatchString(node.N.Value)
+	case *syntax.ParamExp:
+		return node.Param != nil && !bashVariable.MatchString(node.Param.Value)
+	case *syntax.ArithmExp:
+		text := command[node.Pos().Offset():min(int(node.End().Offset()), len(command))]
+		usesBashVariable := slices.ContainsFunc(shellWord.FindAllString(text, -1), bashVariable.MatchString)
+		return portableArithmetic.MatchString(text) && !usesBashVariable
+	case *syntax.CmdSubst:
+		return len(node.Stmts) == 0 || node.Stmts[0].Cmd != nil // $(< file) has no command
 	}
+	return true
+}
+
+func isPortableCall(words []*syntax.Word) bool {
+	name := words[0].Lit()
+	if !slices.Contains(bashBuiltins, name) {
+		return true
+	}
+	options := portableOptions[name]
+	if options == nil {
+		return false
+	}
+	arguments := words[1:]
+	if name == "echo" || name == "exec" || name == "command" { // later words are text, or belong to another program
+		arguments = arguments[:min(len(arguments), 1)]
+	}
+	return !slices.ContainsFunc(arguments, func(word *syntax.Word) bool {
+		return strings.HasPrefix(word.Lit(), "-") && !options.MatchString(word.Lit())
+	})
 }

@@ -1,0 +1,28 @@
+package saltschedule
+
+import (
+	"regexp"
+	"slices"
+)
+
+// osTerm matches the start of a target's term that selects an operating system, unless "not" precedes it.
+const osTerm = `(?i)(^|\(|\band |\bor )\s*[A-Z]@(os|os_family|osfinger|osfullname|kernel):`
+
+var (
+	windowsTarget  = regexp.MustCompile(osTerm + `(\S*\W)?(win|microsoft)`)
+	windowsCommand = regexp.MustCompile(`(?i)\b[a-z]:\\|\.(bat|ps1|exe)\b|^win_\w+\.`)
+	unixTarget     = regexp.MustCompile(osTerm + `(\S*bsd|(\S*\W)?(mac|darwin|aix|solaris|sunos|smartos|omnios))`)
+	unixCommand    = regexp.MustCompile(`^(mac_|(free|open|net)bsd|aix_|solaris|smartos_)\w*\.|\blaunchctl\s`)
+)
+
+// notePlatform adds a difference if the entry's targets or the job's command suggest a system other than Linux.
+func (e *scheduleEntry) notePlatform(command string) {
+	if slices.ContainsFunc(e.targets.expressions, windowsTarget.MatchString) || windowsCommand.MatchString(command) {
+		e.addDifference("seems to be for Windows, which has no wrapper: " +
+			"the job needs shell and a command there, and no splay; see spctl help salt")
+	}
+	if slices.ContainsFunc(e.targets.expressions, unixTarget.MatchString) || unixCommand.MatchString(command) {
+		e.addDifference("seems to be for a Unix other than Linux, which has no wrapper: " +
+			"the job needs use_wrapper: false and a command there, and no splay; see spctl help salt")
+	}
+}
