@@ -15,7 +15,8 @@ import (
 var (
 	intervalNote      = regexp.MustCompile(`^Salt timed intervals from each minion's startup.* clock change$`)
 	roundedNote       = regexp.MustCompile(`^ran every (\w+); the closest regular schedule runs every (\w+)$`)
-	intervalSplayNote = regexp.MustCompile(`^Salt added the splay .* every (\w+) to (\w+); the job runs every (\w+)$`)
+	intervalSplayNote = regexp.MustCompile(
+		`^Salt added the splay .* every (\w+) to (\w+); the job (?:runs|is due) every (\w+)`)
 	shortSplayNote    = regexp.MustCompile(`^splay is shortened to (\w+),`)
 	longSplayNote     = regexp.MustCompile(`^Salt skipped the times that passed while it waited for the splay`)
 	madeUpNote        = regexp.MustCompile(`^with splay, Salt made up for an excluded start`)

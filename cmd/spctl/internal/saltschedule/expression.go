@@ -24,6 +24,9 @@ type jobSchedule struct {
 func (p *startPlan) schedules() (schedules []jobSchedule, err error) {
 	now := time.Date(p.now.Year(), p.now.Month(), p.now.Day(), 0, 0, secondOfDay(p.now), 0, p.location)
 	for _, t := range p.timings {
+		if cmp.Or(t.date, p.firstDay).Format(time.DateOnly) > lastScheduleDay {
+			return nil, errors.New("starts after " + lastScheduleDay + ", which is the last day that a job can have")
+		}
 		for _, block := range splitIntoBlocks(t.times) {
 			s := p.schedule(t, block)
 			_, compiled, err := cronexpr.Parse(s.expr,

@@ -2,6 +2,7 @@ package saltschedule
 
 import (
 	"encoding/binary"
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -231,5 +232,13 @@ func TestChangesByScheduleList(t *testing.T) {
 		if !containsOrBothEmpty(jobs, tc.job) || !containsOrBothEmpty(notes, tc.note) {
 			t.Errorf("%s: got\n%s%swant the job %q and the note %q", tc.response, jobs, notes, tc.job, tc.note)
 		}
+	}
+}
+
+func TestAllMachinesNoteSurvivesMerging(t *testing.T) {
+	_, notes, err := Convert(
+		[]Source{{Targets: "web-*", Text: []byte(hourlyPillar)}, {Text: []byte(hourlyPillar)}}, Options{})
+	if err != nil || !strings.Contains(fmt.Sprint(notes), "will run on all machines") {
+		t.Errorf("got %v, %v; want a note on all machines", notes, err)
 	}
 }

@@ -17,6 +17,9 @@ const (
 	maxSplay = day
 )
 
+// fixedDelay ends the notes about a splay that is longer than the time between starts.
+const fixedDelay = "a machine's delay, which is the same in every run, so some machines always run it less often"
+
 // parseSplay returns the shortest and longest delay of a "splay" key that is switched on.
 func parseSplay(v any) (start, end int, err error) {
 	bounds, isRange := asMap(v)
@@ -48,15 +51,23 @@ func (e *scheduleEntry) applySplay(p *startPlan) error {
 		return nil
 	case p.kind == kindInterval:
 		interval, _ := e.saltInterval() // readInterval has checked it
-		e.addDifference("Salt added the splay to each interval, so it ran every %s to %s; the job runs every %s",
-			formatSeconds(interval+start), formatSeconds(interval+end), formatSeconds(p.interval))
 		p.splay = end
+		job := "runs every " + formatSeconds(p.interval)
+		if p.splay >= p.interval {
+			job = "is due every " + formatSeconds(p.interval) + ", but skips the times that pass during " + fixedDelay
+		}
+		e.addDifference("Salt added the splay to each interval, so it ran every %s to %s; the job %s",
+			formatSeconds(interval+start), formatSeconds(interval+end), job)
 		return nil
 	}
-	if end >= p.shortestGap() {
-		e.addDifference("Salt skipped the times that passed while it waited for the splay; the job doesn't")
-	}
 	p.splay = end - start
+	if gap := p.shortestGap(); end >= gap {
+		job := "doesn't"
+		if p.splay >= gap {
+			job = "skips those that pass during " + fixedDelay
+		}
+		e.addDifference("Salt skipped the times that passed while it waited for the splay; the job %s", job)
+	}
 	return p.delay(start)
 }
 

@@ -13,7 +13,7 @@ type jobCounts struct {
 }
 
 func (n *jobCounts) add(e *scheduleEntry, plan *startPlan, jobs int) {
-	if e.targets.matchesAll() && e.src.Targets == "" {
+	if e.targets.defaulted {
 		n.onAllMachines += jobs
 	}
 	if len(e.targets.minions) > 0 {

@@ -11,6 +11,7 @@ import (
 type targetSet struct {
 	minions     []string // IDs from the output of schedule.list
 	expressions []string // globs or compound expressions
+	defaulted   bool     // the set has all minions because a file had no targets
 }
 
 var compoundPattern = regexp.MustCompile(`^[A-Z].?@|\s`)
@@ -23,7 +24,7 @@ func parseTargets(text string) targetSet {
 	text = strings.TrimSpace(text)
 	switch {
 	case text == "":
-		return targetSet{expressions: []string{"*"}}
+		return targetSet{expressions: []string{"*"}, defaulted: true}
 	case isCompound(text) || strings.Contains(text, "["):
 		return targetSet{expressions: []string{text}}
 	}
@@ -34,6 +35,7 @@ func (t *targetSet) add(other targetSet) {
 	// Clip, because the entries of one schedule share their initial slices.
 	t.minions = append(slices.Clip(t.minions), other.minions...)
 	t.expressions = append(slices.Clip(t.expressions), other.expressions...)
+	t.defaulted = t.defaulted || other.defaulted
 }
 
 func (t *targetSet) matchesAll() bool { return slices.Contains(t.expressions, "*") }
