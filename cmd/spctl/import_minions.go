@@ -55,9 +55,10 @@ type hostCrontabs struct {
 // callMinions calls a Salt function on the selected minions through the salt command, and returns each minion's
 // response as JSON, which keeps the order of keys. It records the minions that did not respond in f.unresponsive.
 func (f *importFlags) callMinions(ctx context.Context, function ...string) (map[string]json.RawMessage, error) {
+	target := compoundExpression(f.minions)
 	var responses map[string]json.RawMessage
 	output, err := f.runSalt(ctx, &responses,
-		append([]string{"--static", "--hide-timeout", "-C", f.minions}, function...)...)
+		append([]string{"--static", "--hide-timeout", "-C", target}, function...)...)
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +67,7 @@ func (f *importFlags) callMinions(ctx context.Context, function ...string) (map[
 	}
 	// With --static, Salt silently omits minions that are down, so ask which minions match.
 	var matched []string
-	if output, err = f.runSalt(ctx, &matched, "--preview-target", "-C", f.minions); err != nil {
+	if output, err = f.runSalt(ctx, &matched, "--preview-target", "-C", target); err != nil {
 		return nil, err
 	}
 	if len(matched) == 0 {
@@ -97,15 +98,38 @@ func (f *importFlags) runSalt(ctx context.Context, result any, args ...string) (
 		return "", usageErrorf("ask Salt: %v", err).WithHint("import fewer minions at a time")
 	}
 	if err != nil && len(out) == 0 {
-		return "", saltpeter.Errorf(saltpeter.CodeUnavailable, "ask Salt: %v: %.300s",
-			err, strings.TrimSpace(stderr.String())).
-			WithHint("--minions needs the salt command, so run it on a Salt master; " +
-				"or fetch the files yourself and pass them as arguments")
+		return "", saltCommandError(err, strings.TrimSpace(stderr.String()))
 	}
 	if json.Valid(out) { // otherwise result stays empty, and the caller reports the output
 		_ = json.Unmarshal(out, result)
 	}
 	return strings.TrimSpace(string(out) + stderr.String()), nil
+}
+
+// saltCommandError explains why the salt command failed without output.
+func saltCommandError(err error, stderr string) error {
+	const alternative = "; or fetch the files yourself and pass them as arguments"
+	switch {
+	case errors.Is(err, exec.ErrNotFound):
+		return saltpeter.Errorf(saltpeter.CodeUnavailable, "ask Salt: %v", err).
+			WithHint("--minions needs the salt command, so run it on a Salt master" + alternative)
+	case strings.Contains(stderr, "master is not responding"), strings.Contains(stderr, "Is master running?"):
+		return saltpeter.Errorf(saltpeter.CodeUnavailable, "ask Salt: the master is not responding").
+			WithHint("check that salt-master is running" + alternative)
+	}
+	if strings.Contains(stderr, `  File "`) { // a Python traceback ends with its cause
+		stderr = stderr[strings.LastIndexByte(stderr, '\n')+1:]
+	}
+	return saltpeter.Errorf(saltpeter.CodeUnavailable, "ask Salt: %v: %.300s", err, stderr).
+		WithHint("check that salt '*' test.ping works for this user" + alternative)
+}
+
+// compoundExpression converts globs separated by commas to a compound expression. It leaves other targets unchanged.
+func compoundExpression(targets string) string {
+	if strings.ContainsAny(targets, " @[") {
+		return targets
+	}
+	return strings.Join(strings.FieldsFunc(targets, func(r rune) bool { return r == ',' }), " or ")
 }
 
 // reportUnresponsiveMinions lists the minions that were left out of an import because they did not respond.

@@ -249,3 +249,27 @@ func TestDescribeHostReadsLimitsDirectory(t *testing.T) {
 		t.Errorf("got limits for %q, want * and postgres", got)
 	}
 }
+
+func TestImportExplainsSaltFailures(t *testing.T) {
+	const traceback = `printf 'Traceback (most recent call last):\n  File "salt", line 8\n%s\n' >&2 `
+	bin := t.TempDir()
+	t.Setenv("PATH", bin)
+	for _, tc := range []struct{ minions, script, want string }{
+		{"a", "", "run it on a Salt master"},
+		{"a", traceback + "'SaltClientError: The master is not responding.'", "check that salt-master is running"},
+		{"a", traceback + "'PermissionError: denied'", "exit status 1: PermissionError: denied"},
+		{"web-1,db-*", `echo "$*" >&2`, "-C web-1 or db-* schedule.list"},
+		{"L@web-1,db-1", `echo "$*" >&2`, "-C L@web-1,db-1 schedule.list"},
+	} {
+		if tc.script != "" {
+			script := []byte("#!/bin/sh\n" + tc.script + "\nexit 1\n")
+			if err := os.WriteFile(filepath.Join(bin, "salt"), script, 0o755); err != nil {
+				t.Fatal(err)
+			}
+		}
+		code, _, errs := runSpctl(t.Context(), nil, "", nil, "import", "salt", "--minions", tc.minions)
+		if code == 0 || !strings.Contains(errs, tc.want) || strings.Contains(errs, "Traceback") {
+			t.Errorf("%+v: exit %d, want a failure without a traceback:\n%s", tc, code, errs)
+		}
+	}
+}
