@@ -335,6 +335,12 @@ func (f *runFollower) printOutput(ctx context.Context, machine string, follow bo
 	if flushErr := w.flush(); err == nil {
 		err = flushErr
 	}
+	if f.showStates && w.midLine {
+		// Standard output stays unchanged, but both streams often go to the same place.
+		f.outMu.Lock()
+		defer f.outMu.Unlock()
+		f.c.stderr("\n")
+	}
 	return err
 }
 

@@ -94,6 +94,9 @@ func TestStartFollowSucceeds(t *testing.T) {
 		if format == "table" && r.out.String() != "a\x00b" {
 			t.Errorf("stdout = %q, want the command's output unchanged", &r.out)
 		}
+		if format == "table" && !strings.Contains(r.errs.String(), "\n\nonly  ✓ ok") {
+			t.Errorf("stderr = %q, want it to end the output's last line before the result", &r.errs)
+		}
 		if format == "json" &&
 			(!strings.Contains(r.out.String(), `"state":"ok"`) || r.errs.String() != authWarningLine) {
 			t.Errorf("json: stdout %q, stderr %q; want state ok and only the auth warning", &r.out, &r.errs)
