@@ -224,7 +224,7 @@ func (r jobReader) readTimeout() time.Duration {
 			r.warn(f, "leave one of them out", "hard_timeout has no effect when timeout is set")
 		}
 		timeout := r.readDuration("timeout", defaultTimeout, 0, units.MaxDuration)
-		if timeout == 0 && !r.wrapperDisabled() {
+		if timeout == 0 && !r.wrapperDisabled() && !r.callsSaltFunction() && hasLegacyKeys(r.mapping) {
 			r.noteLegacyDifference(timeoutField, "",
 				"lets the command run without limit (the Python program ended it at once)")
 		}
@@ -297,10 +297,7 @@ func (r jobReader) readLaunchOptions(s *settingsWithJobDefaults) {
 				r.reportError(f, "leave "+r.keyThatDisabledWrapper()+" out", "needs sp_wrapper on the machines")
 			}
 		}
-		if envField, ok := r.lookUpKey("env"); ok {
-			r.warn(envField, "put the variables into the command",
-				"is not passed to the command with %s, as in the Python program", r.keyThatDisabledWrapper())
-		}
+		r.warnIfEnvIsNotPassed()
 	}
 	j.WrapperPath = r.readWrapperPath("wrapper_path", cmp.Or(s.wrapperPath, defaultWrapperPath))
 	j.WrapperLogLevel = r.readString("wrapper_loglevel", s.wrapperLogLevel)

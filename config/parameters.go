@@ -82,3 +82,21 @@ func compileWholeMatch(pattern string) (*regexp.Regexp, error) {
 	}
 	return regexp.Compile(`^(?:` + pattern + `)$`)
 }
+
+// warnIfEnvIsNotPassed warns about the variables that a command without the wrapper doesn't get.
+func (r jobReader) warnIfEnvIsNotPassed() {
+	const hint = "put the variables into the command"
+	f, ok := r.lookUpKey("env")
+	dropped := slices.DeleteFunc(slices.Sorted(maps.Keys(r.job.Env)), func(name string) bool {
+		return r.job.Parameters[name] != ""
+	})
+	switch {
+	case !ok || len(dropped) == 0:
+		return
+	case len(dropped) == len(r.job.Env):
+		r.warn(f, hint, "is not passed to the command with %s, as in the Python program", r.keyThatDisabledWrapper())
+	default:
+		r.warn(f, hint, "only the defaults of parameters are passed to the command with %s, not %s",
+			r.keyThatDisabledWrapper(), replaceUnprintable(strings.Join(dropped, ", ")))
+	}
+}

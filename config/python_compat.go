@@ -90,6 +90,9 @@ var legacyKeys = []string{
 // are any key from legacyKeys, or all five schedule fields. In a legacy configuration, differences in behavior are
 // reported as warnings instead of notes.
 func (r *problemReport) detectLegacyConfig(m *yamlValue) {
-	r.isLegacy = r.isLegacy || len(missingKeys(m, legacyKeys...)) < len(legacyKeys) ||
-		len(missingKeys(m, requiredScheduleFields...)) == 0
+	r.isLegacy = r.isLegacy || hasLegacyKeys(m)
+}
+
+func hasLegacyKeys(m *yamlValue) bool {
+	return len(missingKeys(m, legacyKeys...)) < len(legacyKeys) || len(missingKeys(m, requiredScheduleFields...)) == 0
 }

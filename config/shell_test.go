@@ -20,6 +20,8 @@ func TestShellProblems(t *testing.T) {
 			"error: needs sp_wrapper on the machines (leave shell out)"},
 		{"shell: cmd\nstart: claim", "j.start", "error: start: claim needs the wrapper (leave shell out"},
 		{"shell: cmd\nenv: {A: b}", "j.env", "warning: is not passed to the command with shell"},
+		{"shell: cmd\nenv: {A: b, V: a}\nparameters: {V: .+}", "j.env",
+			"warning: only the defaults of parameters are passed to the command with shell, not A "},
 		{"shell: cmd\ncwd: C:ops", "j.cwd", "warning: is not an absolute path"},
 		{`cwd: C:\ops`, "j.cwd", "warning: is not an absolute path"},
 	} {
@@ -50,5 +52,11 @@ func TestCmdRejectsSeveralLines(t *testing.T) {
 	r := loadYAML("j:\n  schedule: never\n  targets: '*'\n" + indent("shell: cmd\ncommand: |\n  cd ops\n  dir"))
 	if got := problemsAtPath(r, "j.command"); !strings.HasPrefix(got, "error: has several lines") {
 		t.Errorf("problems = %q, want an error about several lines", got)
+	}
+}
+
+func TestParameterDefaultsNeedNoWrapper(t *testing.T) {
+	if got := problemsAtPath(loadYAML(jobYAML("shell: cmd\nenv: {V: a}\nparameters: {V: .+}")), "j.env"); got != "" {
+		t.Errorf("problems = %q, want none", got)
 	}
 }

@@ -285,7 +285,7 @@ func TestLoadReportsDifferencesFromPython(t *testing.T) {
 		`command: sed 's/"//'`:           "failed to start",
 		"command: |\n  a\n  b":           "each line break",
 		"command: \"a\\tb\"":             "each tab",
-		"timeout: 0":                     "ended it at once",
+		"timeout: 0":                     "", // the job has a schedule key, which is new
 		"timeout: 1":                     "",
 		"env: {A: 'x\\y'}":               "doubled the backslashes",
 		"env: {A: yes}":                  "as it is written",
@@ -428,6 +428,15 @@ func TestKeyInTwoSpellings(t *testing.T) {
 		r := loadYAML(jobYAML(keys))
 		if j := mustFindJob(t, r, "j"); j.User != want || !strings.Contains(r.String(), "is not a key of a job") {
 			t.Errorf("%s: wrong user %s, or the other spelling is not reported\n%s", keys, j.User, r)
+		}
+	}
+}
+
+func TestZeroTimeoutWarnsOnlyInPythonJobs(t *testing.T) {
+	const job = "j: {min: 0, hour: 3, dom: '*', mon: '*', dow: '*', targets: a, timeout: 0, "
+	for keys, want := range map[string]bool{"command: c}": true, "function: test.ping}": false} {
+		if got := problemsAtPath(loadYAML(job+keys), "j.timeout"); strings.Contains(got, "ended it at once") != want {
+			t.Errorf("%s: problems = %q, want a warning: %v", keys, got, want)
 		}
 	}
 }
