@@ -118,8 +118,8 @@ func (m *openFailureModel) check(t testingT, s *state) {
 	}
 	for _, j := range s.jobs.Values() {
 		r, ok := s.runs.Get(j.StatusRun)
-		// A retry on some machines can be ok by the job's thresholds, and still leave one of their failures open.
-		isPartialRetry := ok && r.retryNumber() > 0 && !s.isFullRunOfJob(r)
+		// A retry on some machines can be ok, and still leave a tolerated or busy machine's failure open.
+		isPartialRetry := ok && r.retryNumber() > 0 && (!s.isFullRunOfJob(r) || r.Counts[saltpeter.Overlapping] > 0)
 		if ok && r.State == saltpeter.RunOK && s.newestFailedRun(j.Name) != 0 && !isPartialRetry {
 			t.Fatalf("job %s has open failures %+v, but its status run %d is ok",
 				j.Name, s.openFailuresOf(j.Name), r.Num)
