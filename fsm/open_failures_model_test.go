@@ -105,11 +105,13 @@ func (m *openFailureModel) check(t testingT, s *state) {
 		// A run that began between two attempts may take a failure over, and is then older than the retry.
 		first := m.firstAttempt[failure.ConfirmedRun]
 		yielded := s.rulesActive(CodeRules5) && first != 0 && first < failure.LastRun
-		if !ok || (failure.ConfirmedRun > failure.LastRun && !m.overwritten[failure.Job] && !yielded) ||
+		// An old run can reopen a failure that was cleared, before a run between the two finishes and confirms it.
+		num := m.newestClearingRun(failure.Job, failure.Machine)
+		reopened := num > failure.LastRun
+		if !ok || (failure.ConfirmedRun > failure.LastRun && !m.overwritten[failure.Job] && !yielded && !reopened) ||
 			failure.LastRun > s.LastRun {
 			t.Fatalf("open failure %+v has no job or inconsistent run numbers; job = %+v", failure, j)
 		}
-		num := m.newestClearingRun(failure.Job, failure.Machine)
 		key := openFailure{Job: failure.Job, Machine: failure.Machine, LastRun: failure.LastRun}
 		m.clearingRunBefore[key] = num
 		if before, wasOpen := previous[key]; wasOpen && num >= failure.LastRun && num != before {
