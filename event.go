@@ -52,6 +52,8 @@ const (
 	// EventAlertEnded means that an [Alert] is resolved and users should be notified.
 	EventAlertEnded
 	// EventOutput means that machines of a run succeeded with output, which [Event.Channels] should receive.
+	// [Event.OK] is the number of those machines, and [Event.Ref] is the first one. A machine with a late result
+	// ([Target.Replaced]) is never among them: it gets its own event, in which [Event.Again] is true.
 	EventOutput
 	// EventStartPlanned means that a user created a [PlannedStart]. [Event.Run] is its ID, and [Event.Since] its time.
 	EventStartPlanned
@@ -218,14 +220,23 @@ type Channel struct {
 // ChannelWords lists the variables that a webhook's body template can use, such as $title.
 var ChannelWords = []string{"title", "text", "link", "state", "cluster", "id"}
 
-const channelReaderPrefix = "notify:"
+const (
+	channelReaderPrefix = "notify:"
+	outputReaderSuffix  = "/output" // channel names contain no slash
+)
 
 // ReaderOfChannel returns the name of the change feed reader that delivers events to the named channel.
 func ReaderOfChannel(name string) string { return channelReaderPrefix + name }
 
+// OutputReaderOfChannel returns the name of the change feed reader that delivers [EventOutput] to the named channel.
+// Output has its own reader so that it never delays an alert. The reader exists from the channel's first output on.
+func OutputReaderOfChannel(name string) string { return ReaderOfChannel(name) + outputReaderSuffix }
+
 // ChannelOfReader returns the name of the notification channel that a change feed reader delivers to. It is the inverse
-// of [ReaderOfChannel].
-func ChannelOfReader(reader string) string { return strings.TrimPrefix(reader, channelReaderPrefix) }
+// of [ReaderOfChannel] and [OutputReaderOfChannel].
+func ChannelOfReader(reader string) string {
+	return strings.TrimSuffix(strings.TrimPrefix(reader, channelReaderPrefix), outputReaderSuffix)
+}
 
 // IsChannelReader reports whether the named reader delivers to a notification channel.
 func IsChannelReader(reader string) bool { return strings.HasPrefix(reader, channelReaderPrefix) }

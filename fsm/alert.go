@@ -9,7 +9,8 @@ import (
 // Alerts are decided from the replicated state alone, so users are notified of each change exactly once, whichever node
 // is the leader. Readers of the change feed deliver the notifications (sinks/notify).
 
-// minAlertEvents is how many recent alert events are always kept, so that users can list past notifications.
+// minAlertEvents is how many recent notifications are always kept, so that users can list them. Up to
+// maxRecentOutputEvents of them are about output.
 const minAlertEvents = 100
 
 // updateJobAlertLegacy raises or ends the job's alert when r finishes, or when a late result changes r's outcome. Only
@@ -171,6 +172,9 @@ func (a *applier) syncChannelReaders(settings *saltpeter.Settings) {
 	for i := range settings.Channels {
 		name := saltpeter.ReaderOfChannel(settings.Channels[i].Name)
 		want[name] = true
+		// Keep the reader for output, which emitOutputEvent adds.
+		takesOutput := settings.Channels[i].Kind != saltpeter.ChannelAlertmanager
+		want[saltpeter.OutputReaderOfChannel(settings.Channels[i].Name)] = takesOutput
 		a.s.addFeedReader(name, a.env.Millis)
 	}
 	hasHeartbeat := slices.ContainsFunc(a.s.revision.Jobs, func(jd saltpeter.JobDigest) bool {
@@ -198,5 +202,5 @@ func (v *View) Alerts(yield func(saltpeter.JobAlert) bool) {
 	})
 }
 
-// Told returns the most recent events that raised or ended an alert, newest last. The caller must not modify the slice.
+// Told returns the most recent events that channels are notified of, newest last. The caller must not modify the slice.
 func (v *View) Told() []saltpeter.Event { return v.s.AlertEvents }

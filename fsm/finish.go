@@ -92,6 +92,7 @@ func (a *applier) replaceAssumedResult(r *run, i uint32, result targetResult) {
 		a.s.clearMachineFailure(r.Job, t.machine.Value(), r.Num)
 	}
 	a.emitMachineResultEvent(r, i, true)
+	a.emitLateOutputEvent(r, i)
 	if r.State.Final() {
 		a.recomputeOutcome(r)
 	}
@@ -205,6 +206,7 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 		a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventNoTargets, Text: r.Text})
 	}
 	a.markRunChanged(r.Num)
+	a.emitRunOutputEvent(r)
 	tally := r.CumulativeCounts()
 	event := saltpeter.Event{Type: saltpeter.EventRunFinished, State: state.String(), Text: r.Text,
 		Code: boolToInt(state != saltpeter.RunOK), OK: int(tally[saltpeter.OK]), Counted: tally.Counted() - r.Ignored}

@@ -394,6 +394,10 @@ func (sim *simulation) configure() {
 			j.FinishWithin = pick(sim, "within", 0, time.Second)
 			settings.Notify = j.Notify
 		}
+		if len(j.Notify) > 0 && sim.primary.store.View().RulesActive(CodeRules5) {
+			j.NotifyOutput = j.Notify
+			settings.Channels = []saltpeter.Channel{{Name: "ops", Kind: saltpeter.ChannelWebhook}}
+		}
 		if sim.primary.store.View().RulesActive(CodeRules3) && sim.chance(70, "control") {
 			j.Uses = pick(sim, "uses", nil, []string{"db"}, []string{"db", "heavy"}, []string{"heavy"})
 			j.Queue = pick(sim, "queue", "", saltpeter.QueueWait, saltpeter.QueueReplace)

@@ -1,0 +1,105 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// The output of each successful target is announced by exactly one event (see saltpeter.EventOutput). A retry is a run
+// of its own, with its own event. The events don't list machines: a successful target never changes again, so a reader
+// of the change feed finds the same targets whenever it reads the event.
+
+// maxRecentOutputEvents limits the output events in the list of recent notifications, so that a frequent job does not
+// push the alerts out of that list.
+const maxRecentOutputEvents = 20
+
+// emitRunOutputEvent announces the output of r's successful targets when r finishes, whatever its outcome. It excludes
+// the targets with a late result, which have their own event.
+//
+// A run that a restore or recovery interrupted announces nothing, because it may already have finished in the state
+// that was lost.
+func (a *applier) emitRunOutputEvent(r *run) {
+	channels := a.s.outputChannels(r)
+	if len(channels) == 0 || a.changingEpoch {
+		return
+	}
+	e := saltpeter.Event{Channels: channels}
+	for i := range r.numTargets() {
+		t := r.targetAt(i)
+		if !t.succeededWithOutput() || t.hasFlag(flagReplaced) {
+			continue
+		}
+		if e.OK == 0 {
+			e.Ref.Target = i
+		}
+		e.OK++
+	}
+	if e.OK > 0 {
+		a.emitOutputEvent(r, e)
+	}
+}
+
+// emitLateOutputEvent announces the output of target i after its assumed result was replaced, if it succeeded.
+func (a *applier) emitLateOutputEvent(r *run, i uint32) {
+	t := r.targetAt(i)
+	channels := a.s.outputChannels(r)
+	if len(channels) == 0 || !t.succeededWithOutput() {
+		return
+	}
+	a.emitOutputEvent(r, saltpeter.Event{
+		Channels: channels, Ref: saltpeter.TargetRef{Target: i}, Machine: t.machine.Value(), OK: 1, Again: true,
+	})
+}
+
+// succeededWithOutput reports whether t succeeded and printed anything, even if that output is no longer stored.
+func (t *target) succeededWithOutput() bool {
+	return t.State == saltpeter.OK && t.StoredBytes+t.TruncatedBytes > 0
+}
+
+// outputChannels returns the channels that receive the output of r: the job's current ones, or those that r started
+// with if the job was removed.
+func (s *state) outputChannels(r *run) []string {
+	if !s.rulesActive(CodeRules5) {
+		return nil
+	}
+	digest := r.Digest
+	if j, ok := s.jobs.Get(r.Job); ok && j.Active {
+		digest = j.Digest
+	}
+	// A removed job may name channels that were removed or redefined too.
+	return slices.DeleteFunc(slices.Clone(s.definitionByDigest(digest).job.NotifyOutput), func(name string) bool {
+		return !slices.ContainsFunc(s.revision.Settings.Channels, func(c saltpeter.Channel) bool {
+			return c.Name == name && c.Kind != saltpeter.ChannelAlertmanager
+		})
+	})
+}
+
+// emitOutputEvent completes e, and appends it to the change feed and the recent notifications. It creates the readers
+// that deliver e, if this is the first output for a channel.
+func (a *applier) emitOutputEvent(r *run, e saltpeter.Event) {
+	for _, channel := range e.Channels {
+		a.s.addFeedReader(saltpeter.OutputReaderOfChannel(channel), a.env.Millis)
+	}
+	e.Type = saltpeter.EventOutput
+	e.Job = r.Job
+	e.Group = r.Group
+	e.Run = r.ID
+	e.Ref.Run = r.Num
+	a.s.trimRecentOutputEvents()
+	a.emitAlertEvent(e)
+}
+
+// trimRecentOutputEvents makes room for one more output event in the list of recent notifications.
+func (s *state) trimRecentOutputEvents() {
+	count := 0
+	for i := len(s.AlertEvents) - 1; i >= 0; i-- {
+		if s.AlertEvents[i].Type == saltpeter.EventOutput {
+			count++
+		}
+		if count == maxRecentOutputEvents {
+			s.AlertEvents = slices.Concat(s.AlertEvents[:i], s.AlertEvents[i+1:]) // a copy, because views share it
+			return
+		}
+	}
+}

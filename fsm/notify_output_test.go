@@ -1,0 +1,177 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// settingsWithWebhooks returns the default settings with a webhook channel for each name.
+func settingsWithWebhooks(names ...string) saltpeter.Settings {
+	settings := saltpeter.DefaultSettings()
+	for _, name := range names {
+		settings.Channels = append(settings.Channels, saltpeter.Channel{Name: name, Kind: saltpeter.ChannelWebhook})
+	}
+	return settings
+}
+
+func jobWithOutputChannels(channels ...string) *saltpeter.Job {
+	j := testJob("j")
+	j.NotifyOutput = channels
+	return j
+}
+
+func newHarnessWithOutputJob(t *testing.T) *harness {
+	h := newHarnessWithNewestRules(t)
+	h.configure(settingsWithWebhooks("chat", "ops"), jobWithOutputChannels("ops"))
+	return h
+}
+
+// endTargetWithOutput makes a target print a line and exit with code.
+func (h *harness) endTargetWithOutput(launch *saltpeter.Launch, target, code int) {
+	h.t.Helper()
+	h.requestGrant(launch, target, byte(target+1))
+	h.report(targetRef(launch, target), byte(target+1), outputUpdate(1, "report\n"), resultUpdate(2, code))
+}
+
+// assertOutputEvents compares the output events in the change feed with want. Each has the form "RUN.TARGET xCOUNT
+// [CHANNELS]", followed by the machine of a late result.
+func (h *harness) assertOutputEvents(want ...string) {
+	h.t.Helper()
+	var got []string
+	for _, e := range h.events() {
+		if e.Type != saltpeter.EventOutput {
+			continue
+		}
+		text := fmt.Sprintf("%d.%d x%d %v", e.Ref.Run, e.Ref.Target, e.OK, e.Channels)
+		if e.Again {
+			text += " " + e.Machine
+		}
+		got = append(got, text)
+	}
+	if !slices.Equal(got, want) {
+		h.t.Fatalf("output events = %q, want %q", got, want)
+	}
+}
+
+func TestOutputEventCountsSuccessfulMachinesWithOutput(t *testing.T) {
+	h := newHarnessWithOutputJob(t)
+	_, silent := h.launchRun("j", h.now/1000+1, "a")
+	h.endTargets(silent, 0)
+	_, launch := h.launchRun("j", h.now/1000+1, "a", "b", "c", "d")
+	h.endTargets(launch, 0)
+	h.endTargetWithOutput(launch, 1, 1)
+	h.endTargetWithOutput(launch, 2, 0)
+	h.assertOutputEvents()
+	h.endTargetWithOutput(launch, 3, 0)
+	h.endTargetWithOutput(launch, 3, 0) // a repeated report
+	h.assertOutputEvents("2.2 x2 [ops]")
+}
+
+func TestOutputEventOfRetryCoversOnlyItsOwnMachines(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	j := jobWithOutputChannels("ops")
+	j.Retry = saltpeter.Retry{Times: 1, Delay: time.Second}
+	h.configure(settingsWithWebhooks("ops"), j)
+	_, launch := h.launchRun("j", h.now/1000+1, "a", "b", "c")
+	for target, code := range []int{0, 1, 0} {
+		h.endTargetWithOutput(launch, target, code)
+	}
+	h.now += 2000
+	_, retry := h.launchRetry(launch.Run)
+	h.endTargetWithOutput(retry, 0, 0)
+	h.assertOutputEvents("1.0 x2 [ops]", "2.0 x1 [ops]")
+}
+
+func TestLateResultGetsItsOwnOutputEvent(t *testing.T) {
+	h := newHarnessWithOutputJob(t)
+	_, launch := h.launchRun("j", h.now/1000+1, "during", "after", "failed", "timely")
+	h.endTargets(launch, asLost, asLost, asLost)
+	h.endTargetWithOutput(launch, 0, 0)
+	h.endTargetWithOutput(launch, 3, 0)
+	h.endTargetWithOutput(launch, 1, 0)
+	h.endTargetWithOutput(launch, 1, 0) // a repeated report
+	h.endTargetWithOutput(launch, 2, 1)
+	h.assertOutputEvents("1.0 x1 [ops] during", "1.3 x1 [ops]", "1.1 x1 [ops] after")
+}
+
+func TestKilledRunAnnouncesOutputOfSuccessfulMachines(t *testing.T) {
+	h := newHarnessWithOutputJob(t)
+	_, launch := h.launchRun("j", h.now/1000+1, "a", "b")
+	h.endTargetWithOutput(launch, 0, 0)
+	mustAccept(t, h.apply(&Kill{Run: launch.Run}))
+	h.apply(&Kill{Run: launch.Run})
+	h.assertOutputEvents("1.0 x1 [ops]")
+}
+
+func TestRestoreDoesNotAnnounceOutputAgain(t *testing.T) {
+	h := newHarnessWithOutputJob(t)
+	_, launch := h.launchRun("j", h.now/1000+1, "a", "b")
+	h.endTargetWithOutput(launch, 0, 0)
+	parts := h.takeBackup(true)
+	h.endTargetWithOutput(launch, 1, 0)
+	mustAccept(t, h.restore("r", parts))
+	h.assertOutputEvents("1.0 x2 [ops]")
+}
+
+func TestOutputEventUsesCurrentChannels(t *testing.T) {
+	for name, test := range map[string]struct {
+		settings saltpeter.Settings
+		jobs     []*saltpeter.Job
+		want     []string
+	}{
+		"edited job": {
+			settingsWithWebhooks("chat", "ops"), []*saltpeter.Job{jobWithOutputChannels("chat")},
+			[]string{"1.0 x1 [chat]"},
+		},
+		"removed key":             {settingsWithWebhooks("ops"), []*saltpeter.Job{testJob("j")}, nil},
+		"removed job":             {settingsWithWebhooks("ops"), nil, []string{"1.0 x1 [ops]"}},
+		"removed job and channel": {settingsWithWebhooks("chat"), nil, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newHarnessWithOutputJob(t)
+			_, launch := h.launchRun("j", h.now/1000+1, "a")
+			h.configure(test.settings, test.jobs...)
+			h.endTargetWithOutput(launch, 0, 0)
+			h.assertOutputEvents(test.want...)
+		})
+	}
+}
+
+func TestOutputReaderLastsFromFirstOutputUntilChannelIsRemoved(t *testing.T) {
+	h := newHarnessWithOutputJob(t)
+	cursor := func() uint64 {
+		if i, found := h.store.state.findFeedReader(saltpeter.OutputReaderOfChannel("ops")); found {
+			return h.store.state.Readers[i].Next
+		}
+		return 0
+	}
+	_, launch := h.launchRun("j", h.now/1000+1, "a")
+	h.endTargetWithOutput(launch, 0, 0)
+	h.configure(settingsWithWebhooks("ops"))
+	if want := h.store.View().Told()[0].Seq; cursor() != want {
+		t.Errorf("cursor = %d, want it at the output event %d", cursor(), want)
+	}
+	h.configure(settingsWithWebhooks("chat"))
+	if cursor() != 0 {
+		t.Error("the reader outlasted its channel")
+	}
+}
+
+func TestOutputEventsKeepAlertsInRecentNotifications(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	h.configure(settingsWithWebhooks("ops"), notifyingJob("failing", 0, "ops"), jobWithOutputChannels("ops"))
+	h.runToEnd("failing", 1)
+	for range 2 * minAlertEvents {
+		_, launch := h.launchRun("j", h.now/1000+1, "a")
+		h.endTargetWithOutput(launch, 0, 0)
+	}
+	recent := h.store.View().Told()
+	if len(recent) != 1+maxRecentOutputEvents || recent[0].Type != saltpeter.EventAlertRaised {
+		t.Errorf("%d recent notifications, beginning with %+v; want the alert and the newest output",
+			len(recent), recent[0])
+	}
+}
