@@ -15,17 +15,23 @@ import (
 	"github.com/syscollective/saltpeter/sinks/notify"
 )
 
-// channelConfig is a saltpeter.Channel encoded as JSON, which makes it comparable.
-type channelConfig string
+// channelConfig is the configuration of one of a notification channel's two feed readers.
+type channelConfig struct {
+	encoded    string // the saltpeter.Channel as JSON, which makes it comparable
+	outputOnly bool
+}
 
 // channelConfigForFeedReader returns the configuration of the notification channel that the named reader of the event
 // feed delivers to, or nil if there is none.
 func channelConfigForFeedReader(settings *saltpeter.Settings, readerName string) destinationConfig {
 	for i := range settings.Channels {
-		if c := &settings.Channels[i]; saltpeter.ReaderOfChannel(c.Name) == readerName {
-			if text, err := json.Marshal(c); err == nil {
-				return channelConfig(text)
-			}
+		c := &settings.Channels[i]
+		outputOnly := readerName == saltpeter.OutputReaderOfChannel(c.Name) && c.Kind != saltpeter.ChannelAlertmanager
+		if readerName != saltpeter.ReaderOfChannel(c.Name) && !outputOnly {
+			continue
+		}
+		if text, err := json.Marshal(c); err == nil {
+			return channelConfig{string(text), outputOnly}
 		}
 	}
 	return nil
@@ -35,7 +41,7 @@ func (channelConfig) minInterval() time.Duration { return notify.MinInterval }
 
 func (c channelConfig) open(w *EventForwarder) (sinks.Destination, error) {
 	var channel saltpeter.Channel
-	if err := json.Unmarshal([]byte(c), &channel); err != nil {
+	if err := json.Unmarshal([]byte(c.encoded), &channel); err != nil {
 		return nil, err
 	}
 	sender, err := w.newSender(&channel)
@@ -43,6 +49,7 @@ func (c channelConfig) open(w *EventForwarder) (sinks.Destination, error) {
 		return nil, err
 	}
 	out := &notify.Channel{Name: channel.Name, Sender: sender, Composer: w.newMessageComposer()}
+	out.OutputOnly = c.outputOnly
 	if channel.Kind == saltpeter.ChannelAlertmanager {
 		out.Active = func() []sinks.Record { return w.activeAlertEvents(channel.Name) }
 		out.Ended = func() []sinks.Record { return w.endedAlertEvents(channel.Name) }
@@ -193,6 +200,18 @@ func (w *EventForwarder) newMessageComposer() *notify.Composer {
 		Page:    w.Page,
 		Runs:    notificationRunHistory{w.State},
 		Outputs: w.Outputs,
+		Targets: func(id string, first uint32, yield func(saltpeter.Target) bool) {
+			view := w.State.View()
+			if run, ok := view.RunByID(id); ok {
+				view.TargetsOf(run.Num, first, yield)
+			}
+		},
+		Description: func(job string) string {
+			if status, ok := w.State.View().Job(job); ok {
+				return status.Job.Description
+			}
+			return ""
+		},
 	}
 }
 

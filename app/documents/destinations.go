@@ -45,12 +45,18 @@ func (w *EventForwarder) destinationOfFeedReader(name string) destinationConfig 
 	return channelConfigForFeedReader(settings, name)
 }
 
-// readerNames returns the names of the feed readers: all built-in ones, configured or not, and one for each
-// notification channel.
+// readerNames returns the names of the feed readers: all built-in ones, configured or not, one for each
+// notification channel, and another for each channel that has been sent output.
 func (w *EventForwarder) readerNames() []string {
 	names := slices.Collect(maps.Keys(builtinDestinations))
-	for i := range w.State.View().Settings().Channels {
-		names = append(names, saltpeter.ReaderOfChannel(w.State.View().Settings().Channels[i].Name))
+	view := w.State.View()
+	for i := range view.Settings().Channels {
+		names = append(names, saltpeter.ReaderOfChannel(view.Settings().Channels[i].Name))
+	}
+	for _, r := range view.Readers() {
+		if r.Name == saltpeter.OutputReaderOfChannel(saltpeter.ChannelOfReader(r.Name)) {
+			names = append(names, r.Name)
+		}
 	}
 	return names
 }

@@ -168,36 +168,12 @@ func TestLeadNotifiesChannelOnce(t *testing.T) {
 	t.Cleanup(s.Close)
 	job := apptest.NewJob("j")
 	job.Notify = []string{"ops"}
-	enc, err := job.Encode()
-	if err != nil {
-		t.Fatal(err)
-	}
-	channelSettings := saltpeter.DefaultSettings()
-	channelSettings.Channels = []saltpeter.Channel{{Name: "ops", Kind: saltpeter.ChannelWebhook, URLs: []string{s.URL}}}
-	settings, err := json.Marshal(channelSettings)
-	if err != nil {
-		t.Fatal(err)
-	}
-	store.MustApply(&fsm.PutDefinitions{Encoded: [][]byte{enc}})
-	store.MustApply(&fsm.ApplyConfig{
-		ID:       "1",
-		Last:     true,
-		Settings: settings,
-		Jobs:     []saltpeter.JobDigest{{Name: "j", Digest: saltpeter.DigestOf(enc)}},
-	})
+	settings := activateJobWithWebhook(t, store, job, s.URL)
 	run := store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(fsm.RunStarted)
 	store.MustApply(&fsm.EndRun{Run: run.Run, State: saltpeter.RunLaunchFailed, Text: "Salt is away"})
 
 	proposed := make(proposalQueue)
-	w := &EventForwarder{
-		Cluster: "c",
-		Node:    "n",
-		State:   store.Store,
-		Feed:    pollingFeed{output.NewFeed(store.Store, commit.NewChanges())},
-		Log:     slog.New(slog.DiscardHandler),
-		Outputs: output.NewStore(store.Store, nil, commit.NewChanges()),
-		Page:    func(string, string) string { return "" },
-	}
+	w := newPollingForwarder(store)
 	// The second leader must not repeat the first notification.
 	for _, want := range []string{"j failed", "j: the job was removed"} {
 		ctx, cancel := context.WithCancel(t.Context())

@@ -49,6 +49,7 @@ var alertNames = map[saltpeter.AlertKind]string{
 	kindTest:                   "SaltpeterTest",
 	kindRejected:               "SaltpeterAlertRefused",
 	saltpeter.AlertHistory:     "SaltpeterHistoryDeleted",
+	kindStartDropped:           "SaltpeterStartDropped", // never repeated, so it expires after alertTTL
 }
 
 // Send posts the message's alerts to all Alertmanager instances concurrently. One accepting instance counts as success,
@@ -90,9 +91,11 @@ func toAlertmanagerAlert(cluster string, c *Change, now time.Time) alertmanagerA
 	out := alertmanagerAlert{
 		Labels: map[string]string{
 			"alertname": alertNames[c.Kind], "cluster": cluster, "job_name": c.Job, "group": c.Group, "name": c.Name,
+			"start": c.Start,
 		},
 		Annotations: map[string]string{
 			"summary": c.Title, "description": strings.TrimSpace(c.Reason + "\n" + c.Output), "command": c.Command,
+			"job_description": c.Description,
 		},
 		StartsAt: c.Since,
 		EndsAt:   now.Add(alertTTL).UTC().Format(time.RFC3339),

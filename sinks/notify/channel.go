@@ -47,11 +47,13 @@ func (r *RejectionError) Error() string { return r.Err.Error() }
 // Unwrap returns the underlying error.
 func (r *RejectionError) Unwrap() error { return r.Err }
 
-// Channel is a sinks.Destination that sends notifications about alerts. Name, Sender and Composer are required.
+// Channel is a sinks.Destination that sends notifications. Name, Sender and Composer are required.
 type Channel struct {
 	Name     string
 	Sender   Sender
 	Composer *Composer
+	// OutputOnly makes the channel deliver output events, instead of all other events.
+	OutputOnly bool
 	// Active and Ended are set only for a Sender whose alerts must be repeated, such as Alertmanager. Active returns
 	// the alerts that are still open. Ended returns the most recently resolved alerts, and is called once after this
 	// node becomes the leader.
@@ -103,16 +105,27 @@ func (c *Channel) resendAlerts(ctx context.Context, changes []Change) {
 }
 
 // Wants implements sinks.Destination. It reports whether the event is addressed to this channel.
-func (c *Channel) Wants(e *saltpeter.Event) bool { return slices.Contains(e.Channels, c.Name) }
+func (c *Channel) Wants(e *saltpeter.Event) bool {
+	isOutput := e.Type == saltpeter.EventOutput
+	return isOutput == c.OutputOnly && slices.Contains(e.Channels, c.Name)
+}
 
 // Bring implements sinks.Destination. It sends one message for all events, and retries with backoff until the message
 // is delivered or the events are a day old. A rejected message is shortened or split, as described at messageDelivery.
+// Output is sent in one message for each run.
 func (c *Channel) Bring(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
+	if c.OutputOnly {
+		return c.sendOutputs(ctx, events, reporter)
+	}
 	for i := range events {
 		if c.Active != nil && events[i].Type == saltpeter.EventAlertEnded {
 			c.resolved = append(c.resolved, events[i])
 		}
 	}
+	return c.sendAsOneMessage(ctx, events, reporter)
+}
+
+func (c *Channel) sendAsOneMessage(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
 	d := &messageDelivery{channel: c, reporter: reporter, attempts: 1, retryDelay: minRetryDelay}
 	d.restartAsOneMessage(events)
 	return d.sendAll(ctx)

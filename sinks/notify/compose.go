@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
@@ -22,12 +23,20 @@ const (
 	outputReadBytes    = 4 << 10
 	excerptHeadLines   = 4
 	excerptTailLines   = 5
+
+	maxDescriptionBytes = 1000
 )
 
 // These kinds of changes are created by this package, and describe neither a job nor the cluster.
 const (
 	kindTest     saltpeter.AlertKind = "test"
 	kindRejected saltpeter.AlertKind = "refused"
+)
+
+// These kinds of changes concern a job, but are not alerts: nothing ends them, and they don't replace other changes.
+const (
+	kindOutput       saltpeter.AlertKind = "output"
+	kindStartDropped saltpeter.AlertKind = "start-dropped"
 )
 
 // RunHistory looks up details of a run that events don't carry. They are available until the run is removed from the
@@ -39,7 +48,7 @@ type RunHistory interface {
 	Retries(run uint64) int
 }
 
-// Composer builds messages from events. All fields are required.
+// Composer builds messages from events. All fields except Description are required.
 type Composer struct {
 	Cluster string        // cluster ID
 	Name    func() string // returns the cluster's display name
@@ -48,13 +57,29 @@ type Composer struct {
 	Page    func(job, run string) string
 	Runs    RunHistory
 	Outputs sinks.Outputs
+	// Targets calls yield for the targets of the run with the given ID, from index first on, until yield returns false.
+	Targets func(run string, first uint32, yield func(saltpeter.Target) bool)
+	// Description returns a job's description, or "" if it has none or no longer exists.
+	Description func(job string) string
 }
 
-// compose builds one message for events. Only the first maxDetailedChanges changes include command output.
+// compose builds one message for events. Only the first maxDetailedChanges failures include command output. It returns
+// nil if all events are about output, and that output turns out to be blank.
 func (c *Composer) compose(events []sinks.Record) *Message {
-	changes := make([]Change, len(events))
+	changes := make([]Change, 0, len(events))
+	budget := newOutputBudget()
 	for i := range events {
-		changes[i] = c.toChange(&events[i], i < maxDetailedChanges)
+		e := &events[i].Event
+		change := c.toChange(&events[i], i < maxDetailedChanges)
+		if e.Type == saltpeter.EventOutput {
+			if isVisible := c.describeOutput(&change, e, budget, len(events)-i); !isVisible {
+				continue
+			}
+		}
+		changes = append(changes, change)
+	}
+	if len(changes) == 0 {
+		return nil
 	}
 	return c.newMessage(changes)
 }
@@ -70,7 +95,7 @@ func (c *Composer) newMessage(changes []Change) *Message {
 		Changes: changes,
 	}
 	for _, change := range latestChangePerJobOrAlert(changes) {
-		if !change.Over {
+		if !change.Over && change.Kind != kindOutput {
 			m.State = "problem"
 		}
 	}
@@ -127,9 +152,9 @@ func (c *Composer) shortenMessage(m *Message, form int) *Message {
 	}
 	changes := slices.Clone(m.Changes)
 	for i := range changes {
+		changes[i].limitRunOutput(maxTextBytesByForm[formBrief])
 		if form == formNoOutput {
-			changes[i].Output = ""
-			changes[i].Reason = ""
+			changes[i].removeFreeText()
 		}
 	}
 	short := *m
@@ -145,6 +170,16 @@ func (c *Composer) shortenMessage(m *Message, form int) *Message {
 	}
 	short.LeftOut = len(changes) - len(short.Changes)
 	return &short
+}
+
+// removeFreeText removes the details that may contain a word that the receiver's filter rejects.
+func (c *Change) removeFreeText() {
+	c.Output = ""
+	c.Reason = ""
+	c.Description = ""
+	if c.Kind == kindOutput {
+		c.Reason = "The output is left out, because the receiver rejected it."
+	}
 }
 
 // titlesOnly returns a copy of changes in which only the titles are set.
@@ -171,7 +206,12 @@ func (c *Composer) toChange(r *sinks.Record, detailed bool) Change {
 		Reason: plain.SingleLine(e.Text, maxLineBytes),
 		Link:   c.Page(e.Job, e.Run),
 	}
+	if c.Description != nil && e.Job != "" {
+		change.Description = truncateText(sanitizeText(c.Description(e.Job)), maxDescriptionBytes)
+	}
 	switch {
+	case e.Type == saltpeter.EventStartDropped:
+		c.describeDroppedStart(&change, e)
 	case e.Job == "":
 		change.fillFromClusterAlertEvent(e)
 	case change.Over:
@@ -198,6 +238,25 @@ func (c *Change) fillFromResolvedEvent(e *saltpeter.Event) {
 		c.Title = e.Job + ": " + e.Text
 		c.Reason = ""
 	}
+}
+
+// describeDroppedStart fills in change for a planned start that ended without a run.
+func (c *Composer) describeDroppedStart(change *Change, e *saltpeter.Event) {
+	change.Title = fmt.Sprintf("%s: the start planned for %s", e.Job, time.UnixMilli(e.Since).UTC().Format(timeLayout))
+	if e.Actor != "" {
+		change.Title += " by " + plain.SingleLine(e.Actor, maxLineBytes)
+	}
+	change.Title += " was " + cmp.Or(e.State, saltpeter.StartSkipped)
+	if change.Reason != "" {
+		change.Title += ": " + change.Reason
+	}
+	change.Kind = kindStartDropped
+	change.Reason = ""
+	change.Run = ""
+	change.Start = e.Run
+	change.Planned = change.Since
+	change.Since = change.Time // Alertmanager rejects an alert that would begin after its end
+	change.Link = c.Page(e.Job, "")
 }
 
 // describeFailure fills in change with the details of a failed run: how many machines failed, and why the first one
@@ -320,10 +379,15 @@ func (c *Composer) outputExcerpt(t *saltpeter.Target) string {
 func (c *Composer) readOutput(t *saltpeter.Target, start int64, size uint64) string {
 	b := make([]byte, size)
 	n, _ := c.Outputs.Output(t.Ref, start, b)
-	text := string(b[:n])
 	gaps, _ := c.Outputs.Gaps(t.Ref)
+	return insertGapPlaceholders(string(b[:n]), start, gaps)
+}
+
+// insertGapPlaceholders inserts a line for each gap within text, which is the output from offset start on.
+func insertGapPlaceholders(text string, start int64, gaps []saltpeter.Gap) string {
+	size := int64(len(text))
 	for _, g := range slices.Backward(gaps) {
-		if offset := g.Offset - start; offset >= 0 && offset <= int64(n) {
+		if offset := g.Offset - start; offset >= 0 && offset <= size {
 			text = fmt.Sprintf("%s\n%s\n%s", text[:offset], g.Placeholder(), text[offset:])
 		}
 	}

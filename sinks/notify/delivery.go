@@ -189,12 +189,15 @@ func (d *messageDelivery) restartAsOneMessage(events []sinks.Record) {
 }
 
 // setPendingMessages replaces the queue of unsent messages. Each element of parts holds the events of one message. The
-// first message is composed right away.
+// first message is composed right away, and skipped if it has nothing to report.
 func (d *messageDelivery) setPendingMessages(parts [][]sinks.Record) {
 	d.parts = parts
 	d.form, d.noticeDelivered = formFull, false
-	if len(parts) > 0 {
-		d.message = d.channel.Composer.compose(parts[0])
+	for ; len(d.parts) > 0; d.parts = d.parts[1:] {
+		d.message = d.channel.Composer.compose(d.parts[0])
+		if d.message != nil {
+			return
+		}
 	}
 }
 

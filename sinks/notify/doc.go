@@ -1,5 +1,5 @@
-// Package notify sends notifications about alerts. The replicated state decides which alerts to raise (see
-// fsm/alert.go).
+// Package notify sends notifications about alerts, the output of jobs, and planned starts that were dropped. The
+// replicated state decides what to send (see fsm/alert.go and fsm/notify_output.go).
 //
 // A [Channel] is a sinks.Destination. It uses a [Composer] to combine all changes since its last message into one
 // [Message], and passes that to a [Sender]: [Email], [Webhook] or [Alertmanager]. It retries for up to a day. A new
@@ -7,5 +7,5 @@
 // [Heartbeats] is a separate destination that calls a job's heartbeat URL after each success.
 //
 // The package starts no long-lived goroutines. Each channel has its own sinks.Reader, so a channel that hangs does not
-// delay the others.
+// delay the others. A second reader and [Channel] deliver its output, so that output never delays an alert.
 package notify

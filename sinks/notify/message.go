@@ -3,6 +3,8 @@ package notify
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,7 +16,7 @@ import (
 type Message struct {
 	ID      string   `json:"id"`
 	Cluster string   `json:"cluster"`
-	State   string   `json:"state"` // "problem", or "ok" if all alerts are resolved
+	State   string   `json:"state"` // "problem", or "ok" if there are only resolved alerts and output
 	Title   string   `json:"title"`
 	Text    string   `json:"text"`
 	Link    string   `json:"link,omitempty"`
@@ -24,13 +26,13 @@ type Message struct {
 	shortened bool // emails use Text instead of rendering Changes
 }
 
-// Change describes an alert that was raised or resolved.
+// Change describes an alert that was raised or resolved, the output of a run, or a planned start that was dropped.
 type Change struct {
 	ID    string              `json:"id"` // stays the same if the change is sent again
 	Time  string              `json:"time"`
 	Since string              `json:"since,omitempty"` // when the alert began
 	Kind  saltpeter.AlertKind `json:"kind"`
-	// Over is true if the alert was resolved, and false if it was raised.
+	// Over is true if the alert was resolved, and false for all other changes.
 	Over     bool     `json:"over"`
 	Title    string   `json:"title"`
 	Job      string   `json:"job,omitempty"`
@@ -38,14 +40,24 @@ type Change struct {
 	Run      string   `json:"run,omitempty"`
 	Name     string   `json:"name,omitempty"`     // the alert's subject, if that is not a job
 	Retries  int      `json:"retries,omitempty"`  // retries before the run finally failed
-	Machines int      `json:"machines,omitempty"` // machines that count toward the run's result
+	Machines int      `json:"machines,omitempty"` // machines that count toward the run's result, or have output
 	Failed   int      `json:"failed,omitempty"`   // how many of those machines failed
 	FailedOn []string `json:"failed_on,omitempty"`
 	Reason   string   `json:"reason,omitempty"`
-	Output   string   `json:"output,omitempty"` // first and last lines of the output
+	Output   string   `json:"output,omitempty"` // output by machine; for a failure, its first and last lines
 	Link     string   `json:"link,omitempty"`
 	Command  string   `json:"command,omitempty"` // spctl command that shows more details
+	// Description is the job's description.
+	Description string `json:"description,omitempty"`
+	// Start and Planned are the ID and the time of a planned start that was dropped.
+	Start   string `json:"start,omitempty"`
+	Planned string `json:"planned,omitempty"`
+
+	runOutput *runOutput // the source of Output in a change of kindOutput
 }
+
+// timeLayout is the format of a date and time in the text of a message.
+const timeLayout = "2006-01-02 15:04 UTC"
 
 // Size limits for the text of a message.
 const (
@@ -71,10 +83,7 @@ var maxTextBytesByForm = map[int]int{formBrief: 1400, formNoOutput: 900}
 func formatChanges(changes []Change, maxBytes int) string {
 	var b strings.Builder
 	for i := range changes {
-		part := changes[i].format()
-		if b.Len()+len(part) > maxBytes*2/3 {
-			part = changes[i].Title + "\n"
-		}
+		part := formatChangeToFit(changes[i], maxBytes*2/3-b.Len(), len(changes)-i)
 		if b.Len()+len(part) > maxBytes-len("and 10000 more\n") {
 			fmt.Fprintf(&b, "and %d more\n", len(changes)-i)
 			break
@@ -84,14 +93,44 @@ func formatChanges(changes []Change, maxBytes int) string {
 	return strings.TrimSpace(b.String())
 }
 
+// formatChangeToFit renders the next of count changes, for whose details the available bytes remain. A run's output is
+// shortened to its share of them. If the change is still too long, it loses its description, and then all details.
+func formatChangeToFit(c Change, available, count int) string {
+	if c.runOutput != nil && c.Output != "" {
+		share := shareOfBytes(available, count)
+		if share-c.sizeWithoutOutput() < minOutputBytes {
+			c.Description = ""
+		}
+		c.limitRunOutput(share - c.sizeWithoutOutput())
+	}
+	if text := c.format(); len(text) <= available {
+		return text
+	}
+	c.Description = ""
+	if text := c.format(); len(text) <= available {
+		return text
+	}
+	return c.Title + "\n"
+}
+
+// sizeWithoutOutput returns how many bytes format adds to the change's output.
+func (c *Change) sizeWithoutOutput() int { return len(c.format()) - len(c.Output) }
+
+// limitRunOutput shortens the output in a change of kindOutput to maxBytes. It does nothing to other changes.
+func (c *Change) limitRunOutput(maxBytes int) {
+	if c.runOutput != nil && len(c.Output) > maxBytes {
+		c.Output = c.runOutput.format(maxBytes)
+	}
+}
+
 // format renders a change in full: its title, followed by any details and a blank line.
 func (c *Change) format() string {
 	lines := []string{c.Title}
-	output := ""
-	if c.Output != "" {
-		output = "  " + strings.ReplaceAll(c.Output, "\n", "\n  ")
+	output := indent(c.Output)
+	if c.Kind == kindOutput && c.Output != "" {
+		output = "\n" + c.Output + "\n"
 	}
-	for _, line := range []string{c.formatTimeAndRetries(), c.Reason, output, c.Link, c.Command} {
+	for _, line := range []string{c.formatTimeAndRetries(), c.Reason, output, c.Description, c.Link, c.Command} {
 		if line != "" {
 			lines = append(lines, line)
 		}
@@ -110,7 +149,7 @@ func (c *Change) formatTimeAndRetries() string {
 	if err != nil || c.Kind == kindTest || c.Kind == kindRejected {
 		return ""
 	}
-	text := at.Format("2006-01-02 15:04 UTC")
+	text := at.Format(timeLayout)
 	switch {
 	case c.Retries == 1:
 		text += ", after a retry"
@@ -120,10 +159,14 @@ func (c *Change) formatTimeAndRetries() string {
 	return text
 }
 
-// latestChangePerJobOrAlert returns only the last change for each job and for each cluster alert.
+// latestChangePerJobOrAlert returns only the last change for each job and for each cluster alert. It keeps all changes
+// that are not alerts.
 func latestChangePerJobOrAlert(changes []Change) []Change {
-	type subject struct{ job, name, kind string }
+	type subject struct{ job, name, kind, id string }
 	subjectOf := func(c *Change) subject {
+		if c.Kind == kindOutput || c.Kind == kindStartDropped {
+			return subject{id: c.ID}
+		}
 		if c.Job != "" {
 			return subject{job: c.Job}
 		}
@@ -153,6 +196,7 @@ var countFormats = []struct {
 	{saltpeter.AlertFailed, "1 job failed", "%d jobs failed"},
 	{saltpeter.AlertMissed, "1 job was not started", "%d jobs were not started"},
 	{saltpeter.AlertLate, "1 job did not finish in time", "%d jobs did not finish in time"},
+	{kindStartDropped, "1 planned start did not happen", "%d planned starts did not happen"},
 }
 
 // summaryTitle returns one title for several changes. Only the latest change of each job or cluster alert counts.
@@ -163,12 +207,15 @@ func summaryTitle(changes []Change) string {
 	}
 	var parts []string
 	resolved := 0
+	jobsWithOutput := make(map[string]bool)
 	count := make(map[saltpeter.AlertKind]int)
 	for i := range changes {
 		c := &changes[i]
 		switch {
 		case c.Over:
 			resolved++
+		case c.Kind == kindOutput:
+			jobsWithOutput[c.Job] = true
 		case c.Job == "":
 			parts = append(parts, c.Title)
 		default:
@@ -187,6 +234,11 @@ func summaryTitle(changes []Change) string {
 	}
 	if resolved > 0 {
 		parts = append(parts, fmt.Sprintf("%d ok again", resolved))
+	}
+	if jobs := slices.Collect(maps.Keys(jobsWithOutput)); len(jobs) == 1 {
+		parts = append(parts, "Output of "+jobs[0])
+	} else if len(jobs) > 1 {
+		parts = append(parts, fmt.Sprintf("Output of %d jobs", len(jobs)))
 	}
 	return cmp.Or(strings.Join(parts, ", "), units.FormatCount(len(changes), "change"))
 }

@@ -1,0 +1,95 @@
+package notify
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/sinks"
+)
+
+// droppedStartEvent returns an event about a skipped start of the job that alertEvent uses.
+func droppedStartEvent(seq uint64) sinks.Record {
+	return sinks.Record{Stored: fmt.Append(nil, seq), Event: saltpeter.Event{
+		Seq: seq, Millis: time.Now().UnixMilli(), Type: saltpeter.EventStartDropped, Job: "back up", Group: "db",
+		Run: fmt.Sprint("backup_", seq), State: saltpeter.StartSkipped, Actor: "alice", Text: "the job\nis paused",
+		Since: time.Date(2027, 3, 6, 2, 0, 0, 0, time.UTC).UnixMilli(), Channels: []string{"ops"},
+	}}
+}
+
+func TestDroppedStartLinksToItsJob(t *testing.T) {
+	m := newTestComposer("").compose([]sinks.Record{droppedStartEvent(1)})
+	change := m.Changes[0]
+	if m.Title != "back up: the start planned for 2027-03-06 02:00 UTC by alice was skipped: the job is paused" ||
+		m.Link != "https://sp/back up/" || change.Kind != "start-dropped" || change.Run != "" ||
+		change.Start != "backup_1" || change.Planned != "2027-03-06T02:00:00Z" {
+		t.Errorf("message = %+v, want the start's details and the job's link", m)
+	}
+}
+
+func TestDroppedStartIsIndependentOfOtherChanges(t *testing.T) {
+	for want, events := range map[string][]sinks.Record{
+		"1 job failed, 1 planned start did not happen": {
+			alertEvent(1, saltpeter.AlertFailed, false), droppedStartEvent(2),
+		},
+		"1 planned start did not happen, 1 ok again": {
+			droppedStartEvent(1), alertEvent(2, saltpeter.AlertFailed, true),
+		},
+		"2 planned starts did not happen": {droppedStartEvent(1), droppedStartEvent(2)},
+	} {
+		if m := newTestComposer("").compose(events); m.Title != want || m.State != "problem" {
+			t.Errorf("title %q and state %q, want %q and problem", m.Title, m.State, want)
+		}
+	}
+}
+
+func TestDroppedStartExpiresInAlertmanager(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		sender := &scriptedSender{}
+		none := func() []sinks.Record { return nil }
+		c := &Channel{Sender: sender, Composer: newTestComposer(""), Active: none, Ended: none}
+		mustDeliver(t, c, []sinks.Record{droppedStartEvent(1)})
+		c.Keep(t.Context(), sinks.StatusReporter{})
+		now := time.Now()
+		alert := toAlertmanagerAlert("prod", &sender.messages[0].Changes[0], now)
+		wantLabels := map[string]string{
+			"alertname": "SaltpeterStartDropped", "cluster": "prod", "job_name": "back up", "group": "db",
+			"start": "backup_1",
+		}
+		if len(sender.messages) != 1 || !maps.Equal(alert.Labels, wantLabels) ||
+			alert.StartsAt != formatTimestamp(now.UnixMilli()) ||
+			alert.EndsAt != formatTimestamp(now.Add(alertTTL).UnixMilli()) {
+			t.Errorf("sent %+v %d times, want it once, lasting for alertTTL from now", alert, len(sender.messages))
+		}
+	})
+}
+
+func TestDescriptionAccompaniesEveryChangeOfJob(t *testing.T) {
+	const want = "Runbook:\nhttps://wiki.example/backup"
+	_, c := newFakeRun("report\n")
+	c.Description = func(string) string { return "\x1b[1mRunbook:\r\nhttps://wiki.example/backup\n" }
+	for _, event := range []sinks.Record{
+		alertEvent(1, saltpeter.AlertFailed, false), alertEvent(1, saltpeter.AlertFailed, true),
+		alertEvent(1, saltpeter.AlertLate, false), outputEvent(1, 1), droppedStartEvent(1),
+	} {
+		m := c.compose([]sinks.Record{event})
+		annotations := toAlertmanagerAlert("prod", &m.Changes[0], time.Now()).Annotations
+		if m.Changes[0].Description != want || !strings.Contains(m.Text, want) ||
+			annotations["job_description"] != want || strings.Contains(annotations["description"], want) {
+			t.Errorf("message = %+v, annotations = %q; want the description in its own fields", m, annotations)
+		}
+	}
+}
+
+func TestLongDescriptionDoesNotDisplaceDetailsOfFailure(t *testing.T) {
+	c := newTestComposer(strings.Repeat(strings.Repeat("x", 150)+"\n", 8))
+	c.Description = func(string) string { return strings.Repeat("é", 10_000) }
+	m := c.compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
+	if len(m.Changes[0].Description) > maxDescriptionBytes || !strings.Contains(m.Text, "ended with code 3") {
+		t.Errorf("description of %d bytes, and this text:\n%s", len(m.Changes[0].Description), m.Text)
+	}
+}

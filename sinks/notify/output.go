@@ -1,0 +1,211 @@
+package notify
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/sinks"
+)
+
+// Limits on delivering the output of jobs with notify_output.
+const (
+	// maxOutputMessages limits the messages for one batch of events. Beyond it, several runs share a message.
+	maxOutputMessages = 20
+	// maxPendingOutputWait is how long a new leader waits to fetch the output from other nodes.
+	maxPendingOutputWait = 10 * time.Minute
+
+	// These limits apply to one message.
+	maxOutputBytes     = 64 << 10
+	maxOutputReadBytes = 32 << 20
+	maxOutputReadTime  = 5 * time.Second
+
+	// maxMachineReadBytes is how much of one machine's output is read. Longer outputs never count as equal.
+	maxMachineReadBytes = 2 << 20
+)
+
+// sendOutputs delivers output events, in one message for each run.
+func (c *Channel) sendOutputs(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
+	runs := groupEventsByRun(events)
+	runsPerMessage := max((len(runs)+maxOutputMessages-1)/maxOutputMessages, 1)
+	deadline := time.Now().Add(maxPendingOutputWait)
+	for part := range slices.Chunk(runs, runsPerMessage) {
+		for c.Composer.isOutputPending(part[0][0].Ref) && time.Now().Before(deadline) {
+			reporter.Problem("output is delayed: the leader is still fetching it from other nodes")
+			if !sleep.For(ctx, minRetryDelay) {
+				return ctx.Err()
+			}
+		}
+		if err := c.sendAsOneMessage(ctx, slices.Concat(part...), reporter); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// groupEventsByRun returns the events of each run, in the order of the runs' first events.
+func groupEventsByRun(events []sinks.Record) (runs [][]sinks.Record) {
+	indexes := make(map[string]int)
+	for i := range events {
+		index, found := indexes[events[i].Run]
+		if !found {
+			index = len(runs)
+			indexes[events[i].Run] = index
+			runs = append(runs, nil)
+		}
+		runs[index] = append(runs[index], events[i])
+	}
+	return runs
+}
+
+// isOutputPending reports whether this node has yet to fetch a target's output from other nodes.
+func (c *Composer) isOutputPending(ref saltpeter.TargetRef) bool {
+	_, err := c.Outputs.Output(ref, 0, make([]byte, 1))
+	return errors.Is(err, sinks.ErrOutputPending)
+}
+
+// outputBudget is what remains of the limits on the output in one message.
+type outputBudget struct {
+	textBytes int
+	readBytes int
+	deadline  time.Time
+}
+
+func newOutputBudget() *outputBudget {
+	return &outputBudget{
+		textBytes: maxOutputBytes, readBytes: maxOutputReadBytes, deadline: time.Now().Add(maxOutputReadTime),
+	}
+}
+
+func (b *outputBudget) allowsReading() bool { return b.readBytes > 0 && time.Now().Before(b.deadline) }
+
+// describeOutput fills in change with the output that e announces. It uses a share of budget that leaves room for the
+// other events among the remainingEvents. It returns false if the machines printed nothing visible.
+func (c *Composer) describeOutput(change *Change, e *saltpeter.Event, budget *outputBudget, remainingEvents int) bool {
+	maxBytes := shareOfBytes(budget.textBytes, remainingEvents)
+	output := c.collectOutput(e, budget, maxBytes)
+	if output.machineCount() == 0 {
+		return false
+	}
+	change.Kind = kindOutput
+	change.Since = ""
+	change.Machines = output.machineCount()
+	change.Retries = c.Runs.Retries(e.Ref.Run)
+	change.Command = "spctl logs " + plain.ShellQuote(e.Run)
+	change.Output = output.format(maxBytes)
+	change.runOutput = output
+	budget.textBytes -= len(change.Output)
+	switch {
+	case e.Again:
+		change.Title = fmt.Sprintf("Output of %s on %s (late result)", e.Job, machineLabel(e.Machine))
+	case change.Machines == 1 && len(output.groups) == 1:
+		change.Title = fmt.Sprintf("Output of %s on %s", e.Job, output.groups[0].machines[0])
+	default:
+		change.Title = fmt.Sprintf("Output of %s on %s", e.Job, units.FormatCount(change.Machines, "machine"))
+	}
+	return true
+}
+
+// collectOutput reads the output of the targets that e announces, and groups equal outputs. It keeps only the outputs
+// that have a chance to appear in a text of maxBytes.
+func (c *Composer) collectOutput(e *saltpeter.Event, budget *outputBudget, maxBytes int) *runOutput {
+	collector := outputCollector{
+		composer: c, budget: budget, maxBytes: maxBytes, groupByHash: make(map[[sha256.Size]byte]*outputGroup),
+	}
+	found := 0
+	c.Targets(e.Run, e.Ref.Target, func(t saltpeter.Target) bool {
+		if t.State == saltpeter.OK && t.Stored+t.LeftOut > 0 && t.Replaced == e.Again {
+			found++
+			collector.addTarget(&t)
+		}
+		return found < e.OK && !e.Again
+	})
+	output := collector.output
+	output.deleted += e.OK - found // the run was deleted, or replaced by an earlier state from a backup
+	slices.SortStableFunc(output.groups, func(a, b *outputGroup) int { return len(b.machines) - len(a.machines) })
+	return &output
+}
+
+// outputCollector builds a runOutput from one target at a time.
+type outputCollector struct {
+	composer *Composer
+	budget   *outputBudget
+	maxBytes int
+
+	output      runOutput
+	groupByHash map[[sha256.Size]byte]*outputGroup // by the hash of the output as it was printed
+	minBytes    int                                // size of the groups so far, when shortened as far as possible
+}
+
+func (c *outputCollector) addTarget(t *saltpeter.Target) {
+	if !c.budget.allowsReading() || c.maxBytes < minOutputBytes {
+		c.output.omitted++
+		return
+	}
+	size := min(t.Stored, maxMachineReadBytes)
+	c.budget.readBytes -= int(size)
+	printed, err := c.composer.readOutputStart(t, size)
+	switch {
+	case errors.Is(err, sinks.ErrOutputGone):
+		c.output.deleted++
+	case err != nil:
+		c.output.unreadable++
+	default:
+		c.addToGroup(machineLabel(t.Machine), printed, size == t.Stored)
+	}
+}
+
+// addToGroup adds a machine to the group with the same output, or to a new group if there is room for one.
+func (c *outputCollector) addToGroup(machine, printed string, isComplete bool) {
+	hash := sha256.Sum256([]byte(printed))
+	if group := c.groupByHash[hash]; group != nil && isComplete {
+		group.machines = append(group.machines, machine)
+		return
+	}
+	text := indent(sanitizeText(printed))
+	if !isComplete {
+		text += "\n" + cutMarker
+	}
+	if text == "" {
+		return
+	}
+	if c.minBytes >= c.maxBytes {
+		c.output.omitted++
+		return
+	}
+	group := &outputGroup{machines: []string{machine}, text: truncateText(text, c.maxBytes)}
+	c.output.groups = append(c.output.groups, group)
+	c.minBytes += min(group.size(), minGroupBytes)
+	if isComplete {
+		c.groupByHash[hash] = group
+	}
+}
+
+// readOutputStart returns the first size bytes of a target's output, with a line wherever output was omitted. The
+// error is sinks.ErrOutputGone if the output was deleted.
+func (c *Composer) readOutputStart(t *saltpeter.Target, size uint64) (string, error) {
+	b := make([]byte, size)
+	n, err := c.Outputs.Output(t.Ref, 0, b)
+	if n < len(b) {
+		if errors.Is(err, io.EOF) { // it was deleted after t was looked up
+			return "", sinks.ErrOutputGone
+		}
+		return "", err
+	}
+	if t.LeftOut == 0 {
+		return string(b), nil
+	}
+	gaps, err := c.Outputs.Gaps(t.Ref)
+	if size == 0 && len(gaps) > 0 && gaps[0].Dropped {
+		return "", sinks.ErrOutputGone
+	}
+	return insertGapPlaceholders(string(b), 0, gaps), err
+}

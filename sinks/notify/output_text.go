@@ -1,0 +1,182 @@
+package notify
+
+import (
+	"fmt"
+	"sort"
+	"strings"
+	"unicode"
+
+	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/sinks"
+)
+
+const (
+	// minShareBytes is the least space that a change with output gets in a message, as long as there is any left.
+	minShareBytes = 1 << 10
+	// minGroupBytes is the size below which one group's output is left out instead of being shortened further.
+	minGroupBytes = 300
+	// outputNotesBytes is the space reserved for the notes about machines whose output is missing.
+	outputNotesBytes = 200
+	// minOutputBytes is the least space in which a runOutput can show any output.
+	minOutputBytes = minGroupBytes + outputNotesBytes
+
+	maxMachineNameBytes = 100
+
+	cutMarker = "  [… the rest is left out]"
+)
+
+// runOutput is what the successful machines of a run printed. It is not modified after it was collected.
+type runOutput struct {
+	groups []*outputGroup // those with the most machines first
+	// These fields count the machines that are in no group. Their output exceeded a limit, was deleted, or could not be
+	// read.
+	omitted, deleted, unreadable int
+}
+
+// outputGroup is an output and the machines that printed it.
+type outputGroup struct {
+	machines []string
+	text     string // sanitized, and indented so that it can't pass for a line of the message itself
+}
+
+// shareOfBytes returns how much of the available space the next of count changes may use.
+func shareOfBytes(available, count int) int {
+	return max(available/count, min(available, minShareBytes))
+}
+
+func (o *runOutput) machineCount() int {
+	count := o.omitted + o.deleted + o.unreadable
+	for _, group := range o.groups {
+		count += len(group.machines)
+	}
+	return count
+}
+
+// format renders the groups in at most maxBytes. If they don't fit, it shortens the longest ones, and then leaves out
+// the last ones. It returns "" if there is not even room to say so.
+func (o *runOutput) format(maxBytes int) string {
+	if maxBytes < outputNotesBytes {
+		return ""
+	}
+	available := maxBytes - outputNotesBytes
+	sizes := make([]int, len(o.groups))
+	for i, group := range o.groups {
+		sizes[i] = group.size()
+	}
+	shown := sort.Search(len(sizes), func(i int) bool { return sumOfCapped(sizes[:i+1], minGroupBytes) > available })
+	groupBytes := sort.Search(available, func(n int) bool { return sumOfCapped(sizes[:shown], n+1) > available })
+	var b strings.Builder
+	for _, group := range o.groups[:shown] {
+		b.WriteString(group.format(groupBytes))
+	}
+	omitted := o.omitted
+	for _, group := range o.groups[shown:] {
+		omitted += len(group.machines)
+	}
+	writeMissingOutputNote(&b, omitted, "is left out")
+	writeMissingOutputNote(&b, o.deleted, "was deleted before it could be sent")
+	writeMissingOutputNote(&b, o.unreadable, "could not be read")
+	return strings.TrimSpace(b.String())
+}
+
+// sumOfCapped returns the sum of sizes, each counted as at most limit.
+func sumOfCapped(sizes []int, limit int) (sum int) {
+	for _, size := range sizes {
+		sum += min(size, limit)
+	}
+	return sum
+}
+
+func writeMissingOutputNote(b *strings.Builder, machines int, reason string) {
+	if machines > 0 {
+		fmt.Fprintf(b, "The output of %s %s.\n", units.FormatCount(machines, "machine"), reason)
+	}
+}
+
+// groupPunctuationBytes is what outputGroup.format adds to the names and the text.
+const groupPunctuationBytes = len(":\n" + "\n\n")
+
+// size returns the length of the group when it is rendered in full.
+func (g *outputGroup) size() int {
+	return len(strings.Join(g.machines, ", ")) + len(g.text) + groupPunctuationBytes
+}
+
+// format renders the group in at most maxBytes, which must not be less than both minGroupBytes and the group's size.
+// The output takes precedence over a long list of machines.
+func (g *outputGroup) format(maxBytes int) string {
+	available := maxBytes - groupPunctuationBytes
+	names := joinMachines(g.machines, max(available/4, available-len(g.text)))
+	return names + ":\n" + truncateText(g.text, available-len(names)) + "\n\n"
+}
+
+// joinMachines lists as many machines as fit in maxBytes, but at least one, and counts the others.
+func joinMachines(machines []string, maxBytes int) string {
+	all := strings.Join(machines, ", ")
+	if len(all) <= maxBytes || len(machines) == 1 {
+		return all
+	}
+	named := 1
+	size := len(machines[0]) + len(" and 1000000 more")
+	for ; named < len(machines)-1; named++ {
+		size += len(", ") + len(machines[named])
+		if size > maxBytes {
+			break
+		}
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(machines[:named], ", "), len(machines)-named)
+}
+
+func machineLabel(machine string) string { return plain.SingleLine(machine, maxMachineNameBytes) }
+
+// truncateText shortens text to at most maxBytes, including a last line that says so. It cuts at the end of a line,
+// unless that would waste much of the space.
+func truncateText(text string, maxBytes int) string {
+	if len(text) <= maxBytes {
+		return text
+	}
+	text = strings.ToValidUTF8(text[:max(maxBytes-len("\n"+cutMarker), 0)], "")
+	if end := strings.LastIndexByte(text, '\n'); end > len(text)/2 {
+		text = text[:end]
+	}
+	return text + "\n" + cutMarker
+}
+
+// sanitizeText returns text as a terminal would show it, as valid UTF-8 without escape sequences or control characters.
+// Unlike visibleLines, it preserves the layout of a report: tabs, indentation, long lines and inner blank lines.
+func sanitizeText(text string) string {
+	var b strings.Builder
+	// Each line is handled separately, so that an unterminated escape sequence can't hide the lines after it.
+	for line := range strings.SplitSeq(strings.ToValidUTF8(text, "\uFFFD"), "\n") {
+		line = applyBackspaces(sinks.ApplyCarriageReturns(plain.StripEscapes(line)))
+		b.WriteString(strings.TrimRight(strings.Map(sanitizeRune, line), " \t"))
+		b.WriteByte('\n')
+	}
+	return strings.Trim(b.String(), "\n")
+}
+
+// sanitizeRune is a mapping for strings.Map that removes the characters that could break or reorder a line.
+func sanitizeRune(r rune) rune {
+	switch {
+	case r == '\t', r >= ' ' && r <= '~':
+		return r
+	case unicode.IsSpace(r):
+		return ' '
+	case unicode.IsControl(r), unicode.Is(unicode.Bidi_Control, r):
+		return -1
+	default:
+		return r
+	}
+}
+
+// indent indents each line of text that is not empty.
+func indent(text string) string {
+	var b strings.Builder
+	for line := range strings.Lines(text) {
+		if line != "\n" {
+			b.WriteString("  ")
+		}
+		b.WriteString(line)
+	}
+	return b.String()
+}
