@@ -24,6 +24,9 @@ type Event struct {
 	// Retry is the time at which the run will be retried. It is set only in run-finished events. If there is a retry,
 	// its result is the final one.
 	Retry Time `json:"retry,omitempty"`
+	// Planned is the time for which a start was planned, in start-planned and start-dropped events. Run is then the ID
+	// that the start's run will have, or would have had.
+	Planned Time `json:"planned,omitempty"`
 	// Request is the ID of the API request that caused the event.
 	Request string `json:"request_id,omitempty"`
 }

@@ -62,7 +62,8 @@ type Alert struct {
 	Channels []string `json:"channels"`
 }
 
-// Notification reports that an alert was raised or has ended, together with the delivery status for each channel.
+// Notification reports that an alert was raised or has ended, together with the delivery status for each channel. The
+// kinds "output" and "start-dropped" are not alerts, and never end.
 type Notification struct {
 	Time Time `json:"time"`
 	// Over is true if the alert ended, and false if it was raised.

@@ -96,16 +96,12 @@ func (c stateCollector) Collect(out chan<- prometheus.Metric) {
 	if _, claims, p99, isLeader := c.claimStats.Stats(); isLeader && claims > 0 {
 		emit(firingLagDesc, prometheus.GaugeValue, float64(p99)/1000)
 	}
-	for _, reader := range c.state.View().Readers() {
-		if saltpeter.IsChannelReader(reader.Name) {
-			working := 1.0
-			if reader.Problem != "" {
-				working = 0
-			}
-			emit(channelWorkingDesc, prometheus.GaugeValue, working, saltpeter.ChannelOfReader(reader.Name))
-			continue
-		}
-		if reader.Name == saltpeter.ReaderHeartbeat {
+	readers := c.state.View().Readers()
+	for channel, working := range workingChannelGauges(readers) {
+		emit(channelWorkingDesc, prometheus.GaugeValue, working, channel)
+	}
+	for _, reader := range readers {
+		if saltpeter.IsChannelReader(reader.Name) || reader.Name == saltpeter.ReaderHeartbeat {
 			continue
 		}
 		emit(readerLagDesc, prometheus.GaugeValue, c.feedReaderLag(reader.Next).Seconds(), reader.Name)
@@ -113,6 +109,23 @@ func (c stateCollector) Collect(out chan<- prometheus.Metric) {
 		emit(readerDroppedDesc, prometheus.CounterValue, float64(reader.Dropped), reader.Name)
 	}
 	emit(configErrorsDesc, prometheus.GaugeValue, float64(countConfigErrors(c.problems())))
+}
+
+// workingChannelGauges returns 1 for each notification channel whose readers all work, and 0 for the other channels.
+func workingChannelGauges(readers []saltpeter.FeedReader) map[string]float64 {
+	gauges := make(map[string]float64)
+	for _, reader := range readers {
+		if !saltpeter.IsChannelReader(reader.Name) {
+			continue
+		}
+		channel := saltpeter.ChannelOfReader(reader.Name)
+		if reader.Problem != "" {
+			gauges[channel] = 0
+		} else if _, found := gauges[channel]; !found {
+			gauges[channel] = 1
+		}
+	}
+	return gauges
 }
 
 // feedReaderLag returns the age of the oldest event that a reader of the change feed has yet to read, or 0 if there is

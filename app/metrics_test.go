@@ -1,6 +1,7 @@
 package app
 
 import (
+	"maps"
 	"math"
 	"testing"
 	"time"
@@ -67,6 +68,18 @@ func gatherMetrics(t *testing.T, registry *prometheus.Registry) map[string]float
 		}
 	}
 	return got
+}
+
+func TestChannelWorksOnlyIfBothReadersWork(t *testing.T) {
+	got := workingChannelGauges([]saltpeter.FeedReader{
+		{Name: saltpeter.ReaderHeartbeat},
+		{Name: saltpeter.ReaderOfChannel("a"), Problem: "down"}, {Name: saltpeter.OutputReaderOfChannel("a")},
+		{Name: saltpeter.ReaderOfChannel("b")}, {Name: saltpeter.OutputReaderOfChannel("b"), Problem: "down"},
+		{Name: saltpeter.ReaderOfChannel("c")}, {Name: saltpeter.OutputReaderOfChannel("c")},
+	})
+	if want := map[string]float64{"a": 0, "b": 0, "c": 1}; !maps.Equal(got, want) {
+		t.Errorf("gauges = %v, want %v", got, want)
+	}
 }
 
 func TestDiskMetrics(t *testing.T) {

@@ -152,7 +152,7 @@ func stateClass(state string) string {
 		return "bad"
 	case "running", "started", "granted", "launched", "claimed":
 		return "run"
-	case "overlap", "missed", "no-targets", "no-launcher", "stale", "warn", "warning", "seeks":
+	case "overlap", "missed", "no-targets", "no-launcher", "stale", "warn", "warning", "seeks", "start-dropped":
 		return "warn"
 	case "paused", "maintenance", "waiting", "unmatched":
 		return "wait"
@@ -171,6 +171,8 @@ func stateLabel(state string) string {
 		return "starting"
 	case "not-started":
 		return "not started"
+	case "start-dropped":
+		return "start dropped"
 	case "launch-failed":
 		return "launch failed"
 	case "no-targets":

@@ -38,6 +38,9 @@ func toAPIEvent(epoch uint64, e *saltpeter.Event) api.Event {
 		out.Counted = &e.Counted
 		out.Retry = api.Time(e.RetryMillis)
 	}
+	if e.Type == saltpeter.EventStartPlanned || e.Type == saltpeter.EventStartDropped {
+		out.Planned = api.Time(e.Since)
+	}
 	return out
 }
 
@@ -96,7 +99,7 @@ func eventTopic(t saltpeter.EventType) string {
 	switch t {
 	case saltpeter.EventRunClaimed, saltpeter.EventRunFinished, saltpeter.EventRunKilled, saltpeter.EventNoTargets,
 		saltpeter.EventLauncherError, saltpeter.EventKnownFailureSet, saltpeter.EventKnownFailureCleared,
-		saltpeter.EventRetryDropped:
+		saltpeter.EventRetryDropped, saltpeter.EventStartPlanned, saltpeter.EventStartDropped:
 		return "runs"
 	case saltpeter.EventMachineStarted, saltpeter.EventMachineResult, saltpeter.EventMachineMaintenance,
 		saltpeter.EventSoftTimeout:
@@ -105,7 +108,7 @@ func eventTopic(t saltpeter.EventType) string {
 		return "skips"
 	case saltpeter.EventWindowSet, saltpeter.EventWindowLifted:
 		return "maintenance"
-	case saltpeter.EventAlertRaised, saltpeter.EventAlertEnded:
+	case saltpeter.EventAlertRaised, saltpeter.EventAlertEnded, saltpeter.EventOutput:
 		return "alerts"
 	default:
 		return "cluster"

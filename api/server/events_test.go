@@ -75,6 +75,26 @@ func TestEventsFilterByTopic(t *testing.T) {
 	}
 }
 
+func TestEventsAboutOutputAndPlannedStarts(t *testing.T) {
+	n := apitest.New()
+	n.AddEvents(
+		saltpeter.Event{Type: saltpeter.EventOutput, Job: "a"},
+		saltpeter.Event{Type: saltpeter.EventStartPlanned, Job: "a", Since: 1804298400_000},
+		saltpeter.Event{Type: saltpeter.EventStartDropped, Job: "a", Since: 1804298400_000},
+	)
+	h := newServer(t, n).Handler(server.OriginNetwork)
+	for topic, want := range map[string]string{"alerts": "1-1", "runs": "1-2 1-3", "cluster": ""} {
+		resp := doRequest(h, "GET", "/api/v1/events?follow=false&since=0&topics="+topic, "")
+		if got := readEventIDs(t, resp.Body); got != want {
+			t.Errorf("%s: %q, want %q", topic, got, want)
+		}
+	}
+	body, err := io.ReadAll(doRequest(h, "GET", "/api/v1/events?follow=false&since=0", "").Body)
+	if err != nil || strings.Count(string(body), `"planned":"2027-03-06T02:00:00`) != 2 {
+		t.Errorf("err = %v, want the planned time in two events:\n%s", err, body)
+	}
+}
+
 func TestEventsIncludeRequestID(t *testing.T) {
 	n := apitest.New()
 	n.AddEvents(saltpeter.Event{Type: saltpeter.EventWindowSet, Actor: "mira", Request: "r-1"},

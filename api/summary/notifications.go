@@ -51,6 +51,13 @@ func (s *Summarizer) Notifications() api.Notifications {
 				Channels: e.Channels,
 			},
 		}
+		switch e.Type {
+		case saltpeter.EventOutput:
+			notification.Kind = e.Type.String()
+		case saltpeter.EventStartDropped:
+			notification.Kind = e.Type.String()
+			notification.Run = "" // the start never became a run
+		}
 		for _, name := range e.Channels {
 			if !channelExists(v, name) {
 				continue
@@ -74,13 +81,21 @@ func newNotificationDonePredicate(v View) func(channel string, e *saltpeter.Even
 	for _, r := range v.Readers() {
 		next[r.Name] = r.Next
 	}
-	return func(channel string, e *saltpeter.Event) bool { return e.Seq < next[saltpeter.ReaderOfChannel(channel)] }
+	return func(channel string, e *saltpeter.Event) bool { return e.Seq < next[readerForEvent(channel, e)] }
+}
+
+// readerForEvent returns the name of the change feed reader that delivers e to the channel.
+func readerForEvent(channel string, e *saltpeter.Event) string {
+	if e.Type == saltpeter.EventOutput {
+		return saltpeter.OutputReaderOfChannel(channel)
+	}
+	return saltpeter.ReaderOfChannel(channel)
 }
 
 // wasNotificationAbandoned reports whether the notification for an event will never be delivered to the channel.
 func wasNotificationAbandoned(v View, channel string, e *saltpeter.Event) bool {
 	return slices.ContainsFunc(v.Readers(), func(r saltpeter.FeedReader) bool {
-		return r.Name == saltpeter.ReaderOfChannel(channel) && r.NotTold.Has(e.Seq)
+		return r.Name == readerForEvent(channel, e) && r.NotTold.Has(e.Seq)
 	})
 }
 
@@ -99,11 +114,8 @@ func failingHeartbeats(v View) (failing []api.Heartbeat) {
 // failingChannels returns the channels that currently can't deliver notifications.
 func failingChannels(v View) (failing []api.Channel) {
 	channels := v.Settings().Channels
-	for _, r := range v.Readers() {
-		i := slices.IndexFunc(channels, func(c saltpeter.Channel) bool {
-			return saltpeter.ReaderOfChannel(c.Name) == r.Name
-		})
-		if i >= 0 && r.Problem != "" {
+	for i := range channels {
+		if channelDeliveryStatus(v, channels[i].Name).Problem != "" {
 			failing = append(failing, channelStatus(v, &channels[i], newNotificationDonePredicate(v)))
 		}
 	}
@@ -125,18 +137,31 @@ func channelExists(v View, name string) bool {
 	return slices.ContainsFunc(v.Settings().Channels, func(c saltpeter.Channel) bool { return c.Name == name })
 }
 
-func channelStatus(v View, c *saltpeter.Channel, processed func(string, *saltpeter.Event) bool) api.Channel {
-	out := api.Channel{Name: c.Name, Kind: c.Kind, To: describeDestination(c)}
+// channelDeliveryStatus combines the problems and counters of a channel's readers, for alerts and for output.
+func channelDeliveryStatus(v View, name string) (out api.Channel) {
 	for _, r := range v.Readers() {
-		if r.Name == saltpeter.ReaderOfChannel(c.Name) {
+		if !saltpeter.IsChannelReader(r.Name) || saltpeter.ChannelOfReader(r.Name) != name {
+			continue
+		}
+		if out.Problem == "" {
 			out.Problem = r.Problem
 			out.Since = api.Time(r.Since)
-			out.Refused = r.Refused
+		}
+		if out.Refused == 0 || api.Time(r.RefusedMillis) > out.RefusedAt {
 			out.Refusal = r.Refusal
 			out.RefusedAt = api.Time(r.RefusedMillis)
-			out.Dropped = r.Dropped
 		}
+		out.Refused += r.Refused
+		out.Dropped = max(out.Dropped, r.Dropped) // both readers miss the same events
 	}
+	return out
+}
+
+func channelStatus(v View, c *saltpeter.Channel, processed func(string, *saltpeter.Event) bool) api.Channel {
+	out := channelDeliveryStatus(v, c.Name)
+	out.Name = c.Name
+	out.Kind = c.Kind
+	out.To = describeDestination(c)
 	for _, e := range v.Told() {
 		if !slices.Contains(e.Channels, c.Name) || wasNotificationAbandoned(v, c.Name, &e) {
 			continue

@@ -37,11 +37,7 @@ func (s *Summarizer) PageHeaderStatus(ctx context.Context, group string) api.Fra
 			frame.ConfigProblems++
 		}
 	}
-	for _, r := range s.View.Readers() {
-		if saltpeter.IsChannelReader(r.Name) && r.Problem != "" {
-			frame.ChannelsDown++
-		}
-	}
+	frame.ChannelsDown = len(failingChannels(s.View))
 	frame.Voters, frame.CanLose = faultTolerance(status.Members)
 	frame.Groups = []string{}
 	for name, counts := range s.failingByGroup() {

@@ -67,6 +67,9 @@ func (c *cli) eventLine(e *api.Event) string {
 	if e.OK != nil && e.Counted != nil {
 		fields = append(fields, fmt.Sprintf("%d/%d", *e.OK, *e.Counted))
 	}
+	if e.Planned != 0 {
+		fields = append(fields, "for "+c.formatTime(e.Planned))
+	}
 	if e.Again {
 		fields = append(fields, "(after an assumed result)")
 	}

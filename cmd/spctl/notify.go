@@ -105,6 +105,8 @@ func (c *cli) showRecentNotifications(recent []api.Notification) {
 		kind := cell{n.Kind, red}
 		if n.Over {
 			kind = cell{"ok again", green}
+		} else if n.Kind == "output" {
+			kind.color = plain
 		}
 		cells := []any{
 			c.relativeTime(n.Time), kind, cmp.Or(n.Job, n.Text), n.Run, strings.Join(n.Told(), ", "),

@@ -128,3 +128,30 @@ func TestNotifyScreens(t *testing.T) {
 		t.Errorf("without channels: exit %d, %q, %q; want exit 0 and a note on stderr only", code, out, errs)
 	}
 }
+
+// Output has its own reader, which may fail while the channel's alerts are delivered.
+func TestNotifyListsOutputAndDroppedStarts(t *testing.T) {
+	n := newNotifyingNode()
+	n.SetReaders(
+		saltpeter.FeedReader{Name: saltpeter.ReaderOfChannel("ops"), Next: 30},
+		saltpeter.FeedReader{Name: saltpeter.OutputReaderOfChannel("ops"), Next: 3, Problem: "too slow"},
+	)
+	ops := []string{"ops"}
+	n.SetAlerts(nil,
+		saltpeter.Event{Seq: 3, Type: saltpeter.EventOutput, Job: "quota", Run: "quota_1", Channels: ops},
+		saltpeter.Event{
+			Seq: 4, Type: saltpeter.EventStartDropped, State: saltpeter.StartSkipped, Job: "deploy", Run: "deploy_1",
+			Channels: ops,
+		},
+	)
+	_, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "notify")
+	words := strings.Join(strings.Fields(out+errs), " ")
+	for _, want := range []string{
+		"ops webhook ops.example 1", "ops is not accepting messages: too slow", "start-dropped deploy - ops",
+		"output quota quota_1 - ops",
+	} {
+		if !strings.Contains(words, want) {
+			t.Errorf("%q is missing:\n%s%s", want, out, errs)
+		}
+	}
+}
