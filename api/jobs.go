@@ -77,6 +77,8 @@ type Job struct {
 	Shell string `json:"shell,omitempty"`
 	// Notify names the channels that receive notifications about the job.
 	Notify []string `json:"notify,omitempty"`
+	// NotifyOutput names the channels that receive the output of the job's successful machines.
+	NotifyOutput []string `json:"notify_output,omitempty"`
 	// NotifyAfter is the number of consecutive failures that triggers a notification. Zero means the first failure.
 	NotifyAfter  int     `json:"notify_after,omitempty"`
 	FinishWithin float64 `json:"finish_within,omitempty"`

@@ -37,6 +37,7 @@ var jobKeys = append([]string{
 	"hard_timeout", "kill_grace", "misfire_grace", "output_limit", "allow_overlap", "overlap", "lockfile",
 	"wait_for_children", "use_wrapper", "start", "wrapper_path", "wrapper_loglevel", "wrapper_logdir",
 	"saltpeter_server_host", "group", "utc", "notify", "notify_after", "finish_within", "heartbeat_url", "shell",
+	"notify_output",
 }, scheduleFields...)
 
 // jobReader reads the keys of one job's mapping into job.
@@ -84,6 +85,7 @@ func readJob(
 	r.warnIfReplacingRunMayNotStart()
 	r.readUTCAndGroupKeys()
 	r.readNotifyOptions(settings)
+	r.readNotifyOutput(settings)
 	r.readMonitoringOptions()
 	r.forEachUnknownKey(r.warnUnknownKey)
 	r.warnEmptyKeys()

@@ -194,6 +194,7 @@ func TestJobKeys(t *testing.T) {
 		// See notify_test.go for more cases.
 		{"notify: []\nnotify_after: 3",
 			func(j *saltpeter.Job) bool { return len(j.Notify) == 0 && j.NotifyAfter == 0 }},
+		{"notify_output: []", func(j *saltpeter.Job) bool { return len(j.NotifyOutput) == 0 }},
 		{"group: web", func(j *saltpeter.Job) bool { return j.Group == "web" }},
 		{"group: ''", func(j *saltpeter.Job) bool { return j.Group == "x" }},
 		{"group: [a]", func(j *saltpeter.Job) bool { return j.Group == "x" }},

@@ -24,6 +24,8 @@ const (
 	// maxChannels limits the number of notification channels, because each channel reads all events independently.
 	maxChannels    = 50
 	maxNotifyAfter = 1000
+	// minOutputInterval is the shortest interval between a job's runs at which notify_output causes no warning.
+	minOutputInterval = 5 * time.Minute
 
 	channelHint = "for example, saltpeter_notify: {ops: {email: ops@example.org, smtp: 'mail.example.org:587'}}"
 )
@@ -266,6 +268,30 @@ func (r jobReader) readNotifyOptions(s *settingsWithJobDefaults) {
 	}
 }
 
+// readNotifyOutput reads a job's key "notify_output".
+func (r jobReader) readNotifyOutput(s *settingsWithJobDefaults) {
+	f, ok := r.lookUpKey("notify_output")
+	if !ok {
+		return
+	}
+	if f.val.kind == kindBool && f.val.boolVal {
+		r.reportError(f, "write notify_output: [CHANNEL]", "name the channels that receive the output")
+		return
+	}
+	r.job.NotifyOutput = r.readChannelNames(f, s.Channels)
+	for i := range s.Channels {
+		c := &s.Channels[i]
+		if c.Kind == saltpeter.ChannelAlertmanager && slices.Contains(r.job.NotifyOutput, c.Name) {
+			r.reportError(f, "use an email or webhook channel",
+				"%s is an Alertmanager, which only takes alerts", c.Name)
+		}
+	}
+	if len(r.job.NotifyOutput) > 0 && alwaysRecursWithin(&r.job.Schedule, minOutputInterval-time.Second) {
+		r.warn(f, "make sure that it usually prints nothing",
+			"the job is due more often than every five minutes, and each run with output sends a message")
+	}
+}
+
 // readMonitoringOptions reads a job's keys "finish_within" and "heartbeat_url".
 func (r jobReader) readMonitoringOptions() {
 	r.job.FinishWithin = r.readDuration("finish_within", 0, time.Second, units.MaxDuration)
@@ -322,12 +348,12 @@ func (r *mapReader) readChannelNames(f yamlField, definedChannels []saltpeter.Ch
 	return out
 }
 
-// warnUnusedChannels warns about notification channels that no "notify" key refers to. Defining a channel is not enough
-// to receive notifications.
+// warnUnusedChannels warns about notification channels that no "notify" or "notify_output" key refers to. Defining a
+// channel is not enough to receive notifications.
 func (l *loader) warnUnusedChannels(s *settingsWithJobDefaults, jobs []*saltpeter.Job) {
 	used := setOf(s.Notify)
 	for _, job := range jobs {
-		for _, name := range job.Notify {
+		for _, name := range slices.Concat(job.Notify, job.NotifyOutput) {
 			used[name] = true
 		}
 	}

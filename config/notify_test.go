@@ -148,6 +148,32 @@ func TestNotifyPrecedence(t *testing.T) {
 	}
 }
 
+func TestNotifyOutput(t *testing.T) {
+	const channels = "saltpeter_notify:\n  ops: {email: ops@example.org}\n"
+	const alertmanager = "saltpeter_notify:\n  ops: {alertmanager: 'http://am:9093'}\n"
+	job := func(schedule, value string) string {
+		return "j: {schedule: '" + schedule + "', targets: '*', command: x, notify_output: " + value + "}\n"
+	}
+	r := loadYAML(channels + job("*/5 * * * *", "ops"))
+	if j := mustFindJob(t, r, "j"); len(r.Problems) > 0 || !slices.Equal(j.NotifyOutput, []string{"ops"}) {
+		t.Errorf("NotifyOutput = %v, want [ops] and no problems:\n%s", j.NotifyOutput, r)
+	}
+	for _, test := range []struct{ text, want string }{
+		{channels + job("@daily", "[opps]"),
+			"error: j.notify_output[0]: there is no channel opps in saltpeter_notify (did you mean ops?)"},
+		{channels + job("@daily", "true"), "error: j.notify_output: name the channels"},
+		{alertmanager + job("@daily", "[ops]"), "error: j.notify_output: ops is an Alertmanager"},
+		{channels + job("*/4 * * * *", "[ops]"), "warning: j.notify_output: the job is due more often than every five"},
+		{channels + job("61 * * * *", "[ops]"), "error: j.schedule"},
+		{job("@daily", "[ops]"), "warning: j.notify_output: nobody is notified"},
+	} {
+		r := loadYAML(test.text)
+		if len(r.Problems) != 1 || !strings.Contains(r.Problems[0].String(), test.want) {
+			t.Errorf("%s\nproblems: %v\nwant only %s", test.text, r.Problems, test.want)
+		}
+	}
+}
+
 // Without channels, settings and jobs keep their original encoding, so that older nodes accept them.
 func TestEncodingUnchangedWithoutChannels(t *testing.T) {
 	r := loadYAML("saltpeter_config: {kill_grace: 3}\n" + jobYAML(""))

@@ -39,6 +39,9 @@ func TestJobPageRendersEveryState(t *testing.T) {
 			j.Job.NotifyAfter = 3
 			j.Job.FinishWithin = 3 * time.Hour
 		},
+		`is sent to <a href="/ui/notifications">reports</a>`: func(_ *fakeFleet, j *saltpeter.JobStatus) {
+			j.Job.NotifyOutput = []string{"reports"}
+		},
 		"https://hc.example/… is called": func(_ *fakeFleet, j *saltpeter.JobStatus) {
 			j.Job.HeartbeatURL = "https://hc.example/secret"
 		},

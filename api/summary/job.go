@@ -66,6 +66,7 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.J
 		Start:           job.Start,
 		Shell:           job.Shell,
 		Notify:          job.Notify,
+		NotifyOutput:    job.NotifyOutput,
 		NotifyAfter:     job.NotifyAfter,
 		FinishWithin:    job.FinishWithin.Seconds(),
 		HeartbeatURL:    job.HeartbeatURL,

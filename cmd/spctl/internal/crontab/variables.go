@@ -49,7 +49,8 @@ func (r *crontabParser) setVariable(line int, name, value string) {
 	case "MAILTO":
 		if value != "" && !slices.Contains(r.reportedMailTo, value) {
 			r.reportedMailTo = append(r.reportedMailTo, value)
-			r.addNote(line, false, "output is no longer mailed (MAILTO=%s): read it with spctl logs JOB", value)
+			r.addNote(line, false,
+				"output is no longer mailed (MAILTO=%s): set notify_output, or read it with spctl logs JOB", value)
 		}
 	case "MAILFROM", "CONTENT_TYPE", "CONTENT_TRANSFER_ENCODING":
 		r.addNote(line, false, "%s is dropped: it only affects cron's mail", name)
