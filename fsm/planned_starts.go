@@ -252,6 +252,10 @@ func (a *applier) dropPlannedStart(p *plannedStart, state, reason string, notify
 			event.Channels = a.s.definitionByDigest(j.Digest).job.Notify
 		}
 	}
+	if len(event.Channels) > 0 {
+		a.emitAlertEvent(event)
+		return
+	}
 	a.emitEvent(event)
 }
 
