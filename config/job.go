@@ -33,7 +33,7 @@ var jobKeys = append([]string{
 	"schedule", "every", "except", "after", "after_failure", "start_within", "uses", "parameters", "timezone",
 	"day_match", "command", "function", "user", "cwd", "env", "secrets", "limits", "targets", "target_type",
 	"number_of_targets", "batch_size", "stop_after_failures", "splay", "unreachable", "success", "retry", "timeout",
-	"soft_timeout", "catch_up",
+	"soft_timeout", "catch_up", "description",
 	"hard_timeout", "kill_grace", "misfire_grace", "output_limit", "allow_overlap", "overlap", "lockfile",
 	"wait_for_children", "use_wrapper", "start", "wrapper_path", "wrapper_loglevel", "wrapper_logdir",
 	"saltpeter_server_host", "group", "utc", "notify", "notify_after", "finish_within", "heartbeat_url", "shell",
@@ -62,6 +62,7 @@ func readJob(
 		Written: f.val.toJSON(),
 	}}
 	rep.detectLegacyConfig(f.val)
+	r.readDescription()
 	r.readDependencies()
 	r.job.Schedule = readSchedule(r.mapReader, schedules)
 	r.readShell()
@@ -387,6 +388,14 @@ func (r jobReader) checkEncodedSize(f yamlField) {
 	encoded, err := r.job.Encode()
 	if err != nil {
 		r.errorf(f.key.pos(), r.path, "", "%v", err)
+		return
+	}
+	if len(encoded) > maxEncodedSize && r.job.Description != "" {
+		// The job may fit without this second copy of the text. See readDescription for why that matters.
+		description, _ := r.lookUpKey("description")
+		r.warn(description, "shorten the job's longest keys", "is ignored, because the job is too large")
+		r.job.Description = ""
+		r.checkEncodedSize(f)
 		return
 	}
 	if len(encoded) > maxEncodedSize {

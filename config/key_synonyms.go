@@ -80,6 +80,17 @@ var keySynonyms = map[string]string{
 	"retries":                   "retry",
 	"max_time":                  "timeout",
 	"time_limit":                "timeout",
+	"desc":                      "description",
+	"descr":                     "description",
+	"comment":                   "description",
+	"comments":                  "description",
+	"note":                      "description",
+	"notes":                     "description",
+	"doc":                       "description",
+	"documentation":             "description",
+	"summary":                   "description",
+	"owner":                     "description",
+	"runbook":                   "description",
 }
 
 // missingKeyEffects describes, for use in warnings, what happens if a job lacks a key. It covers only the keys without

@@ -11,16 +11,7 @@ import (
 // SingleLine converts text to a single line without escape sequences or control characters. It truncates a line that is
 // longer than maxBytes, and appends an ellipsis.
 func SingleLine(text string, maxBytes int) string {
-	text = strings.ToValidUTF8(StripEscapes(text), "\uFFFD")
-	text = strings.TrimSpace(strings.Map(func(r rune) rune {
-		switch {
-		case unicode.IsSpace(r):
-			return ' '
-		case unicode.IsControl(r), unicode.In(r, unicode.Bidi_Control):
-			return -1
-		}
-		return r
-	}, text))
+	text = strings.TrimSpace(removeControls(text))
 	if len(text) <= maxBytes {
 		return text
 	}
@@ -29,6 +20,30 @@ func SingleLine(text string, maxBytes int) string {
 		cut--
 	}
 	return text[:cut] + "…"
+}
+
+// MultiLine is like [SingleLine], but keeps line breaks and indentation, and does not truncate. Lines are separated by
+// "\n" and have no trailing spaces.
+func MultiLine(text string) string {
+	lines := strings.Split(text, "\n")
+	for i, line := range lines {
+		lines[i] = strings.TrimRight(removeControls(line), " ")
+	}
+	return strings.TrimSpace(strings.Join(lines, "\n"))
+}
+
+// removeControls returns text as valid UTF-8 without escape sequences or control characters. All white space, including
+// line breaks, becomes spaces.
+func removeControls(text string) string {
+	return strings.Map(func(r rune) rune {
+		switch {
+		case unicode.IsSpace(r):
+			return ' '
+		case unicode.IsControl(r), unicode.In(r, unicode.Bidi_Control):
+			return -1
+		}
+		return r
+	}, strings.ToValidUTF8(StripEscapes(text), "\uFFFD"))
 }
 
 // StripEscapes removes terminal escape sequences (ECMA-48), such as colors, from text.

@@ -1,0 +1,54 @@
+package config
+
+import (
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/syscollective/saltpeter/internal/plain"
+)
+
+const (
+	// maxDescriptionLength is the maximum number of characters in a job's description, without the final ellipsis of
+	// one that was truncated.
+	maxDescriptionLength = 2000
+	// minTruncatedLength is the number of characters that truncation keeps even if it has to split a word.
+	minTruncatedLength = maxDescriptionLength / 2
+)
+
+// readDescription reads the key "description". It reports only warnings, because files could contain this key, with any
+// value, before it had a meaning.
+func (r jobReader) readDescription() {
+	f, ok := r.lookUpKey("description")
+	if !ok {
+		return
+	}
+	if f.val.kind == kindList || f.val.kind == kindMap {
+		r.warn(f, "write text in quotes, or description: | followed by indented lines",
+			"is %s, expected text: it is ignored", f.val.kind)
+		return
+	}
+	if strings.ContainsFunc(f.val.text, func(c rune) bool { return unicode.IsControl(c) && !unicode.IsSpace(c) }) {
+		r.warn(f, "leave them out; in double quotes, a backslash starts an escape sequence",
+			"contains control characters, which are removed")
+	}
+	text := plain.MultiLine(f.val.text)
+	if length := utf8.RuneCountInString(text); length > maxDescriptionLength {
+		r.warn(f, "shorten it, and link to the rest", "has %d characters (at most %d): the rest is not shown",
+			length, maxDescriptionLength)
+		text = truncateDescription(text)
+	}
+	r.job.Description = text
+}
+
+// truncateDescription shortens a text that exceeds maxDescriptionLength, and appends an ellipsis. It cuts between words
+// if it can, because half of a link would lead to the wrong page.
+func truncateDescription(text string) string {
+	chars := []rune(text)
+	for end := maxDescriptionLength; end >= minTruncatedLength; end-- {
+		if unicode.IsSpace(chars[end]) {
+			return strings.TrimSpace(string(chars[:end])) + "…"
+		}
+	}
+	return string(chars[:maxDescriptionLength]) + "…"
+}
