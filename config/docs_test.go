@@ -128,11 +128,11 @@ func TestDocsHaveExampleForEveryJobKey(t *testing.T) {
 var yamlExamplePattern = regexp.MustCompile("(?ms)^```yaml\n(.*?)^```$|\\.yaml <<'END'\n(.*?)^END$")
 
 // The examples in the documentation must load without problems, except for references to jobs that an example does not
-// define, and differences from the Python Saltpeter.
+// define, notes about templates, and differences from the Python Saltpeter.
 func TestDocsExamplesLoadCleanly(t *testing.T) {
 	for name, minExamples := range map[string]int{
 		"local.md":         1,
-		"examples.md":      10,
+		"examples.md":      11,
 		"jobs.md":          2,
 		"notifications.md": 2,
 		"configuration.md": 1,
@@ -154,7 +154,7 @@ func TestDocsExamplesLoadCleanly(t *testing.T) {
 			found++
 			for _, p := range loadYAML(example).Problems {
 				// The dates in the examples will eventually be in the past.
-				if !p.Python && !strings.Contains(p.Message, "no job") &&
+				if !p.Python && !strings.Contains(p.Message, "no job") && !strings.Contains(p.Message, "a template") &&
 					!strings.Contains(p.Message, "no future dates") {
 					t.Errorf("%s: unexpected problem %v in\n%s", name, p, example)
 				}
