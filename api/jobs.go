@@ -9,8 +9,11 @@ import (
 
 // Job is the definition and current status of an active job. All durations are in seconds.
 type Job struct {
-	Name     string   `json:"name"`
-	Group    string   `json:"group"`
+	Name  string `json:"name"`
+	Group string `json:"group"`
+	// Description is plain text, and may have several lines.
+	Description string `json:"description,omitempty"`
+
 	Schedule Schedule `json:"schedule"`
 	// Next is the next start that won't be skipped because of a pause or maintenance window. It is null if none is
 	// known.
@@ -148,6 +151,12 @@ type Skip struct {
 // HasText reports whether a name matches a search text. The text may be a substring of the name or a wildcard pattern.
 func HasText(name, text string) bool {
 	return strings.Contains(name, text) || (saltpeter.IsPattern(text) && saltpeter.MatchPattern(text, name))
+}
+
+// JobHasText reports whether a search for text finds a job: the name matches as in [HasText], or the description
+// contains text, ignoring case.
+func JobHasText(name, description, text string) bool {
+	return HasText(name, text) || strings.Contains(strings.ToLower(description), strings.ToLower(text))
 }
 
 // Schedule specifies when a job is due.

@@ -10,10 +10,12 @@ type Names struct {
 	Runs []RunSummary `json:"runs"`
 }
 
-// NamedJob is a job whose name or command matches the text that a user typed.
+// NamedJob is a job whose name, command or description matches the text that a user typed.
 type NamedJob struct {
 	Name    string `json:"name"`
 	Group   string `json:"group"`
 	Command string `json:"command"` // the beginning of the command
 	Paused  bool   `json:"paused"`
+	// Description is the first line of the job's description, truncated if it is long.
+	Description string `json:"description,omitempty"`
 }

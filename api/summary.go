@@ -19,6 +19,8 @@ type FirstFailure struct {
 type JobSummary struct {
 	Name  string `json:"name"`
 	Group string `json:"group"`
+	// Description is the first line of the job's description, truncated if it is long.
+	Description string `json:"description,omitempty"`
 	// State is the state of the run in Last, or empty if there is no such run.
 	State string `json:"state"`
 	// Last is the last finished run. While the job is failing, it is the last failed run.

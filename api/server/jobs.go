@@ -15,12 +15,13 @@ import (
 func (c *apiCall) listJobs() error {
 	limit, after := c.parsePagination(cursorJobs)
 	group, hasGroup := c.params["group"]
-	name := c.params["name"]
+	name, text := c.params["name"], c.params["q"]
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		page := preencodedListPage{index: view.Index()}
 		var jobs []*saltpeter.JobStatus
 		view.Jobs(after, func(job saltpeter.JobStatus) bool {
-			if (hasGroup && job.Job.Group != group) || !api.HasText(job.Job.Name, name) {
+			matches := api.HasText(job.Job.Name, name) && api.JobHasText(job.Job.Name, job.Job.Description, text)
+			if !matches || (hasGroup && job.Job.Group != group) {
 				return true
 			}
 			if len(jobs) == limit {

@@ -14,8 +14,8 @@ import (
 func (s *Server) routes() map[string]route {
 	all := map[string]route{
 		// Jobs.
-		"GET jobs": longPollRoute((*apiCall).listJobs, withPaginationParams("group", "name")...).
-			withDoc("List the active jobs", api.Page[api.Job]{}),
+		"GET jobs": longPollRoute((*apiCall).listJobs, withPaginationParams("group", "name", "q")...).
+			withDoc("List the active jobs; q searches their names and descriptions", api.Page[api.Job]{}),
 		"GET jobs/{job}": longPollRoute((*apiCall).getJob).
 			withDoc("Show a job", api.Job{}),
 		"GET jobs/{job}/next": readRoute((*apiCall).listNextScheduledTimes, "n", "after").

@@ -11,6 +11,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
 	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/plain"
 )
 
 func retryToAPI(r saltpeter.Retry) *api.JobRetry {
@@ -24,8 +25,9 @@ func retryToAPI(r saltpeter.Retry) *api.JobRetry {
 func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.Job {
 	job := status.Job
 	out := api.Job{
-		Name:  job.Name,
-		Group: job.Group,
+		Name:        job.Name,
+		Group:       job.Group,
+		Description: job.Description,
 		Schedule: api.Schedule{
 			Expr:     formatSchedule(&job.Schedule),
 			Written:  job.Schedule.Written,
@@ -207,6 +209,7 @@ func (s *Summarizer) summarizeJob(j *jobWithHistory, lastLines *lastOutputLineRe
 	out := api.JobSummary{
 		Name:        j.Job.Name,
 		Group:       j.Job.Group,
+		Description: abbreviateDescription(j.Job),
 		InARow:      j.history.InARow,
 		UsualMillis: j.history.Usual.Milliseconds(),
 		Next:        j.nextStart,
@@ -241,6 +244,15 @@ func (s *Summarizer) summarizeJob(j *jobWithHistory, lastLines *lastOutputLineRe
 	out.Maintenance = windowToAPIOrNil(maintenance, s.Now)
 	out.Paused = windowToAPIOrNil(pause, s.Now)
 	return out
+}
+
+// maxBriefDescriptionBytes limits the length of a job's description in lists.
+const maxBriefDescriptionBytes = 200
+
+// abbreviateDescription returns the first line of the job's description, for use in lists.
+func abbreviateDescription(job *saltpeter.Job) string {
+	line, _, _ := strings.Cut(job.Description, "\n")
+	return plain.SingleLine(line, maxBriefDescriptionBytes)
 }
 
 func windowToAPIOrNil(w *saltpeter.Window, now time.Time) *api.Window {

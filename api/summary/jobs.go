@@ -13,8 +13,8 @@ import (
 
 // JobFilter selects jobs. An empty field matches all jobs.
 type JobFilter struct {
-	// Query is a list of words. Each word must occur in the job's name, group, schedule, command or targets, or name
-	// one of the job's machines.
+	// Query is a list of words. Each word must occur in the job's name, group, description, schedule, command or
+	// targets, or name one of the job's machines.
 	Query string
 	State string // one of JobStates
 	Group string

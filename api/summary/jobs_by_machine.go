@@ -129,7 +129,7 @@ func (s *Summarizer) machinesMatching(word string, fleet []string) *machineSet {
 func searchableText(j *jobWithHistory) string {
 	parts := slices.Concat([]string{
 		j.Job.Name, j.Job.Group, cronexpr.CompileCached(&j.Job.Schedule).Description(), j.Job.AfterFailure,
-		j.Job.Command,
+		j.Job.Command, j.Job.Description,
 	}, j.Job.Predecessors(), j.Job.Targets)
 	if j.LastEnd != nil {
 		parts = append(parts, j.LastEnd.State.String())

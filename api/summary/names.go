@@ -57,8 +57,8 @@ func (words SearchTerms) rank(name string) int {
 	return boolToInt(len(words) > 0 && !strings.HasPrefix(strings.ToLower(name), words[0]))
 }
 
-// SearchNames finds jobs by name or command, machines by name, and runs by ID or job. An empty text finds only
-// unfinished runs.
+// SearchNames finds jobs by name, command or description, machines by name, and runs by ID or job. An empty text finds
+// only unfinished runs.
 func (s *Summarizer) SearchNames(ctx context.Context, text string) (api.Names, error) {
 	out := api.Names{Jobs: []api.NamedJob{}, Machines: []string{}, Runs: []api.RunSummary{}}
 	words := ParseSearchTerms(text)
@@ -78,20 +78,26 @@ func (s *Summarizer) SearchNames(ctx context.Context, text string) (api.Names, e
 	}
 	var jobs, machines bestNameMatches
 	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
-		if words.Match(j.Job.Name) {
+		switch {
+		case words.Match(j.Job.Name):
 			jobs.add(words.rank(j.Job.Name), j.Job.Name)
-		} else if (len(jobs) < maxNameMatches || jobs[maxNameMatches-1].rank > 1) && words.Match(j.Job.Command) {
+		case len(jobs) == maxNameMatches && jobs[maxNameMatches-1].rank <= 1:
+			return true // the list is full of matches by name, which rank higher
+		case words.Match(j.Job.Command):
 			jobs.add(2, j.Job.Name)
+		case j.Job.Description != "" && words.Match(j.Job.Name+"\n"+j.Job.Description):
+			jobs.add(3, j.Job.Name)
 		}
 		return true
 	})
 	for i, match := range jobs {
 		j, _ := s.View.Job(match.name)
 		out.Jobs = append(out.Jobs, api.NamedJob{
-			Name:    j.Job.Name,
-			Group:   j.Job.Group,
-			Command: plain.SingleLine(j.Job.Command, maxCommandBytes),
-			Paused:  j.Paused != nil,
+			Name:        j.Job.Name,
+			Group:       j.Job.Group,
+			Command:     plain.SingleLine(j.Job.Command, maxCommandBytes),
+			Paused:      j.Paused != nil,
+			Description: abbreviateDescription(j.Job),
 		})
 		if i == 0 {
 			addRun(j.LastRun)

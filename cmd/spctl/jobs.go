@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,8 +25,8 @@ func (c *cli) jobsCommand() *cobra.Command {
 	var group string
 	cmd := &cobra.Command{
 		Use: "jobs [TEXT]",
-		Short: "List the active jobs, or those with TEXT in their names; show, targets, explain, skips, pause, " +
-			"resume, known",
+		Short: "List the active jobs, or those with TEXT in their name or description; show, targets, explain, " +
+			"skips, pause, resume, known",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 { // several arguments mean that the first is a mistyped subcommand
 				return c.rejectUnknownCommand(cmd, args)
@@ -39,12 +40,12 @@ func (c *cli) jobsCommand() *cobra.Command {
 		if group != "" {
 			subject += " of group " + group
 		}
-		jobs, err := listJobsByName(ctx, cl, query, args)
+		jobs, err := listJobsByText(ctx, cl, query, args)
 		if err != nil {
 			return err
 		}
 		if len(args) == 1 && len(jobs.Items) == 0 { // the text may be a mistyped subcommand
-			return saltpeter.Errorf(saltpeter.CodeNotFound, "%s has %q in its name", subject, args[0]).
+			return saltpeter.Errorf(saltpeter.CodeNotFound, "%s has %q in its name or description", subject, args[0]).
 				WithHint("%s",
 					didYouMean(suggest.Nearest(args[0], append(subcommandNames(cmd), allJobNames(ctx, cl)...)),
 						"see: spctl jobs, spctl jobs --help"))
@@ -61,29 +62,34 @@ func (c *cli) jobsCommand() *cobra.Command {
 	return cmd
 }
 
-// listJobsByName lists the jobs that match query. If args is not empty, it lists only the jobs whose names contain
-// args[0].
-func listJobsByName(
+// listJobsByText lists the jobs that match query. If args is not empty, it lists only the jobs whose name or
+// description contains args[0].
+func listJobsByText(
 	ctx context.Context, cl *client.Client, query url.Values, args []string,
 ) (client.List[api.Job], error) {
 	if len(args) == 0 {
 		return cl.Jobs(ctx, query, 0)
 	}
 	filtered := maps.Clone(query)
-	filtered.Set("name", args[0])
+	filtered.Set("q", args[0])
 	jobs, err := cl.Jobs(ctx, filtered, 0)
 	if e, ok := errors.AsType[*saltpeter.Error](err); !ok || e.Code != saltpeter.CodeInvalid {
 		return jobs, err
 	}
-	// Older nodes reject the name parameter, so fetch all jobs and filter them here.
+	// Older nodes reject the q parameter, so fetch all jobs and filter them here.
 	all, err := cl.Jobs(ctx, query, 0)
-	return all.Where(func(j *api.Job) bool { return api.HasText(j.Name, args[0]) }), err
+	return all.Where(func(j *api.Job) bool { return api.JobHasText(j.Name, j.Description, args[0]) }), err
 }
 
 func (c *cli) showJobs(jobs []api.Job) {
 	t := &table{
 		header:      []string{"JOB", "GROUP", "SCHEDULE", "LAST", "TOOK", "RESULT", "NEXT", "TARGETS", "COMMAND"},
 		wideColumns: 2,
+	}
+	hasDescriptions := slices.ContainsFunc(jobs, func(j api.Job) bool { return j.Description != "" })
+	if hasDescriptions {
+		t.header = append(t.header, "DESCRIPTION")
+		t.wideColumns++
 	}
 	for i := range jobs {
 		j := &jobs[i]
@@ -98,7 +104,14 @@ func (c *cli) showJobs(jobs []api.Job) {
 		if failsDespiteLastRun(j) {
 			result = cell{result.text + ", failed on " + joinFirstNames(j.FailsOn), red}
 		}
-		t.addRow(j.Name, j.Group, j.Schedule.Words, last, elapsed, result, c.nextRunCell(j), targetsLine(j), j.Command)
+		row := []any{
+			j.Name, j.Group, j.Schedule.Words, last, elapsed, result, c.nextRunCell(j), targetsLine(j), j.Command,
+		}
+		if hasDescriptions {
+			firstLine, _, _ := strings.Cut(j.Description, "\n")
+			row = append(row, cmp.Or(firstLine, "-"))
+		}
+		t.addRow(row...)
 	}
 	c.printTable(t)
 }
@@ -221,8 +234,10 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 	if j.HeartbeatURL != "" {
 		heartbeat = api.Masked(j.HeartbeatURL) + " after each success"
 	}
+	c.printFields([][2]string{{"Job", j.Name}})
+	c.printFields(descriptionFields(j))
 	c.printFields([][2]string{
-		{"Job", j.Name}, {"Group", j.Group},
+		{"Group", j.Group},
 		{"Schedule", scheduleText(&j.Schedule)},
 		{"Next", next}, {"Missing", pendingDependenciesLine(j)},
 		{"Targets", targetsLine(j)},
@@ -237,6 +252,16 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 		{"Fails on", joinFirstNames(j.FailsOn)}, {"Skipped", fmt.Sprint(j.Skipped)}, {"Source", j.Source},
 		{"Revision", fmt.Sprintf("%d · digest %s", j.Revision, j.Digest)},
 	})
+}
+
+// descriptionFields returns one field for each line of a job's description. Only the first has a label.
+func descriptionFields(j *api.Job) (fields [][2]string) {
+	label := "About"
+	for line := range strings.SplitSeq(j.Description, "\n") {
+		fields = append(fields, [2]string{label, line})
+		label = ""
+	}
+	return fields
 }
 
 // commandField returns the label and text of what a job runs.

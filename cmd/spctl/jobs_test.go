@@ -8,13 +8,15 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
-// The node filters jobs by name, so that it need not send all of them. An older node rejects the parameter, and spctl
-// then filters the jobs itself.
+// The node filters jobs by name and description, so that it need not send all of them. An older node rejects the
+// parameter, and spctl then filters the jobs itself.
 func TestJobsFilterByName(t *testing.T) {
 	n := apitest.SampleNode()
+	n.AddJob("rotate_certs", func(j *saltpeter.JobStatus) { j.Job.Description = "Renews them.\nOwner: Security" })
 	target, err := url.Parse(serve(t, n))
 	if err != nil {
 		t.Fatal(err)
@@ -25,13 +27,13 @@ func TestJobsFilterByName(t *testing.T) {
 		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/api/v1/jobs" {
 				listRequests++
-				if oldNode && r.URL.Query().Has("name") {
+				if oldNode && r.URL.Query().Has("q") {
 					r.URL.RawQuery = "unknown=x"
 				}
 			}
 			proxy.ServeHTTP(w, r)
 		}))
-		for _, text := range []string{"cert", "rotate*"} {
+		for _, text := range []string{"cert", "rotate*", "owner: sec"} {
 			listRequests = 0
 			code, out, errs := runSpctl(t.Context(), n, srv.URL, nil, "jobs", text, "-o", "json")
 			if code != 0 || strings.Count(out, `"schedule":`) != 1 ||
@@ -41,5 +43,20 @@ func TestJobsFilterByName(t *testing.T) {
 			}
 		}
 		srv.Close()
+	}
+}
+
+func TestJobDescriptionIsPrintedSafely(t *testing.T) {
+	n := apitest.SampleNode()
+	n.AddJob("payroll", func(j *saltpeter.JobStatus) { j.Job.Description = "Pays \x1b[31mall\n\nOwner: Treasury" })
+	addr := serve(t, n)
+	for command, want := range map[string]string{
+		"jobs show payroll":    "\nAbout      Pays \uFFFD[31mall\n           Owner: Treasury\nGroup ",
+		"jobs payroll -o wide": " Pays \uFFFD[31mall\n",
+	} {
+		_, out, errs := runSpctl(t.Context(), n, addr, nil, strings.Fields(command)...)
+		if !strings.Contains(out, want) {
+			t.Errorf("%s printed %s%s, want %q", command, out, errs, want)
+		}
 	}
 }
