@@ -61,7 +61,7 @@ func buildQuickSearchPage(ctx context.Context, p *page) (string, any, error) {
 			data.Hits = append(data.Hits, pageHit)
 		}
 	}
-	data.Hits = append(data.Hits, p.searchHitsForNames(&names)...)
+	data.Hits = append(data.Hits, p.searchHitsForNames(&names, summary.ParseSearchTerms(data.Query))...)
 	if data.Query != "" {
 		bestMatches := api.Names{
 			Jobs:     names.Jobs[:min(len(names.Jobs), 1)],
@@ -75,11 +75,14 @@ func buildQuickSearchPage(ctx context.Context, p *page) (string, any, error) {
 	return "goto", data, nil
 }
 
-func (p *page) searchHitsForNames(names *api.Names) (hits []quickSearchHit) {
+func (p *page) searchHitsForNames(names *api.Names, words summary.SearchTerms) (hits []quickSearchHit) {
 	for _, j := range names.Jobs {
-		hits = append(hits, quickSearchHit{
-			"job", j.Name, abbreviateCommand(j.Command), "/ui/jobs/" + pathEscape(j.Name),
-		})
+		detail := j.Description
+		foundByCommand := !words.Match(j.Name) && words.Match(j.Command)
+		if detail == "" || foundByCommand {
+			detail = abbreviateCommand(j.Command)
+		}
+		hits = append(hits, quickSearchHit{"job", j.Name, detail, "/ui/jobs/" + pathEscape(j.Name)})
 	}
 	for _, m := range names.Machines {
 		hits = append(hits, quickSearchHit{"machine", m, "", buildURL("/ui/machines", "machine", m)})

@@ -40,6 +40,7 @@ var templates = template.Must(template.New("").Funcs(template.FuncMap{
 	"joinNames":     joinNames,
 	"capitalize":    capitalize,
 	"abbreviate":    abbreviateCommand,
+	"splitLinks":    splitLinks,
 	"sparkline":     sparkline,
 	"yaml":          formatJobYAML,
 	"masked":        api.Masked,

@@ -38,3 +38,18 @@ func TestSelectMachineOnPhoneScrollsToOutput(t *testing.T) {
 		"scrollY > 0 && document.getElementById('out').getBoundingClientRect().top < innerHeight")
 	page.assertNoErrors()
 }
+
+// The test finds a job by a word in its description, in which only the link is markup.
+func TestFindJobByDescription(t *testing.T) {
+	cluster := sharedCluster(t)
+	page := sharedBrowser(t).newTab(t, displayMode{width: 1440})
+	page.navigate(nodeURL(cluster.Nodes[0], "/ui/jobs?q=storage"))
+	page.waitForText("h1", "1 job found")
+	page.waitForText("#j-broken", "Checks the <b>disks</b>")
+	page.click("#j-broken a")
+	page.waitForText("#description", "Owner: storage team")
+	page.waitFor("the link is the only element",
+		"document.querySelectorAll('#description *').length === 1 && "+
+			"document.querySelector('#description a').href.endsWith('_is_full')")
+	page.assertNoErrors()
+}

@@ -27,6 +27,9 @@ fine:
   targets: '*'
   command: 'echo "all is well on $SP_MACHINE_ID"'
 broken:
+  description: |
+    Checks the <b>disks</b> of the database machines, and fails on every machine that has no space left for the dump.
+    Owner: storage team (https://wiki.example/runbooks/databases/what_to_do_when_the_disk_of_a_machine_is_full).
   schedule: '*/5 * * * * *'
   group: db
   targets: 'm1,m2'
