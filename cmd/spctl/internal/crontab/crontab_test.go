@@ -47,6 +47,21 @@ func TestConvert(t *testing.T) {
 	}
 }
 
+func TestCommentBecomesDescription(t *testing.T) {
+	for comment, want := range map[string]string{
+		"# Dumps\n# https://wiki.example/?page=1": "Dumps\nhttps://wiki.example/?page=1",
+		"# Section\n":                       "",
+		"# Dumps\n#PGPASSWORD=secret":       "",
+		"# was: dump --password=secret":     "",
+		"# A header\n# of\n# four\n# lines": "",
+	} {
+		jobs, _ := Convert([]Source{{Name: "c", Machine: "m", Text: []byte(comment + "\n@daily dump\n")}}, Options{})
+		if got := jobs[0].Description; got != want {
+			t.Errorf("%q: description = %q, want %q", comment, got, want)
+		}
+	}
+}
+
 func formatResult(t *testing.T, jobs []Job, notes []Note) string {
 	t.Helper()
 	text, err := EncodeYAML(jobs)

@@ -3,31 +3,34 @@ package crontab
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/plain"
 )
 
 // Job is a converted job, ready to be written to a configuration file.
 type Job struct {
-	Name     string
-	File     string // name of the output file, without an extension
-	Comment  []string
-	Origins  []string // positions of the source lines, such as "/etc/crontab:3"
-	Schedule string
-	DayMatch string
-	Timezone string
-	Machines []string
-	Command  string
-	User     string
-	Cwd      string
-	Env      []Variable
-	Every    string
-	Splay    string
-	Except   string
-	Overlap  string
-	Function string // replaces Command
+	Name        string
+	File        string // name of the output file, without an extension
+	Description string
+	Comment     []string
+	Origins     []string // positions of the source lines, such as "/etc/crontab:3"
+	Schedule    string
+	DayMatch    string
+	Timezone    string
+	Machines    []string
+	Command     string
+	User        string
+	Cwd         string
+	Env         []Variable
+	Every       string
+	Splay       string
+	Except      string
+	Overlap     string
+	Function    string // replaces Command
 	// TargetType is the job's target_type. Empty means a glob if Machines has one item, and otherwise a list.
 	TargetType string
 
@@ -87,6 +90,10 @@ func (e *cronEntry) toJob() Job {
 		User:            e.user,
 		originalCommand: e.originalCommand,
 	}
+	if isDescription(e.comment) {
+		j.Description = plain.MultiLine(strings.Join(e.comment, "\n"))
+		j.Comment = nil
+	}
 	for _, v := range e.env {
 		switch {
 		case v.Name == "SHELL" && slices.Contains(defaultShells, v.Value):
@@ -99,6 +106,19 @@ func (e *cronEntry) toJob() Job {
 	slices.SortFunc(j.Env, func(a, b Variable) int { return cmp.Compare(a.Name, b.Name) })
 	return j
 }
+
+// maxDescriptionLines is the length of the longest comment that becomes a description. A longer one is usually the
+// file's header.
+const maxDescriptionLines = 3
+
+// isDescription reports whether the comment above a crontab line can be the job's description. Descriptions are visible
+// to all users, so a comment with an assignment is not: it may be a commented-out password.
+func isDescription(comment []string) bool {
+	return len(comment) <= maxDescriptionLines && !slices.ContainsFunc(comment, assignmentPattern.MatchString)
+}
+
+// assignmentPattern matches an assignment to a variable or a long option, but not a parameter in a URL.
+var assignmentPattern = regexp.MustCompile(`(^|\s)[\w"'-]+\s*=`)
 
 // outputFileName returns the name of the file for a crontab's jobs. It is the base name of the crontab's path, without
 // extensions.

@@ -32,7 +32,7 @@ func EncodeYAML(jobs []Job) ([]byte, error) {
 }
 
 // yamlComment returns the comment to write above the converted job. It names the crontab line that the job came from,
-// and repeats the comments above that line.
+// and repeats the comments above that line, unless they became the description.
 func (j *Job) yamlComment() string {
 	from := j.Origins[0]
 	if n := len(j.Origins) - 1; n > 0 {
@@ -50,6 +50,7 @@ func (j *Job) yamlNode() *yaml.Node {
 			add(key, stringNode(value))
 		}
 	}
+	addIfSet("description", j.Description)
 	scheduleNode := stringNode(j.Schedule)
 	scheduleNode.Style = yaml.SingleQuotedStyle
 	add("schedule", scheduleNode)

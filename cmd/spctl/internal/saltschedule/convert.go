@@ -9,6 +9,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
+	"github.com/syscollective/saltpeter/internal/plain"
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
@@ -16,7 +17,7 @@ import (
 var handledKeys = []string{
 	"function", "func", "fun", "args", "kwargs", "seconds", "minutes", "hours", "days", "when", "cron", "once",
 	"once_fmt", "splay", "range", "skip_during_range", "skip_function", "after", "until", "maxrunning", "enabled",
-	"name", "jid_include", "metadata", "return_job",
+	"name", "jid_include", "metadata", "return_job", "description",
 }
 
 const returnerNote = "results went to a returner; Saltpeter keeps them, and can write them to a search server"
@@ -70,6 +71,7 @@ func (c *converter) convertEntry(e *scheduleEntry) error {
 func (c *converter) addJobs(e *scheduleEntry, job crontab.Job, plan *startPlan, schedules []jobSchedule) {
 	job.File = "salt-schedule"
 	job.Origins = []string{e.src.Name + ": " + e.name}
+	job.Description = e.findDescription()
 	job.Timezone = e.src.Zone
 	job.Machines, job.TargetType = e.targets.resolve()
 	job.Overlap = saltpeter.OverlapMachine // Salt counts maxrunning on each minion
@@ -84,6 +86,15 @@ func (c *converter) addJobs(e *scheduleEntry, job crontab.Job, plan *startPlan, 
 		job.Except = s.except
 		c.jobs = append(c.jobs, job)
 	}
+}
+
+// findDescription returns the text of the key "description" in the entry or in its metadata. Salt gives neither a
+// meaning, but accepts both.
+func (e *scheduleEntry) findDescription() string {
+	metadata, _ := asMap(e.fields["metadata"])
+	inEntry, _ := e.fields["description"].(string)
+	inMetadata, _ := metadata["description"].(string)
+	return plain.MultiLine(cmp.Or(inEntry, inMetadata))
 }
 
 func (e *scheduleEntry) checkEnabled() error {
