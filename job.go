@@ -293,6 +293,13 @@ type JobStatus struct {
 	FailsOn []string
 	// Failures is the number of consecutive failed runs and missed starts.
 	Failures int
+	// LastSuccessMillis is when the job last succeeded as a whole, or 0 if it never did. It is the end of a successful
+	// run on all of the job's machines, or of the run that cleared the job's last open failure. It stays when that run
+	// is deleted.
+	LastSuccessMillis int64
+	// LastDurationMillis is how long the last run on all of the job's machines took from its first launch, or 0 if
+	// there was none. Runs that were killed, or in which no command ended, don't count.
+	LastDurationMillis int64
 	// LastFail is the number of the newest run that did not succeed, or 0 if no such run is in the history.
 	LastFail uint64
 	Paused   *Window

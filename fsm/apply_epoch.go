@@ -288,8 +288,8 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 	return missingBytes
 }
 
-// carryOverJobProgress copies each job's schedule position (high-water mark) and alert from the old state into the
-// restored state s. No view may share s.
+// carryOverJobProgress copies each job's schedule position (high-water mark), last success and alert from the old
+// state into the restored state s. No view may share s.
 //
 // This keeps scheduled times that were handled after the backup from running again, even if the clock goes back or a
 // removed job is added again.
@@ -302,6 +302,7 @@ func (s *state) carryOverJobProgress(old *state) {
 			s.trackRemovedJob(j)
 		}
 		j.HighWaterMark = max(j.HighWaterMark, oldJob.HighWaterMark)
+		j.LastSuccessMillis = max(j.LastSuccessMillis, oldJob.LastSuccessMillis)
 		// Keep this cluster's alerts, not the backup's, because those are the ones that users received.
 		j.Alert = nil
 		j.FailureStreak = 0

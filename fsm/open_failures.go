@@ -384,6 +384,7 @@ func (a *applier) updateJobHealth(j *job, r *run, justFinished, alreadyFailed, r
 	if newer, ok := s.runs.Get(j.LastOK); ok && s.rulesActive(CodeRules5) && newer.Num > r.Num && newer.Followed {
 		recovered = false // the newer run has cleared r's failures and started the dependent jobs
 	}
+	a.updateJobStats(j, r, justFinished, recovered)
 	isDecisive := justFinished || j.Runs[len(j.Runs)-1] == r.Num
 	// A success of the whole job starts the dependent jobs even if other failures are open by now.
 	wholeJobSucceeded := isDecisive && r.State == saltpeter.RunOK && s.isFullRunOfJob(r) && !r.TriedAgain()

@@ -95,6 +95,7 @@ func (s *state) recordCommandCode(code Code) {
 	}
 	if !hadRules5 && s.rulesActive(CodeRules5) {
 		s.rebuildResourceUsage()
+		s.rebuildJobStats()
 	}
 }
 

@@ -448,6 +448,8 @@ func TestSnapshotFormatIsStable(t *testing.T) {
 func TestSnapshotWritesEveryField(t *testing.T) {
 	h := newHarnessWithAllFields(t)
 	// These fields are newer than testdata/snapshot-rich.snap, so they are only set here.
+	h.store.state.mutableJob("b").LastSuccessMillis = 1
+	h.store.state.mutableJob("b").LastDurationMillis = 1
 	h.store.state.mutableRun(4).OutputNotRestored = true
 	h.store.state.mutableJob("a").lastSkip.BlockingRun = "a_1"
 	reader := &snapshotReader{r: bufio.NewReader(bytes.NewReader(snapshotBytes(t, h.store))), sum: sha256.New()}

@@ -137,6 +137,9 @@ type job struct {
 	Alert *saltpeter.Alert `cbor:"17,keyasint,omitempty"`
 	// FailureStreak counts consecutive failed runs and missed starts.
 	FailureStreak int `cbor:"18,keyasint,omitempty"`
+	// LastSuccessMillis and LastDurationMillis are described in [saltpeter.JobStatus]. They are 0 before Rules5.
+	LastSuccessMillis  int64 `cbor:"24,keyasint,omitempty"`
+	LastDurationMillis int64 `cbor:"25,keyasint,omitempty"`
 	// SucceededDeps lists the jobs in AfterAll that have succeeded since this job last started. It is never modified in
 	// place.
 	SucceededDeps []string `cbor:"20,keyasint,omitempty"`

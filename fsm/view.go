@@ -71,6 +71,7 @@ func (v *View) jobStatus(j *job) saltpeter.JobStatus {
 		status.LastEnd = v.runShownAsJobStatus(j)
 	}
 	status.Failures = j.FailureStreak
+	status.LastSuccessMillis, status.LastDurationMillis = j.LastSuccessMillis, j.LastDurationMillis
 	if status.LastEnd != nil && status.LastEnd.State != saltpeter.RunOK {
 		status.FailsOn = v.s.failingMachines(j.Name)
 	}

@@ -1,0 +1,85 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// This file maintains job.LastSuccessMillis and job.LastDurationMillis. They are stored with the job, so that they
+// outlive the runs that retention deletes, and so that reading them needs no search of the history.
+
+// updateJobStats updates j's last success and last duration from the finished run r. The flags have the same meaning as
+// in updateJobHealth. It does nothing until the cluster has upgraded to Rules5.
+func (a *applier) updateJobStats(j *job, r *run, justFinished, recovered bool) {
+	// A run that is ended by a restore or recovery has an arbitrary end time.
+	if !a.s.rulesActive(CodeRules5) || a.changingEpoch {
+		return
+	}
+	if justFinished {
+		j.LastDurationMillis = cmp.Or(a.s.measureFullRun(r), j.LastDurationMillis)
+	}
+	// A late result must not replace a newer success. A run that has just finished always does, so that a time from a
+	// clock that was ahead does not stay.
+	isNewest := justFinished || r.EndedMillis > j.LastSuccessMillis
+	if isNewest && (recovered || a.s.succeededAsFullRun(r)) {
+		j.LastSuccessMillis = r.EndedMillis
+	}
+}
+
+// succeededAsFullRun reports whether r is a successful full run that skipped no machine for being busy. The job may be
+// hanging on such a machine.
+func (s *state) succeededAsFullRun(r *run) bool {
+	return r.State == saltpeter.RunOK && s.isFullRunOfJob(r) && r.CumulativeCounts()[saltpeter.Overlapping] == 0
+}
+
+// measureFullRun returns the time from r's first launch to its end, in milliseconds and at least 1. It returns 0 if
+// that time says nothing about how long the job takes: r is unfinished or was killed, ran on only some of the job's
+// machines, or had no command that ran to its end or timeout.
+func (s *state) measureFullRun(r *run) int64 {
+	if r.State != saltpeter.RunOK && r.State != saltpeter.RunFailed {
+		return 0
+	}
+	commandEnded := r.Counts[saltpeter.OK]+r.Counts[saltpeter.Failed]+r.Counts[saltpeter.TimedOut] > 0
+	tally := r.CumulativeCounts()
+	isPartialRetry := tally.Counted() > r.Counts.Counted()
+	if !commandEnded || isPartialRetry || !s.isFullRunOfJob(r) {
+		return 0
+	}
+	return max(r.EndedMillis-r.StartedMillis, 1)
+}
+
+// rebuildJobStats computes each job's last success and last duration from its recent runs. It is called when the
+// cluster upgrades to Rules5, which introduces them, and when it restores an older backup.
+func (s *state) rebuildJobStats() {
+	for _, name := range slices.All(s.jobs.Keys()) {
+		j := s.mutableJob(name)
+		successMillis, durationMillis := s.findJobStats(j)
+		j.LastSuccessMillis = max(j.LastSuccessMillis, successMillis)
+		j.LastDurationMillis = durationMillis
+	}
+}
+
+// findJobStats searches j's recent runs for its last success and last duration. It returns 0 for a value that it can't
+// find.
+func (s *state) findJobStats(j *job) (successMillis, durationMillis int64) {
+	recent := j.Runs[max(0, len(j.Runs)-maxLookBackRuns):]
+	// The last successful run is a candidate however old it is.
+	for _, num := range slices.Backward(slices.Concat([]uint64{j.LastOK}, recent)) {
+		r, ok := s.runs.Get(num)
+		if !ok {
+			continue
+		}
+		// A run on only some machines has Followed set if the job recovered with it.
+		recovered := r.Followed && !s.isFullRunOfJob(r)
+		if recovered || s.succeededAsFullRun(r) {
+			successMillis = cmp.Or(successMillis, r.EndedMillis)
+		}
+		durationMillis = cmp.Or(durationMillis, s.measureFullRun(r))
+		if successMillis != 0 && durationMillis != 0 {
+			break
+		}
+	}
+	return successMillis, durationMillis
+}
