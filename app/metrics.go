@@ -25,6 +25,14 @@ var (
 		[]string{jobLabel}, nil)
 	jobLastRunEndDesc = prometheus.NewDesc("saltpeter_job_last_run_end_timestamp_seconds",
 		"When the job's newest finished run ended.", []string{jobLabel}, nil)
+	jobLastSuccessDesc = prometheus.NewDesc("saltpeter_job_last_success_timestamp_seconds",
+		"When the job last succeeded as a whole. A run on some machines counts only if it clears the last failure. "+
+			"Without any success, it is 0 once the job has failed or was skipped, and absent before.",
+		[]string{jobLabel}, nil)
+	jobLastDurationDesc = prometheus.NewDesc("saltpeter_job_last_duration_seconds",
+		"Time from the first launch to the end of the job's last run on all its machines, ok or failed. "+
+			"Runs that were killed or ran no command don't count. Absent until there is such a run.",
+		[]string{jobLabel}, nil)
 	jobSkippedTicksDesc = prometheus.NewDesc("saltpeter_job_skipped_ticks_total",
 		"Scheduled times that were skipped since the job was added, for any reason (spctl jobs skips JOB).",
 		[]string{jobLabel}, nil)
@@ -68,6 +76,7 @@ func (c stateCollector) Describe(descs chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		jobLastRunOKDesc, jobLastRunEndDesc, jobSkippedTicksDesc, missedTicksDesc, unfinishedRunsDesc, firingLagDesc,
 		readerLagDesc, readerRejectedDesc, readerDroppedDesc, channelWorkingDesc, configErrorsDesc,
+		jobLastSuccessDesc, jobLastDurationDesc,
 	} {
 		descs <- d
 	}
@@ -78,7 +87,9 @@ func (c stateCollector) Collect(out chan<- prometheus.Metric) {
 	emit := func(desc *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(desc, kind, value, labels...)
 	}
-	c.state.View().Jobs("", func(status saltpeter.JobStatus) bool {
+	view := c.state.View()
+	tracksSuccesses := view.RulesActive(fsm.CodeRules5)
+	view.Jobs("", func(status saltpeter.JobStatus) bool {
 		emit(jobSkippedTicksDesc, prometheus.CounterValue, float64(status.Skipped), status.Job.Name)
 		if end := status.LastEnd; end != nil {
 			ok := 0.0
@@ -87,6 +98,12 @@ func (c stateCollector) Collect(out chan<- prometheus.Metric) {
 			}
 			emit(jobLastRunOKDesc, prometheus.GaugeValue, ok, status.Job.Name)
 			emit(jobLastRunEndDesc, prometheus.GaugeValue, float64(end.EndedMillis)/1000, status.Job.Name)
+		}
+		if tracksSuccesses && (status.LastSuccessMillis != 0 || hasFailedOrSkipped(&status)) {
+			emit(jobLastSuccessDesc, prometheus.GaugeValue, float64(status.LastSuccessMillis)/1000, status.Job.Name)
+		}
+		if status.LastDurationMillis != 0 {
+			emit(jobLastDurationDesc, prometheus.GaugeValue, float64(status.LastDurationMillis)/1000, status.Job.Name)
 		}
 		return true
 	})
@@ -126,6 +143,14 @@ func workingChannelGauges(readers []saltpeter.FeedReader) map[string]float64 {
 		}
 	}
 	return gauges
+}
+
+// hasFailedOrSkipped reports whether the job's status is not ok, or one of its starts was skipped. If such a job never
+// succeeded, its last success is exported as 0, so that alerts on its age fire. A new job that is still waiting for its
+// first start has no value, so that they don't.
+func hasFailedOrSkipped(status *saltpeter.JobStatus) bool {
+	endedBadly := status.LastEnd != nil && status.LastEnd.State != saltpeter.RunOK
+	return endedBadly || status.Failures > 0 || status.Skipped > 0
 }
 
 // feedReaderLag returns the age of the oldest event that a reader of the change feed has yet to read, or 0 if there is

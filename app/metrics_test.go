@@ -49,6 +49,44 @@ func TestStateCollector(t *testing.T) {
 	}
 }
 
+func TestLastSuccessAndDurationMetrics(t *testing.T) {
+	const success, duration = "saltpeter_job_last_success_timestamp_seconds ", "saltpeter_job_last_duration_seconds "
+	store := apptest.NewStore(t, nil)
+	store.Activate(apptest.NewJob("bad"), apptest.NewJob("good"), apptest.NewJob("new"))
+	for job, code := range map[string]int{"bad": 1, "good": 0} {
+		run := store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: job}}).(fsm.RunStarted).Run
+		store.MustApply(&fsm.SetTargets{Run: run, Attempt: "1", Last: true, Machines: []string{"m"}})
+		launch := store.MustApply(&fsm.LaunchBatch{Run: run}).(fsm.BatchLaunched).Launch
+		ref, nonce := saltpeter.TargetRef{Run: run}, saltpeter.Nonce{1}
+		wrapper := saltpeter.WrapperInfo{Launch: launch.ID, Machine: "m"}
+		store.MustApply(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: nonce, Ask: 1, Sight: wrapper}})
+		result := []saltpeter.Update{{Kind: saltpeter.UpdateResult, Seq: 1, Code: code}}
+		store.MustApply(&fsm.Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: nonce, Updates: result}}})
+	}
+	registry := prometheus.NewRegistry()
+	noProblems := func() []saltpeter.Problem { return nil }
+	registry.MustRegister(stateCollector{store.Store, noProblems, new(health.ClaimStats), time.Now})
+	if _, ok := gatherMetrics(t, registry)[success+"bad"]; ok {
+		t.Error("the last success is exported before the cluster tracks it")
+	}
+	store.MustApply(fsm.NewestRules())
+	got := gatherMetrics(t, registry)
+	if age := time.Since(time.Unix(int64(got[success+"good"]), 0)); age.Abs() > time.Minute {
+		t.Errorf("the last success of the good job is %s old", age)
+	}
+	if value, ok := got[success+"bad"]; !ok || value != 0 {
+		t.Errorf("the last success of the bad job is %v (present: %t), want 0", value, ok)
+	}
+	if seconds := got[duration+"bad"]; seconds <= 0 || seconds > 60 {
+		t.Errorf("the last duration of the bad job is %v seconds", seconds)
+	}
+	for _, name := range []string{success + "new", duration + "new"} {
+		if _, ok := got[name]; ok {
+			t.Errorf("%s is exported for a job that was never due", name)
+		}
+	}
+}
+
 // gatherMetrics returns the values of all gauges and counters. Each key is the metric's name followed by its label
 // values.
 func gatherMetrics(t *testing.T, registry *prometheus.Registry) map[string]float64 {

@@ -16,6 +16,15 @@ groups:
         for: 5m
       - alert: SaltpeterJobFailed
         expr: saltpeter_job_last_run_ok == 0 and on (instance) saltpeter_cluster_leading == 1
+      # This alert covers the jobs for which your own rules file records a limit:
+      #   - record: saltpeter:job_success_max_age_seconds
+      #     expr: 26 * 3600
+      #     labels: {job_name: backup}
+      - alert: SaltpeterNoRecentSuccess     # also if the job is paused, skipped or hanging
+        expr: >
+          time() - max by (job_name) (saltpeter_job_last_success_timestamp_seconds)
+          > on (job_name) saltpeter:job_success_max_age_seconds
+        for: 5m
       - alert: SaltpeterMissed              # jobs were due, and nobody could start them in time
         expr: saltpeter_missed_ticks_24h > 0 and on (instance) saltpeter_cluster_leading == 1
       - alert: SaltpeterLate                # starts come late: the leader's CPU or disk is too slow

@@ -45,3 +45,16 @@ tests:
       - eval_time: 6m
         alertname: SaltpeterClockOff
         exp_alerts: [{exp_labels: {instance: b}}]
+  - name: one job's last success is too old, and one node is behind on another job
+    interval: 30s
+    input_series:
+      - {series: 'saltpeter_job_last_success_timestamp_seconds{job_name="old", instance="a"}', values: '0x40'}
+      - {series: 'saltpeter_job_last_success_timestamp_seconds{job_name="fresh", instance="a"}', values: '0+30x40'}
+      - {series: 'saltpeter_job_last_success_timestamp_seconds{job_name="fresh", instance="b"}', values: '0x40'}
+      - {series: 'saltpeter_job_last_success_timestamp_seconds{job_name="unlimited", instance="a"}', values: '0x40'}
+      - {series: 'saltpeter:job_success_max_age_seconds{job_name="old"}', values: '300x40'}
+      - {series: 'saltpeter:job_success_max_age_seconds{job_name="fresh"}', values: '300x40'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: SaltpeterNoRecentSuccess
+        exp_alerts: [{exp_labels: {job_name: old}}]
