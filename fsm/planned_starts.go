@@ -324,7 +324,7 @@ func (a *applier) cancelPlannedStartsAfterRestore() {
 // carryOverPlannedStarts adds the planned starts of the old state to the restored state s, so that the pending ones are
 // canceled with a notification instead of vanishing.
 func (s *state) carryOverPlannedStarts(old *state) {
-	for _, p := range old.planned.byID.Values() {
+	for _, p := range slices.All(old.planned.byID.Values()) {
 		if replaced, ok := s.planned.byID.Get(p.ID); ok {
 			s.restartKeyLifetime(replaced, p.PlannedMillis)
 		}

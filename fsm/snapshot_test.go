@@ -452,16 +452,28 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 	h.store.state.mutableJob("b").LastDurationMillis = 1
 	h.store.state.mutableRun(4).OutputNotRestored = true
 	h.store.state.mutableJob("a").lastSkip.BlockingRun = "a_1"
+	h.store.state.mutableRun(4).PlannedMillis = 1
+	h.store.state.mutableJob("a").CatchUp = &catchUpState{Run: 1, RunID: "a_1", Tick: 1, Failed: 1, Total: 1}
+	h.store.state.awaited.Set(awaitedMachine{Job: "a", Machine: "m", Tries: 1})
+	h.store.state.planned.put(&plannedStart{
+		PlannedStart: saltpeter.PlannedStart{
+			ID: "a_2", State: "s", Request: saltpeter.StartRequest{At: 2}, Group: "g", Actor: "a", Origin: "o",
+			PlannedMillis: 1, EndedMillis: 1, Text: "t",
+		},
+		AllowedGroups: []string{"g"},
+		Notify:        []string{"ops"},
+	})
 	reader := &snapshotReader{r: bufio.NewReader(bytes.NewReader(snapshotBytes(t, h.store))), sum: sha256.New()}
 	reader.readBytes(len(snapshotMagic) + 1)
 	isSet := make(map[string]bool)
 	recordTypes := map[recordKind]any{
-		kindHead:     snapshotHeaderRecord{},
-		kindJob:      jobRecord{},
-		kindRun:      runRecord{},
-		kindPage:     targetPageRecord{},
-		kindStartKey: idempotencyRecord{},
-		kindNode:     NodeRecord{},
+		kindHead:         snapshotHeaderRecord{},
+		kindJob:          jobRecord{},
+		kindRun:          runRecord{},
+		kindPage:         targetPageRecord{},
+		kindStartKey:     idempotencyRecord{},
+		kindNode:         NodeRecord{},
+		kindPlannedStart: plannedStart{},
 	}
 	for _, v := range recordTypes {
 		collectSetFields(isSet, reflect.ValueOf(v))
