@@ -1,0 +1,72 @@
+package units
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// ParseStartTime parses the time at which something starts once. It accepts the same text as [ParseTimeSpec], and
+// resolves a recurring time to its next occurrence after now. A fixed time may be in the past.
+//
+// It rejects a local time that daylight saving skips or repeats. If err is not nil, hint says what to write instead.
+func ParseStartTime(text string, now time.Time, zone *time.Location) (at time.Time, hint string, err error) {
+	spec, err := ParseTimeSpec(text, now, zone)
+	switch {
+	case err != nil && spec.fixedTime.IsZero():
+		return at, TimeSpecHint, err
+	case err != nil:
+		return at, skippedTimeHint(spec.fixedTime), err
+	case spec.zone == nil: // the text has a UTC offset
+		return spec.fixedTime, "", nil
+	case spec.IsFixed():
+		return resolveWallTime(wallTimeOf(spec.fixedTime), spec.zone)
+	}
+	for day := dateAsUTCMidnight(now.In(spec.zone)); ; day = day.AddDate(0, 0, 1) {
+		wall := day.Add(spec.timeOfDay)
+		isRightDay := spec.periodDays == 1 || day.Weekday() == spec.weekday
+		isAhead := wall.After(wallTimeOf(now.In(spec.zone))) ||
+			slices.ContainsFunc(findWallTimeInstants(wall, spec.zone), now.Before)
+		if isRightDay && isAhead {
+			return resolveWallTime(wall, spec.zone)
+		}
+	}
+}
+
+// resolveWallTime returns the only instant at which the clocks in zone show wall. If there is not exactly one, it
+// returns an error and a hint.
+func resolveWallTime(wall time.Time, zone *time.Location) (at time.Time, hint string, err error) {
+	at, err = wallTimeInZone(wall, zone)
+	if err != nil {
+		return time.Time{}, skippedTimeHint(at), err
+	}
+	if instants := findWallTimeInstants(wall, zone); len(instants) > 1 {
+		hint = fmt.Sprintf("give a UTC offset: %s or %s",
+			instants[0].Format(time.RFC3339), instants[1].Format(time.RFC3339))
+		return time.Time{}, hint, fmt.Errorf("time zone %s has %s twice: the clocks go back at that time",
+			zone, wall.Format("2006-01-02 15:04"))
+	}
+	return at, "", nil
+}
+
+func skippedTimeHint(nearby time.Time) string {
+	return "choose another time, or give a UTC offset: " + nearby.Format(time.RFC3339)
+}
+
+// wallTimeOf returns the clock reading of t, as a time in UTC.
+func wallTimeOf(t time.Time) time.Time {
+	_, offset := t.Zone()
+	return t.UTC().Add(time.Duration(offset) * time.Second)
+}
+
+// findWallTimeInstants returns the instants at which the clocks in zone show wall, earliest first.
+func findWallTimeInstants(wall time.Time, zone *time.Location) (instants []time.Time) {
+	for _, days := range []int{-1, 1} { // try the offsets from before and after any change of the clocks
+		_, offset := wall.AddDate(0, 0, days).In(zone).Zone()
+		at := wall.Add(-time.Duration(offset) * time.Second).In(zone)
+		if wallTimeOf(at).Equal(wall) && !slices.ContainsFunc(instants, at.Equal) {
+			instants = append(instants, at)
+		}
+	}
+	return instants
+}
