@@ -22,6 +22,8 @@ type (
 		FailedOf string `json:"failed_of,omitempty"`
 		// Parameters sets environment variables for the command. The job defines which ones are allowed.
 		Parameters map[string]string `json:"parameters,omitempty"`
+		// At plans the start for a later time. The response is then a [StartAccepted] instead of a [Run].
+		At *Time `json:"at,omitempty"`
 	}
 	// ExecBody is the request to run a single command that belongs to no job, as spctl exec does.
 	ExecBody struct {

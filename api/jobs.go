@@ -19,6 +19,14 @@ type Job struct {
 	// known.
 	Next  Time `json:"next"`
 	Never bool `json:"never"` // true if the schedule has no future times
+	// NextPlanned is the time of the first planned start that is not expected to be skipped. Next ignores such starts.
+	NextPlanned Time `json:"next_planned,omitempty"`
+	// PlannedStarts lists the pending planned starts, earliest first. It is set only when a single job is requested.
+	PlannedStarts []PlannedManualStart `json:"planned_starts,omitempty"`
+	// CatchUp is how long after a scheduled time an unreachable machine may still run the job.
+	CatchUp float64 `json:"catch_up,omitempty"`
+	// CatchUpStatus is set while machines are awaited, and only when a single job is requested.
+	CatchUpStatus *CatchUpStatus `json:"catch_up_status,omitempty"`
 	// Paused is the job's pause, or null if the job is not paused.
 	Paused *Window `json:"paused"`
 

@@ -22,16 +22,20 @@ type Run struct {
 	Parameters map[string]string `json:"parameters,omitempty"`
 	// Command is the beginning of the command. It is set only for runs of spctl exec.
 	Command string `json:"command,omitempty"`
-	// Cause is "tick" (on schedule), "misfire" (caught up late), "manual", "rerun", "retry", "after" (triggered by
-	// another job) or "exec".
+	// Cause is "tick" (on schedule), "misfire" (started late), "manual", "rerun", "retry", "after" (triggered by
+	// another job), "catch-up" (for machines that a scheduled run did not reach) or "exec".
 	Cause string `json:"cause"`
 	// Actor is the user who started the run, or "schedule". Origin is the node, socket or address that the start came
 	// from.
 	Actor  string `json:"actor"`
 	Origin string `json:"origin"`
 	Note   string `json:"note"`
-	// Parent is the run that this run repeats or was triggered by.
+	// Parent is the run that this run repeats, catches up on or was triggered by.
 	Parent string `json:"parent,omitempty"`
+	// Planned is when a user requested the run, if it comes from a [PlannedManualStart].
+	Planned Time `json:"planned,omitempty"`
+	// CatchUpStatus is set if machines are awaited for this run or have caught up on it. Lists omit it.
+	CatchUpStatus *CatchUpStatus `json:"catch_up_status,omitempty"`
 	// Retry links the run to its other attempts. It is omitted if no retry is involved.
 	Retry *Attempt `json:"retry,omitempty"`
 	Key   string   `json:"idempotency_key,omitempty"`
@@ -48,6 +52,8 @@ type Run struct {
 	EndReason string `json:"end_reason,omitempty"`
 	KilledBy  string `json:"killed_by,omitempty"`
 	Killed    Time   `json:"killed"`
+	// KilledAfterEnd reports whether the kill stopped no command, and only canceled a retry or catching up.
+	KilledAfterEnd bool `json:"killed_after_end,omitempty"`
 	// Back is the number of machines that were assumed lost but are still running the command.
 	Back int `json:"back,omitempty"`
 	// Digest identifies the version of the job definition that the run executes.
@@ -86,6 +92,10 @@ func (r *Run) Final() bool {
 type Killed struct {
 	Run    string `json:"run"`
 	Killed int    `json:"killed"` // number of machines that were marked to be killed
+	// StartCanceled reports whether Run named a planned start, which is now canceled.
+	StartCanceled bool `json:"start_canceled,omitempty"`
+	// NoLongerAwaited is the number of machines that won't catch up because of the kill.
+	NoLongerAwaited int `json:"no_longer_awaited,omitempty"`
 }
 
 // RunWords returns the names of all run states, as they appear in the API.

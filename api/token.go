@@ -50,6 +50,9 @@ type Token struct {
 	Expires Time   `json:"expires"` // null if the token never expires
 	Revoked Time   `json:"revoked"`
 	Secret  string `json:"token,omitempty"`
+	// CanceledStarts is set only in the response that revokes the token. It counts the planned starts that this
+	// canceled.
+	CanceledStarts int `json:"canceled_starts,omitempty"`
 }
 
 // Whoami reports the caller's identity and role.

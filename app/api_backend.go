@@ -65,6 +65,26 @@ func (b apiBackend) Start(
 	return b.startRun(ctx, actor, &fsm.StartRun{Request: req})
 }
 
+// PlanStart plans a manual run and returns the ID that it will have. Unlike Start, it needs no Salt master now.
+func (b apiBackend) PlanStart(ctx context.Context, actor saltpeter.Actor, req saltpeter.StartRequest) (string, error) {
+	req.Key = cmp.Or(req.Key, uuid.New())
+	result, err := commit.ProposeViaLeader[fsm.RunStarted](ctx, b.peers, actor, &fsm.StartRun{Request: req})
+	if err != nil {
+		return "", err
+	}
+	if err := b.peers.Barrier(ctx); err != nil {
+		return "", saltpeter.Errorf(saltpeter.CodeTimeout,
+			"start %s is planned, but this node can't show it: %w", result.RunID, err).
+			WithHint("see: spctl runs show %s", result.RunID)
+	}
+	return result.RunID, nil
+}
+
+func (b apiBackend) CancelPlannedStart(ctx context.Context, actor saltpeter.Actor, id string) error {
+	_, err := commit.ProposeViaLeader[fsm.Done](ctx, b.peers, actor, &fsm.CancelPlannedStart{ID: id})
+	return err
+}
+
 // Exec starts a run of a one-off command. The command gets the same wrapper defaults as the jobs in the configuration
 // files.
 func (b apiBackend) Exec(
@@ -148,8 +168,8 @@ func countKilledTargets(view *fsm.View, run uint64, machines []string) (count in
 		return true
 	})
 	r, ok := view.Run(run)
-	// A run can be killed before it has any targets.
-	wholeRunKilled := ok && len(machines) == 0 && r.State == saltpeter.RunKilled
+	// A run can be killed before it has any targets, or after its end to cancel a retry or catching up.
+	wholeRunKilled := ok && len(machines) == 0 && (r.State == saltpeter.RunKilled || r.KilledBy != "")
 	return count, count > 0 || wholeRunKilled
 }
 
@@ -189,7 +209,7 @@ func (b apiBackend) PutToken(ctx context.Context, actor saltpeter.Actor, t saltp
 	return result.Token, err
 }
 
-// RevokeToken revokes an API token.
+// RevokeToken revokes an API token, and cancels the starts that were planned with it.
 //
 // It notifies no other node, because nodes catch up with the leader before they accept a token. Only a read on a node
 // without leader contact skips that step.
@@ -197,6 +217,14 @@ func (b apiBackend) RevokeToken(
 	ctx context.Context, actor saltpeter.Actor, hash saltpeter.Digest,
 ) (saltpeter.Token, error) {
 	result, err := commit.ProposeViaLeader[fsm.TokenResult](ctx, b.peers, actor, &fsm.RevokeToken{Hash: hash})
+	return result.Token, err
+}
+
+func (b apiBackend) RevokeTokenKeepingStarts(
+	ctx context.Context, actor saltpeter.Actor, hash saltpeter.Digest,
+) (saltpeter.Token, error) {
+	result, err := commit.ProposeViaLeader[fsm.TokenResult](ctx, b.peers, actor,
+		&fsm.RevokeToken{Hash: hash, KeepStarts: true})
 	return result.Token, err
 }
 

@@ -45,6 +45,10 @@ type fakeState struct {
 	skips    map[string][]saltpeter.Skip
 	windows  []saltpeter.Window
 
+	planned    map[string]saltpeter.PlannedStart // keyed by ID
+	plansByKey map[string]saltpeter.PlannedStart // as they were planned, keyed by idempotency key
+	awaited    map[string]awaitedMachines        // keyed by job
+
 	resources   []saltpeter.ResourceUse
 	waitReasons map[uint64]string // keyed by run number
 
@@ -81,6 +85,9 @@ func New() *Node {
 			revision: saltpeter.Revision{
 				Number: 7, Millis: fixedNow.Add(-2 * time.Hour).UnixMilli(), Actor: "sp-1", FilesDigest: "9f2c",
 			},
+			planned:    map[string]saltpeter.PlannedStart{},
+			plansByKey: map[string]saltpeter.PlannedStart{},
+			awaited:    map[string]awaitedMachines{},
 		},
 		status: summary.NodeStatus{
 			Name: "sp-1", ID: "11111111-2222-3333-4444-555555555555", Version: "0.1.0", Role: "leader", Leader: "sp-1",

@@ -19,6 +19,9 @@ func (s *fakeState) newSnapshot() *fakeStateView {
 	v.runs = slices.Clone(s.runs)
 	v.windows = slices.Clone(s.windows)
 	v.tokens = slices.Clone(s.tokens)
+	v.planned = maps.Clone(s.planned)
+	v.plansByKey = maps.Clone(s.plansByKey)
+	v.awaited = maps.Clone(s.awaited)
 	return v
 }
 

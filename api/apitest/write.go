@@ -91,20 +91,25 @@ func (n *Node) Start(_ context.Context, actor saltpeter.Actor, req saltpeter.Sta
 				break
 			}
 		}
-		run = state.createRun(req.Job, second)
-		run.Actor = actor.Name
-		run.Origin = actor.Origin
-		run.Cause = "manual"
-		run.Note = req.Note
-		run.Key = req.Key
-		run.Machines = req.Machines
-		run.Parent = req.Parent
-		run.Parameters = req.Parameters
-		run.ClaimedMillis = fixedNow.UnixMilli()
+		run = state.createManualRun(actor, &req, second)
 		n.runIDByKey[req.Key] = run.ID
-		state.addTargets(run, req.Machines)
 	})
 	return run, err
+}
+
+func (s *fakeState) createManualRun(actor saltpeter.Actor, req *saltpeter.StartRequest, idSecond int64) *saltpeter.Run {
+	run := s.createRun(req.Job, idSecond)
+	run.Actor = actor.Name
+	run.Origin = actor.Origin
+	run.Cause = "manual"
+	run.Note = req.Note
+	run.Key = req.Key
+	run.Machines = req.Machines
+	run.Parent = req.Parent
+	run.Parameters = req.Parameters
+	run.ClaimedMillis = fixedNow.UnixMilli()
+	s.addTargets(run, req.Machines)
+	return run
 }
 
 // BlockOnResource makes one run wait for a resource. The resource has a single slot, and holder is the run that
@@ -155,7 +160,8 @@ func (n *Node) Kill(_ context.Context, actor saltpeter.Actor, num uint64, machin
 			indexes = append(indexes, i)
 		}
 	}
-	if len(indexes) == 0 {
+	endedWait := len(machines) == 0 && n.stopAwaitingMachines(num)
+	if len(indexes) == 0 && !endedWait {
 		return 0, saltpeter.Errorf(saltpeter.CodeConflict, "the run is finished").
 			WithHint("there is nothing left to kill")
 	}
@@ -253,8 +259,10 @@ func (n *Node) PutToken(_ context.Context, actor saltpeter.Actor, t saltpeter.To
 	return t, err
 }
 
-// RevokeToken implements server.Node.
-func (n *Node) RevokeToken(_ context.Context, actor saltpeter.Actor, hash saltpeter.Digest) (saltpeter.Token, error) {
+// RevokeTokenKeepingStarts implements server.Node.
+func (n *Node) RevokeTokenKeepingStarts(
+	_ context.Context, actor saltpeter.Actor, hash saltpeter.Digest,
+) (saltpeter.Token, error) {
 	if err := n.recordWrite(actor); err != nil {
 		return saltpeter.Token{}, err
 	}

@@ -185,8 +185,13 @@ type Start struct {
 
 // Start starts a manual run of a job.
 func (c *Client) Start(ctx context.Context, s Start) (Answer[api.Run], error) {
+	return doJSONRequest[api.Run](ctx, c, newStartRequest(s, nil))
+}
+
+// newStartRequest returns the request that starts s at the given time, or now if at is nil.
+func newStartRequest(s Start, at *api.Time) request {
 	body := api.StartBody{
-		Note: s.Note, Machines: s.Machines, Parent: s.Parent, FailedOf: s.FailedOf, Parameters: s.Parameters,
+		Note: s.Note, Machines: s.Machines, Parent: s.Parent, FailedOf: s.FailedOf, Parameters: s.Parameters, At: at,
 	}
 	r := request{
 		method:        http.MethodPost,
@@ -198,7 +203,7 @@ func (c *Client) Start(ctx context.Context, s Start) (Answer[api.Run], error) {
 	if s.Key != "" {
 		r.header.Set("Idempotency-Key", s.Key)
 	}
-	return doJSONRequest[api.Run](ctx, c, r)
+	return r
 }
 
 // Exec runs an ad hoc command that belongs to no job. The key is an idempotency key: requests that repeat it return the
@@ -216,7 +221,8 @@ func (c *Client) Resources(ctx context.Context) (List[api.ResourceUse], error) {
 	return listAll[api.ResourceUse](ctx, c, "resources", nil, 0)
 }
 
-// Kill kills a run on the named machines, or on all of them if machines is nil. An empty list is rejected.
+// Kill kills a run on the named machines, or on all of them if machines is nil. An empty list is rejected. If
+// run is the ID of a planned start, Kill cancels that start.
 func (c *Client) Kill(ctx context.Context, run string, machines []string) (Answer[api.Killed], error) {
 	return doJSONRequest[api.Killed](ctx, c, request{
 		method: http.MethodPost, path: "runs/" + pathEscape(run) + "/kill", body: api.MachinesBody{Machines: machines},

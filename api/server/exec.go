@@ -82,6 +82,9 @@ func (c *apiCall) startExecCommand(body api.ExecBody) error {
 
 // checkJobParameters validates the parameters of a manual run against the job's definition. It stores a hash of that
 // definition in req, so that the start is rejected if the job changes after this check.
+//
+// A planned start gets no hash, because its parameters are checked again when it is due. Repeating its request thus
+// returns the same start even if the job was edited in between.
 func (c *apiCall) checkJobParameters(req *saltpeter.StartRequest) error {
 	view, err := c.readStateForRequest()
 	if err != nil {
@@ -102,10 +105,16 @@ func (c *apiCall) checkJobParameters(req *saltpeter.StartRequest) error {
 	if err := checkEnvVariableLimits("parameters", req.Parameters); err != nil {
 		return err
 	}
+	isPlanned := req.At != 0
+	if isPlanned && view.HasIdempotencyKey(req.Key) {
+		return nil
+	}
 	if problem := jobparams.Check(status.Job, req.Parameters); problem != nil {
 		return jobParameterError(shortenMiddle(problem.Message), problem.Hint)
 	}
-	req.Digest = status.Digest.String()
+	if !isPlanned {
+		req.Digest = status.Digest.String()
+	}
 	return nil
 }
 

@@ -37,7 +37,7 @@ func (c *apiCall) listJobs() error {
 			return nil, err
 		}
 		for i, job := range jobs {
-			item, err := c.srv.encodeJob(job, summarizer.Now, next[i])
+			item, err := c.srv.encodeJob(job, summarizer.Now, next[i], summarizer.NextPlannedStart(job.Job.Name))
 			if err != nil {
 				return nil, err
 			}
@@ -64,6 +64,7 @@ func (c *apiCall) getJob() error {
 			return nil, err
 		}
 		out := summary.JobOf(&job, summarizer.Now, next[0])
+		summarizer.AddPendingStarts(&out)
 		out.Written = job.Job.Written
 		out.Source = c.srv.cfg.Node.Source(job.Job.Name, job.Digest)
 		return out, nil
@@ -84,7 +85,8 @@ func (c *apiCall) listJobSkippedStarts() error {
 			if skip.First <= int64(after) {
 				continue
 			}
-			if len(page.Items) == limit {
+			// The cursor can't separate skips of the same second, which planned starts can cause.
+			if len(page.Items) >= limit && skip.First != last {
 				page.NextCursor = encodeNumericCursor(cursorSkips, uint64(last))
 				break
 			}
@@ -141,21 +143,26 @@ type jobCacheKey struct {
 	paused           *saltpeter.Window
 	pauseActive      bool // the paused window is in effect now
 	next             api.Time
+	nextPlanned      api.Time
 }
 
 // encodeJob returns the JSON of a job, from the cache if possible. A cached entry expires when the job is next due.
-func (s *Server) encodeJob(job *saltpeter.JobStatus, now time.Time, next api.Time) (*preencodedListItem, error) {
+func (s *Server) encodeJob(
+	job *saltpeter.JobStatus, now time.Time, next, nextPlanned api.Time,
+) (*preencodedListItem, error) {
 	key := jobCacheKey{
 		job: job.Job, digest: job.Digest, revision: job.Revision, active: job.Active, skipped: job.Skipped,
 		lastRun: weak.Make(job.LastRun), lastEnd: weak.Make(job.LastEnd), failsOn: strings.Join(job.FailsOn, "\x00"),
 		paused: job.Paused, pauseActive: job.Paused != nil && job.Paused.ActiveAt(now.UnixMilli()), next: next,
-		afterMissing: strings.Join(job.AfterMissing, "\x00"),
+		afterMissing: strings.Join(job.AfterMissing, "\x00"), nextPlanned: nextPlanned,
 	}
 	return s.jobCache.get(job.Job.Name, key, now.Unix(), func() (any, int64) {
 		until, due := cronexpr.CompileCached(&job.Job.Schedule).NextUnix(now.Unix())
 		if !due {
 			until = math.MaxInt64
 		}
-		return summary.JobOf(job, now, next), until
+		out := summary.JobOf(job, now, next)
+		out.NextPlanned = nextPlanned
+		return out, until
 	})
 }

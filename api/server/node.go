@@ -14,6 +14,11 @@ type Node interface {
 	summary.Node
 	// Start starts a manual run. Repeating an idempotency key returns the same run.
 	Start(ctx context.Context, by saltpeter.Actor, req saltpeter.StartRequest) (*saltpeter.Run, error)
+	// PlanStart plans a manual run for req.At, and returns the ID that the run will have. Repeating an idempotency key
+	// returns the same ID. When it returns, this node's replicated state includes the request.
+	PlanStart(ctx context.Context, by saltpeter.Actor, req saltpeter.StartRequest) (id string, err error)
+	// CancelPlannedStart cancels a planned start. It fails with CodeNotFound if the start has become a run.
+	CancelPlannedStart(ctx context.Context, by saltpeter.Actor, id string) error
 	// Exec starts a run of an ad hoc command, which def describes.
 	Exec(ctx context.Context, by saltpeter.Actor, def saltpeter.Job, req saltpeter.StartRequest) (*saltpeter.Run, error)
 	// Kill marks the named machines of a run to be killed, or all of them if machines is empty. It returns the number
@@ -35,8 +40,10 @@ type Node interface {
 	TestChannel(ctx context.Context, by saltpeter.Actor, channel string) ([]api.ChannelTest, error)
 	// PutToken creates a token. Its name must not be in use.
 	PutToken(ctx context.Context, by saltpeter.Actor, t saltpeter.Token) (saltpeter.Token, error)
-	// RevokeToken revokes the token with the given hash on every node.
+	// RevokeToken revokes the token with the given hash on every node, and cancels the starts planned with it.
 	RevokeToken(ctx context.Context, by saltpeter.Actor, hash saltpeter.Digest) (saltpeter.Token, error)
+	// RevokeTokenKeepingStarts is like RevokeToken, but cancels no starts. It is for signing out and for cleaning up.
+	RevokeTokenKeepingStarts(ctx context.Context, by saltpeter.Actor, hash saltpeter.Digest) (saltpeter.Token, error)
 	// Reload makes the leader read its configuration files, and waits until they are activated or rejected. With force,
 	// files that are older than the active configuration are activated too.
 	Reload(ctx context.Context, by saltpeter.Actor, force bool) (api.FilesRead, error)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 )
 
@@ -134,6 +135,9 @@ func (b *schemaBuilder) buildResponses(method, path string, rt route) jsonObject
 			},
 		},
 	}
+	if path == "jobs/{job}/runs" && method == http.MethodPost {
+		out["202"] = jsonObject{"description": "planned", "content": b.buildContent(api.StartAccepted{})}
+	}
 	if path == "search" {
 		out[status].(jsonObject)["content"].(jsonObject)[string(mediaEvents)] = jsonObject{}
 	}
@@ -170,6 +174,10 @@ var enumValues = map[string][]string{
 	"Run.cause":            api.CauseWords(),
 	"Token.role":           {"viewer", "operator", "admin"},
 	"OutputPiece.encoding": {"utf-8", "base64"},
+
+	"PlannedManualStart.state": {
+		saltpeter.StartPlanned, api.StartStarted, saltpeter.StartSkipped, saltpeter.StartCanceled,
+	},
 }
 
 func (b *schemaBuilder) schemaFor(t reflect.Type) jsonObject {

@@ -101,6 +101,7 @@ type openAPIDoc struct {
 var samplePathValues = strings.NewReplacer(
 	"{job}", "backup_databases",
 	"{run}", "cache%2Fwarm%20%E2%98%83%20100%25_1795417495",
+	"{id}", "backup_databases_1795485600",
 	"{machine}", "web2",
 	"{scope}", "machine",
 	"{name}", "db07,web*",
@@ -114,6 +115,10 @@ func newFullHandler(t *testing.T) http.Handler {
 	n := apitest.SampleNode()
 	token := saltpeter.Token{Name: "mira", Role: saltpeter.RoleViewer, Hash: saltpeter.DigestOf([]byte("x"))}
 	if _, err := n.PutToken(t.Context(), saltpeter.Actor{}, token); err != nil {
+		t.Fatal(err)
+	}
+	req := saltpeter.StartRequest{Job: "backup_databases", At: 1795485600, Machines: []string{"server01"}}
+	if _, err := n.PlanStart(t.Context(), saltpeter.Actor{Name: "mira"}, req); err != nil {
 		t.Fatal(err)
 	}
 	n.Configure(func(s *saltpeter.Settings) { s.Channels = []saltpeter.Channel{{Name: "ops"}} })

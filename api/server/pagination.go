@@ -44,6 +44,8 @@ const (
 	cursorFleet     = 'f' // key: machine name
 	cursorResources = 'u' // key: resource name
 	cursorTokens    = 't' // key: token name and creation time
+
+	cursorPlannedStarts = 'p' // key: time and ID
 )
 
 // parsePagination returns the requested page size, and the key after which the page starts.

@@ -25,7 +25,12 @@ func (s *Server) routes() map[string]route {
 		"GET jobs/{job}/runs": longPollRoute((*apiCall).listRuns, withPaginationParams(runFilterParams[1:]...)...).
 			withDoc("List the runs of a job, newest first", api.Page[api.Run]{}),
 		"POST jobs/{job}/runs": jsonWriteRoute(NeedStart, (*apiCall).postRun).
-			withDoc("Start a run", api.Run{}, `{"note": "again", "machines": ["db07"]}`),
+			withDoc("Start a run, or plan it for the time in at", api.Run{}, `{"note": "again", "machines": ["db07"]}`),
+		"GET planned-starts": longPollRoute((*apiCall).listPlannedStarts, withPaginationParams("job", "group")...).
+			withDoc("List the starts that are planned for later, earliest first", api.Page[api.PlannedManualStart]{}),
+		"GET planned-starts/{id}": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {
+			return sum.PlannedStart(c.r.PathValue("id"))
+		}).withDoc("Show a planned start, and what has become of it", api.PlannedManualStart{}),
 		"POST jobs/{job}/pause": jsonWriteRoute(NeedMaintenance, (*apiCall).pauseJob).
 			withDoc("Pause a job", api.Window{}, `{"for": "2h", "reason": "why"}`),
 		"POST jobs/{job}/resume": bodylessWriteRoute(NeedMaintenance, (*apiCall).resumeJob).
@@ -57,7 +62,7 @@ func (s *Server) routes() map[string]route {
 			},
 		).withDoc("List the lines of a machine's output that the job's last success did not print", api.NewLines{}),
 		"POST runs/{run}/kill": jsonWriteRoute(NeedKill, (*apiCall).postKillRun).
-			withDoc("Kill a run, on all or some of its machines", api.Killed{}, `{}`),
+			withDoc("Kill a run, on all or some of its machines, or cancel a planned start", api.Killed{}, `{}`),
 		"GET runs/{run}/machines": longPollRoute((*apiCall).listRunMachines, withPaginationParams("state")...).
 			withDoc("List the machines of a run", api.Page[api.Machine]{}),
 		"GET runs/{run}/machines/{machine}": readRoute((*apiCall).getRunMachine).

@@ -41,11 +41,11 @@ func (c *apiCall) getRun() error {
 		if err != nil {
 			return nil, err
 		}
-		return summary.RunOf(run), nil
+		return c.srv.summaries.SummarizerFor(view).RunWithCatchUp(run), nil
 	})
 }
 
-// postRun starts a manual run and responds with it.
+// postRun starts a manual run and responds with it, or plans one if the body has a time.
 func (c *apiCall) postRun(body api.StartBody) error {
 	req := saltpeter.StartRequest{
 		Job: c.r.PathValue("job"), Note: body.Note, Parent: body.Parent, Parameters: body.Parameters,
@@ -61,6 +61,9 @@ func (c *apiCall) postRun(body api.StartBody) error {
 		if err := c.selectMachinesForRerun(&req, body.FailedOf); err != nil {
 			return err
 		}
+	}
+	if body.At != nil {
+		return c.respondWithPlannedStart(req, *body.At)
 	}
 	run, err := c.startManualRun(req)
 	if err != nil {
@@ -98,13 +101,7 @@ func (c *apiCall) selectMachinesForRerun(req *saltpeter.StartRequest, runID stri
 
 // startManualRun validates req and starts a manual run. When it returns, this node's replicated state contains the run.
 func (c *apiCall) startManualRun(req saltpeter.StartRequest) (*saltpeter.Run, error) {
-	if err := checkTextField("note", req.Note, maxNoteLen); err != nil {
-		return nil, err
-	}
-	if err := checkTextField("parent", req.Parent, maxNoteLen); err != nil {
-		return nil, err
-	}
-	if err := c.checkJobParameters(&req); err != nil {
+	if err := c.checkStartRequest(&req); err != nil {
 		return nil, err
 	}
 	run, err := c.srv.cfg.Node.Start(c.r.Context(), c.actor, req)
@@ -113,6 +110,17 @@ func (c *apiCall) startManualRun(req saltpeter.StartRequest) (*saltpeter.Run, er
 	}
 	_, err = c.readLocalState() // sets the index header of the response
 	return run, err
+}
+
+// checkStartRequest validates the texts and parameters of req. See checkJobParameters for what it changes in req.
+func (c *apiCall) checkStartRequest(req *saltpeter.StartRequest) error {
+	if err := checkTextField("note", req.Note, maxNoteLen); err != nil {
+		return err
+	}
+	if err := checkTextField("parent", req.Parent, maxNoteLen); err != nil {
+		return err
+	}
+	return c.checkJobParameters(req)
 }
 
 // parseIdempotencyKey validates the Idempotency-Key header and returns the key. The key may be enclosed in double
@@ -150,16 +158,25 @@ func (c *apiCall) serveKillRequest(machines []string) error {
 	return c.respond(http.StatusAccepted, killed)
 }
 
-// killRunOnMachines kills a run on the given machines, or on all of its machines if the list is empty.
+// killRunOnMachines kills a run on the given machines, or on all of its machines if the list is empty. If runID
+// names a planned start, it cancels that start.
 func (c *apiCall) killRunOnMachines(runID string, machines []string) (api.Killed, error) {
 	view, err := c.readStateForRequest()
 	if err != nil {
 		return api.Killed{}, err
 	}
+	if _, isPlanned := view.PlannedStart(runID); isPlanned {
+		return c.cancelPlannedStart(runID, machines)
+	}
 	run, err := summary.FindRun(view, runID)
 	if err != nil {
 		return api.Killed{}, err
 	}
+	return c.killExistingRun(view, run, machines)
+}
+
+// killExistingRun is like killRunOnMachines, for a run that was found in view.
+func (c *apiCall) killExistingRun(view summary.View, run *saltpeter.Run, machines []string) (api.Killed, error) {
 	for _, machine := range machines {
 		if _, err := summary.FindMachine(view, run, machine); err != nil {
 			return api.Killed{}, err
@@ -169,6 +186,14 @@ func (c *apiCall) killRunOnMachines(runID string, machines []string) (api.Killed
 	if err != nil {
 		return api.Killed{}, err
 	}
-	_, err = c.readStateAfterWrite()
-	return api.Killed{Run: run.ID, Killed: killed}, err
+	out := api.Killed{Run: run.ID, Killed: killed}
+	viewAfter, err := c.readStateAfterWrite()
+	if err != nil || len(machines) > 0 {
+		return out, err
+	}
+	before := c.srv.summaries.SummarizerFor(view).CatchUpStatusOfJob(run.Job)
+	if before.IsWaiting() && !c.srv.summaries.SummarizerFor(viewAfter).CatchUpStatusOfJob(run.Job).IsWaiting() {
+		out.NoLongerAwaited = before.AwaitedCount
+	}
+	return out, nil
 }

@@ -80,7 +80,7 @@ func (c *apiCall) evictTokens(user string) error {
 		if !overUserLimit && !expiredSession && !overTotalLimit {
 			continue
 		}
-		if _, err := c.srv.cfg.Node.RevokeToken(c.r.Context(), c.actor, token.Hash); err != nil {
+		if _, err := c.srv.cfg.Node.RevokeTokenKeepingStarts(c.r.Context(), c.actor, token.Hash); err != nil {
 			return err
 		}
 		totalExcess--
@@ -126,7 +126,7 @@ func (c *apiCall) revokeCookieSession(keepHash saltpeter.Digest) error {
 	}
 	if err == nil {
 		c.actor.Name = token.Name
-		_, err = c.srv.cfg.Node.RevokeToken(ctx, c.actor, hash)
+		_, err = c.srv.cfg.Node.RevokeTokenKeepingStarts(ctx, c.actor, hash)
 	}
 	if err != nil {
 		return saltpeter.Errorf(saltpeter.CodeUnavailable,

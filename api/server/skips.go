@@ -2,6 +2,7 @@ package server
 
 import (
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"strings"
 	"time"
@@ -45,22 +46,26 @@ func (c *apiCall) listAllSkippedStarts() error {
 				return true
 			}
 			remaining := limit + 1 // one page never needs more skips of a single job
+			lastAdded := int64(0)
 			for _, skip := range slices.Backward(view.LastSkips(job.Job.Name, since.Unix(), 0)) {
+				if remaining <= 0 && skip.Last != lastAdded {
+					break
+				}
 				if skip.Last < since.Unix() || skip.First >= until.Unix() {
 					continue
 				}
 				if reasons != nil && !slices.Contains(reasons, skip.Reason.String()) {
 					continue
 				}
-				key := fmt.Sprintf("%016d %s %d", farFutureMillis>>8-skip.Last, job.Job.Name, skip.First)
+				// Planned starts can be skipped in the same second as other starts, so the key includes the detail.
+				key := fmt.Sprintf("%016d %s %d %08x", farFutureMillis>>8-skip.Last, job.Job.Name, skip.First,
+					crc32.ChecksumIEEE([]byte(skip.Detail)))
 				if key <= after {
 					continue
 				}
 				found[key] = api.JobSkip{Job: job.Job.Name, Group: job.Job.Group, Skip: summary.SkipOf(&skip)}
 				remaining--
-				if remaining == 0 {
-					break
-				}
+				lastAdded = skip.Last
 			}
 			return true
 		})

@@ -113,7 +113,9 @@ func (c *apiCall) revokeToken() error {
 		if err != nil {
 			return err
 		}
-		return c.respond(http.StatusOK, toAPIToken(&revoked, c.srv.cfg.Now()))
+		out := toAPIToken(&revoked, c.srv.cfg.Now())
+		out.CanceledStarts = countStartsPlannedBy(view, name)
+		return c.respond(http.StatusOK, out)
 	}
 	slices.Sort(names)
 	return saltpeter.Errorf(saltpeter.CodeNotFound, "there is no token %q", name).

@@ -16,11 +16,14 @@ func FindJob(v View, name string) (saltpeter.JobStatus, error) {
 // FindRun returns the run with the given ID, or a CodeNotFound error with a hint for the user.
 func FindRun(v View, id string) (*saltpeter.Run, error) {
 	r, ok := v.RunByID(id)
-	if !ok {
-		return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "run %q not found", id).
-			WithHint("see GET /api/v1/runs; old runs are dropped by history_age and history_runs")
+	if ok {
+		return r, nil
 	}
-	return r, nil
+	if p, isPlanned := v.PlannedStart(id); isPlanned {
+		return nil, newNotStartedError(&p)
+	}
+	return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "run %q not found", id).
+		WithHint("see GET /api/v1/runs; old runs are dropped by history_age and history_runs")
 }
 
 // FindMachine returns the target for the named machine in r, or a CodeNotFound error with a hint for the user.

@@ -55,6 +55,7 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.J
 		Uses:            job.Uses,
 		StartWithin:     job.StartWithin.Seconds(),
 		Retry:           retryToAPI(job.Retry),
+		CatchUp:         job.CatchUp.Seconds(),
 		Timeout:         job.Timeout.Seconds(),
 		SoftTimeout:     job.SoftTimeout.Seconds(),
 		KillGrace:       job.KillGrace.Seconds(),

@@ -50,6 +50,16 @@ type View interface {
 	Resources() []saltpeter.ResourceUse
 	// WaitsFor describes what prevents the machines of a run from starting. It returns an empty string if nothing does.
 	WaitsFor(run uint64) string
+	// PlannedStart returns the planned start with the given ID, unless it has become a run.
+	PlannedStart(id string) (saltpeter.PlannedStart, bool)
+	// PlannedStarts returns the job's pending starts, earliest first. An empty job means all jobs, including removed
+	// ones. The caller may modify the slice.
+	PlannedStarts(job string) []saltpeter.PlannedStart
+	// HasIdempotencyKey reports whether an earlier start request used key.
+	HasIdempotencyKey(key string) bool
+	// AwaitedMachines returns the machines that may still catch up on a scheduled run, and until when, in Unix
+	// milliseconds. That time is 0 unless the run is the one that its job catches up on.
+	AwaitedMachines(run *saltpeter.Run, nowMillis int64) (machines []string, untilMillis int64)
 	Windows() []saltpeter.Window
 	// Readers returns the delivery progress of each destination of the change feed.
 	Readers() []saltpeter.FeedReader

@@ -40,7 +40,7 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 	if err != nil {
 		return api.RunDetail{}, err
 	}
-	out := api.RunDetail{Run: RunOf(r), WaitsFor: s.View.WaitsFor(r.Num), BlockingRun: s.blockingRunID(r)}
+	out := api.RunDetail{Run: s.RunWithCatchUp(r), WaitsFor: s.View.WaitsFor(r.Num), BlockingRun: s.blockingRunID(r)}
 	if j, ok := s.View.Job(r.Job); ok {
 		out.Job = true
 		if !j.Job.MayOverlap() {

@@ -71,8 +71,13 @@ func (x *maintenanceWindowIndex) activeForJob(job, group string) (maintenance, p
 
 // activeForMachine returns an active maintenance window that covers machine, or nil if there is none.
 func (x *maintenanceWindowIndex) activeForMachine(machine string) *saltpeter.Window {
+	return x.forMachineAt(machine, x.nowMillis)
+}
+
+// forMachineAt is like activeForMachine, but for a future time in Unix milliseconds.
+func (x *maintenanceWindowIndex) forMachineAt(machine string, millis int64) *saltpeter.Window {
 	for _, w := range slices.Concat(x.exact[windowKey{saltpeter.ScopeMachine, machine}], x.patterns) {
-		if w.CoversMachine(machine) && w.ActiveAt(x.nowMillis) {
+		if w.CoversMachine(machine) && w.ActiveAt(millis) {
 			return w
 		}
 	}

@@ -18,6 +18,7 @@ var examples = map[string]string{
 	"spctl jobs targets": "spctl jobs targets backup",
 	"spctl jobs explain": "spctl jobs explain --expr '30 2 * * mon-fri' --timezone Europe/Zurich",
 	"spctl jobs skips":   "spctl jobs skips backup",
+	"spctl jobs planned": "spctl jobs planned\nspctl jobs planned backup",
 	"spctl jobs pause":   "spctl jobs pause backup --for 2h --reason 'new disks'",
 	"spctl jobs resume":  "spctl jobs resume backup",
 	"spctl jobs known":   "spctl jobs known backup 'disk is ordered'",
@@ -25,7 +26,8 @@ var examples = map[string]string{
 		"spctl exec 'G@os:Debian' --type compound --at-once 10 'apt-get update | tail -1'",
 	"spctl resources": "spctl resources",
 	"spctl start": "spctl start backup --follow\nspctl start deploy VERSION=1.4\n" +
-		"spctl start backup -m db07,db19\nspctl start backup --failed-of backup_1795399500",
+		"spctl start backup -m db07,db19\nspctl start backup --failed-of backup_1795399500\n" +
+		"spctl start deploy VERSION=1.4 --at 02:00",
 	"spctl runs":          "spctl runs --state failed --since 18:00\nspctl runs backup -m db07 --since 3d",
 	"spctl runs show":     "spctl runs show backup_1795399500",
 	"spctl runs machines": "spctl runs machines backup_1795399500",

@@ -26,7 +26,7 @@ func (c *cli) jobsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "jobs [TEXT]",
 		Short: "List the active jobs, or those with TEXT in their name or description; show, targets, explain, " +
-			"skips, pause, resume, known",
+			"skips, planned, pause, resume, known",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 { // several arguments mean that the first is a mistyped subcommand
 				return c.rejectUnknownCommand(cmd, args)
@@ -58,7 +58,7 @@ func (c *cli) jobsCommand() *cobra.Command {
 	cmd.Flags().StringVar(&group, "group", "", "only the jobs of this group")
 	c.completeFlag(cmd, "group", (*cli).groupNames)
 	cmd.AddCommand(c.jobsShowCommand(), c.skipsCommand(), c.targetsCommand(), c.explainCommand(), c.pauseCommand(),
-		c.resumeCommand(), c.knownFailureCommand())
+		c.resumeCommand(), c.knownFailureCommand(), c.plannedStartsCommand())
 	return cmd
 }
 
@@ -119,6 +119,8 @@ func (c *cli) showJobs(jobs []api.Job) {
 // nextRunCell returns when a job is due next, or why it has no next scheduled time.
 func (c *cli) nextRunCell(j *api.Job) cell {
 	switch {
+	case j.NextPlanned != 0 && (j.Next == 0 || j.NextPlanned < j.Next):
+		return cell{c.relativeTime(j.NextPlanned) + " (planned)", plain}
 	case j.Paused != nil && j.Paused.Active:
 		return cell{"paused", yellow}
 	case j.Never && j.After+j.AfterFailure+strings.Join(j.AfterAll, "") != "":
@@ -199,9 +201,10 @@ func (c *cli) jobsShowCommand() *cobra.Command {
 		Args:  exactArgs("JOB"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			resp, err := cl.Job(ctx, args[0])
-			return printResponse(c, resp, withJobHint(ctx, cl, args[0], err), func(j *api.Job) {
+			return printResponse(c, resp, withRemovedJobHint(ctx, cl, args[0], err), func(j *api.Job) {
 				detail, _ := cl.JobDetail(ctx, j.Name) // if this fails, only the trend is missing
 				c.showJob(j, detail.Value.Trend)
+				c.showPlannedStartsOfJob(j.PlannedStarts)
 				c.warnAboutMaintenance(ctx, cl, []api.Job{*j})
 			})
 		}),
@@ -216,6 +219,9 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 	}
 	next := c.nextRunCell(j).text
 	if j.Paused != nil && j.Paused.Active {
+		if next != "paused" { // a planned start ignores the pause
+			next += "; paused"
+		}
 		next += " " + c.maintenanceDetails(j.Paused)
 	}
 	timeout := "none"
@@ -245,6 +251,7 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 		{"Secrets", strings.Join(slices.Sorted(maps.Keys(j.Secrets)), ", ")},
 		{"Uses", strings.Join(j.Uses, ", ")}, {"Waits", waitPolicyLine(j)}, {"User", j.User}, {"Cwd", j.Cwd},
 		{"Shell", j.Shell}, {"Timeout", timeout}, {"Retry", retry},
+		{"Catch up", catchUpPolicyLine(j)}, {"Awaits", c.awaitedMachinesLine(j.CatchUpStatus)},
 		{"Limits", formatLimits(j.Limits)},
 		{"Notify", notifyPolicyLine(j)}, {"Output to", strings.Join(j.NotifyOutput, ", ")},
 		{"Heartbeat", heartbeat}, {"Last", last}, {"Last ok", lastOK},

@@ -19,7 +19,10 @@ func (c *cli) killCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "kill RUN [-m MACHINE]",
 		Short: "Kill a run, or some of its machines: TERM, then KILL after the job's kill_grace",
-		Args:  exactArgs("RUN"),
+		Long: "Kill a run, or some of its machines: TERM, then KILL after the job's kill_grace.\n\n" +
+			"For a planned start, this cancels it. " +
+			"For a finished run, it cancels a pending retry and ends the wait for machines to catch up.",
+		Args: exactArgs("RUN"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			names, err := parseMachineNames(machines)
 			if err != nil {
@@ -41,19 +44,27 @@ func (c *cli) killCommand() *cobra.Command {
 	}
 	c.addMachineFlag(cmd, &machines)
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
-	return c.completeFirstArg(cmd, (*cli).unfinishedRunIDs)
+	return c.completeFirstArg(cmd, (*cli).killableIDs)
 }
 
 func (c *cli) killRun(ctx context.Context, cl *client.Client, run string, machines []string) error {
 	resp, err := cl.Kill(ctx, run, machines)
-	err = withMachineHint(ctx, cl, run, machines, withRunHint(ctx, cl, run, err))
+	err = withMachineHint(ctx, cl, run, machines, c.withRunHint(ctx, cl, run, err))
 	return printResponse(c, resp, err, func(k *api.Killed) {
-		if k.Killed == 0 { // the run had no machines yet, or was waiting for a retry
+		switch {
+		case k.StartCanceled:
+			c.stdoutUnlessQuiet("the planned start %s is canceled\n", printable(run))
+		case k.Killed == 0 && k.NoLongerAwaited > 0:
+			c.stdoutUnlessQuiet("%s had no command running\n", printable(run))
+		case k.Killed == 0: // the run had no machines yet, or was waiting for a retry
 			c.stdoutUnlessQuiet("ended %s, which had no command running; see: spctl runs show %s\n",
 				printable(run), shellQuote(run))
-		} else {
+		default:
 			c.stdoutUnlessQuiet("killing %s of %s; see: spctl runs machines %s\n",
 				units.FormatCount(k.Killed, "machine"), printable(run), shellQuote(run))
+		}
+		if k.NoLongerAwaited > 0 {
+			c.stdoutUnlessQuiet("stopped waiting for %s to catch up\n", units.FormatCount(k.NoLongerAwaited, "machine"))
 		}
 	})
 }

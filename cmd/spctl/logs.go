@@ -233,7 +233,7 @@ func (c *cli) findRun(ctx context.Context, cl *client.Client, runOrJob string, w
 	if _, jobErr := cl.Job(ctx, runOrJob); wait && jobErr == nil {
 		return c.waitForFirstRun(ctx, cl, runOrJob)
 	}
-	return nil, withRunHint(ctx, cl, runOrJob, err)
+	return nil, c.withRunHint(ctx, cl, runOrJob, err)
 }
 
 func (c *cli) waitForFirstRun(ctx context.Context, cl *client.Client, job string) (*api.Run, error) {

@@ -122,7 +122,8 @@ func (c *cli) machineRunsTable(runs []api.Run) *table {
 }
 
 func (c *cli) runNotesText(r *api.Run) string {
-	return joinNonEmpty(" · ", r.Command, r.Note, cmp.Or(r.Text, failureCountsLine(r)), c.retryLine(r))
+	return joinNonEmpty(" · ", r.Command, r.Note, cmp.Or(r.Text, failureCountsLine(r)), c.retryLine(r),
+		catchUpParentLine(r))
 }
 
 // failureCountsLine counts a failed run's machines by kind of failure, such as "1 killed, 2 lost". It omits ordinary
@@ -161,11 +162,20 @@ func (c *cli) retryLine(r *api.Run) string {
 func (c *cli) runsShowCommand() *cobra.Command {
 	return c.completeFirstArg(&cobra.Command{
 		Use:   "show RUN",
-		Short: "Show one run",
+		Short: "Show one run or planned start",
 		Args:  exactArgs("RUN"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			resp, err := cl.Run(ctx, args[0])
-			return printResponse(c, resp, withRunHint(ctx, cl, args[0], err), func(r *api.Run) {
+			if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
+				planned, plannedErr := cl.PlannedStart(ctx, args[0])
+				if plannedErr == nil && planned.Value.Run == nil {
+					return printResponse(c, planned, nil, c.showPlannedStart)
+				}
+				if plannedErr == nil { // it has just started
+					resp, err = cl.Run(ctx, args[0])
+				}
+			}
+			return printResponse(c, resp, c.withRunHint(ctx, cl, args[0], err), func(r *api.Run) {
 				waitsFor := ""
 				if !r.Final() {
 					if detail, err := cl.RunGroups(ctx, r.ID); err == nil {
@@ -180,9 +190,15 @@ func (c *cli) runsShowCommand() *cobra.Command {
 }
 
 func (c *cli) showRun(r *api.Run, waitsFor string) {
-	killed := ""
-	if r.KilledBy != "" {
-		killed = c.formatTime(r.Killed) + " by " + r.KilledBy
+	killed := [2]string{"Killed", ""}
+	if r.KilledAfterEnd {
+		killed = [2]string{"Canceled", "further attempts, at " + c.formatTime(r.Killed) + " by " + r.KilledBy}
+	} else if r.KilledBy != "" {
+		killed[1] = c.formatTime(r.Killed) + " by " + r.KilledBy
+	}
+	planned := ""
+	if r.Planned != 0 {
+		planned = c.formatTime(r.Planned)
 	}
 	reconnected := ""
 	if r.Back > 0 {
@@ -195,8 +211,9 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 		{"State", r.State + successRatio(r)},
 		{"Waits for", waitsFor},
 		{"Command", r.Command},
-		{"Why", r.Text},
+		{"Why", joinNonEmpty("; ", catchUpParentLine(r), r.Text)},
 		{"Scheduled", c.formatTime(r.Scheduled)},
+		{"Planned", planned},
 		{"Claimed", c.formatTime(r.Claimed)},
 		{"Started", c.formatTime(r.Started)},
 		{"Ended", c.formatTime(r.Ended)},
@@ -205,8 +222,10 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 		{"Note", r.Note},
 		{"Parameters", formatParameters(r.Parameters)},
 		{"Machines", stateCountsLine(r)},
-		{"Killed", killed},
+		killed,
 		{"Retry", c.retryLine(r)},
+		{"Awaits", c.awaitedMachinesLine(r.CatchUpStatus)},
+		{"Catch-ups", catchUpRunsLine(r.CatchUpStatus)},
 		{"Reconnected", reconnected},
 		{"Output", output},
 		{"Digest", r.Digest},
@@ -241,7 +260,7 @@ func (c *cli) runsMachinesCommand() *cobra.Command {
 		Args:  exactArgs("RUN"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			machines, err := cl.Machines(ctx, args[0], buildQuery(map[string]string{"state": state}), 0)
-			return printList(c, machines, withRunHint(ctx, cl, args[0], err), "no machines", c.showMachines)
+			return printList(c, machines, c.withRunHint(ctx, cl, args[0], err), "no machines", c.showMachines)
 		}),
 	}
 	cmd.Flags().StringVar(&state, "state", "", "only these states, comma-separated, such as failed,lost or unfinished")
@@ -302,14 +321,18 @@ func machineNotes(m *api.Machine) string {
 }
 
 // withRunHint adds a hint to a "run not found" error, and returns other errors unchanged. If a job can be identified
-// from runID, the hint names that job's newest run. Otherwise it lists similar job names.
-func withRunHint(ctx context.Context, cl *client.Client, runID string, err error) error {
+// from runID, the hint names that job's newest run. Otherwise it lists similar job names. If runID names a
+// planned start, the error says so instead.
+func (c *cli) withRunHint(ctx context.Context, cl *client.Client, runID string, err error) error {
 	apiErr, ok := errors.AsType[*saltpeter.Error](err)
 	if !ok || apiErr.Code != saltpeter.CodeNotFound {
 		return err
 	}
 	if _, runErr := cl.Run(ctx, runID); runErr == nil {
 		return err // the run exists, so the error is about something in it
+	}
+	if notStarted := c.explainNotStarted(ctx, cl, runID); notStarted != nil {
+		return notStarted
 	}
 	job := runID
 	if i := strings.LastIndexByte(runID, '_'); i > 0 {

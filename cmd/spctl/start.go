@@ -20,13 +20,16 @@ func (c *cli) startCommand() *cobra.Command {
 	var machines []string
 	var req client.Start
 	var follow, yes bool
-	var failedOf string
+	var failedOf, atText string
 	cmd := &cobra.Command{
 		Use:   "start JOB [NAME=VALUE...]",
-		Short: "Start a run of a job now",
+		Short: "Start a run of a job, now or at a later time",
 		Long: "Start a run of a job now. With --follow it shows states and output until the run is finished, and " +
 			"exits with 1 if it is not ok. On a terminal it asks before it starts on more than 10 machines. " +
-			"NAME=VALUE sets a parameter of the job.",
+			"NAME=VALUE sets a parameter of the job.\n\n" +
+			"With --at it plans the start instead, and prints the ID that the run will have; spctl kill cancels it. " +
+			"Times are in your time zone: 02:00 (the next one), tomorrow 06:00, sat 22:00, 2026-12-24 22:00, " +
+			"22:00 Europe/Zurich.",
 		Args: minArgs(1, "JOB"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var err error
@@ -40,6 +43,14 @@ func (c *cli) startCommand() *cobra.Command {
 			if req.Parameters, err = parseJobParameters(args[1:]); err != nil {
 				return err
 			}
+			var at *time.Time
+			if cmd.Flags().Changed("at") {
+				parsed, err := c.parseStartTime(atText, follow)
+				if err != nil {
+					return err
+				}
+				at = &parsed
+			}
 			if failedOf != "" {
 				if len(req.Machines) > 0 {
 					return usageErrorf("-m and --failed-of can't be combined").WithHint("leave out one of them")
@@ -52,15 +63,25 @@ func (c *cli) startCommand() *cobra.Command {
 				}
 			}
 			if !yes {
-				if err := c.confirmStart(cmd.Context(), req); err != nil {
+				if err := c.confirmStart(cmd.Context(), req, at); err != nil {
 					return err
 				}
 			}
-			return c.startRun(cmd.Context(), req, follow)
+			if req.Key == "" {
+				// An idempotency key makes the request safe to repeat if the response is lost.
+				req.Key = "spctl-" + rand.Text()
+			}
+			if at == nil {
+				return c.startRun(cmd.Context(), req, follow)
+			}
+			return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
+				return c.planStart(ctx, cl, req, *at)
+			})
 		},
 	}
 	c.addMachineFlag(cmd, &machines)
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "show states and output until the run is finished")
+	cmd.Flags().StringVar(&atText, "at", "", "plan the start for this time, such as 02:00")
 	cmd.Flags().StringVar(&failedOf, "failed-of", "", "only the machines that failed in this run")
 	c.completeFlag(cmd, "failed-of", (*cli).recentRunIDs)
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
@@ -122,8 +143,9 @@ const (
 	countTargetsTimeout    = 2 * time.Second
 )
 
-// confirmStart asks for confirmation on a terminal before a run on many machines.
-func (c *cli) confirmStart(ctx context.Context, req client.Start) error {
+// confirmStart asks for confirmation on a terminal before a run on many machines. at is nil unless the start is
+// planned for later.
+func (c *cli) confirmStart(ctx context.Context, req client.Start, at *time.Time) error {
 	if !c.stdinTTY || !c.stdoutTTY {
 		return nil
 	}
@@ -135,7 +157,11 @@ func (c *cli) confirmStart(ctx context.Context, req client.Start) error {
 	if n <= maxUnconfirmedMachines {
 		return nil
 	}
-	return c.confirm(ctx, fmt.Sprintf("Start %s on %d machines?", printable(req.Job), n))
+	when := ""
+	if at != nil {
+		when = " at " + c.formatTime(api.TimeOf(*at))
+	}
+	return c.confirm(ctx, fmt.Sprintf("Start %s on %d machines%s?", printable(req.Job), n, when))
 }
 
 // countTargets returns how many machines the requested run would use. It returns 0 after an error or a short timeout,
@@ -160,10 +186,6 @@ func (c *cli) startRun(ctx context.Context, req client.Start, follow bool) error
 	cl, err := c.apiClient()
 	if err != nil {
 		return err
-	}
-	if req.Key == "" {
-		// An idempotency key makes the request safe to repeat if the response is lost.
-		req.Key = "spctl-" + rand.Text()
 	}
 	reqCtx, cancel := c.requestContext(ctx)
 	defer cancel()

@@ -15,6 +15,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/units"
 )
 
 func (c *cli) tokenCommand() *cobra.Command {
@@ -149,6 +150,9 @@ func (c *cli) revokeTokens(ctx context.Context, cl *client.Client, names []strin
 		resp, err := cl.RevokeToken(ctx, name)
 		err = printResponse(c, resp, err, func(t *api.Token) {
 			c.stdout("token %s (%s) is revoked\n", printable(t.Name), t.Role)
+			if t.CanceledStarts > 0 {
+				c.stdout("canceled its %s\n", units.FormatCount(t.CanceledStarts, "planned start"))
+			}
 		})
 		if err != nil {
 			return err

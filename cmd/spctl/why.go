@@ -74,6 +74,11 @@ func (r timeRange) contains(t api.Time) bool {
 	return !t.Time().Before(r.from) && !t.Time().After(r.to)
 }
 
+// containsPlannedRun reports whether run comes from a planned start, and began in r or within a minute after it.
+func (r timeRange) containsPlannedRun(run api.Run) bool {
+	return run.Planned != 0 && timeRange{r.from, r.to.Add(time.Minute)}.contains(run.Claimed)
+}
+
 func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at string) error {
 	job, err := cl.Job(ctx, name)
 	if err != nil {
@@ -199,8 +204,8 @@ func findRunOrSkip(
 	return run, skip, nil
 }
 
-// findScheduledRun returns the newest run of a job that was scheduled in the given period. For a zero period, it
-// returns the job's newest run.
+// findScheduledRun returns the newest run of a job that was scheduled in the given period, or else planned for it.
+// For a zero period, it returns the job's newest run.
 func findScheduledRun(ctx context.Context, cl *client.Client, j *api.Job, period timeRange) (*api.Run, error) {
 	if period.from.IsZero() {
 		runs, err := cl.Runs(ctx, url.Values{"job": {j.Name}}, 1)
@@ -218,6 +223,9 @@ func findScheduledRun(ctx context.Context, cl *client.Client, j *api.Job, period
 			"job": {j.Name}, "since": {since.UTC().Format(time.RFC3339)}, "until": {until.UTC().Format(time.RFC3339)},
 		}, 0)
 		if i := slices.IndexFunc(runs.Items, func(r api.Run) bool { return period.contains(r.Scheduled) }); i >= 0 {
+			return &runs.Items[i], nil
+		}
+		if i := slices.IndexFunc(runs.Items, period.containsPlannedRun); i >= 0 {
 			return &runs.Items[i], nil
 		}
 		if err != nil {
@@ -259,7 +267,7 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 			append(lines, "it has failed on "+joinFirstNames(j.FailsOn)+" and has not succeeded there since:"),
 			c.describeRun(diag.Failed)...)
 	}
-	for _, line := range lines {
+	for _, line := range append(lines, c.describePendingStarts(j)...) {
 		c.stdout("%s\n", printable(line))
 	}
 	c.warnAboutMaintenance(ctx, cl, []api.Job{*j})
@@ -273,8 +281,7 @@ var skipAdvice = map[string]string{
 	saltpeter.SkipMissed.String(): "no node could start it in time (misfire_grace); " +
 		"see: spctl events --topics cluster",
 	saltpeter.SkipNoLauncher.String(): "nothing could start it on machines; see: spctl doctor",
-	saltpeter.SkipChanged.String(): "the job was deleted or rescheduled while all nodes were down; " +
-		"see: spctl config history",
+	saltpeter.SkipChanged.String():    "the job was changed or removed before the start; see: spctl config history",
 }
 
 func (c *cli) describeSkip(diag *jobDiagnosis) []string {
@@ -347,7 +354,7 @@ func (c *cli) runSummaryLine(r *api.Run) string {
 	if r.Text != "" {
 		line += " (" + r.Text + ")"
 	}
-	return joinNonEmpty("; ", line, c.retryLine(r))
+	return joinNonEmpty("; ", line, catchUpParentLine(r), c.retryLine(r))
 }
 
 // moreLinesSuffix says how many lines about other Salt states a group's machines printed. It returns "" for none.

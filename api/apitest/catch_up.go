@@ -1,0 +1,66 @@
+package apitest
+
+import (
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// awaitedMachines lists the machines that may catch up on a scheduled run.
+type awaitedMachines struct {
+	run         uint64
+	machines    []string
+	untilMillis int64
+}
+
+// AddRunAwaitingMachines adds a scheduled run from five hours ago, in which the given machines were unreachable. The
+// job awaits them for as long as its CatchUp field says.
+func (n *Node) AddRunAwaitingMachines(job string, machines ...string) *saltpeter.Run {
+	tick := fromNow(-5 * time.Hour)
+	run := n.AddRun(job, tick, machines...)
+	for i := range machines {
+		n.UpdateTarget(run.Num, i, func(t *saltpeter.Target) {
+			t.State = saltpeter.Unreachable
+			t.EndedMillis = tick.Add(time.Minute).UnixMilli()
+		})
+	}
+	n.updateState(func(state *fakeState) {
+		state.awaited[job] = awaitedMachines{run.Num, machines, tick.Add(state.jobs[job].Job.CatchUp).UnixMilli()}
+	})
+	return run
+}
+
+// AddCatchUpRun adds a run from an hour ago that caught up on the scheduled run, and succeeded on the given machine.
+func (n *Node) AddCatchUpRun(scheduled *saltpeter.Run, machine string) *saltpeter.Run {
+	run := n.AddRun(scheduled.Job, fromNow(-time.Hour), machine)
+	n.UpdateRun(run.Num, func(r *saltpeter.Run) {
+		r.Tick = 0
+		r.Cause = saltpeter.CauseCatchUp
+		r.Parent = scheduled.ID
+		r.Machines = []string{machine}
+	})
+	n.UpdateTarget(run.Num, 0, func(t *saltpeter.Target) {
+		t.State = saltpeter.OK
+		t.EndedMillis = fromNow(-59 * time.Minute).UnixMilli()
+	})
+	return run
+}
+
+// stopAwaitingMachines ends the wait for the machines of the given run, and reports whether any were awaited.
+func (n *Node) stopAwaitingMachines(num uint64) (wasWaiting bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	job := n.state.runs[num-1].Job
+	wasWaiting = n.state.awaited[job].run == num
+	if wasWaiting {
+		delete(n.state.awaited, job)
+	}
+	return wasWaiting
+}
+
+func (v *fakeStateView) AwaitedMachines(run *saltpeter.Run, nowMillis int64) ([]string, int64) {
+	if a := v.awaited[run.Job]; a.run == run.Num && nowMillis <= a.untilMillis {
+		return a.machines, a.untilMillis
+	}
+	return nil, 0
+}

@@ -1,0 +1,131 @@
+package apitest
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strconv"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// PlanStart implements server.Node.
+func (n *Node) PlanStart(_ context.Context, actor saltpeter.Actor, req saltpeter.StartRequest) (id string, err error) {
+	if err := n.recordWrite(actor); err != nil {
+		return "", err
+	}
+	n.updateState(func(state *fakeState) {
+		job, jobExists := state.jobs[req.Job]
+		previous, isRepeat := state.plansByKey[req.Key]
+		switch {
+		case isRepeat && (previous.Request.At != req.At || previous.Request.Digest != req.Digest):
+			err = saltpeter.Errorf(saltpeter.CodeMismatch, "idempotency key %q belongs to %s", req.Key, previous.ID)
+		case isRepeat:
+			id = previous.ID
+		case !jobExists:
+			err = saltpeter.Errorf(saltpeter.CodeNotFound, "job %q not found", req.Job)
+		case req.At <= fixedNow.Unix():
+			err = saltpeter.Errorf(saltpeter.CodeInvalid, "not planned: the time is in the past")
+		default:
+			id = req.Job + "_" + strconv.FormatInt(req.At, 10)
+			p := saltpeter.PlannedStart{
+				ID: id, State: saltpeter.StartPlanned, Request: req, Group: job.Job.Group, Actor: actor.Name,
+				Origin: actor.Origin, PlannedMillis: fixedNow.UnixMilli(),
+			}
+			state.planned[id] = p
+			if req.Key != "" {
+				state.plansByKey[req.Key] = p
+			}
+		}
+	})
+	return id, err
+}
+
+// CancelPlannedStart implements server.Node.
+func (n *Node) CancelPlannedStart(_ context.Context, actor saltpeter.Actor, id string) (err error) {
+	if err := n.recordWrite(actor); err != nil {
+		return err
+	}
+	n.updateState(func(state *fakeState) {
+		switch p := state.planned[id]; p.State {
+		case "":
+			err = saltpeter.Errorf(saltpeter.CodeNotFound, "there is no planned start %s", id)
+		case saltpeter.StartSkipped:
+			err = saltpeter.Errorf(saltpeter.CodeConflict, "the planned start %s was already skipped: %s", id, p.Text)
+		case saltpeter.StartPlanned:
+			state.dropPlannedStart(id, saltpeter.StartCanceled, "canceled by "+actor.Name)
+		}
+	})
+	return err
+}
+
+// RevokeToken implements server.Node.
+func (n *Node) RevokeToken(ctx context.Context, actor saltpeter.Actor, hash saltpeter.Digest) (saltpeter.Token, error) {
+	token, err := n.RevokeTokenKeepingStarts(ctx, actor, hash)
+	if err != nil {
+		return token, err
+	}
+	n.updateState(func(state *fakeState) {
+		for id, p := range state.planned {
+			if p.State == saltpeter.StartPlanned && p.Actor == token.Name {
+				state.dropPlannedStart(id, saltpeter.StartCanceled, "the token "+token.Name+" was revoked")
+			}
+		}
+	})
+	return token, nil
+}
+
+func (s *fakeState) dropPlannedStart(id, state, reason string) {
+	p := s.planned[id]
+	p.State = state
+	p.Text = reason
+	p.EndedMillis = fixedNow.UnixMilli()
+	p.Request.Machines = nil
+	p.Request.Parameters = nil
+	s.planned[id] = p
+}
+
+// SkipPlannedStart ends a planned start without a run, for the given reason.
+func (n *Node) SkipPlannedStart(id, reason string) {
+	n.updateState(func(state *fakeState) { state.dropPlannedStart(id, saltpeter.StartSkipped, reason) })
+}
+
+// RunPlannedStart replaces a planned start with its run, as the leader does when the start is due.
+func (n *Node) RunPlannedStart(id string) (run *saltpeter.Run) {
+	n.updateState(func(state *fakeState) {
+		p := state.planned[id]
+		delete(state.planned, id)
+		run = state.createManualRun(saltpeter.Actor{Name: p.Actor, Origin: p.Origin}, &p.Request, p.Request.At)
+		run.ClaimedMillis = p.Request.At*1000 + 3
+		run.PlannedMillis = p.PlannedMillis
+	})
+	return run
+}
+
+// RemoveJob removes a job from the configuration. Its runs and planned starts stay.
+func (n *Node) RemoveJob(name string) {
+	n.updateState(func(state *fakeState) { delete(state.jobs, name) })
+}
+
+// HasIdempotencyKey knows only the keys of planned starts.
+func (v *fakeStateView) HasIdempotencyKey(key string) bool {
+	_, ok := v.plansByKey[key]
+	return ok
+}
+
+func (v *fakeStateView) PlannedStart(id string) (saltpeter.PlannedStart, bool) {
+	p, ok := v.planned[id]
+	return p, ok
+}
+
+func (v *fakeStateView) PlannedStarts(job string) (list []saltpeter.PlannedStart) {
+	for _, p := range v.planned {
+		if p.State == saltpeter.StartPlanned && (job == "" || p.Request.Job == job) {
+			list = append(list, p)
+		}
+	}
+	slices.SortFunc(list, func(a, b saltpeter.PlannedStart) int {
+		return cmp.Or(cmp.Compare(a.Request.At, b.Request.At), cmp.Compare(a.ID, b.ID))
+	})
+	return list
+}

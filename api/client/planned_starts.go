@@ -1,0 +1,27 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"net/url"
+	"time"
+
+	"github.com/syscollective/saltpeter/api"
+)
+
+// PlanStart plans a manual run of a job for a later time. Repeating s.Key returns the same start in its current state.
+// [Client.Kill] cancels the start.
+func (c *Client) PlanStart(ctx context.Context, s Start, at time.Time) (Answer[api.StartAccepted], error) {
+	// The time 0 would be sent as null, which starts the job now.
+	return doJSONRequest[api.StartAccepted](ctx, c, newStartRequest(s, new(cmp.Or(api.TimeOf(at), -1))))
+}
+
+// PlannedStarts lists the starts that are waiting for their time, earliest first. The query may contain job and group.
+func (c *Client) PlannedStarts(ctx context.Context, query url.Values) (List[api.PlannedManualStart], error) {
+	return listAll[api.PlannedManualStart](ctx, c, "planned-starts", query, 0)
+}
+
+// PlannedStart returns the planned start with the given ID, even if it was skipped or canceled or has become a run.
+func (c *Client) PlannedStart(ctx context.Context, id string) (Answer[api.PlannedManualStart], error) {
+	return getJSON[api.PlannedManualStart](ctx, c, "planned-starts/"+pathEscape(id))
+}

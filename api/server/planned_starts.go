@@ -1,0 +1,99 @@
+package server
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/summary"
+)
+
+// listPlannedStarts lists the pending planned starts, earliest first. It includes those of removed jobs.
+func (c *apiCall) listPlannedStarts() error {
+	group, hasGroup := c.params["group"]
+	return c.respondWithLongPoll(func(view summary.View) (any, error) {
+		found := map[string]api.PlannedManualStart{}
+		for _, p := range c.srv.summaries.SummarizerFor(view).PlannedStarts("") {
+			if (!hasGroup || p.Group == group) && matchesJobList(c.params["job"], p.Job) {
+				found[fmt.Sprintf("%016d %s", p.At, p.ID)] = p
+			}
+		}
+		return paginate(c, view, cursorPlannedStarts, found)
+	})
+}
+
+// matchesJobList reports whether job is one of the comma-separated names or patterns in list. An empty list matches
+// every job.
+func matchesJobList(list, job string) bool {
+	for _, name := range summary.SplitNames(list) {
+		if name == job || (saltpeter.IsPattern(name) && saltpeter.MatchPattern(name, job)) {
+			return true
+		}
+	}
+	return list == "" || list == job
+}
+
+// respondWithPlannedStart plans req for the given time, and responds with the planned start.
+func (c *apiCall) respondWithPlannedStart(req saltpeter.StartRequest, at api.Time) error {
+	planned, err := c.planManualRun(req, at)
+	if err != nil {
+		return err
+	}
+	c.w.Header().Set("Location", "/api/v1/planned-starts/"+api.PathEscape(planned.ID))
+	return c.respond(http.StatusAccepted, api.StartAccepted{PlannedStart: planned})
+}
+
+// planManualRun validates req and plans it for the given time, which is rounded up to a whole second. It leaves
+// checking the time to the state machine, so that a request can still be repeated after its time.
+func (c *apiCall) planManualRun(req saltpeter.StartRequest, at api.Time) (api.PlannedManualStart, error) {
+	req.At = cmp.Or((int64(at)+999)/1000, -1) // 0 would start the job now
+	if err := c.checkStartRequest(&req); err != nil {
+		return api.PlannedManualStart{}, err
+	}
+	id, err := c.srv.cfg.Node.PlanStart(c.r.Context(), c.actor, req)
+	if err != nil {
+		return api.PlannedManualStart{}, err
+	}
+	view, err := c.readLocalState()
+	if err != nil {
+		return api.PlannedManualStart{}, err
+	}
+	planned, err := c.srv.summaries.SummarizerFor(view).PlannedStart(id)
+	if err != nil {
+		return planned, saltpeter.Errorf(saltpeter.CodeNotFound, "run %s is no longer in the history", id)
+	}
+	return planned, nil
+}
+
+// cancelPlannedStart cancels a planned start. If the start has just become a run, it kills that run instead.
+func (c *apiCall) cancelPlannedStart(id string, machines []string) (api.Killed, error) {
+	if len(machines) > 0 {
+		return api.Killed{}, saltpeter.Errorf(saltpeter.CodeConflict,
+			"%s is a planned start, which can't be canceled on single machines", id).
+			WithHint("name no machines to cancel it entirely, then plan it again for the machines that you want")
+	}
+	cancelErr := c.srv.cfg.Node.CancelPlannedStart(c.r.Context(), c.actor, id)
+	if cancelErr != nil && saltpeter.CodeOf(cancelErr) != saltpeter.CodeNotFound {
+		return api.Killed{}, cancelErr
+	}
+	view, err := c.readStateAfterWrite()
+	if err != nil {
+		return api.Killed{}, err
+	}
+	if run, ok := view.RunByID(id); ok {
+		return c.killExistingRun(view, run, nil)
+	}
+	return api.Killed{Run: id, StartCanceled: true}, cancelErr
+}
+
+// countStartsPlannedBy returns how many pending starts were planned under the given name.
+func countStartsPlannedBy(view summary.View, name string) (count int) {
+	for _, p := range view.PlannedStarts("") {
+		if p.Actor == name {
+			count++
+		}
+	}
+	return count
+}

@@ -1,0 +1,81 @@
+package summary
+
+import (
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+)
+
+const (
+	maxCatchUpRunsListed = 20
+	// maxAwaitingRunLookback limits how many of a job's scheduled runs are checked for awaited machines. The run that
+	// has them is the newest finished one that got machines.
+	maxAwaitingRunLookback = 200
+)
+
+// RunWithCatchUp is like [RunOf], but also fills in [api.Run.CatchUpStatus].
+func (s *Summarizer) RunWithCatchUp(r *saltpeter.Run) api.Run {
+	out := RunOf(r)
+	out.CatchUpStatus = s.catchUpStatusOfRun(r)
+	return out
+}
+
+// catchUpStatusOfRun returns the status of catching up on r, which is a scheduled run or one of its retries. It returns
+// nil if no machine is awaited and none has caught up.
+func (s *Summarizer) catchUpStatusOfRun(r *saltpeter.Run) *api.CatchUpStatus {
+	if r.Cause == saltpeter.CauseRetry && r.Attempt != nil {
+		if first, ok := s.View.RunByID(r.Attempt.First); ok {
+			r = first
+		}
+	}
+	// If the run got no machines, its retry may have found unreachable ones.
+	mayHaveMissedMachines := r.Counts[saltpeter.Unreachable] > 0 || r.Counts.Total() == 0
+	if r.Tick == 0 || !r.State.Final() || !mayHaveMissedMachines {
+		return nil
+	}
+	out := &api.CatchUpStatus{Run: r.ID, Awaited: []string{}, Runs: []string{}}
+	if machines, until := s.View.AwaitedMachines(r, s.Now.UnixMilli()); len(machines) > 0 {
+		out.Awaited = machines[:min(len(machines), maxGroupNames)]
+		out.AwaitedCount = len(machines)
+		out.Until = api.Time(until)
+	}
+	filter := saltpeter.RunFilter{Job: r.Job, Causes: []string{saltpeter.CauseCatchUp}, Lowest: r.Num}
+	s.View.FindRuns(filter, func(later *saltpeter.Run, _ *saltpeter.Target) bool {
+		if later.Parent != r.ID {
+			return true
+		}
+		out.RunCount++
+		if out.RunCount <= maxCatchUpRunsListed {
+			out.Runs = append(out.Runs, later.ID)
+		}
+		return true
+	})
+	if out.AwaitedCount+out.RunCount == 0 {
+		return nil
+	}
+	return out
+}
+
+// CatchUpStatusOfJob returns the status of the scheduled run whose machines the job awaits, or nil if it awaits none.
+func (s *Summarizer) CatchUpStatusOfJob(name string) (status *api.CatchUpStatus) {
+	if j, ok := s.View.Job(name); !ok || j.Job.CatchUp == 0 {
+		return nil
+	}
+	checked := 0
+	filter := saltpeter.RunFilter{Job: name, Causes: []string{saltpeter.CauseTick, saltpeter.CauseMisfire}}
+	s.View.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		machines, until := s.View.AwaitedMachines(r, s.Now.UnixMilli())
+		if len(machines) > 0 {
+			status = s.catchUpStatusOfRun(r)
+		}
+		checked++
+		return until == 0 && checked < maxAwaitingRunLookback
+	})
+	return status
+}
+
+// wasKilledAfterEnd reports whether r was killed when none of its commands could still be running. Such a kill only
+// cancels the run's retry, or ends the wait for its unreachable machines.
+func wasKilledAfterEnd(r *saltpeter.Run) bool {
+	affectedCommands := r.State == saltpeter.RunKilled || r.Counts[saltpeter.Killed]+r.Counts[saltpeter.Lost] > 0
+	return r.KilledBy != "" && r.State.Final() && r.KilledMillis >= r.EndedMillis && !affectedCommands
+}

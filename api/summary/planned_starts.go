@@ -1,0 +1,138 @@
+package summary
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/jobparams"
+	"github.com/syscollective/saltpeter/internal/units"
+)
+
+// maxWarningMachines limits the machines that a warning about a planned start names.
+const maxWarningMachines = 5
+
+// PlannedStart returns the planned start with the given ID, even if it was skipped or canceled or has become a run.
+func (s *Summarizer) PlannedStart(id string) (api.PlannedManualStart, error) {
+	if p, ok := s.View.PlannedStart(id); ok {
+		return s.plannedStartToAPI(&p), nil
+	}
+	r, ok := s.View.RunByID(id)
+	if !ok || r.PlannedMillis == 0 {
+		return api.PlannedManualStart{}, saltpeter.Errorf(saltpeter.CodeNotFound, "planned start %q not found", id).
+			WithHint("see GET /api/v1/planned-starts; skipped and canceled starts are kept for 24 hours")
+	}
+	return api.PlannedManualStart{
+		ID: r.ID, Job: r.Job, Group: r.Group, State: api.StartStarted, At: unixSecondsToAPITime(r.ClaimedMillis / 1000),
+		Planned: api.Time(r.PlannedMillis), Actor: r.Actor, Origin: r.Origin, Note: r.Note, Subset: r.Machines,
+		Parameters: r.Parameters, Parent: r.Parent, Run: new(RunOf(r)),
+	}, nil
+}
+
+// PlannedStarts returns the job's pending starts, earliest first. An empty job means all jobs, including removed ones.
+func (s *Summarizer) PlannedStarts(job string) (list []api.PlannedManualStart) {
+	for _, p := range s.View.PlannedStarts(job) {
+		list = append(list, s.plannedStartToAPI(&p))
+	}
+	return list
+}
+
+func (s *Summarizer) plannedStartToAPI(p *saltpeter.PlannedStart) api.PlannedManualStart {
+	req := &p.Request
+	out := api.PlannedManualStart{
+		ID: p.ID, Job: req.Job, Group: p.Group, State: p.State, At: unixSecondsToAPITime(req.At),
+		Planned: api.Time(p.PlannedMillis), Actor: p.Actor, Origin: p.Origin, Note: req.Note, Subset: req.Machines,
+		Parameters: req.Parameters, Parent: req.Parent, Ended: api.Time(p.EndedMillis), Text: p.Text,
+	}
+	if j, ok := s.View.Job(req.Job); ok {
+		out.Group = j.Job.Group
+	}
+	if !out.IsPending() {
+		return out
+	}
+	if reason, cause := s.predictPlannedStartSkip(req); reason != 0 {
+		out.Warnings = append(out.Warnings, "the start will be skipped: "+cause)
+	}
+	if warning := s.describeMachinesInMaintenance(req); warning != "" {
+		out.Warnings = append(out.Warnings, warning)
+	}
+	return out
+}
+
+// predictPlannedStartSkip returns why a planned start will be skipped if nothing changes, or 0 if no reason is known. A
+// pause is no reason, because it does not prevent manual starts.
+func (s *Summarizer) predictPlannedStartSkip(req *saltpeter.StartRequest) (reason saltpeter.SkipReason, cause string) {
+	j, ok := s.View.Job(req.Job)
+	if !ok {
+		return saltpeter.SkipChanged, "the job was removed"
+	}
+	if problem := jobparams.Check(j.Job, req.Parameters); problem != nil {
+		return saltpeter.SkipChanged, problem.Message
+	}
+	for _, w := range s.windows.forJob(req.Job, j.Job.Group) {
+		if w.Pause || !w.ActiveAt(req.At*1000) {
+			continue
+		}
+		subject := w.Scope.String() + " " + w.Name
+		if w.Scope == saltpeter.ScopeAll {
+			subject = "everything"
+		}
+		cause = subject + " is in maintenance then"
+		if w.Reason != "" {
+			cause += " (" + w.Reason + ")"
+		}
+		return saltpeter.SkipMaintenance, cause
+	}
+	return 0, ""
+}
+
+// describeMachinesInMaintenance returns a warning if a planned start names machines that are in maintenance at its
+// time, and "" otherwise.
+func (s *Summarizer) describeMachinesInMaintenance(req *saltpeter.StartRequest) string {
+	covered := slices.DeleteFunc(slices.Clone(req.Machines), func(machine string) bool {
+		return s.windows.forMachineAt(machine, req.At*1000) == nil
+	})
+	if len(covered) == 0 {
+		return ""
+	}
+	names := strings.Join(covered[:min(len(covered), maxWarningMachines)], ", ")
+	if len(covered) > maxWarningMachines {
+		names += fmt.Sprintf(" and %d more", len(covered)-maxWarningMachines)
+	}
+	return units.FormatCount(len(covered), "machine") + " will be skipped because of maintenance: " + names
+}
+
+// expectedPlannedStarts returns the job's pending starts that are not expected to be skipped, earliest first.
+func (s *Summarizer) expectedPlannedStarts(job string) []saltpeter.PlannedStart {
+	return slices.DeleteFunc(s.View.PlannedStarts(job), func(p saltpeter.PlannedStart) bool {
+		reason, _ := s.predictPlannedStartSkip(&p.Request)
+		return reason != 0
+	})
+}
+
+// NextPlannedStart returns the time of the job's first planned start that is not expected to be skipped, or 0.
+func (s *Summarizer) NextPlannedStart(job string) api.Time {
+	if expected := s.expectedPlannedStarts(job); len(expected) > 0 {
+		return unixSecondsToAPITime(expected[0].Request.At)
+	}
+	return 0
+}
+
+// AddPendingStarts fills in the fields of job that describe its planned starts and its awaited machines.
+func (s *Summarizer) AddPendingStarts(job *api.Job) {
+	job.NextPlanned = s.NextPlannedStart(job.Name)
+	job.PlannedStarts = s.PlannedStarts(job.Name)
+	job.CatchUpStatus = s.CatchUpStatusOfJob(job.Name)
+}
+
+// newNotStartedError returns the error for a request that needs a run, but names the planned start p.
+func newNotStartedError(p *saltpeter.PlannedStart) error {
+	err := saltpeter.Errorf(saltpeter.CodeNotFound, "run %s has not started: it is planned for %s",
+		p.ID, units.FormatUTC(p.Request.At))
+	if p.State != saltpeter.StartPlanned {
+		err = saltpeter.Errorf(saltpeter.CodeNotFound, "run %s never started: %s", p.ID, p.Text)
+	}
+	return err.WithHint("see GET /api/v1/planned-starts/%s", api.PathEscape(p.ID))
+}

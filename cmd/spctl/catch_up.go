@@ -1,0 +1,57 @@
+package main
+
+import (
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/units"
+)
+
+// catchUpPolicyLine describes a job's catch_up key. It returns "" if the job has none.
+func catchUpPolicyLine(j *api.Job) string {
+	if j.CatchUp == 0 {
+		return ""
+	}
+	limit := units.FormatDuration(time.Duration(j.CatchUp * float64(time.Second)))
+	return "on unreachable machines, up to " + limit + " after the scheduled time"
+}
+
+// awaitedMachinesLine names the machines that may still catch up. It returns "" if there are none.
+func (c *cli) awaitedMachinesLine(status *api.CatchUpStatus) string {
+	if !status.IsWaiting() {
+		return ""
+	}
+	return units.FormatCount(status.AwaitedCount, "machine") + " until " + c.formatTime(status.Until) + ": " +
+		joinFirstNames(status.Awaited)
+}
+
+// catchUpRunsLine names the runs that caught up on a scheduled run. It returns "" if there are none.
+func catchUpRunsLine(status *api.CatchUpStatus) string {
+	if status == nil {
+		return ""
+	}
+	return joinFirstNames(status.Runs)
+}
+
+// catchUpParentLine names the scheduled run that r catches up on. It returns "" if r is not a catch-up run.
+func catchUpParentLine(r *api.Run) string {
+	if r.Cause != saltpeter.CauseCatchUp {
+		return ""
+	}
+	return "catches up on " + r.Parent
+}
+
+// describePendingStarts returns the lines of spctl why about a job's awaited machines and planned starts.
+func (c *cli) describePendingStarts(j *api.Job) (lines []string) {
+	if status := j.CatchUpStatus; status.IsWaiting() {
+		lines = append(lines, "it waits to catch up on "+c.awaitedMachinesLine(status),
+			"to stop waiting: spctl kill "+shellQuote(status.Run))
+	}
+	if len(j.PlannedStarts) == 0 {
+		return lines
+	}
+	first := &j.PlannedStarts[0]
+	lines = append(lines, first.Actor+" planned a start for "+c.formatTimeWithDistance(first.At))
+	return append(append(lines, first.Warnings...), "see all planned starts: spctl jobs planned "+shellQuote(j.Name))
+}

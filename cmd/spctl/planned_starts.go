@@ -1,0 +1,191 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/units"
+)
+
+// parseStartTime parses the --at flag of spctl start.
+func (c *cli) parseStartTime(text string, follow bool) (time.Time, error) {
+	if follow {
+		return time.Time{}, usageErrorf("--at and --follow can't be combined").
+			WithHint("leave out --follow; once the run has started, follow it with: spctl logs -f RUN")
+	}
+	at, hint, err := units.ParseStartTime(text, c.now(), cmp.Or(c.zone.location, time.UTC))
+	if err != nil {
+		return at, usageErrorf("--at: %w", err).WithHint("%s", hint)
+	}
+	return at, nil
+}
+
+func (c *cli) planStart(ctx context.Context, cl *client.Client, req client.Start, at time.Time) error {
+	resp, err := cl.PlanStart(ctx, req, at)
+	if e, ok := errors.AsType[*saltpeter.Error](err); ok {
+		// This spctl sends a valid time, so only a node that doesn't know the key finds fault with it.
+		if slices.ContainsFunc(e.Problems, func(p saltpeter.Problem) bool { return p.Path == "/at" }) {
+			return saltpeter.Errorf(saltpeter.CodeConflict, "not planned: the node doesn't know spctl start --at yet").
+				WithHint("upgrade all nodes first; spctl cluster status shows their versions")
+		}
+		if e.Code == saltpeter.CodeTimeout {
+			return e.WithHint(
+				"the start may or may not be planned; this command retries without planning it twice:\n%s --at %s",
+				retryCommandLine(req), at.Format(time.RFC3339Nano))
+		}
+	}
+	return printResponse(c, resp, withJobHint(ctx, cl, req.Job, err), func(accepted *api.StartAccepted) {
+		c.printAcceptedStart(&accepted.PlannedStart)
+	})
+}
+
+// printAcceptedStart prints the result of spctl start --at. After a repeated request, p may no longer be pending.
+func (c *cli) printAcceptedStart(p *api.PlannedManualStart) {
+	switch {
+	case c.quiet || c.format == formatName:
+		c.stdout("%s\n", printable(p.ID))
+		if !p.IsPending() {
+			c.stderr("%s\n", printable(c.describePlannedStartState(p)))
+		}
+	case p.IsPending():
+		c.stdout("planned %s for %s\ncancel it with: spctl kill %s\n",
+			printable(p.ID), c.formatTimeWithDistance(p.At), shellQuote(p.ID))
+	default:
+		c.stdout("%s\n", printable(c.describePlannedStartState(p)))
+	}
+	c.printPlannedStartWarnings(p)
+}
+
+// describePlannedStartState says in one sentence what has become of a planned start.
+func (c *cli) describePlannedStartState(p *api.PlannedManualStart) string {
+	switch {
+	case p.IsPending():
+		return p.ID + " has not started: it is planned for " + c.formatTimeWithDistance(p.At)
+	case p.Run == nil:
+		return p.ID + " never started (" + p.State + "): " + p.Text
+	case p.Run.Final():
+		return fmt.Sprintf("%s has already finished: %s", p.ID, p.Run.State+successRatio(p.Run))
+	default:
+		return fmt.Sprintf("%s is already running, since %s", p.ID, c.formatTime(p.At))
+	}
+}
+
+func (c *cli) printPlannedStartWarnings(p *api.PlannedManualStart) {
+	for _, warning := range p.Warnings {
+		c.stderr("%s %s\n", c.colorize(yellow, "!"), printable(warning))
+	}
+}
+
+// formatTimeWithDistance formats t with its date and zone, followed by how far it is from now.
+func (c *cli) formatTimeWithDistance(t api.Time) string {
+	return c.formatTime(t) + " (" + c.relativeTime(t) + ")"
+}
+
+// showPlannedStart is spctl runs show for a start that has not become a run.
+func (c *cli) showPlannedStart(p *api.PlannedManualStart) {
+	ended := ""
+	if p.Ended != 0 {
+		ended = c.formatTime(p.Ended)
+	}
+	c.printFields([][2]string{
+		{"Run", p.ID}, {"Job", p.Job}, {"State", p.State}, {"Why", p.Text}, {"Due", c.formatTimeWithDistance(p.At)},
+		{"Planned", c.formatTime(p.Planned)}, {"Ended", ended}, {"By", p.Actor + " (" + p.Origin + ")"},
+		{"Note", p.Note}, {"Parameters", formatParameters(p.Parameters)}, {"Machines", joinFirstNames(p.Subset)},
+		{"Repeats", p.Parent},
+	})
+	c.printPlannedStartWarnings(p)
+}
+
+// explainNotStarted returns the error for a command that needs a run, if id names a planned start that has not become
+// one. Otherwise it returns nil.
+func (c *cli) explainNotStarted(ctx context.Context, cl *client.Client, id string) error {
+	resp, err := cl.PlannedStart(ctx, id)
+	if err == nil && resp.Value.Run == nil {
+		return saltpeter.Errorf(saltpeter.CodeNotFound, "%s", c.describePlannedStartState(&resp.Value)).
+			WithHint("see: spctl runs show %s", shellQuote(id))
+	}
+	return nil
+}
+
+// plannedStartDetails returns the machines, parameters and note of a planned start, in one line.
+func plannedStartDetails(p *api.PlannedManualStart) string {
+	machines := ""
+	if len(p.Subset) > 0 {
+		machines = "on " + joinFirstNames(p.Subset)
+	}
+	return joinNonEmpty(" · ", machines, formatParameters(p.Parameters), p.Note)
+}
+
+// showPlannedStartsOfJob prints the fields of spctl jobs show that list the job's planned starts.
+func (c *cli) showPlannedStartsOfJob(starts []api.PlannedManualStart) {
+	for i := range starts {
+		p := &starts[i]
+		c.printFields([][2]string{
+			{"Planned", p.ID + " at " + c.formatTimeWithDistance(p.At)},
+			{"", joinNonEmpty(" · ", "by "+p.Actor, plannedStartDetails(p))},
+		})
+		for _, warning := range p.Warnings {
+			c.printFields([][2]string{{"", "! " + warning}})
+		}
+	}
+}
+
+// withRemovedJobHint points to the planned starts of a job that was not found, if it has any. Otherwise it works like
+// withJobHint.
+func withRemovedJobHint(ctx context.Context, cl *client.Client, job string, err error) error {
+	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == saltpeter.CodeNotFound {
+		if starts, listErr := cl.PlannedStarts(ctx, url.Values{"job": {job}}); listErr == nil && len(starts.Items) > 0 {
+			return e.WithHint("it was removed, but still has %s; see: spctl jobs planned %s",
+				units.FormatCount(len(starts.Items), "planned start"), shellQuote(job))
+		}
+	}
+	return withJobHint(ctx, cl, job, err)
+}
+
+func (c *cli) plannedStartsCommand() *cobra.Command {
+	var group string
+	cmd := &cobra.Command{
+		Use:   "planned [JOB]",
+		Short: "List the starts that were planned with spctl start --at",
+		Args:  argsInRange(0, "JOB"),
+		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
+			job := firstArgOr(args, "")
+			starts, err := cl.PlannedStarts(ctx, buildQuery(map[string]string{"job": job, "group": group}))
+			if err == nil && len(starts.Items) == 0 && job != "" && !saltpeter.IsPattern(job) {
+				_, err = cl.Job(ctx, job)
+				err = withJobHint(ctx, cl, job, err)
+			}
+			return printList(c, starts, err, "no start is planned", c.showPlannedStarts)
+		}),
+	}
+	cmd.Flags().StringVar(&group, "group", "", "only the jobs of this group")
+	c.completeFlag(cmd, "group", (*cli).groupNames)
+	return c.completeFirstArg(cmd, (*cli).jobNames)
+}
+
+func (c *cli) showPlannedStarts(starts []api.PlannedManualStart) {
+	t := &table{header: []string{"RUN", "AT", "BY", "DETAILS"}, wrapLastColumn: true}
+	for i := range starts {
+		p := &starts[i]
+		details := append([]string{plannedStartDetails(p)}, p.Warnings...)
+		t.addRow(p.ID, c.formatTime(p.At), p.Actor, joinNonEmpty(" · ", details...))
+	}
+	c.printTable(t)
+}
+
+// killableIDs is the completer for spctl kill. It offers unfinished runs and planned starts.
+func (c *cli) killableIDs(ctx context.Context, cl *client.Client) []string {
+	starts, err := cl.PlannedStarts(ctx, nil)
+	planned := collectNames(starts.Items, err, func(p *api.PlannedManualStart) string { return p.ID })
+	return append(c.unfinishedRunIDs(ctx, cl), planned...)
+}
