@@ -35,8 +35,7 @@ func (c *cli) planStart(ctx context.Context, cl *client.Client, req client.Start
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok {
 		// This spctl sends a valid time, so only a node that doesn't know the key finds fault with it.
 		if slices.ContainsFunc(e.Problems, func(p saltpeter.Problem) bool { return p.Path == "/at" }) {
-			return saltpeter.Errorf(saltpeter.CodeConflict, "not planned: the node doesn't know spctl start --at yet").
-				WithHint("upgrade all nodes first; spctl cluster status shows their versions")
+			return newTooOldToPlanError()
 		}
 		if e.Code == saltpeter.CodeTimeout {
 			return e.WithHint(
@@ -47,6 +46,11 @@ func (c *cli) planStart(ctx context.Context, cl *client.Client, req client.Start
 	return printResponse(c, resp, withJobHint(ctx, cl, req.Job, err), func(accepted *api.StartAccepted) {
 		c.printAcceptedStart(&accepted.PlannedStart)
 	})
+}
+
+func newTooOldToPlanError() error {
+	return saltpeter.Errorf(saltpeter.CodeConflict, "the node doesn't know spctl start --at yet").
+		WithHint("upgrade all nodes first; spctl cluster status shows their versions")
 }
 
 // printAcceptedStart prints the result of spctl start --at. After a repeated request, p may no longer be pending.
@@ -161,6 +165,9 @@ func (c *cli) plannedStartsCommand() *cobra.Command {
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			job := firstArgOr(args, "")
 			starts, err := cl.PlannedStarts(ctx, buildQuery(map[string]string{"job": job, "group": group}))
+			if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
+				return newTooOldToPlanError()
+			}
 			if err == nil && len(starts.Items) == 0 && job != "" && !saltpeter.IsPattern(job) {
 				_, err = cl.Job(ctx, job)
 				err = withJobHint(ctx, cl, job, err)

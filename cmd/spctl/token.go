@@ -151,7 +151,7 @@ func (c *cli) revokeTokens(ctx context.Context, cl *client.Client, names []strin
 		err = printResponse(c, resp, err, func(t *api.Token) {
 			c.stdout("token %s (%s) is revoked\n", printable(t.Name), t.Role)
 			if t.CanceledStarts > 0 {
-				c.stdout("canceled its %s\n", units.FormatCount(t.CanceledStarts, "planned start"))
+				c.stdout("canceled %s\n", units.FormatCount(t.CanceledStarts, "planned start"))
 			}
 		})
 		if err != nil {
