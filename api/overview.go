@@ -40,5 +40,7 @@ type Planned struct {
 	Job      string `json:"job"`
 	Group    string `json:"group"`
 	At       Time   `json:"at"`
-	Machines int    `json:"machines"` // number of machines in the job's last full run
+	Machines int    `json:"machines"` // number of machines in the job's last full run, or in the planned start
+	// PlannedStart is set if a user planned this start.
+	PlannedStart *PlannedManualStart `json:"planned_start,omitempty"`
 }

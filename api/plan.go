@@ -43,8 +43,8 @@ type PlannedStart struct {
 	UsualMillis int64 `json:"usual_ms"` // the job's usual duration, or 0 if unknown
 	// After names the job whose end triggers this start. If it is set, the start time is an estimate.
 	After string `json:"after,omitempty"`
-	// Skipped is the reason why the start will be skipped: "maintenance", "paused" or "overlap". It is empty if the
-	// start will happen.
+	// Skipped is the reason why the start will be skipped: "maintenance", "paused", "overlap" or, if a user planned it,
+	// "changed". It is empty if the start will happen.
 	Skipped  string `json:"skipped,omitempty"`
 	Collides bool   `json:"collides,omitempty"`
 }

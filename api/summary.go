@@ -38,6 +38,8 @@ type JobSummary struct {
 	Words    string `json:"words"`    // the schedule in English
 	Timezone string `json:"timezone"` // the schedule's time zone
 	Expr     string `json:"expr"`     // the schedule expression
+	// NextPlanned is as in [Job].
+	NextPlanned Time `json:"next_planned,omitempty"`
 	// Targets is the number of machines in the last finished run that was not limited to some of the job's machines.
 	Targets int     `json:"targets"`
 	Paused  *Window `json:"paused"` // the active pause, or null

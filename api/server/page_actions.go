@@ -31,6 +31,16 @@ func (p *PageRequest) Start(ctx context.Context, req saltpeter.StartRequest) (ap
 	return summary.RunOf(r), nil
 }
 
+// PlanStart is like Start, but plans the run for a later time.
+func (p *PageRequest) PlanStart(
+	ctx context.Context, req saltpeter.StartRequest, at api.Time,
+) (planned api.PlannedManualStart, err error) {
+	if req.Machines, err = checkMachineNames(req.Machines); err != nil {
+		return planned, err
+	}
+	return p.withContext(ctx).planManualRun(req, at)
+}
+
 // FailedMachines returns the machines on which a run failed.
 func (p *PageRequest) FailedMachines(ctx context.Context, run string) ([]string, error) {
 	view, err := p.withContext(ctx).readStateForRequest()
@@ -57,7 +67,7 @@ func (p *PageRequest) RerunFailed(ctx context.Context, job, key, note string) (a
 	return p.Start(ctx, req)
 }
 
-// Kill kills a run on the given machines, or on all of them if machines is empty.
+// Kill kills a run on the given machines, or on all of them if machines is empty. It also cancels a planned start.
 func (p *PageRequest) Kill(ctx context.Context, run string, machines []string) (api.Killed, error) {
 	return p.withContext(ctx).killRunOnMachines(run, machines)
 }

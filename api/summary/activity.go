@@ -53,7 +53,7 @@ func (s *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activit
 	if q.includesAnyKind(api.ActionKill) {
 		collector.addKillActions()
 	}
-	if q.includesAnyKind(api.ActionPause, api.ActionMaintenance, api.ActionKnown) {
+	if q.includesAnyKind(api.ActionPause, api.ActionMaintenance, api.ActionKnown, api.ActionStart) {
 		events, eventsFrom, err := s.service.actionEvents.read(ctx, s.service.Node.Events(), s.View.Epoch(),
 			time.Now().Add(activityReadTimeout))
 		if err != nil {
@@ -62,6 +62,7 @@ func (s *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activit
 		out.EventsFrom = api.Time(eventsFrom)
 		collector.addMaintenanceActions(events, eventsFrom)
 		collector.addKnownFailureActions(events)
+		collector.addPlanActions(events)
 	}
 	if q.Tokens {
 		collector.addTokenActions()
@@ -141,6 +142,9 @@ func (c *userActionCollector) addStartActions() {
 		case saltpeter.CauseRerun:
 			action.Verb = "reran"
 		}
+		if r.PlannedMillis != 0 {
+			action.Verb = "had planned this start of"
+		}
 		c.add(action, r.Group)
 		lastClaimed = r.ClaimedMillis
 		return true
@@ -151,8 +155,12 @@ func (c *userActionCollector) addStartActions() {
 // are ordered by start and an old run may have been killed just now.
 func (c *userActionCollector) addKillActions() {
 	c.walkRuns(RunQuery{base: saltpeter.RunFilter{Killed: true}}, func(r *saltpeter.Run) bool {
+		verb := "killed"
+		if wasKilledAfterEnd(r) {
+			verb = "canceled further attempts of"
+		}
 		if r.EndReason != saltpeter.ReasonReplaced {
-			c.add(newUserActionOnRun(r, api.ActionKill, "killed", r.KilledBy, r.KilledMillis), r.Group)
+			c.add(newUserActionOnRun(r, api.ActionKill, verb, r.KilledBy, r.KilledMillis), r.Group)
 		}
 		return true
 	})
@@ -260,6 +268,23 @@ func (c *userActionCollector) addKnownFailureActions(events []saltpeter.Event) {
 			action.Verb = "cleared the known failure of"
 		default:
 			continue
+		}
+		c.add(action, e.Group)
+	}
+}
+
+// addPlanActions adds an action for each start that a user planned.
+func (c *userActionCollector) addPlanActions(events []saltpeter.Event) {
+	for _, e := range events {
+		if e.Type != saltpeter.EventStartPlanned {
+			continue
+		}
+		action := api.Action{
+			Time: api.Time(e.Millis), Kind: api.ActionStart, Person: e.Actor, Verb: "planned a start of",
+			Subject: e.Job, Note: e.Text, Job: e.Job,
+		}
+		if _, isKept := c.view.PlannedStart(e.Run); isKept {
+			action.Run = e.Run
 		}
 		c.add(action, e.Group)
 	}

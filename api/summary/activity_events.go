@@ -16,9 +16,9 @@ const (
 	maxActionEvents = 50_000
 )
 
-// userActionEventCache caches the events that report user actions: pauses, maintenance windows and acknowledged
-// failures. The event feed is too large to scan in one request, so each request loads the new events and one more
-// portion of the older ones.
+// userActionEventCache caches the events that report user actions: pauses, maintenance windows, acknowledged failures
+// and planned starts. The event feed is too large to scan in one request, so each request loads the new events and one
+// more portion of the older ones.
 type userActionEventCache struct {
 	mu     sync.Mutex // guards the fields below
 	epoch  uint64
@@ -87,7 +87,7 @@ func (c *cachedEventRange) read(feed Feed, begin, end uint64) error {
 		}
 		switch e.Type {
 		case saltpeter.EventWindowSet, saltpeter.EventWindowLifted, saltpeter.EventKnownFailureSet,
-			saltpeter.EventKnownFailureCleared:
+			saltpeter.EventKnownFailureCleared, saltpeter.EventStartPlanned:
 			c.events = append(c.events, e)
 		}
 		return true

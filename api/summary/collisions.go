@@ -43,7 +43,7 @@ func (f *runForecaster) addRunConflictsToPlan(out *api.Plan, jobs []jobForecast,
 	startsByResource := map[string][]*predictedRun{}
 	settings := f.summarizer.View.Settings()
 	for _, start := range starts {
-		if start.skipReason != 0 {
+		if start.skipReason != 0 || start.isPlannedOnSubset() {
 			continue
 		}
 		if start.end-start.at >= minSharedMillis {

@@ -240,6 +240,7 @@ func (s *Summarizer) summarizeJob(j *jobWithHistory, lastLines *lastOutputLineRe
 	if r := j.LastRun; r != nil && !r.State.Final() {
 		out.Running = new(basicRunSummary(r, j.history.Usual))
 	}
+	out.NextPlanned = s.NextPlannedStart(j.Job.Name)
 	out.Known = KnownOf(j.JobStatus.Known)
 	maintenance, pause := s.windows.activeForJob(j.Job.Name, j.Job.Group)
 	out.Maintenance = windowToAPIOrNil(maintenance, s.Now)

@@ -80,10 +80,13 @@ func (s *Summarizer) MaintenanceCoverage(ctx context.Context, windows []saltpete
 	return out, warnings
 }
 
-// firstAffectedStartPerJob returns the first scheduled start of each job that the maintenance windows would block,
-// earliest first. It also passes each of these jobs' schedules to the visit callback.
+// firstAffectedStartPerJob returns the first scheduled or planned start of each job that the maintenance windows would
+// block, earliest first. It passes the schedule of each job with an affected scheduled start to the visit callback.
 func (c *maintenanceCoverage) firstAffectedStartPerJob(visit func(*cronexpr.Schedule)) []api.Next {
-	starts := []api.Next{}
+	firstByJob := map[string]api.Time{}
+	for _, p := range slices.Backward(c.affectedPlannedStarts()) {
+		firstByJob[p.Request.Job] = unixSecondsToAPITime(p.Request.At)
+	}
 	from := c.summarizer.Now
 	until := time.UnixMilli(c.windows[0].UntilMillis)
 	if at := time.UnixMilli(c.windows[0].FromMillis); at.After(from) {
@@ -95,15 +98,37 @@ func (c *maintenanceCoverage) firstAffectedStartPerJob(visit func(*cronexpr.Sche
 		}
 		schedule := cronexpr.CompileCached(&j.Job.Schedule)
 		if next, due := schedule.Next(from); due && (c.windows[0].UntilMillis == 0 || next.Before(until)) {
-			starts = append(starts, api.Next{Job: j.Job.Name, At: api.TimeOf(next)})
+			firstByJob[j.Job.Name] = min(api.TimeOf(next), cmp.Or(firstByJob[j.Job.Name], api.Time(farFuture)))
 			visit(schedule)
 		}
 		return true
 	})
+	starts := make([]api.Next, 0, len(firstByJob))
+	for job, at := range firstByJob {
+		starts = append(starts, api.Next{Job: job, At: at})
+	}
 	slices.SortFunc(starts, func(a, b api.Next) int {
 		return cmp.Or(cmp.Compare(a.At, b.At), strings.Compare(a.Job, b.Job))
 	})
 	return starts
+}
+
+// affectedPlannedStarts returns the planned starts that the maintenance windows would block, entirely or on some
+// machines, earliest first.
+func (c *maintenanceCoverage) affectedPlannedStarts() []saltpeter.PlannedStart {
+	period := &c.windows[0]
+	return slices.DeleteFunc(c.summarizer.View.PlannedStarts(""), func(p saltpeter.PlannedStart) bool {
+		j, ok := c.summarizer.View.Job(p.Request.Job)
+		if !ok || !period.ActiveAt(p.Request.At*1000) {
+			return true
+		}
+		if period.Scope != saltpeter.ScopeMachine || len(p.Request.Machines) == 0 {
+			return !c.coversJob(&j)
+		}
+		return !slices.ContainsFunc(c.windows, func(w saltpeter.Window) bool {
+			return slices.ContainsFunc(p.Request.Machines, w.CoversMachine)
+		})
+	})
 }
 
 // knownMachines returns the sorted names of the machines that took part in runs. If queryLauncher is true, it adds the

@@ -38,6 +38,7 @@ func (s *Summarizer) Impact(ctx context.Context, windows []saltpeter.Window) api
 		}
 		out.Starts += counts[schedule]
 	})
+	out.Starts += len(cov.affectedPlannedStarts())
 	out.Jobs = len(next)
 	out.Next = next[:min(len(next), maxImpactNames)]
 	if len(next) > 0 {

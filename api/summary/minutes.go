@@ -57,10 +57,15 @@ func (s *Summarizer) countStartsPerMinute(
 // addUpcomingStarts adds the job's upcoming starts to a list of counts per minute. The list begins with the current
 // minute.
 func (s *Summarizer) addUpcomingStarts(j *jobWithHistory, perMinute []int) {
+	now := s.Now.Unix()
+	for _, p := range s.expectedPlannedStarts(j.Job.Name) {
+		if minute := max(p.Request.At/60-now/60, 0); minute < int64(len(perMinute)) {
+			perMinute[minute]++
+		}
+	}
 	if j.nextStart == 0 {
 		return
 	}
-	now := s.Now.Unix()
 	from := int64(j.nextStart)/1000/60 - now/60
 	if from >= int64(len(perMinute)) {
 		return

@@ -58,7 +58,7 @@ func (words SearchTerms) rank(name string) int {
 }
 
 // SearchNames finds jobs by name, command or description, machines by name, and runs by ID or job. An empty text finds
-// only unfinished runs.
+// only unfinished runs. A planned start is found by its ID.
 func (s *Summarizer) SearchNames(ctx context.Context, text string) (api.Names, error) {
 	out := api.Names{Jobs: []api.NamedJob{}, Machines: []string{}, Runs: []api.RunSummary{}}
 	words := ParseSearchTerms(text)
@@ -71,6 +71,12 @@ func (s *Summarizer) SearchNames(ctx context.Context, text string) (api.Names, e
 	}
 	if r, ok := s.View.RunByID(strings.TrimSpace(text)); ok {
 		addRun(r)
+	}
+	if p, ok := s.View.PlannedStart(strings.TrimSpace(text)); ok {
+		out.Runs = append(out.Runs, api.RunSummary{
+			ID: p.ID, Job: p.Request.Job, Group: p.Group, State: p.State, Started: unixSecondsToAPITime(p.Request.At),
+			Cause: saltpeter.CauseManual, Actor: p.Actor, Note: p.Request.Note,
+		})
 	}
 	s.View.Unfinished(func(r *saltpeter.Run) bool { return !words.Match(r.Job) || addRun(r) })
 	if len(words) == 0 {

@@ -138,11 +138,15 @@ func (s *Summarizer) recentlyRecovered(j *jobWithHistory) bool {
 	return ok && index.IsRunFailure(r.State) && !r.TriedAgain() && r.EndedMillis >= s.Now.Add(-recentPeriod).UnixMilli()
 }
 
-// nextStarts returns the earliest upcoming starts of the given jobs. Jobs that are due every few minutes are omitted,
-// and counted in frequentCount.
+// nextStarts returns the earliest upcoming starts of the given jobs. The scheduled starts of jobs that are due every
+// few minutes are omitted, and those jobs are counted in frequentCount.
 func (s *Summarizer) nextStarts(jobs []*jobWithHistory) (next []api.Planned, frequentCount int) {
 	next = []api.Planned{}
 	for _, j := range jobs {
+		planned := s.expectedPlannedStarts(j.Job.Name)
+		for i := range min(len(planned), maxNextListed) {
+			next = append(next, s.upcomingPlannedStart(j, &planned[i]))
+		}
 		if j.nextStart == 0 {
 			continue
 		}

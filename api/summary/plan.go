@@ -42,6 +42,10 @@ type jobForecast struct {
 	// that never happens.
 	firstOverrun int64
 	starts       []predictedRun
+	// plannedStarts lists the starts that users planned. They are copied into starts.
+	plannedStarts []predictedRun
+	// hasRemainingPlannedStart reports whether addRemainingPlannedStarts added a start that will happen in the period.
+	hasRemainingPlannedStart bool
 }
 
 // predictedRun is a run, or a skipped start, in a forecast. Its times are in Unix milliseconds. If the job's duration
@@ -50,6 +54,7 @@ type predictedRun struct {
 	job         *jobForecast
 	at, end     int64
 	triggeredBy *jobForecast
+	planned     *saltpeter.PlannedStart // nil unless a user planned the start
 	skipReason  saltpeter.SkipReason
 	running     bool // true if the run has already started
 	collides    bool
@@ -97,14 +102,14 @@ func (s *Summarizer) Plan(ctx context.Context, from, to time.Time, filter JobFil
 	f.maxListedTicks = 4 + int((f.to-f.begin)/hourMillis/2) // about one start every other hour
 	jobs := make([]jobForecast, len(infos))
 	matchesQuery := s.newJobMatcher(ctx, filter.Query)
+	isSelected := func(j *jobWithHistory) bool {
+		return (filter.Group == "" || j.Job.Group == filter.Group) && matchesQuery(j)
+	}
 	for i, j := range infos {
-		jobs[i] = jobForecast{
-			jobWithHistory: j,
-			nameOrder:      i,
-			selected:       (filter.Group == "" || j.Job.Group == filter.Group) && matchesQuery(j),
-		}
+		jobs[i] = jobForecast{jobWithHistory: j, nameOrder: i, selected: isSelected(j)}
 		f.jobs[j.Job.Name] = &jobs[i]
 	}
+	starts := f.loadPlannedStarts(isSelected)
 	// Plan the selected jobs first, so that the others are omitted if there are too many starts.
 	for _, selected := range []bool{true, false} {
 		for i := range jobs {
@@ -113,8 +118,9 @@ func (s *Summarizer) Plan(ctx context.Context, from, to time.Time, filter JobFil
 			}
 		}
 	}
-	starts := make([]*predictedRun, 0, f.startCount)
+	starts = slices.Grow(starts, f.startCount)
 	for i := range jobs {
+		f.addRemainingPlannedStarts(&jobs[i])
 		jobs[i].addToPlanTotals(&out)
 		for n := range jobs[i].starts {
 			if start := &jobs[i].starts[n]; start.at >= f.from || start.end > f.from {
@@ -196,14 +202,20 @@ func (f *runForecaster) predictJobStarts(job *jobForecast) {
 	for _, at := range ticks {
 		starts = append(starts, predictedRun{at: at})
 	}
-	slices.SortFunc(starts, func(a, b predictedRun) int { return cmp.Compare(a.at, b.at) })
+	for _, start := range job.plannedStarts {
+		if !start.isPlannedOnSubset() {
+			starts = append(starts, start)
+		}
+	}
+	// A scheduled start comes before a planned start of the same second.
+	slices.SortStableFunc(starts, func(a, b predictedRun) int { return cmp.Compare(a.at, b.at) })
 	busyUntil := int64(0)
 	usual := job.history.Usual.Milliseconds()
 	for i := range starts {
 		start := &starts[i]
 		start.job = job
 		start.end = start.at
-		if !start.running {
+		if !start.running && start.planned == nil {
 			start.skipReason = skipReasonAt(windows, start.at)
 		}
 		if start.skipReason == 0 && start.at < busyUntil {
@@ -351,12 +363,12 @@ func (j *jobForecast) addToPlanTotals(out *api.Plan) {
 	if !j.selected || !j.isDue {
 		return
 	}
-	if j.firstStart == 0 {
+	if j.firstStart == 0 && !j.hasRemainingPlannedStart {
 		out.Blocked += boolToInt(j.firstOverrun == 0)
 		return
 	}
 	out.Jobs++
-	if !j.frequent {
+	if !j.frequent || j.firstStart == 0 {
 		return
 	}
 	out.FrequentCount++
@@ -375,9 +387,12 @@ func (j *jobForecast) toAPIUpcomingStart(at int64) api.Planned {
 	return api.Planned{Job: j.Job.Name, Group: j.Job.Group, At: api.Time(at), Machines: j.machineCount}
 }
 
-func (s *predictedRun) toAPI() api.PlannedStart {
+func (s *predictedRun) toAPI(summarizer *Summarizer) api.PlannedStart {
 	out := api.PlannedStart{
 		Planned: s.job.toAPIUpcomingStart(s.at), UsualMillis: s.job.history.Usual.Milliseconds(), Collides: s.collides,
+	}
+	if s.planned != nil {
+		out.Planned = summarizer.upcomingPlannedStart(s.job.jobWithHistory, s.planned)
 	}
 	if s.triggeredBy != nil {
 		out.After = s.triggeredBy.Job.Name
@@ -415,7 +430,7 @@ func (f *runForecaster) groupByHour(originMillis int64, starts []*predictedRun) 
 		for i++; i < len(hours) && start.end > int64(hours[i].From); i++ {
 			hours[i].Still++
 			if hours[i].Still <= maxPlanEarlier {
-				hours[i].Earlier = append(hours[i].Earlier, start.toAPI())
+				hours[i].Earlier = append(hours[i].Earlier, start.toAPI(f.summarizer))
 			}
 		}
 	}
@@ -423,7 +438,7 @@ func (f *runForecaster) groupByHour(originMillis int64, starts []*predictedRun) 
 	for row, remaining := 0, maxPlanListed; row < maxPlanListed && remaining > 0; row++ {
 		for i := range hours {
 			if row < len(startsByHour[i]) && remaining > 0 {
-				hours[i].Listed = append(hours[i].Listed, startsByHour[i][row].toAPI())
+				hours[i].Listed = append(hours[i].Listed, startsByHour[i][row].toAPI(f.summarizer))
 				remaining--
 			}
 		}

@@ -73,7 +73,8 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 			out.Calm = append(out.Calm, lane.Job.Name)
 		case !lane.Job.OneOff: // the spctl exec pseudo-job has no schedule, so it is never quiet
 			out.Quiet++
-			out.Later += boolToInt(s.firstStartBetween(lane.jobWithHistory, from, to) != 0)
+			planned := s.plannedTimesBetween(lane.Job.Name, api.TimeOf(from), api.TimeOf(to))
+			out.Later += boolToInt(len(planned) > 0 || s.firstStartBetween(lane.jobWithHistory, from, to) != 0)
 		}
 	}
 	slices.SortStableFunc(withProblems, func(a, b *timelineJobHistory) int {
@@ -257,6 +258,10 @@ func (s *Summarizer) upcomingTimelineSpans(j *jobWithHistory, from, to time.Time
 		spans = appendOrMergeSpan(spans, api.Span{From: unixSecondsToAPITime(at), To: unixSecondsToAPITime(at), N: 1},
 			timelineSpanMergeThreshold(from, to))
 	}
+	for _, at := range s.plannedTimesBetween(j.Job.Name, api.TimeOf(from), api.TimeOf(to)) {
+		spans = append(spans, api.Span{From: at, To: at, N: 1})
+	}
+	slices.SortStableFunc(spans, func(a, b api.Span) int { return cmp.Compare(a.From, b.From) })
 	return spans
 }
 

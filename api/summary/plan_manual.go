@@ -1,0 +1,82 @@
+package summary
+
+import (
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/index"
+)
+
+// loadPlannedStarts assigns the planned starts that fall within the forecast to their jobs. It returns the starts of
+// removed jobs instead, because f.jobs does not have those jobs. isSelected is the plan's filter.
+func (f *runForecaster) loadPlannedStarts(isSelected func(*jobWithHistory) bool) (ofRemovedJobs []*predictedRun) {
+	for _, p := range f.summarizer.View.PlannedStarts("") {
+		// A start that is already due is about to happen.
+		at := max(p.Request.At*1000, f.summarizer.Now.UnixMilli())
+		if at < f.begin || at >= f.to {
+			continue
+		}
+		start := predictedRun{job: f.jobs[p.Request.Job], at: at, end: at, planned: &p}
+		start.skipReason, _ = f.summarizer.predictPlannedStartSkip(&p.Request)
+		if start.job != nil {
+			start.job.plannedStarts = append(start.job.plannedStarts, start)
+			continue
+		}
+		removed := &jobWithHistory{
+			JobStatus: saltpeter.JobStatus{Job: &saltpeter.Job{Name: p.Request.Job, Group: p.Group}},
+			history:   &index.Job{},
+		}
+		start.job = &jobForecast{jobWithHistory: removed, selected: isSelected(removed)}
+		if at >= f.from {
+			ofRemovedJobs = append(ofRemovedJobs, &start)
+		}
+	}
+	return ofRemovedJobs
+}
+
+// isPlannedOnSubset reports whether s is a planned start that names its machines. The forecast lists such a start, but
+// predicts no overlaps, conflicts or dependent starts for it, because those depend on the machines.
+func (s *predictedRun) isPlannedOnSubset() bool {
+	return s.planned != nil && len(s.planned.Request.Machines) > 0
+}
+
+// addRemainingPlannedStarts adds the planned starts that predictJobStarts has not handled to the job's starts. These
+// are the starts on a subset of the machines and, for a frequent job, all of them.
+func (f *runForecaster) addRemainingPlannedStarts(job *jobForecast) {
+	for _, start := range job.plannedStarts {
+		if !job.frequent && !start.isPlannedOnSubset() {
+			continue
+		}
+		if start.skipReason == 0 {
+			start.end += job.history.Usual.Milliseconds()
+		}
+		job.starts = append(job.starts, start)
+		if start.at < f.from {
+			continue
+		}
+		job.isDue = true
+		if start.skipReason == 0 {
+			job.hasRemainingPlannedStart = true
+		}
+	}
+}
+
+// upcomingPlannedStart returns p as an upcoming start of j.
+func (s *Summarizer) upcomingPlannedStart(j *jobWithHistory, p *saltpeter.PlannedStart) api.Planned {
+	start := s.plannedStartToAPI(p)
+	out := api.Planned{Job: start.Job, Group: start.Group, At: start.At, Machines: j.machineCount, PlannedStart: &start}
+	if len(start.Subset) > 0 {
+		out.Machines = len(start.Subset)
+	}
+	return out
+}
+
+// plannedTimesBetween returns the times of the job's planned starts in [from, to], earliest first. It omits those that
+// are expected to be skipped.
+func (s *Summarizer) plannedTimesBetween(job string, from, to api.Time) (times []api.Time) {
+	for _, p := range s.expectedPlannedStarts(job) {
+		if at := unixSecondsToAPITime(p.Request.At); at >= from && at <= to {
+			times = append(times, at)
+		}
+	}
+	return times
+}
