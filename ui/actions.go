@@ -113,7 +113,7 @@ func startJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request)
 		}
 	}
 	key := idempotencyKey(pageReq, r, job)
-	run, err := pageReq.Start(ctx, saltpeter.StartRequest{
+	id, err := startNowOrLater(ctx, pageReq, r, saltpeter.StartRequest{
 		Job:        job,
 		Key:        key,
 		Note:       r.PostFormValue("note"),
@@ -124,7 +124,7 @@ func startJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request)
 	if err != nil {
 		return "", err
 	}
-	return "/ui/runs/" + pathEscape(run.ID), nil
+	return "/ui/runs/" + pathEscape(id), nil
 }
 
 // idempotencyKey returns the key that keeps a resubmitted Start form from starting a second run. The key includes the

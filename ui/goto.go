@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
 )
@@ -94,7 +95,15 @@ func (p *page) searchHitsForNames(names *api.Names, words summary.SearchTerms) (
 }
 
 func (p *page) describeRun(r *api.RunSummary) string {
-	return stateLabel(r.State) + ", started " + formatTime(r.Started.Time().In(p.zone), p.now)
+	at := formatTime(r.Started.Time().In(p.zone), p.now)
+	switch r.State {
+	case saltpeter.StartPlanned:
+		return "planned for " + at
+	case saltpeter.StartSkipped, saltpeter.StartCanceled:
+		return r.State + ", was planned for " + at
+	default:
+		return stateLabel(r.State) + ", started " + at
+	}
 }
 
 // searchHitsForActions returns a search result for each action that the user may perform on the matched jobs, runs and

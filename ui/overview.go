@@ -145,7 +145,9 @@ func (*page) JobNames(jobs []api.FailingJob) string {
 // FailingOnText describes how many machines a job is still failing on, such as "on 2 of 5 machines".
 func (p *page) FailingOnText(j api.FailingJob) string {
 	run := *j.Last
-	isPartial := run.Cause == saltpeter.CauseRerun || run.Cause == saltpeter.CauseRetry || run.Machines < j.Machines
+	isFollowUp := slices.Contains([]string{saltpeter.CauseRerun, saltpeter.CauseRetry, saltpeter.CauseCatchUp},
+		run.Cause)
+	isPartial := isFollowUp || run.Machines < j.Machines
 	if j.Machines > 0 && isPartial {
 		// The last run did not include all of the job's machines, so its total would be misleading.
 		return "on " + formatCount(j.Machines, "machine", "machines")

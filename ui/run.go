@@ -57,6 +57,9 @@ func (m *machinePanel) IsOutputMissing() bool { return m.Dropped && m.Stored == 
 
 func buildRunPage(ctx context.Context, p *page) (string, any, error) {
 	id := p.r.PathValue("run")
+	if _, isPlanned := p.state.View.PlannedStart(id); isPlanned {
+		return buildPlannedStartPage(p, id)
+	}
 	query := p.r.URL.Query()
 	detail, err := p.state.Run(ctx, id, query.Get("q"))
 	if err != nil {

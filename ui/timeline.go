@@ -243,7 +243,7 @@ func (p *page) SkipReasonText(reason string) string {
 	case "no-launcher":
 		return "Salt could not be reached"
 	case "changed":
-		return "the job was deleted or rescheduled while all nodes were down"
+		return "the job was changed or removed before it could start"
 	default:
 		return ""
 	}

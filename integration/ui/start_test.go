@@ -36,3 +36,42 @@ func TestStartDialogUsesTypedMachines(t *testing.T) {
 	page.navigate(nodeURL(cluster.Nodes[0], "/ui/jobs/uneven"))
 	page.waitForText("#start", "all its machines (3 last time)")
 }
+
+func TestStartDialogPlansStart(t *testing.T) {
+	cluster := sharedCluster(t)
+	// A run in progress prevents a start now, but not a later one.
+	run := startRun(t, cluster.Nodes[0], "patient")
+	defer killRun(t, cluster.Nodes[0], run)
+	page := sharedBrowser(t).newTab(t, displayMode{width: 1280})
+	page.navigate(nodeURL(cluster.Nodes[0], "/ui/jobs/patient"))
+	page.waitForText("#start", "in the time zone Europe/Zurich")
+	page.click("[popovertarget=start]")
+	page.typeInto("#start [name=note]", "after <b>hours")
+	page.typeInto("#start [name=at]", "tomorrow 23:00")
+	page.click("#start .plan")
+	page.waitForText("h1", "23:00 CE")
+	id := eval[string](page, "document.querySelector('#id').textContent")
+
+	page.navigate(nodeURL(cluster.Nodes[1], "/ui/jobs/patient"))
+	page.waitForText("#planned", "after <b>hours")
+	page.click("#planned .button")
+	page.click("#kill .danger")
+	page.waitForText("h1", "The planned start was canceled")
+	page.waitForText("#id", id)
+	page.assertNoErrors()
+}
+
+func TestOpenJobPageShowsChangesToPlannedStarts(t *testing.T) {
+	cluster := sharedCluster(t)
+	page := sharedBrowser(t).newTab(t, displayMode{width: 1280})
+	page.navigate(nodeURL(cluster.Nodes[0], "/ui/jobs/counting"))
+	page.waitForText("h1", "counting")
+	id := eval[string](page, `fetch('/api/v1/jobs/counting/runs', {
+		method: 'POST', headers: {'Content-Type': 'application/json'},
+		body: JSON.stringify({at: new Date(Date.now() + 3600e3), note: 'from elsewhere'}),
+	}).then((r) => r.json()).then((r) => r.planned_start.id)`)
+	page.waitForText("#planned", "from elsewhere")
+	killRun(t, cluster.Nodes[1], id)
+	page.waitFor("the planned start to disappear", "!document.querySelector('#planned')")
+	page.assertNoErrors()
+}
