@@ -59,7 +59,7 @@ const (
 	EventStartPlanned
 	// EventStartDropped means that a [PlannedStart] ended without a run. [Event.Run] is its ID, [Event.Since] its time,
 	// [Event.State] its final state and [Event.Text] the reason. [Event.Actor] is the user who planned it.
-	// [Event.Channels] lists the channels to notify.
+	// [Event.Name] is the user who canceled it, if any, and [Event.Channels] lists the channels to notify.
 	EventStartDropped
 )
 
@@ -135,7 +135,8 @@ type Event struct {
 	// milliseconds.
 	Channels []string `cbor:"20,keyasint,omitempty"`
 	Since    int64    `cbor:"21,keyasint,omitempty"`
-	// Name is the subject of an alert that is about neither a job nor the whole cluster.
+	// Name is the subject of an alert that is about neither a job nor the whole cluster. See also
+	// [EventStartDropped].
 	Name string `cbor:"22,keyasint,omitempty"`
 	// Success is "yes" or "no" in a run-finished event, depending on whether the job counts as successful after the
 	// run. It is empty in events that an older version of the state machine's rules created.

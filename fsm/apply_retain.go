@@ -154,7 +154,8 @@ func (rt *retentionPass) dropRun(num uint64) bool {
 func (rt *retentionPass) canExpireRun(r *run) bool {
 	age := rt.now - r.EndedMillis
 	mayGetLateResult := r.assumedCount != 0 && age < minAssumedRunAgeMillis
-	return age >= minRunAgeMillis && !mayGetLateResult && !rt.s.isLastToBeDeleted(r) && !rt.mustKeepRun(r)
+	isNeeded := rt.s.isLastToBeDeleted(r) || rt.mustKeepRun(r) || rt.s.awaitsMachinesOfRun(r, rt.now)
+	return age >= minRunAgeMillis && !mayGetLateResult && !isNeeded
 }
 
 // mustKeepRun reports whether r must be kept regardless of any limit. A run must be kept if:

@@ -103,6 +103,13 @@ func (s *state) isPartOfCatchUp(j *job, r *run) bool {
 	return first.Num == j.CatchUp.Run || (first.Cause == saltpeter.CauseCatchUp && first.Parent == j.CatchUp.RunID)
 }
 
+// awaitsMachinesOfRun reports whether r is a scheduled run on which machines may still catch up. Users need that run to
+// see those machines, and to end the wait.
+func (s *state) awaitsMachinesOfRun(r *run, nowMillis int64) bool {
+	j, ok := s.jobs.Get(r.Job)
+	return ok && j.CatchUp != nil && j.CatchUp.Run == r.Num && s.canKillEndCatchUp(r, nowMillis)
+}
+
 // canKillEndCatchUp reports whether killing the whole run r would keep awaited machines from catching up.
 func (s *state) canKillEndCatchUp(r *run, nowMillis int64) bool {
 	j, _ := s.jobs.Get(r.Job)

@@ -352,6 +352,21 @@ func TestAwaitedMachinesSurviveSnapshotButNotRestore(t *testing.T) {
 	h.assertCandidates()
 }
 
+func TestRetentionKeepsRunWhileItsMachinesAreAwaited(t *testing.T) {
+	h := newCatchUpHarness(t, nil)
+	h.job.CatchUp = 3 * time.Hour
+	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryRuns, s.HistoryDelay = 1, 0 }), h.job)
+	scheduled := h.runScheduled(0, "a")
+	manual := h.resolveTo(h.startManually("j", nil), "up")
+	h.endTargets(h.launchNext(manual), 0)
+	h.now += 2 * 3600_000
+	h.apply(&Retain{})
+	h.assertKeptRuns(scheduled.Num, manual)
+	mustAccept(t, h.apply(&Kill{Run: scheduled.Num}))
+	h.apply(&Retain{})
+	h.assertKeptRuns(manual)
+}
+
 // The leader asks for the candidates all the time, so the answer must not come from the packed history.
 func TestCatchUpOutlivesItsScheduledRun(t *testing.T) {
 	h := newCatchUpHarness(t, nil)

@@ -211,6 +211,9 @@ func (a *applier) checkPlannedStartCanRun(j *job, p *plannedStart) saltpeter.Ski
 	if w := a.s.windows.activeForJob(j.Name, j.Group, a.env.Millis, false); w != nil {
 		return newWindowSkip(w)
 	}
+	if a.s.isInShadowMode(j.Group) { // SkipShadow would claim that the other scheduler makes this start
+		return jobChanged("group %s is now in shadow mode", j.Group)
+	}
 	return a.checkShadowModeAndOverlap(j, def, p.Request.Machines, nil)
 }
 
@@ -227,13 +230,13 @@ func (a *applier) runPlannedStart(j *job, p *plannedStart) {
 }
 
 func (a *applier) skipPlannedStart(j *job, p *plannedStart, skip saltpeter.Skip) {
-	a.dropPlannedStart(p, saltpeter.StartSkipped, skip.Detail, true)
+	a.dropPlannedStartAndNotify(p, saltpeter.StartSkipped, skip.Detail)
 	skip.Detail += fmt.Sprintf("; %s was planned by %s for %s", p.ID, p.Actor, units.FormatUTC(p.Request.At))
 	a.recordUnscheduledSkip(j, skip)
 }
 
-// dropPlannedStart ends the pending start p without a run. If notify is true, the job's channels are told.
-func (a *applier) dropPlannedStart(p *plannedStart, state, reason string, notify bool) {
+// dropPlannedStart ends the pending start p without a run. It returns the event that the caller must emit.
+func (a *applier) dropPlannedStart(p *plannedStart, state, reason string) saltpeter.Event {
 	ended := *p
 	ended.State = state
 	ended.Text = sanitizeEventText(reason)
@@ -242,21 +245,24 @@ func (a *applier) dropPlannedStart(p *plannedStart, state, reason string, notify
 	ended.Request.Parameters = nil
 	a.s.planned.put(&ended)
 	a.s.restartKeyLifetime(p, a.env.Millis)
-	event := saltpeter.Event{
+	return saltpeter.Event{
 		Type: saltpeter.EventStartDropped, Job: p.Request.Job, Group: a.s.currentGroupOf(p), Run: p.ID, Actor: p.Actor,
 		Since: p.dueMillis(), State: state, Text: reason,
 	}
-	if notify {
-		event.Channels = p.Notify
-		if j, ok := a.s.jobs.Get(p.Request.Job); ok && j.Active {
-			event.Channels = a.s.definitionByDigest(j.Digest).job.Notify
-		}
+}
+
+// dropPlannedStartAndNotify ends the pending start p without a run, and tells the job's channels.
+func (a *applier) dropPlannedStartAndNotify(p *plannedStart, state, reason string) {
+	event := a.dropPlannedStart(p, state, reason)
+	event.Channels = p.Notify
+	if j, ok := a.s.jobs.Get(p.Request.Job); ok && j.Active {
+		event.Channels = a.s.definitionByDigest(j.Digest).job.Notify
 	}
-	if len(event.Channels) > 0 {
-		a.emitAlertEvent(event)
+	if len(event.Channels) == 0 {
+		a.emitEvent(event)
 		return
 	}
-	a.emitEvent(event)
+	a.emitAlertEvent(event)
 }
 
 // currentGroupOf returns the group that p's job is in now, or was in last.
@@ -298,7 +304,10 @@ func (c *CancelPlannedStart) apply(a *applier) any {
 	case saltpeter.StartSkipped:
 		return newRefusal(saltpeter.CodeConflict, "the planned start %s was already skipped: %s", p.ID, p.Text)
 	case saltpeter.StartPlanned:
-		a.dropPlannedStart(p, saltpeter.StartCanceled, "canceled by "+cmp.Or(a.env.Actor, "somebody"), false)
+		user := sanitizeEventText(cmp.Or(a.env.Actor, "somebody"))
+		event := a.dropPlannedStart(p, saltpeter.StartCanceled, "canceled by "+user)
+		event.Name = user
+		a.emitEvent(event)
 	}
 	return Done{}
 }
@@ -307,7 +316,7 @@ func (c *CancelPlannedStart) apply(a *applier) any {
 func (a *applier) cancelStartsPlannedByToken(name string) {
 	for _, p := range a.s.planned.allPending() {
 		if p.Actor == name {
-			a.dropPlannedStart(p, saltpeter.StartCanceled, "the token "+name+" was revoked", true)
+			a.dropPlannedStartAndNotify(p, saltpeter.StartCanceled, "the token "+name+" was revoked")
 		}
 	}
 }
@@ -315,9 +324,13 @@ func (a *applier) cancelStartsPlannedByToken(name string) {
 // cancelPlannedStartsAfterRestore cancels all pending starts, because the lost part of the log may have started or
 // canceled them. Users are told only about future starts, since the others have probably run.
 func (a *applier) cancelPlannedStartsAfterRestore() {
+	const reason = "the cluster was restored or recovered"
 	for _, p := range a.s.planned.allPending() {
-		a.dropPlannedStart(p, saltpeter.StartCanceled, "the cluster was restored or recovered",
-			p.dueMillis() > a.env.Millis)
+		if p.dueMillis() > a.env.Millis {
+			a.dropPlannedStartAndNotify(p, saltpeter.StartCanceled, reason)
+		} else {
+			a.emitEvent(a.dropPlannedStart(p, saltpeter.StartCanceled, reason))
+		}
 	}
 }
 

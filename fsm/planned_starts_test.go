@@ -149,6 +149,11 @@ func TestPlannedStartIsSkippedWithReason(t *testing.T) {
 		{"moved to group other", saltpeter.SkipChanged, 0, edit(func(j *saltpeter.Job) { j.Group = "other" })},
 		{`V="14" is not allowed`, saltpeter.SkipChanged, 0, edit(func(j *saltpeter.Job) { j.Parameters["V"] = "0" })},
 		{"W", saltpeter.SkipChanged, 0, edit(func(j *saltpeter.Job) { j.Parameters["W"] = ".+" })},
+		{"shadow mode", saltpeter.SkipChanged, 0, func(h *harness) {
+			settings := saltpeter.DefaultSettings()
+			settings.Shadow = true
+			h.configure(settings, plannedJob())
+		}},
 		{"misfire_grace", saltpeter.SkipMissed, 60_001, func(*harness) {}},
 		{"is still running", saltpeter.SkipOverlap, 0, func(h *harness) { h.launchRun("j", t0+1, "m") }},
 		{"maintenance of", saltpeter.SkipMaintenance, 0, func(h *harness) {

@@ -129,12 +129,16 @@ func TestStartFormRejectsInvalidTime(t *testing.T) {
 	}
 }
 
-func TestActivityListsPlanningOfStart(t *testing.T) {
+func TestActivityListsPlanningAndCancelingOfStart(t *testing.T) {
 	f := newManualJobFleet()
 	f.AddEvents(saltpeter.Event{
 		Type: saltpeter.EventStartPlanned, Millis: f.Now().UnixMilli(), Job: "deploy", Actor: "mira",
 	})
 	assertPageContains(t, newHandler(t, f), "/ui/activity?kind=start", "planned a start of")
+	f.AddEvents(saltpeter.Event{
+		Type: saltpeter.EventStartDropped, Millis: f.Now().UnixMilli(), Job: "deploy", Actor: "mira", Name: "tom",
+	})
+	assertPageContains(t, newHandler(t, f), "/ui/activity?kind=kill", "tom", "canceled a planned start of")
 }
 
 func TestPagesShowCatchingUp(t *testing.T) {

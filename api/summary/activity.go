@@ -53,7 +53,7 @@ func (s *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activit
 	if q.includesAnyKind(api.ActionKill) {
 		collector.addKillActions()
 	}
-	if q.includesAnyKind(api.ActionPause, api.ActionMaintenance, api.ActionKnown, api.ActionStart) {
+	if q.includesAnyKind(api.ActionPause, api.ActionMaintenance, api.ActionKnown, api.ActionStart, api.ActionKill) {
 		events, eventsFrom, err := s.service.actionEvents.read(ctx, s.service.Node.Events(), s.View.Epoch(),
 			time.Now().Add(activityReadTimeout))
 		if err != nil {
@@ -273,15 +273,22 @@ func (c *userActionCollector) addKnownFailureActions(events []saltpeter.Event) {
 	}
 }
 
-// addPlanActions adds an action for each start that a user planned.
+// addPlanActions adds an action for each start that a user planned or canceled.
 func (c *userActionCollector) addPlanActions(events []saltpeter.Event) {
 	for _, e := range events {
-		if e.Type != saltpeter.EventStartPlanned {
+		action := api.Action{Time: api.Time(e.Millis), Subject: e.Job, Job: e.Job}
+		switch {
+		case e.Type == saltpeter.EventStartPlanned:
+			action.Kind = api.ActionStart
+			action.Person = e.Actor
+			action.Verb = "planned a start of"
+			action.Note = e.Text
+		case e.Type == saltpeter.EventStartDropped && e.Name != "":
+			action.Kind = api.ActionKill
+			action.Person = e.Name
+			action.Verb = "canceled a planned start of"
+		default:
 			continue
-		}
-		action := api.Action{
-			Time: api.Time(e.Millis), Kind: api.ActionStart, Person: e.Actor, Verb: "planned a start of",
-			Subject: e.Job, Note: e.Text, Job: e.Job,
 		}
 		if _, isKept := c.view.PlannedStart(e.Run); isKept {
 			action.Run = e.Run

@@ -87,7 +87,7 @@ func (c *cachedEventRange) read(feed Feed, begin, end uint64) error {
 		}
 		switch e.Type {
 		case saltpeter.EventWindowSet, saltpeter.EventWindowLifted, saltpeter.EventKnownFailureSet,
-			saltpeter.EventKnownFailureCleared, saltpeter.EventStartPlanned:
+			saltpeter.EventKnownFailureCleared, saltpeter.EventStartPlanned, saltpeter.EventStartDropped:
 			c.events = append(c.events, e)
 		}
 		return true
