@@ -55,6 +55,7 @@ func allMeasurements() []measurement {
 		{"cluster-idle",
 			"three nodes with 1,000 idle jobs; also measures disk writes if -dir is on a loop device",
 			4 * time.Minute, measureClusterIdle},
+		{"awaited", "2,000 machines that catch_up awaits and that never return", 6 * time.Minute, measureAwaited},
 		{"sessions", "10,000 TLS sessions that won a claim and sent 64 KiB each", 12 * time.Minute, measureSessions},
 		{"record", "1,000,000 targets in the replicated state", 15 * time.Minute, measureLargeState},
 		{"history", "a month of history: 35 million results, a million runs", 20 * time.Minute, measureHistory},

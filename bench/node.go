@@ -62,7 +62,15 @@ type benchNode struct {
 func (b *bench) startNode(
 	ctx context.Context, name, config string, jobs int, publish string, outputBytes int,
 ) (*benchNode, error) {
+	return b.startNodeWithSpec(ctx, name, config, jobs, rig.NodeSpec{Publish: publish, Output: outputBytes})
+}
+
+// startNodeWithSpec is like startNode, but accepts any spec for a standalone node. It sets spec.Dir.
+func (b *bench) startNodeWithSpec(
+	ctx context.Context, name, config string, jobs int, spec rig.NodeSpec,
+) (*benchNode, error) {
 	dir := filepath.Join(b.dir, name)
+	spec.Dir = dir
 	if err := os.MkdirAll(filepath.Join(dir, "config"), 0o700); err != nil {
 		return nil, err
 	}
@@ -71,7 +79,7 @@ func (b *bench) startNode(
 	}
 	n := &benchNode{
 		dir:      dir,
-		spec:     rig.NodeSpec{Dir: dir, Publish: publish, Output: outputBytes},
+		spec:     spec,
 		bench:    b,
 		launches: make(chan rig.LaunchInfo, 1<<14),
 	}
