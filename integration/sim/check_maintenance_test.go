@@ -132,6 +132,8 @@ func (w *world) checkMaintenance(log []*committedEntry) {
 						}
 					}
 				}
+			case *fsm.CatchUp, *fsm.StartPlanned:
+				w.checkDeferredRunMaintenance(model, entry, cmd, millis)
 			case *fsm.LaunchBatch:
 				w.checkLaunchMaintenance(model, launched, entry, i)
 			case *fsm.StartTarget:
@@ -144,6 +146,18 @@ func (w *world) checkMaintenance(log []*committedEntry) {
 				}
 			}
 			model.apply(cmd, entry.results[i], millis)
+		}
+	}
+}
+
+// checkDeferredRunMaintenance checks that cmd, a CatchUp or StartPlanned command of entry, created no run under
+// maintenance. A pause blocks only catch-up runs.
+func (w *world) checkDeferredRunMaintenance(model *windowModel, entry *committedEntry, cmd fsm.Command, millis int64) {
+	isCatchUp := cmd.Code() == fsm.CodeCatchUp
+	for _, run := range entry.deferredRuns {
+		createdByCommand := run.ClaimedMillis == millis && isCatchUp == (run.Cause == saltpeter.CauseCatchUp)
+		if win := model.findForJob(run.Job, isCatchUp, millis); win != nil && createdByCommand {
+			w.history.failf("G5", "%s (%s) was created at %d under %+v", run.ID, run.Cause, entry.index, *win)
 		}
 	}
 }

@@ -96,7 +96,9 @@ func (w *world) checkQueuedStarts(view *fsm.View) {
 				w.history.countEvent("needless")
 				blocked := strings.HasPrefix(run.Text, "maintenance") || strings.HasPrefix(run.Text, "pause") ||
 					(j.queue == saltpeter.QueueReplace && strings.HasSuffix(run.Text, "is under maintenance"))
-				jobRemoved := configEdited && run.EndReason == saltpeter.ReasonCanceled
+				// A new leader may accept a start just before it applies a deletion that was waiting for it.
+				jobRemoved := configEdited &&
+					(run.EndReason == saltpeter.ReasonCanceled || strings.HasPrefix(run.Text, "the job was deleted"))
 				if !blocked && !jobRemoved {
 					w.history.failf("wait", "%s was not started: %s", run.ID, run.Text)
 				}

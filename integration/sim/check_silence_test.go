@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -76,7 +77,7 @@ func (w *world) checkSilenceDuration(
 ) {
 	minSilence := w.plan.silenceTimeout
 	if newState == saltpeter.Unreachable {
-		minSilence = min(minSilence, defaultSilenceToPing+defaultPingTimeout)
+		minSilence = min(minSilence, cmp.Or(w.plan.unreachableAfter, defaultSilenceToPing+defaultPingTimeout))
 	}
 	// The machine rebooted.
 	if newState == saltpeter.Failed {

@@ -37,6 +37,8 @@ func (w *world) checkAll() {
 	w.checkConfig(log)
 	w.checkTicks(log, view)
 	w.checkRetries(view)
+	w.checkCatchUpRuns(log, view)
+	w.checkStartsPerScheduledTime(view)
 	w.checkAfterSuccess(view)
 	w.checkAfterFailure(view)
 	w.checkResourceLimits()
@@ -183,7 +185,8 @@ func dumpState(view *fsm.View) string {
 		if run.Attempt != nil {
 			run.Attempt, attempt = nil, *run.Attempt
 		}
-		fmt.Fprintf(&b, "run %+v %+v\n", run, attempt)
+		awaited, _ := view.AwaitedMachines(r, 0)
+		fmt.Fprintf(&b, "run %+v %+v awaits %v\n", run, attempt, awaited)
 		view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
 			fmt.Fprintf(&b, "target %+v\n", t)
 			return true

@@ -119,6 +119,9 @@ func (w *world) applyRevision(
 		if !ok {
 			w.history.failf("G2", "the test can't read schedule %q", def.Schedule.Sec)
 		}
+		if def.Schedule.Mon == neverMonth {
+			seconds = secondSet{}
+		}
 		current[jobDigest.Name] = &schedulePeriod{
 			job:           jobDigest.Name,
 			seconds:       seconds,

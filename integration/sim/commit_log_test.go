@@ -26,6 +26,8 @@ type committedEntry struct {
 	envelopes []fsm.Envelope
 	cmds      []fsm.Command
 	results   []any
+	// deferredRuns lists the runs that the entry created to catch up or for planned starts. The results omit them.
+	deferredRuns []saltpeter.Run
 }
 
 // targetHistory records how one target changed in the replicated state over time.
@@ -124,6 +126,7 @@ func (c *commitLog) recordNewEntry(proc *nodeProcess, log *raft.Log, results []a
 		return
 	}
 	view := proc.state.View()
+	c.recordDeferredRuns(commit, view)
 	for _, num := range commit.affectedRuns() {
 		c.updateTargetHistories(commit, view, num)
 	}
@@ -141,6 +144,24 @@ func (c *commitLog) recordNewEntry(proc *nodeProcess, log *raft.Log, results []a
 	}
 	c.checkOverlap(commit, view)
 	c.logCommands(proc, commit)
+}
+
+// recordDeferredRuns fills in commit.deferredRuns from view, the state after the entry. The caller must hold c.mu.
+func (c *commitLog) recordDeferredRuns(commit *committedEntry, view *fsm.View) {
+	mayCreateRuns := func(cmd fsm.Command) bool {
+		return cmd.Code() == fsm.CodeCatchUp || cmd.Code() == fsm.CodeStartPlanned
+	}
+	if !slices.ContainsFunc(commit.cmds, mayCreateRuns) {
+		return
+	}
+	view.Runs(0, func(r *saltpeter.Run) bool {
+		isDeferred := r.Cause == saltpeter.CauseCatchUp || r.PlannedMillis != 0
+		if isDeferred && !c.startedRuns[r.Num] {
+			commit.deferredRuns = append(commit.deferredRuns, *r)
+			c.w.history.logf("#%d creates %s (%s) on %v", commit.index, r.ID, r.Cause, r.Machines)
+		}
+		return true
+	})
 }
 
 // checkOverlap checks that a job that forbids overlap has at most one active run on each machine, however the runs were
@@ -208,8 +229,11 @@ func (e *committedEntry) replacesRun(view *fsm.View, earlier *saltpeter.Run, mac
 	})
 }
 
-// startedRuns returns the numbers of the runs that the entry claimed or started manually.
+// startedRuns returns the numbers of the runs that the entry claimed or started manually, and of its deferred runs.
 func (e *committedEntry) startedRuns() (nums []uint64) {
+	for _, run := range e.deferredRuns {
+		nums = append(nums, run.Num)
+	}
 	for _, result := range e.results {
 		switch res := result.(type) {
 		case fsm.Claimed:

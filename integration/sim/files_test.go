@@ -119,6 +119,17 @@ func (f *configFiles) editAndWrite(ev event) {
 	}
 }
 
+// endSchedule edits the job on all nodes, so that it is never due again.
+func (f *configFiles) endSchedule(name string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.w.history.recordFault("config", "%s is never due", name)
+	f.jobs[slices.IndexFunc(f.jobs, func(j testJob) bool { return j.name == name })].seconds = ""
+	for _, n := range f.w.nodes {
+		f.writeCurrent(n)
+	}
+}
+
 // applyEdit makes the edit that choice selects, and returns a description of it. The caller must hold f.mu.
 func (f *configFiles) applyEdit(choice uint64) string {
 	i := int(choice / 8 % uint64(len(f.jobs)))

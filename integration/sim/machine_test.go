@@ -75,9 +75,20 @@ func (m *machine) isUp() bool {
 	return !m.down
 }
 
-// reboot kills every process on the machine, and boots the machine again after downtime.
+// reboot kills every process on the machine, and boots the machine again after downtime. It does nothing if the machine
+// is already down.
 func (m *machine) reboot(downtime time.Duration) {
+	if m.powerOff() {
+		m.w.sleep(downtime)
+		m.boot()
+	}
+}
+
+// powerOff kills every process on the machine, which stays down until boot is called. It reports whether the machine
+// was up.
+func (m *machine) powerOff() (wasUp bool) {
 	m.mu.Lock()
+	wasUp = !m.down
 	m.down = true
 	wrappers, procs := m.wrappers, m.procs
 	m.mu.Unlock()
@@ -91,8 +102,7 @@ func (m *machine) reboot(downtime time.Duration) {
 		m.w.markOrphans(p)
 		p.kill()
 	}
-	m.w.sleep(downtime)
-	m.boot()
+	return wasUp
 }
 
 // wrapperProcess is a simulated sp_wrapper process.

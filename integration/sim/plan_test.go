@@ -29,6 +29,8 @@ type plan struct {
 	silenceTimeout  time.Duration // value of lost_after and start_window
 	events          []event
 	faultDuration   time.Duration // length of the phase with faults
+
+	unreachableAfter time.Duration // sum of silence_to_ping and ping_timeout, or 0 for their defaults
 }
 
 // saltFaults holds the delays of the simulated Salt and the probability of each of its faults.
@@ -38,10 +40,13 @@ type saltFaults struct {
 	resolveErrRate, publishErrRate, falseErrRate, dropRate, lateRate, duplicateRate float64
 }
 
+// neverMonth is the month in the schedule of a job that is never due. Simulations begin in January.
+const neverMonth = "6"
+
 // testJob is the simulation's model of a job. The job is due at the listed seconds of every minute.
 type testJob struct {
 	name    string
-	seconds string // "*/5" or "3,17,44"
+	seconds string // "*/5", "3,17,44", or "" for never
 	script  commandScript
 	after   string // job whose success also starts this job
 	splay   time.Duration
@@ -65,7 +70,11 @@ func (j testJob) allowsMultipleRuns() bool {
 }
 
 func (j testJob) writeYAML(b *strings.Builder) {
-	fmt.Fprintf(b, "%s:\n  schedule: '%s * * * * *'\n  command: '%s'\n", j.name, j.seconds, j.script)
+	schedule := j.seconds + " * * * * *"
+	if j.seconds == "" {
+		schedule = "0 0 0 1 " + neverMonth + " *"
+	}
+	fmt.Fprintf(b, "%s:\n  schedule: '%s'\n  command: '%s'\n", j.name, schedule, j.script)
 	if j.after != "" {
 		fmt.Fprintf(b, "  after: %s\n", j.after)
 	}
@@ -177,6 +186,10 @@ func newPlan(seed uint64) *plan {
 	if rng := rand.New(rand.NewPCG(seed, 4)); rng.IntN(2) == 0 {
 		p.generateResourcesAndQueues(rng)
 	}
+	if rng := rand.New(rand.NewPCG(seed, 5)); rng.IntN(3) > 0 {
+		p.generateCatchUp(rng)
+	}
+	slices.SortStableFunc(p.events, func(a, b event) int { return int(a.at - b.at) })
 	return p
 }
 
@@ -284,6 +297,53 @@ func (p *plan) generateResourcesAndQueues(rng *rand.Rand) {
 			j.afterFailure = p.jobs[rng.IntN(i)].name
 		}
 	}
+}
+
+// generateCatchUp sets catch_up on all jobs that allow it. It also adds a job that is due only once a minute, and
+// switches machines off over its first scheduled time, so that they return while they are awaited.
+func (p *plan) generateCatchUp(rng *rand.Rand) {
+	p.unreachableAfter = 5 * time.Second
+	p.settings = append(p.settings, "silence_to_ping: 2s", "ping_timeout: 3s")
+	second := 8 + rng.IntN(5)
+	rare := p.generateJob(rng, "rare")
+	rare.seconds = fmt.Sprint(second)
+	rare.extraYAML = slices.DeleteFunc(rare.extraYAML, func(line string) bool {
+		return strings.Contains(line, "target") // targets, target_type and number_of_targets
+	})
+	rare.extraYAML = append(rare.extraYAML, "targets: 'm*'")
+	p.jobs = append(p.jobs, rare)
+	for i := range p.jobs {
+		j := &p.jobs[i]
+		if j.startWithin > 0 || slices.Contains(j.extraYAML, "number_of_targets: 1") {
+			continue
+		}
+		j.extraYAML = append(j.extraYAML, "catch_up: 1m")
+		if rng.IntN(2) == 0 {
+			j.extraYAML = append(j.extraYAML, "unreachable: ignore")
+		}
+	}
+	for range 1 + rng.IntN(2) {
+		off := event{
+			at:       time.Duration(second-2) * time.Second,
+			kind:     "machine-reboot",
+			choice1:  rng.Uint64(),
+			duration: randDurationBetween(rng, 10*time.Second, 30*time.Second),
+		}
+		p.events = append(p.events, off)
+		// A new leader pings the awaited machines at once. A manual run competes with the catch-up run.
+		p.addEventNear(rng, off.at+off.duration+time.Second, "kill-leader", "isolate-leader", "start")
+	}
+}
+
+// addEventNear adds an event of one of the given kinds, within 200 ms of the given time.
+func (p *plan) addEventNear(rng *rand.Rand, at time.Duration, kinds ...string) {
+	p.events = append(p.events, event{
+		at:       at + randDurationBetween(rng, -200*time.Millisecond, 200*time.Millisecond),
+		kind:     kinds[rng.IntN(len(kinds))],
+		choice1:  rng.Uint64(),
+		choice2:  rng.Uint64(),
+		duration: randDurationBetween(rng, time.Second, 8*time.Second),
+	})
 }
 
 func generateSeconds(rng *rand.Rand) string {

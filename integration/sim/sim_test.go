@@ -30,6 +30,9 @@ const (
 	minSeeds         = 40
 )
 
+// requiredEvents lists the events that must occur in any minSeeds seeds.
+var requiredEvents = []string{eventCaughtUp}
+
 func TestSim(t *testing.T) {
 	firstSeed := uint64(1)
 	numSeeds := uint64(defaultSeeds)
@@ -80,6 +83,11 @@ func TestSim(t *testing.T) {
 	})
 	summary := fmt.Sprintf("%d of %d seeds played", stats.seeds, numSeeds)
 	t.Logf("%s, %.1f/s; faults and acts: %s", summary, float64(stats.seeds)/time.Since(startedAt).Seconds(), &stats)
+	for _, kind := range requiredEvents {
+		if stats.seeds >= minSeeds && stats.counts[kind] == 0 {
+			t.Errorf("none of %d seeds had the event %q, so its checks had nothing to check", stats.seeds, kind)
+		}
+	}
 }
 
 // numberFromEnv returns the number in an environment variable, and whether the variable is set. A value that is not a
