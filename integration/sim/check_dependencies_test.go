@@ -12,10 +12,11 @@ import (
 // that run follows the marker.
 const dueAfterMarker = "; due after "
 
-// scheduledSkips returns the skips of scheduled ticks, without the skips of starts that another job triggered.
+// scheduledSkips returns the skips of scheduled ticks, without those of planned starts and of starts that another job
+// triggered.
 func scheduledSkips(skips []saltpeter.Skip) []saltpeter.Skip {
 	return slices.DeleteFunc(slices.Clone(skips), func(s saltpeter.Skip) bool {
-		return strings.Contains(s.Detail, dueAfterMarker)
+		return strings.Contains(s.Detail, dueAfterMarker) || strings.Contains(s.Detail, plannedByMarker)
 	})
 }
 

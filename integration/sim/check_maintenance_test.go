@@ -115,7 +115,7 @@ func (w *world) checkMaintenance(log []*committedEntry) {
 					}
 				}
 			case *fsm.StartRun:
-				if r, ok := entry.results[i].(fsm.RunStarted); ok && !seenRuns[r.Run] {
+				if r, ok := entry.results[i].(fsm.RunStarted); ok && !seenRuns[r.Run] && c.Request.At == 0 {
 					seenRuns[r.Run] = true
 					if win := model.findForJob(c.Request.Job, false, millis); win != nil {
 						w.history.failf("G5", "%s was started manually at %d under %+v", r.RunID, entry.index, *win)

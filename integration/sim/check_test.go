@@ -39,6 +39,7 @@ func (w *world) checkAll() {
 	w.checkRetries(view)
 	w.checkCatchUpRuns(log, view)
 	w.checkStartsPerScheduledTime(view)
+	w.checkPlannedStarts(log, view)
 	w.checkAfterSuccess(view)
 	w.checkAfterFailure(view)
 	w.checkResourceLimits()
@@ -174,6 +175,7 @@ func dumpState(view *fsm.View) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "epoch %d revision %d next event %d windows %+v\n",
 		view.Epoch(), view.Revision().Number, view.NextEventSeq(), view.Windows())
+	fmt.Fprintf(&b, "planned %+v\n", view.PlannedStarts(""))
 	view.Jobs("", func(j saltpeter.JobStatus) bool {
 		fmt.Fprintf(&b, "job %s %s mark %d active %d skipped %d %+v\n",
 			j.Job.Name, j.Digest, j.Mark, j.Active, j.Skipped, view.Skips(j.Job.Name))

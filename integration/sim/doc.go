@@ -10,7 +10,7 @@
 //   - configuration files that are outdated or invalid on one node
 //   - broken connections
 //   - a launcher that publishes twice, late, or with an error
-//   - wrappers that are killed or paused, and machines that reboot
+//   - wrappers that are killed or paused, and machines that reboot or are off at a scheduled time
 //
 // A world runs one plan. It owns the nodes, the machines and their goroutines, and waits for them when it shuts down.
 // What really happened is recorded at the source: executionLog records what the commands did, commitLog records every

@@ -22,6 +22,8 @@ type operator struct {
 	lastID     int
 	runIDByKey map[string]string // acknowledged starts, by idempotency key
 	acked      []ackedWrite
+
+	plannedStarts []*plannedStart
 }
 
 // ackedWrite is a write that the API acknowledged. Its match function recognizes the write's log entry.
@@ -73,6 +75,8 @@ func (o *operator) perform(ev event) {
 	switch ev.kind {
 	case "start":
 		o.startJob(ev)
+	case "plan":
+		o.planAndMaybeCancel(ev)
 	case "kill-run":
 		o.killRun(ev)
 	case "maintenance":

@@ -189,6 +189,7 @@ func newPlan(seed uint64) *plan {
 	if rng := rand.New(rand.NewPCG(seed, 5)); rng.IntN(3) > 0 {
 		p.generateCatchUp(rng)
 	}
+	p.generatePlannedStarts(rand.New(rand.NewPCG(seed, 6)))
 	slices.SortStableFunc(p.events, func(a, b event) int { return int(a.at - b.at) })
 	return p
 }
@@ -332,6 +333,21 @@ func (p *plan) generateCatchUp(rng *rand.Rand) {
 		p.events = append(p.events, off)
 		// A new leader pings the awaited machines at once. A manual run competes with the catch-up run.
 		p.addEventNear(rng, off.at+off.duration+time.Second, "kill-leader", "isolate-leader", "start")
+	}
+}
+
+// generatePlannedStarts adds up to four planned starts, which are due before the faults stop. Half of them are due just
+// as the leader fails.
+func (p *plan) generatePlannedStarts(rng *rand.Rand) {
+	for range rng.IntN(5) {
+		due := randDurationBetween(rng, 10*time.Second, p.faultDuration).Truncate(time.Second)
+		at := randDurationBetween(rng, 3*time.Second, due-time.Second)
+		p.events = append(p.events, event{
+			at: at, kind: "plan", choice1: rng.Uint64(), choice2: rng.Uint64(), duration: due - at,
+		})
+		if rng.IntN(2) == 0 {
+			p.addEventNear(rng, due, "kill-leader", "power-leader", "isolate-leader")
+		}
 	}
 }
 

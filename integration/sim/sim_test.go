@@ -30,8 +30,12 @@ const (
 	minSeeds         = 40
 )
 
-// requiredEvents lists the events that must occur in any minSeeds seeds.
-var requiredEvents = []string{eventCaughtUp}
+// minSeedsForRequiredEvents is large enough that no required event is missing by chance. The rarest occurs in about a
+// fifth of the seeds. If a busy host runs fewer seeds, the scenarios still cause each event.
+const minSeedsForRequiredEvents = 100
+
+// requiredEvents lists the events that TestSim must cause at least once.
+var requiredEvents = []string{eventCaughtUp, eventPlannedRan, eventPlannedSkipped, eventPlannedCanceled}
 
 func TestSim(t *testing.T) {
 	firstSeed := uint64(1)
@@ -84,7 +88,7 @@ func TestSim(t *testing.T) {
 	summary := fmt.Sprintf("%d of %d seeds played", stats.seeds, numSeeds)
 	t.Logf("%s, %.1f/s; faults and acts: %s", summary, float64(stats.seeds)/time.Since(startedAt).Seconds(), &stats)
 	for _, kind := range requiredEvents {
-		if stats.seeds >= minSeeds && stats.counts[kind] == 0 {
+		if stats.seeds >= minSeedsForRequiredEvents && stats.counts[kind] == 0 {
 			t.Errorf("none of %d seeds had the event %q, so its checks had nothing to check", stats.seeds, kind)
 		}
 	}
