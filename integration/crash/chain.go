@@ -66,7 +66,8 @@ type chain struct {
 	earlyEvidence rig.Evidence // runs collected before retention or a restore could drop them
 
 	pendingEpoch *rig.Epoch     // the epoch that is being activated, or whose maintenance is active
-	background   errgroup.Group // runs the requests for pendingEpoch and for member removals
+	background   errgroup.Group // runs the requests for pendingEpoch, member removals and planned starts
+	missedRun    string         // ID of the latest run of jobCatchUp that missed a machine
 	removedNode  *rig.Node      // a removed member that has yet to rejoin
 	missingBytes int            // output bytes that the API reported as missing at the end
 }
@@ -183,7 +184,7 @@ func (ch *chain) run(ctx context.Context, results []Result) ([]rig.Violation, er
 	err := errors.Join(caseErr, operatorGroup.Wait(), ch.background.Wait())
 	if err == nil {
 		var violations []rig.Violation
-		violations, err = ch.drainAndCheck(ctx)
+		violations, err = ch.drainAndCheck(ctx, results)
 		if err == nil {
 			stopResuming()
 			return violations, resumeGroup.Wait()
@@ -194,7 +195,7 @@ func (ch *chain) run(ctx context.Context, results []Result) ([]rig.Violation, er
 }
 
 // drainAndCheck prevents new runs, waits for the active runs to finish, stops the nodes and returns all violations.
-func (ch *chain) drainAndCheck(ctx context.Context) ([]rig.Violation, error) {
+func (ch *chain) drainAndCheck(ctx context.Context, results []Result) ([]rig.Violation, error) {
 	// Until then, the replicated state contains future timestamps from the skewed clock.
 	time.Sleep(time.Until(ch.history.ClockSkewEnd()))
 	if ch.history.HasRemovals() {
@@ -211,7 +212,7 @@ func (ch *chain) drainAndCheck(ctx context.Context) ([]rig.Violation, error) {
 	}
 	evidence.Merge(&ch.earlyEvidence)
 	ch.missingBytes = evidence.MissingBytes()
-	violations := rig.Check(evidence)
+	violations := append(rig.Check(evidence), checkTriggeredStartsOccurred(results, &evidence)...)
 	ch.logf("checked: %s; %d violations", evidence.Summary(), len(violations))
 	for _, v := range violations {
 		ch.logf("violation: %s", v.Summary())

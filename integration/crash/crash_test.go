@@ -91,7 +91,7 @@ func (l testLogWriter) Write(b []byte) (int, error) {
 // TestSweepSample runs about a minute's worth of cases. "make crashpoints" runs all of them.
 func TestSweepSample(t *testing.T) {
 	t.Parallel()
-	cases := Sample(60)
+	cases := Sample(72)
 	sweep := Sweep{
 		Dir:         newTestDir(t),
 		Cases:       cases,

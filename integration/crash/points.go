@@ -30,6 +30,8 @@ const (
 	byRecovery              // a node is recovered after a lost majority
 	byRemoval               // a member is removed
 	byOutputLoss            // output segments are lost on all nodes
+	byCatchUp               // a machine returns after it has missed a scheduled time
+	byPlannedStart          // starts are planned, and some are canceled
 )
 
 // retryInterval returns how long to wait for a hit before the trigger is repeated.
@@ -41,6 +43,8 @@ func (t trigger) retryInterval() time.Duration {
 		return 20 * time.Second
 	case byRestore, byRecovery, byOutputLoss: // the leader checks twice for lost segments
 		return 20 * time.Second
+	case byCatchUp: // the leader pings awaited machines when it takes over, and then every 30 s
+		return 40 * time.Second
 	case byRemoval:
 		return 12 * time.Second
 	default:
@@ -94,6 +98,10 @@ var commandTriggers = map[string]trigger{
 	"BeginEpoch":     byRecovery,
 	"ForgetNode":     byRemoval,
 	"LoseSegments":   byOutputLoss,
+
+	"CatchUp":            byCatchUp,
+	"StartPlanned":       byPlannedStart,
+	"CancelPlannedStart": byPlannedStart,
 }
 
 // requestTriggers lists every kind of request to the leader, with the trigger that causes it.

@@ -33,6 +33,10 @@ func (ch *chain) runCase(ctx context.Context, testCase Case) (hits int, err erro
 		err = errors.Join(err, ch.resetOutputTotal(ctx))
 	case byOutputLoss:
 		err = errors.Join(err, ch.waitForReadableOutput(ctx))
+	case byCatchUp:
+		err = errors.Join(err, ch.waitUntilCaughtUp(ctx))
+	case byPlannedStart:
+		err = errors.Join(err, ch.background.Wait())
 	}
 	return hits, err
 }
@@ -180,6 +184,11 @@ func (ch *chain) armAndTrigger(ctx context.Context, p crashPoint, setting string
 		return ch.removeFollower(ctx, p, setting)
 	case p.trigger == byOutputLoss:
 		return ch.loseOutput(ctx, p, setting)
+	case p.trigger == byCatchUp:
+		if err := ch.missScheduledTime(ctx); err != nil {
+			return err
+		}
+		return ch.restartLeaderArmed(ctx, setting, hitNodes) // a new leader pings at once
 	case p.trigger == byRetention:
 		if err := ch.writeBulkOutput(ctx); err != nil {
 			return err
@@ -210,6 +219,11 @@ func (ch *chain) armAndTrigger(ctx context.Context, p crashPoint, setting string
 		}()
 	case byToken:
 		go func() { _ = ch.operator.CreateAndRevokeToken(ctx) }()
+	case byPlannedStart:
+		ch.background.Go(func() error {
+			defer ch.operator.Pause()()
+			return ch.operator.PlanAndCancelStarts(ctx)
+		})
 	case byReconnect:
 		return ch.restartOtherNode(nodesToArm[0])
 	}

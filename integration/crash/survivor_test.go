@@ -60,7 +60,7 @@ func TestRecoverSurvivorWithMissingOutput(t *testing.T) {
 		t.Error(err)
 	}
 	time.Sleep(2 * time.Second) // let the jobs run again
-	violations, err := ch.drainAndCheck(ctx)
+	violations, err := ch.drainAndCheck(ctx, nil)
 	if err != nil {
 		t.Fatalf("%v%s", err, cluster.LogTails())
 	}

@@ -10,6 +10,8 @@ import (
 const (
 	jobBulk = "bulk" // started manually to produce a lot of output
 	jobTick = "tick" // due every second
+
+	jobCatchUp = "laptops" // due once on a machine that is off
 )
 
 // clockWorkload returns the jobs for chains that skew the clocks. There are few of them, because setting a clock ahead
@@ -135,5 +137,6 @@ func defaultWorkload(rng *rand.Rand) []*rig.Job {
 		{Name: rig.JobManual, Targets: "m1,m3", Machines: 2, OutputBytes: 2000, Seconds: 0.5, AllowOverlap: true},
 		{Name: rig.JobLong, Targets: "m2", Machines: 1, OutputBytes: 400, Seconds: 15, AllowOverlap: true},
 		{Name: jobBulk, Targets: "m3", Machines: 1, OutputBytes: 240_000, AllowOverlap: true},
+		newCatchUpJob(),
 	}
 }

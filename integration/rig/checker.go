@@ -60,6 +60,13 @@ func (e *Evidence) Summary() string {
 	}
 	summary := fmt.Sprintf("%d ticks, %d runs, %d executions, %d KiB of output, machines %v",
 		ticks, len(e.runs), executions, outputBytes>>10, states)
+	if n := e.CountCaughtUp(); n > 0 {
+		summary += fmt.Sprintf(", %d machines caught up", n)
+	}
+	if n := len(e.history.plannedStarts); n > 0 {
+		ran, canceled := e.CountPlannedStarts()
+		summary += fmt.Sprintf(", %d planned starts (%d ran, %d canceled)", n, ran, canceled)
+	}
 	if len(e.gapBytes) > 0 {
 		summary += fmt.Sprintf(", %d KiB lacking in %d outputs", e.MissingBytes()>>10, len(e.gapBytes))
 	}
@@ -134,6 +141,8 @@ func Check(e Evidence) []Violation {
 		}
 	}
 	c.checkManualRuns()
+	c.checkPlannedStarts()
+	c.checkCatchUpRuns()
 	c.checkEpochs()
 	c.checkRemovals()
 	for _, read := range e.history.staleReads {
@@ -156,8 +165,9 @@ func (c *checker) checkRun(run *Run) {
 		c.report("G4", at, "run %s of a job that does not exist", run.ID)
 		return
 	}
-	// A retry may have fewer machines than its job. checkRetries checks which ones it has.
-	isRetryOfSubset := run.Cause == "retry" && 0 < len(targets) && len(targets) <= job.Machines
+	// A retry or catch-up run may have fewer machines than its job. Other checks cover which ones it has.
+	mayHaveFewer := run.Cause == "retry" || run.Cause == causeCatchUp
+	isValidSubset := mayHaveFewer && 0 < len(targets) && len(targets) <= job.Machines
 	switch {
 	case run.State == "claimed" || run.State == "running":
 		c.report("end", at, "run %s is %s after everything came to rest", run.ID, run.State)
@@ -171,7 +181,7 @@ func (c *checker) checkRun(run *Run) {
 		c.report("G4", at, "run %s found no machine: %s", run.ID, run.Text)
 	case run.State == "killed" && !c.history.killedRuns[run.ID]:
 		c.report("G8", at, "run %s was killed by nobody", run.ID)
-	case !isRetryOfSubset && len(targets) != job.Machines && !c.history.killedRuns[run.ID]:
+	case !isValidSubset && len(targets) != job.Machines && !c.history.killedRuns[run.ID]:
 		c.report("G4", at, "run %s has %d machines, the job has %d", run.ID, len(targets), job.Machines)
 	}
 	if run.Scheduled != nil && at.Before(*run.Scheduled) {

@@ -2,6 +2,7 @@ package rig
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -17,7 +18,11 @@ func (c *checker) checkTicks(job *Job) {
 	for _, run := range c.runs {
 		if run.Job == job.Name && run.Scheduled != nil {
 			runsByTick[run.Scheduled.Unix()]++
-			if !job.isDue(run.Scheduled.Unix()) {
+			isSingleTick := slices.Contains(job.SingleTicks, run.Scheduled.Unix())
+			if isSingleTick && runsByTick[run.Scheduled.Unix()] > 1 {
+				c.report("G2", *run.Scheduled, "run %s is not the only one for its tick", run.ID)
+			}
+			if !isSingleTick && !job.isDue(run.Scheduled.Unix()) {
 				c.report("G2", *run.Scheduled, "run %s for a second at which %s is not due", run.ID, job.Name)
 			}
 		}
@@ -57,6 +62,9 @@ func (c *checker) checkTicks(job *Job) {
 func (c *checker) skipReasonsByTick(job *Job) map[int64][]string {
 	reasons := make(map[int64][]string)
 	for _, series := range c.skips[job.Name] {
+		if strings.Contains(series.Detail, plannedByMarker) {
+			continue // checkPlannedStarts checks such skips
+		}
 		ticks, uncertain := 0, 0
 		for tick := series.First.Unix(); tick <= series.Last.Unix(); tick++ {
 			if !job.isDue(tick) {

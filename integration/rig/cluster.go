@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -70,6 +71,11 @@ func NewCluster(dir string, bin Binaries, nodeCount int, jobs []*Job, extraConfi
 
 // NewExtraNode returns an additional node that has not been started. It does not add the node to c.Nodes.
 func (c *Cluster) NewExtraNode() *Node { return newNode(c, len(c.Nodes)) }
+
+// Job returns the job with the given name, which must exist. Call WriteConfig after changing it.
+func (c *Cluster) Job(name string) *Job {
+	return c.jobs[slices.IndexFunc(c.jobs, func(job *Job) bool { return job.Name == name })]
+}
 
 func (c *Cluster) configDir() string { return filepath.Join(c.Dir, "config") }
 

@@ -53,6 +53,8 @@ type History struct {
 	removals  []*removal
 	lostFiles []*lostFile
 
+	plannedStarts []*plannedStart
+
 	startedAt map[string]time.Time // time of the acknowledgment, by idempotency key
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+	"time"
 )
 
 // Job describes one job of the workload. The rig generates the job's YAML from it, and the checker computes the
@@ -40,6 +41,10 @@ type Job struct {
 	After string
 	// Edited adds Cluster.EditVersion to the command, so that a test can change the job's definition.
 	Edited bool
+	// SingleTicks replaces Every with a schedule that is due only once, at the last of these Unix times. The others are
+	// from earlier versions of the job. The checker accepts one run for each, but requires none.
+	SingleTicks []int64
+	CatchUp     bool // sets catch_up to an hour
 }
 
 // isDue reports whether unixTime is a tick of the job. This is the only schedule logic in the checker.
@@ -64,6 +69,9 @@ func (j *Job) toYAML(c *Cluster) string {
 	switch {
 	case j.After != "":
 		fmt.Fprintf(&b, "  after: %s\n", j.After)
+	case len(j.SingleTicks) > 0:
+		tick := time.Unix(j.SingleTicks[len(j.SingleTicks)-1], 0).UTC()
+		fmt.Fprintf(&b, "  schedule: '%s'\n", tick.Format("5 4 15 2 1 * 2006"))
 	case j.Every == 0:
 		b.WriteString("  sec: '0'\n  min: '0'\n  hour: '0'\n  dom: '1'\n  mon: '1'\n  dow: '*'\n  year: '2099'\n")
 	case j.Every == 1:
@@ -108,6 +116,9 @@ func (j *Job) toYAML(c *Cluster) string {
 	}
 	if j.Retries > 0 {
 		fmt.Fprintf(&b, "  retry: {times: %d, delay: 1s}\n", j.Retries)
+	}
+	if j.CatchUp {
+		b.WriteString("  catch_up: 1h\n")
 	}
 	if j.BatchSize > 0 {
 		fmt.Fprintf(&b, "  batch_size: %d\n", j.BatchSize)
