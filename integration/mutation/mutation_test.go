@@ -25,7 +25,8 @@ var requiredMutations = []string{
 	"gap-accepted", "local-maintenance", "winner-not-in-snapshot", "retention-takes-live-run",
 	"resume-without-secret", "early-claim", "gateway-grants", "late-exec", "forward-doubled", "stale-as-strong",
 	"gossip-removes-voter", "older-term-publishes", "config-turned-back", "snapshot-without-manifest", "stops-late",
-	"busy-machine-taken", "retry-doubled",
+	"busy-machine-taken", "retry-doubled", "grant-keeps-machine-awaited", "planned-start-stays-pending",
+	"canceled-start-runs",
 }
 
 // mutation is a parsed patch file.
