@@ -13,6 +13,8 @@ type override struct {
 	master  bool
 	reason  string
 	affects func(*scheduleEntry) bool
+	// warnOnly keeps the affected entries, and reports the reason as a difference.
+	warnOnly bool
 }
 
 // addOverride records an override for the file's minions. The reason continues a sentence that starts with the file's
@@ -24,6 +26,29 @@ func (r *sourceReader) addOverride(reason string, affects func(*scheduleEntry) b
 	r.overrides = append(r.overrides, override{
 		targets: parseTargets(r.src.Targets), master: r.master, reason: r.src.Name + " " + reason, affects: affects,
 	})
+}
+
+// addWarning is like addOverride, but the affected entries still become jobs.
+func (r *sourceReader) addWarning(reason string, affects func(*scheduleEntry) bool) {
+	if !r.listed {
+		r.addOverride(reason, affects)
+		r.overrides[len(r.overrides)-1].warnOnly = true
+	}
+}
+
+// warnAboutInheritedKeys reports the keys of a whole schedule that Salt also applies to the entries of other files.
+func (r *sourceReader) warnAboutInheritedKeys(schedule map[string]any, hasEntries bool) {
+	inherited := inheritedFields(schedule)
+	for _, key := range sortedKeys(inherited) {
+		if !hasEntries && !r.listed {
+			r.noteSkipped("%s: Salt applies it to the entries of other files, but the import doesn't", key)
+		}
+		r.addWarning("sets "+key+" for the whole schedule"+mergeAdvice+"; this job ignores it",
+			func(e *scheduleEntry) bool {
+				_, isInherited := e.inherited[key]
+				return !e.has(key) || (isInherited && formatValue(e.fields[key]) != formatValue(inherited[key]))
+			})
+	}
 }
 
 func hasName(name string) func(*scheduleEntry) bool {
@@ -88,8 +113,14 @@ func (c *converter) dropOverriddenEntries(entries []*scheduleEntry, overrides []
 // it. If they only might have one, it adds a difference.
 func (e *scheduleEntry) checkOverrides(overrides []override, definitions []*scheduleEntry) error {
 	for _, o := range overrides {
-		if o.master == e.master && o.affects(e) && o.targets.mayOverlap(e.targets) {
+		if o.master != e.master || !o.affects(e) || !o.targets.mayOverlap(e.targets) {
+			continue
+		}
+		if !o.warnOnly {
 			return errors.New(o.reason)
+		}
+		if !slices.Contains(e.differences, o.reason) {
+			e.addDifference("%s", o.reason)
 		}
 	}
 	for _, other := range definitions {

@@ -64,3 +64,25 @@ func TestOverrideCheckAddsNoNotes(t *testing.T) {
 		t.Errorf("want one note on when; got\n%s", notes)
 	}
 }
+
+func TestInheritedKeysOfAnotherFile(t *testing.T) {
+	const skip, splay = "schedule: {skip_during_range: {start: 7pm, end: 11pm}}", "schedule: {splay: 60}"
+	for _, tc := range []struct {
+		first, targets, second string
+		warned                 bool
+	}{
+		{hourlyPillar, "", skip, true},
+		{hourlyState, "web-1", splay, true},
+		{"schedule: {splay: 30, j: " + hourly + "}", "", splay, true},
+		{"schedule: {splay: 60, j: " + hourly + "}", "", splay, false},
+		{"schedule: {j: {function: a.b, hours: 1, splay: 30}}", "", splay, false},
+		{hourlyPillar, "db-*", skip, false},
+	} {
+		jobs, notes := convertSources(t, Source{Name: "a.sls", Targets: "web-*", Text: []byte(tc.first)},
+			Source{Name: "b.sls", Targets: tc.targets, Text: []byte(tc.second)})
+		if jobs == "" || strings.Contains(notes, "j: b.sls sets") != tc.warned ||
+			!strings.Contains(notes, "but the import doesn't") {
+			t.Errorf("%+v: got\n%s%s", tc, jobs, notes)
+		}
+	}
+}

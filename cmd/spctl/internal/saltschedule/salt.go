@@ -46,6 +46,8 @@ type scheduleEntry struct {
 	listed  bool           // the entry is from a response to schedule.list
 	stateID string         // empty unless the entry is from a state
 	fields  map[string]any // includes the keys inherited from the whole schedule
+	// inherited holds those fields that come from the whole schedule.
+	inherited map[string]any
 	// differences lists how the job differs from the entry. They are reported only if the entry is converted.
 	differences []string
 }

@@ -223,13 +223,16 @@ func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) 
 		delete(fields, "saved") // differs between minions that have the same entry
 		e := &scheduleEntry{
 			src: r.src, name: name, targets: targets, master: r.master, listed: r.listed, fields: fields,
+			inherited: inheritedFields(schedule),
 		}
+		maps.DeleteFunc(e.inherited, func(key string, _ any) bool { _, isOwn := own[key]; return isOwn })
 		if r.listed {
 			r.undoListing(e, own)
 		}
 		r.overrideIfUnusable(e)
 		entries = append(entries, e)
 	}
+	r.warnAboutInheritedKeys(schedule, len(entries) > 0)
 	r.entries = append(r.entries, r.dropUnreachedEntries(entries, faulty)...)
 }
 
