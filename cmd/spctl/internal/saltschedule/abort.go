@@ -26,6 +26,42 @@ func abortsScheduler(v any) bool {
 	return isTruthy(fields["splay"]) && isUnusableSplay(fields["splay"])
 }
 
+// hasUnreadableValue reports whether the import can't read a value that Salt's scheduler evaluates. Salt raises an
+// exception on some such values, such as a time with a zone, so the entry may block those after it.
+func (e *scheduleEntry) hasUnreadableValue() bool {
+	probe := &scheduleEntry{fields: e.fields} // collects the differences, which aren't reported
+	if slices.ContainsFunc(functionKeys, func(key string) bool { return e.has(key) && isNotText(e.fields[key]) }) {
+		return true
+	}
+	kind, err := probe.readKind()
+	if err != nil {
+		return false // Salt skips the entry
+	}
+	if kind == kindInterval && e.hasNonNumericInterval() {
+		return true
+	}
+	if kind != kindInterval && probe.readTimings(&startPlan{kind: kind}) != nil {
+		return true
+	}
+	if _, _, err := parseSplay(e.fields["splay"]); err != nil && isTruthy(e.fields["splay"]) {
+		return true
+	}
+	return slices.ContainsFunc(filterKeys, e.hasUnreadableFilter)
+}
+
+func (e *scheduleEntry) hasUnreadableFilter(key string) bool {
+	if key == "after" || key == "until" {
+		_, err := parseLimit(key, e.fields[key])
+		return e.has(key) && err != nil
+	}
+	span, _ := asMap(e.fields[key])
+	return isTruthy(e.fields[key]) && slices.ContainsFunc([]any{span["start"], span["end"]}, func(v any) bool {
+		text, _ := v.(string)
+		_, ok := parseTimeOfDay(text)
+		return !ok
+	})
+}
+
 func isNotText(v any) bool {
 	_, ok := v.(string)
 	return !ok
@@ -91,9 +127,38 @@ func (r *sourceReader) dropUnreachedEntries(entries []*scheduleEntry, faulty []s
 			e.addDifference("Salt's scheduler fails on %s and skips the entries after it: check that this one ran",
 				faulty[0])
 		case slices.Index(order, e.name) > first:
-			r.noteSkipped("%s: Salt never reaches it, because its scheduler fails on %s", e.name, order[first])
+			r.noteSkipped("%s: Salt's scheduler fails on %s before it reaches this entry, but a minion that "+
+				"already had it still runs it until it restarts: check whether you need it", e.name, order[first])
 			return true
 		}
 		return false
 	})
+}
+
+const mayBlockAdvice = "and then skip the entries after it: check that this one ran"
+
+// warnAboutBlockedEntries adds a difference to the entries that may come after one with an unreadable value. Those of
+// other files may also come after a faulty one.
+func (r *sourceReader) warnAboutBlockedEntries(entries []*scheduleEntry, faulty, unreadable []string) {
+	if blockers := slices.Concat(faulty, unreadable); len(blockers) > 0 {
+		r.warnAboutBlocker(blockers[0], func(e *scheduleEntry) bool { return e.src.Name != r.src.Name })
+	}
+	if len(unreadable) == 0 {
+		return
+	}
+	order := entryOrder(r.src.Text)
+	first := slices.IndexFunc(order, func(name string) bool { return slices.Contains(unreadable, name) })
+	for _, e := range entries {
+		switch {
+		case first < 0 && len(faulty) == 0:
+			e.addDifference("Salt's scheduler may fail on %s %s", unreadable[0], mayBlockAdvice)
+		case first >= 0 && slices.Index(order, e.name) > first:
+			e.addDifference("Salt's scheduler may fail on %s %s", order[first], mayBlockAdvice)
+		}
+	}
+}
+
+// warnAboutBlocker records a warning for entries whose position relative to the named one is unknown.
+func (r *sourceReader) warnAboutBlocker(name string, affects func(*scheduleEntry) bool) {
+	r.addWarning("has "+name+", on which Salt's scheduler may fail "+mayBlockAdvice, affects)
 }

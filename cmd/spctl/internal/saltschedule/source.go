@@ -204,7 +204,7 @@ func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) 
 		return
 	}
 	var entries []*scheduleEntry
-	var faulty []string
+	var faulty, unreadable []string
 	for _, name := range sortedKeys(schedule) {
 		if name == "enabled" || slices.Contains(inheritedKeys, name) || internalEntry.MatchString(name) {
 			continue
@@ -229,10 +229,14 @@ func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) 
 		if r.listed {
 			r.undoListing(e, own)
 		}
+		if !slices.Contains(faulty, name) && e.hasUnreadableValue() {
+			unreadable = append(unreadable, name)
+		}
 		r.overrideIfUnusable(e)
 		entries = append(entries, e)
 	}
 	r.warnAboutInheritedKeys(schedule, len(entries) > 0)
+	r.warnAboutBlockedEntries(entries, faulty, unreadable)
 	r.entries = append(r.entries, r.dropUnreachedEntries(entries, faulty)...)
 }
 

@@ -30,7 +30,7 @@ func TestSourceForms(t *testing.T) {
 			"whole schedule's range", "schedule: {skip_during_range: {start: 9am, end: 5pm}, j: " + hourly + "}",
 			"'0 0-8,17-23 * * *'", "",
 		},
-		{"after a faulty entry", "schedule: {z: {function: a.b, when: 17:00}, j: " + hourly + "}", "", "never reaches"},
+		{"after a faulty entry", "schedule: {z: {function: a.b, when: 17:00}, j: " + hourly + "}", "", "it restarts"},
 		{"before a faulty entry", "schedule: {j: " + hourly + ", a: 5}", "j:", "a: is not a mapping"},
 		{"beside a faulty entry", `{"web-1": {"a": 5, "j": ` + hourlyJSON + "}}", "j:", "check that this one ran"},
 		{

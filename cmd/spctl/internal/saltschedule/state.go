@@ -99,6 +99,9 @@ func (r *sourceReader) readStates(states []scheduleState) {
 			r.noteSkipped("%s: %v", state.name, err)
 			continue
 		}
+		if e.hasUnreadableValue() {
+			r.warnAboutBlocker(e.name, func(other *scheduleEntry) bool { return other != e })
+		}
 		r.overrideIfUnusable(e)
 		r.entries = append(r.entries, e)
 	}
