@@ -51,6 +51,9 @@ func (e *scheduleEntry) buildCommand() (job crontab.Job, err error) {
 		}
 		e.addDifference("%s", advice)
 	}
+	if err := e.checkMinionFunction(call.function); err != nil {
+		return job, err
+	}
 	if slices.Contains(shellFunctions, call.function) {
 		if err := call.moveCommandToKeyword(); err != nil {
 			return job, err
@@ -82,6 +85,9 @@ func (e *scheduleEntry) buildRunnerCommand(call saltCall) (job crontab.Job, err 
 	if e.targets.matchesAll() {
 		return job, errors.New("is a master's entry, so it must not run on all machines: " +
 			"name the minion on that master, as in MINION=FILE")
+	}
+	if err := checkRunner(call.function); err != nil {
+		return job, err
 	}
 	words, err := formatCall(call.function, call.args, call.kwargs)
 	e.addDifference("salt-run exits with 0 even if a runner doesn't exist: check with salt-run -d %s", call.function)
