@@ -105,6 +105,10 @@ func (e *scheduleEntry) readCall() (call saltCall, err error) {
 			call.function, _ = e.fields[key].(string)
 		}
 	}
+	if e.listed && !slices.ContainsFunc(functionKeys, e.has) {
+		return call, errors.New("has no function in schedule.list, which hides fun and func: " +
+			"if it has one of those, Salt runs it, so import its file")
+	}
 	if call.function == "" {
 		return call, errors.New("has no function, or several")
 	}

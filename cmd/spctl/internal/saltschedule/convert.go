@@ -119,11 +119,20 @@ func (e *scheduleEntry) noteUnsupportedKeys() {
 		if slices.Contains(handledKeys, key) || strings.HasPrefix(key, "_") || !isTruthy(e.fields[key]) {
 			continue
 		}
-		text := cmp.Or(unsupportedKeyNotes[key], key+" is not carried over")
+		text := cmp.Or(unsupportedKeyNotes[key], e.describeIgnoredKey(key))
 		if !slices.Contains(e.differences, text) {
 			e.addDifference("%s", text)
 		}
 	}
+}
+
+// describeIgnoredKey returns the note for a key that has no meaning in Salt's scheduler.
+func (e *scheduleEntry) describeIgnoredKey(key string) string {
+	text := "Salt ignores " + key + ", and so does the job"
+	if kwargs, _ := asMap(e.fields["kwargs"]); key == "test" && !isTruthy(kwargs["test"]) {
+		return text + ", which applies its changes for real: to test states, put test in kwargs"
+	}
+	return text
 }
 
 func (e *scheduleEntry) noteOverlap(jobCount int) {

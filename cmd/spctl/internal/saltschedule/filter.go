@@ -119,6 +119,10 @@ func parseLimit(key string, v any) (f startFilter, err error) {
 // applyFilter removes the excluded starts from the plan, and keeps the splay from delaying a start into their time.
 func (e *scheduleEntry) applyFilter(p *startPlan) error {
 	excluded, fittingSplay := p.removeExcludedTimes()
+	if len(p.timings) == 0 && p.filter.key == "skip_during_range" && isTruthy(e.fields["run_after_skip_range"]) {
+		return errors.New("skip_during_range excludes all its times, but with run_after_skip_range, Salt runs it " +
+			"when the range ends: write that time in a new schedule")
+	}
 	if len(p.timings) == 0 && p.kind == kindCron && isTruthy(e.fields["splay"]) {
 		return fmt.Errorf("%s excludes all its times; with splay, Salt only made up for them later", p.filter.key)
 	}

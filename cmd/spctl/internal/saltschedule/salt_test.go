@@ -128,6 +128,16 @@ func TestConvertNotes(t *testing.T) {
 		{"schedule: {j: {function: a.b, minutes: 1, run_on_start: True, maxrunning: 3, magic: 1}}", "systemd unit"},
 		{"schedule: {j: {function: a.b, minutes: 1, range: {start: 8:00am, end: 7:00am}}}", "doesn't end after"},
 		{"{% if grains.os %}\nschedule: {}", "is a template"},
+		{"schedule: {j: {function: a.b, when: tea time}}", "a name from whens"},
+		{`{"web-1": {"schedule": {"j": {"hours": 1, "name": "j", "enabled": true}}}}`, "hides fun and func"},
+		{"schedule: {j: {function: a.b, hours: 1, job_args: [c]}}", "Salt ignores job_args, and so does the job\n"},
+		{"schedule: {j: {function: state.apply, hours: 1, test: True}}", "applies its changes for real"},
+		{"schedule: {j: {function: a.b, hours: 1, test: True, kwargs: {test: True}}}", "test, and so does the job\n"},
+		{
+			"schedule: {j: {function: a.b, cron: '0 3 * * *', skip_during_range: {start: 2am, end: 4am}, " +
+				"run_after_skip_range: True}}",
+			"Salt runs it when the range ends",
+		},
 		{"web-1: Minion did not return", "web-1: has no schedule"},
 	} {
 		_, notes := convertPillar(t, tc.text)

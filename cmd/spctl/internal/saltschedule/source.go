@@ -98,6 +98,9 @@ func (r *sourceReader) readDocuments(documents []any) error {
 		}
 		r.readDocument(m)
 	}
+	if targets := r.src.Targets; strings.Contains(targets, ":") && !isCompound(targets) && len(r.entries) > 0 {
+		r.note("the targets %s are a glob of minion names: to match a grain, write G@%s", targets, targets)
+	}
 	namesMinions := func(e *scheduleEntry) bool { return len(e.targets.minions) > 0 }
 	if r.src.Targets != "" && slices.ContainsFunc(r.entries, namesMinions) {
 		r.notes = append(r.notes, crontab.Note{

@@ -242,3 +242,12 @@ func TestAllMachinesNoteSurvivesMerging(t *testing.T) {
 		t.Errorf("got %v, %v; want a note on all machines", notes, err)
 	}
 }
+
+func TestGrainWithoutPrefixGetsAHint(t *testing.T) {
+	for targets, want := range map[string]string{"os:Debian": "write G@os:Debian", "G@os:Debian": ""} {
+		_, notes := convertSources(t, Source{Name: "p.sls", Targets: targets, Text: []byte(hourlyPillar)})
+		if !containsOrBothEmpty(notes, want) {
+			t.Errorf("%s: notes = %q, want %q", targets, notes, want)
+		}
+	}
+}
