@@ -196,6 +196,9 @@ const maxRejectionTextBytes = 200
 // toDirectResult converts a minion's result for a command that ran without the wrapper to a
 // saltpeter.WrapperlessResult. shell is the job's shell.
 func (r Return) toDirectResult(shell string) saltpeter.WrapperlessResult {
+	if r.TimedOut {
+		r.Stdout = shortenTimeoutMessage(r.Stdout)
+	}
 	out := saltpeter.WrapperlessResult{
 		Machine: r.Minion, Code: r.Code, TimedOut: r.TimedOut, Output: []byte(r.Stdout + r.Stderr), LeftOut: r.LeftOut,
 	}

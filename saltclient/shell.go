@@ -98,3 +98,13 @@ func shortenShellStartError(shell, saltError string) string {
 	}
 	return text
 }
+
+// shortenTimeoutMessage removes an encoded PowerShell command from Salt's timeout message, because nobody can read it.
+// Other messages are returned unchanged.
+func shortenTimeoutMessage(message string) string {
+	i := strings.LastIndex(message, "Timed out after ")
+	if i < 0 || !strings.Contains(message[:i], "-EncodedCommand") {
+		return message
+	}
+	return message[i:]
+}

@@ -80,3 +80,16 @@ func TestShellStartErrorOmitsEnvironment(t *testing.T) {
 		}
 	}
 }
+
+func TestTimeoutMessageOmitsEncodedCommand(t *testing.T) {
+	const timedOut = "Timed out after 5 seconds"
+	for message, want := range map[string]string{
+		"['pwsh', '-EncodedCommand', 'cwBsAGUAZQBwAA=='] : " + timedOut: timedOut,
+		"sleep 9 : " + timedOut: "sleep 9 : " + timedOut,
+	} {
+		result := Return{Code: 1, TimedOut: true, Stdout: message}.toDirectResult(saltpeter.ShellPwsh)
+		if string(result.Output) != want {
+			t.Errorf("output = %q, want %q", result.Output, want)
+		}
+	}
+}
