@@ -85,7 +85,7 @@ type finishedRun struct {
 // timedTarget is a target with the timestamps of its state changes.
 type timedTarget struct {
 	rig.Target
-	Launched, Granted, Started, Ended time.Time
+	Launched, Granted time.Time
 }
 
 // waitForRuns waits until count runs have ended whose job name starts with jobPrefix and a hyphen, and returns them.

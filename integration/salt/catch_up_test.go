@@ -67,7 +67,7 @@ func (e *testEnv) startMinionAndCheckCatchUp(minion, machine, parentID string, w
 	if !isCatchUp || run.State != "ok" || len(run.Machines) != 1 || run.Machines[0].Machine != machine {
 		e.t.Fatalf("the newest run is %+v, want a successful catch-up of %s on %s alone", run, parentID, machine)
 	}
-	delay := run.Machines[0].Target.Started.Sub(switchedOn)
+	delay := run.Machines[0].Started.Sub(switchedOn)
 	e.t.Logf("%s started the job %.1f s after its minion was started", machine, delay.Seconds())
 	if delay < 0 || delay > maxCatchUpDelay {
 		e.t.Errorf("the delay on %s is %s, want at most %s", machine, delay, maxCatchUpDelay)

@@ -107,7 +107,7 @@ func TestTargetSelection(t *testing.T) {
 	tenth := env.waitForRunEnd(runs["tenth"]).Machines
 	slices.SortFunc(tenth, func(a, b timedTarget) int { return a.Started.Compare(b.Started) })
 	for i := 1; i < len(tenth); i++ {
-		if tenth[i].Started.Before(tenth[i-1].Ended) {
+		if tenth[i-1].Ended.IsZero() || tenth[i].Started.Before(tenth[i-1].Ended) {
 			t.Errorf("%s started before %s had ended", tenth[i].Machine, tenth[i-1].Machine)
 		}
 	}
