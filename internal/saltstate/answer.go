@@ -12,6 +12,7 @@ import (
 
 // Answer is the result of a state run, without the diffs. The zero value means that Salt gave no result.
 type Answer struct {
+	mask Mask
 	// isComplete is true if the whole answer was read, and consisted only of state results.
 	isComplete bool
 	// runNumbers holds the run number of each result of each state, including those that were already correct. A state
@@ -25,6 +26,9 @@ type Answer struct {
 	looksLikeOrchestration, hasOrchestration bool
 }
 
+// Mask hides secrets in a text. Each text from Salt passes through it before it is split, shortened or reformatted.
+type Mask func(text string) string
+
 type stateID struct{ function, id string }
 
 // answerStart matches what follows the opening brace of salt-call's JSON output.
@@ -35,7 +39,7 @@ const maxAnswerStartBytes = 48
 
 // ReadAnswer reads the standard output of `salt-call --out=json` to its end. It holds only one state in memory at a
 // time. States may print to the same output, so it skips other text, and returns the last answer that it finds.
-func ReadAnswer(stdout io.Reader) Answer {
+func ReadAnswer(stdout io.Reader, mask Mask) Answer {
 	var answer Answer
 	in := bufio.NewReader(stdout)
 	for {
@@ -51,19 +55,19 @@ func ReadAnswer(stdout io.Reader) Answer {
 		}
 		dec := json.NewDecoder(io.MultiReader(strings.NewReader("{"), &pythonJSONReader{in: in}))
 		dec.UseNumber() // Python's integers can exceed a float64
-		answer = decodeAnswer(dec)
+		answer = decodeAnswer(dec, mask)
 		in = bufio.NewReader(io.MultiReader(dec.Buffered(), in))
 	}
 }
 
 // decodeAnswer decodes an object whose only key is "local".
-func decodeAnswer(dec *json.Decoder) Answer {
+func decodeAnswer(dec *json.Decoder, mask Mask) Answer {
 	for range 2 { // the brace and the key
 		if _, err := dec.Token(); err != nil {
 			return Answer{}
 		}
 	}
-	answer := Answer{isComplete: true, runNumbers: map[stateID][]float64{}}
+	answer := Answer{mask: mask, isComplete: true, runNumbers: map[stateID][]float64{}}
 	err := answer.decodeValue(dec)
 	end, endErr := dec.Token()
 	lacksStates := answer.looksLikeOrchestration && !answer.hasOrchestration
@@ -94,7 +98,7 @@ func (a *Answer) decodeValue(dec *json.Decoder) error {
 	}
 	a.isComplete = false
 	if text, ok := token.(string); ok {
-		a.messages = append(a.messages, text)
+		a.messages = append(a.messages, a.mask(text))
 	}
 	return nil
 }
@@ -148,7 +152,7 @@ func (a *Answer) decodeMessage(dec *json.Decoder) error {
 	var value any
 	err := dec.Decode(&value)
 	if text, ok := value.(string); ok {
-		a.messages = append(a.messages, text)
+		a.messages = append(a.messages, a.mask(text))
 	}
 	return err
 }
@@ -165,10 +169,10 @@ func (a *Answer) decodeState(dec *json.Decoder, key string) error {
 	if key == noTopFileKey {
 		a.lacksTopFile = true
 		a.isComplete = false
-		a.messages = append(a.messages, raw.commentText())
+		a.messages = append(a.messages, a.mask(raw.commentText()))
 		return nil
 	}
-	state, isNotable := raw.toResult(key)
+	state, isNotable := raw.toResult(key, a.mask)
 	id := stateID{state.Function, state.ID}
 	a.runNumbers[id] = append(a.runNumbers[id], state.runNumber)
 	if isNotable {

@@ -50,15 +50,16 @@ type stateResult struct {
 }
 
 // toResult converts the state with the given key. It returns false if the state was already correct.
-func (s *rawState) toResult(key string) (stateResult, bool) {
+func (s *rawState) toResult(key string, mask Mask) (stateResult, bool) {
 	parts := strings.Split(key, keySeparator)
 	function := strings.Join(strings.Fields(parts[0]+"."+parts[len(parts)-1]), "_")
-	result := stateResult{Line: Line{Function: function, ID: parts[1]}, runNumber: s.RunNumber}
+	idAndName := strings.Split(mask(strings.Join(parts[1:max(len(parts)-1, 2)], keySeparator)), keySeparator)
+	result := stateResult{Line: Line{Function: function, ID: idAndName[0]}, runNumber: s.RunNumber}
 	if id, ok := s.ID.(string); ok && strings.Contains(id, keySeparator) {
-		result.ID = id
+		result.ID = mask(id)
 	}
-	if len(parts) == 4 && parts[0] != "cmd" {
-		result.name = parts[2]
+	if len(idAndName) == 2 && parts[0] != "cmd" {
+		result.name = idAndName[1]
 	}
 	switch string(s.Result) {
 	case "true":
@@ -73,7 +74,7 @@ func (s *rawState) toResult(key string) (stateResult, bool) {
 		// Salt 3006 has no skip reasons.
 		result.notRun = s.SkipReason == "require_failed" ||
 			strings.HasPrefix(s.commentText(), "One or more requisite failed")
-		result.Cause = cmp.Or(s.commandFailure(), condense(s.commentText()))
+		result.Cause = cmp.Or(s.commandFailure(mask), condense(mask(s.commentText())))
 	}
 	return result, true
 }
@@ -96,7 +97,7 @@ func (s *rawState) hasChangesDespiteFailure(module string) bool {
 		if !strings.Contains(key, keySeparator) || dec.Decode(&nested) != nil {
 			continue
 		}
-		result, isNotable := nested.toResult(key)
+		result, isNotable := nested.toResult(key, func(string) string { return "" }) // none of its text is shown
 		if result.hasChanges || (isNotable && result.Outcome == Changed) {
 			return true
 		}
@@ -119,7 +120,7 @@ func (s *rawState) commentText() string {
 
 // commandFailure returns the exit code and last lines of a failed command, or "" if the state ran none. The comment of
 // such a state only repeats the command, which may contain a secret.
-func (s *rawState) commandFailure() string {
+func (s *rawState) commandFailure(mask Mask) string {
 	var command struct {
 		Retcode        int
 		Stdout, Stderr string
@@ -128,11 +129,11 @@ func (s *rawState) commandFailure() string {
 		return ""
 	}
 	cause := fmt.Sprintf("exit code %d", command.Retcode)
-	stdout := strings.TrimSpace(command.Stdout)
+	stdout := strings.TrimSpace(mask(command.Stdout))
 	if timeout := commandTimeoutPattern.FindString(stdout); timeout != "" {
 		return cause + ": " + timeout // the text before it is the command
 	}
-	output := strings.TrimSpace(stdout + "\n" + strings.TrimSpace(command.Stderr))
+	output := strings.TrimSpace(stdout + "\n" + strings.TrimSpace(mask(command.Stderr)))
 	if output == "" {
 		return cause
 	}

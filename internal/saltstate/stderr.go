@@ -44,7 +44,8 @@ var (
 //   - the exception at the end of a Python traceback;
 //   - plain messages from before the first record, and afterwards the known messages with which salt-call exits.
 //
-// It must receive the output from its beginning, because a record's later lines can look like anything.
+// It must receive the output from its beginning, because a record's later lines can look like anything. Secrets must
+// already be masked, because the filter shortens lines.
 type StderrFilter struct {
 	line     []byte // the unfinished line
 	messages []string

@@ -233,7 +233,7 @@ func TestSummarize(t *testing.T) {
 			want: "changed x.y a\nerror: no usable result from salt-call (exit code 11)", wantCode: ExitNoResult,
 		},
 	} {
-		answer := ReadAnswer(iotest.OneByteReader(strings.NewReader(tc.stdout)))
+		answer := ReadAnswer(iotest.OneByteReader(strings.NewReader(tc.stdout)), strings.Clone)
 		lines, code := answer.Summarize(tc.process, tc.isTest)
 		if got := strings.Join(lines, "\n"); got != tc.want || code != tc.wantCode {
 			t.Errorf("%s: got exit code %d with\n%s\nwant %d with\n%s", tc.name, code, got, tc.wantCode, tc.want)
@@ -252,7 +252,7 @@ func TestUnusableAnswerIsNeverOK(t *testing.T) {
 		answers = append(answers, whole[:length])
 	}
 	for _, text := range answers {
-		lines, code := ReadAnswer(strings.NewReader(text)).Summarize(Process{}, false)
+		lines, code := ReadAnswer(strings.NewReader(text), strings.Clone).Summarize(Process{}, false)
 		if code != ExitNoResult || !slices.Equal(lines, []string{noResult}) {
 			t.Errorf("%q: got exit code %d with %q, want 1 with %q", text, code, lines, noResult)
 		}
@@ -263,7 +263,7 @@ func FuzzReadAnswer(f *testing.F) {
 	f.Add(answerOf(state("x.y", "a: b", 0, changed), state("x.y", "c", 1, `"result": false, "comment": "d"`)))
 	f.Add(`{"local": ["a:", "b"]}`)
 	f.Fuzz(func(t *testing.T, text string) {
-		lines, code := ReadAnswer(strings.NewReader(text)).Summarize(Process{}, false)
+		lines, code := ReadAnswer(strings.NewReader(text), strings.Clone).Summarize(Process{}, false)
 		if code != ExitOK && len(lines) == 0 {
 			t.Errorf("exit code %d has no explanation", code)
 		}
@@ -341,7 +341,8 @@ func BenchmarkReadAnswer(b *testing.B) {
 	b.Run("summary", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
-			if lines, _ := ReadAnswer(bytes.NewReader(text)).Summarize(Process{}, false); len(lines) != 2000 {
+			lines, _ := ReadAnswer(bytes.NewReader(text), strings.Clone).Summarize(Process{}, false)
+			if len(lines) != 2000 {
 				b.Fatalf("got %d lines, want 2000", len(lines))
 			}
 		}

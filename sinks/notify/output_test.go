@@ -295,7 +295,8 @@ func TestBlankOutputSendsNothing(t *testing.T) {
 func TestHighstateSendsOnlyChanges(t *testing.T) {
 	highstateOutput := func(changes string) string {
 		answer := `{"local": {"pkg_|-vim_|-vim_|-installed": {"result": true, "changes": ` + changes + `}}}`
-		lines, _ := saltstate.ReadAnswer(strings.NewReader(answer)).Summarize(saltstate.Process{}, false)
+		parsed := saltstate.ReadAnswer(strings.NewReader(answer), strings.Clone)
+		lines, _ := parsed.Summarize(saltstate.Process{}, false)
 		return strings.Join(lines, "\n") + "\n"
 	}
 	if m := composeOutput(highstateOutput(`{}`)); m != nil {

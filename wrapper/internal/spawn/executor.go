@@ -160,7 +160,7 @@ func (e *LocalExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec
 		OOMScore: e.oomScore,
 	}
 	if spec.Function != "" {
-		params.Argv = functionArgv(spec.Function, e.saltConfigDir)
+		params.Argv = functionArgv(spec.Function, e.saltConfigDir, secrets)
 	}
 	for name, value := range secrets {
 		params.Env = append(params.Env, name+"="+value)

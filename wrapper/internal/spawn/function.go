@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"os/signal"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -26,21 +28,33 @@ const saltOutputWait = 2 * time.Second
 
 // functionArgv returns the command line that calls a Salt function. The shell splits function into words and expands
 // its variables, and then replaces itself with this program in FunctionMode.
-func functionArgv(function, saltConfigDir string) []string {
+func functionArgv(function, saltConfigDir string, secrets map[string]string) []string {
 	self := "/proc/" + strconv.Itoa(os.Getpid()) + "/exe" // works even if the binary has been replaced on disk
-	return []string{"/bin/sh", "-fc", `exec "$0" ` + FunctionMode + ` "$1" ` + function, self, saltConfigDir}
+	script := `exec "$0" ` + FunctionMode + ` "$1" "$2" ` + function
+	secretNames := strings.Join(slices.Sorted(maps.Keys(secrets)), " ")
+	return []string{"/bin/sh", "-fc", script, self, saltConfigDir, secretNames}
+}
+
+// newSecretMatcher returns a matcher for the secrets in the named environment variables.
+func newSecretMatcher(names []string) *patternMatcher {
+	secrets := make(map[string]string, len(names))
+	for _, name := range names {
+		secrets[name] = os.Getenv(name)
+	}
+	return newPatternMatcher(maskableLines(secrets))
 }
 
 // FunctionMain calls a Salt function through salt-call, and returns the job's exit code. args holds the minion's
-// configuration directory (empty for Salt's default), the function's name, and its arguments.
+// configuration directory (empty for Salt's default), the space-separated names of the variables that hold secrets, the
+// function's name, and its arguments.
 //
 // The result of a state run is written to out as a summary. For any other function, salt-call replaces this process.
 func FunctionMain(args []string, out io.Writer) int {
-	if len(args) < 2 {
+	if len(args) < 3 {
 		fmt.Fprintln(out, saltstate.ErrorLine("no Salt function was given"))
 		return saltstate.ExitNoResult
 	}
-	call := saltstate.Call(args[1:])
+	call := saltstate.Call(args[2:])
 	options := append(saltConfigOptions(args[0]), "--retcode-passthrough")
 	program, err := exec.LookPath("salt-call")
 	if err == nil && !call.AppliesStates() {
@@ -56,7 +70,8 @@ func FunctionMain(args []string, out io.Writer) int {
 	signal.Notify(terminated, syscall.SIGTERM)
 	defer signal.Stop(terminated)
 	results := make(chan stateRunResult, 1)
-	go func() { results <- applyStates(saltCall, call.IsTest()) }()
+	secrets := newSecretMatcher(strings.Fields(args[1]))
+	go func() { results <- applyStates(saltCall, call.IsTest(), secrets) }()
 	result := interruptedResult
 	select {
 	case result = <-results:
@@ -83,17 +98,21 @@ var interruptedResult = stateRunResult{
 	exitCode: 128 + int(syscall.SIGTERM),
 }
 
-// applyStates runs salt-call, and summarizes its answer.
-func applyStates(saltCall *exec.Cmd, isTest bool) stateRunResult {
+// applyStates runs salt-call, and summarizes its answer. It masks the secrets first, because the masking of the job's
+// output can't recognize a secret that the summary has shortened or reformatted.
+func applyStates(saltCall *exec.Cmd, isTest bool, secrets *patternMatcher) stateRunResult {
 	stdout, stdoutWriter := io.Pipe()
 	stderr := new(saltstate.StderrFilter)
+	maskedStderr := &secretMaskingWriter{secretMasker{matcher: secrets}, stderr}
+	mask := func(text string) string { return maskText(secrets, text) }
 	saltCall.Stdout = stdoutWriter
-	saltCall.Stderr = stderr
+	saltCall.Stderr = maskedStderr
 	saltCall.WaitDelay = saltOutputWait
 	answers := make(chan saltstate.Answer)
-	go func() { answers <- saltstate.ReadAnswer(stdout) }()
+	go func() { answers <- saltstate.ReadAnswer(stdout, mask) }()
 	err := saltCall.Run()
 	_ = stdoutWriter.Close() // closing a pipe in memory never fails
+	_ = maskedStderr.flush() // the filter never fails
 	answer := <-answers
 	if saltCall.ProcessState == nil {
 		return stateRunResult{[]string{cannotRunLine(err)}, saltstate.ExitNoResult}

@@ -63,7 +63,40 @@ func TestFunctionRunsSaltCall(t *testing.T) {
 func TestFunctionWithoutSaltCall(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	var out strings.Builder
-	if code := FunctionMain([]string{"", "state.apply"}, &out); code != 1 || !strings.Contains(out.String(), "PATH") {
+	code := FunctionMain([]string{"", "", "state.apply"}, &out)
+	if code != 1 || !strings.Contains(out.String(), "PATH") {
 		t.Errorf("got exit code %d with %q, want 1 with a note about PATH", code, out.String())
+	}
+}
+
+func TestStateRunMasksSecretsBeforeShortening(t *testing.T) {
+	answer := func(format string) string { return `printf '{"local": ` + format + `}' "$TOKEN"` }
+	failure := func(fields string) string { return answer(`{"cmd_|-a_|-a_|-run": {"result": false, ` + fields + `}}`) }
+	const noResult = "error: no usable result from salt-call (exit code 1): "
+	padding := strings.Repeat("x", 390)
+	cases := []struct{ script, want string }{
+		{failure(`"changes": {"retcode": 1, "stderr": "401 %s"}`), "failed cmd.run a: exit code 1: 401 ***"},
+		{failure(`"changes": {"retcode": 1, "stdout": "401 %s"}`), "failed cmd.run a: exit code 1: 401 ***"},
+		{failure(`"comment": "` + padding + `%s"`), "failed cmd.run a: " + padding + "***"},
+		{answer(`{"x_|-\\t%s_|-a_|-y": {"result": null}}`), `would change x.y "\t***"`},
+		{answer(`{"x_|-a_|-%s_|-y": {"result": null}, "x_|-a_|-b_|-y": {"result": true}}`), "would change x.y a (***)"},
+		{answer(`["Bad %s"]`), "error: Bad ***"},
+		{answer(`"Bad %s"`), "error: Bad ***"},
+		{`printf '[ERROR   ] Bad %s, too' "$TOKEN" >&2; exit 1`, noResult + "Bad ***, too"},
+	}
+	for _, token := range []string{strings.Repeat("long", 2000), "two  spaces", "with_|-separator"} {
+		file := filepath.Join(t.TempDir(), "token")
+		if err := os.WriteFile(file, []byte(token), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		spec := &saltpeter.CommandSpec{
+			Command: saltpeter.TooOldCommand, Function: "state.apply",
+			Secrets: map[string]saltpeter.Secret{"TOKEN": {File: file}},
+		}
+		for _, tc := range cases {
+			if got, _ := runAndReadOutput(t, executorWithSaltCall(t, tc.script), spec); got != tc.want+"\n" {
+				t.Errorf("%s with the token %.20q: output = %q, want %q", tc.script, token, got, tc.want)
+			}
+		}
 	}
 }

@@ -13,23 +13,36 @@ const minMaskedLength = 6
 // outputRange is a range of offsets in a command's output.
 type outputRange struct{ start, end int64 }
 
-// secretMaskingProcess is a Process that hides secrets in its output. Each line of a secret is replaced by ***, and
-// overlapping matches become a single ***. The result does not depend on how the output is split into reads.
-type secretMaskingProcess struct {
-	Process
+// secretMasker hides secrets in a stream. Each line of a secret is replaced by ***, and overlapping matches become a
+// single ***. The result does not depend on how the stream is split into parts.
+type secretMasker struct {
 	matcher   *patternMatcher
 	state     int32         // the matcher's state after the last byte read
-	bytesRead int64         // bytes read from Process
+	bytesRead int64         // length of the stream so far
 	pending   []byte        // the last bytes read, held back because a secret may begin there
 	matches   []outputRange // found but not yet masked; in order and disjoint
 	ready     []byte        // masked output for the caller
-	err       error         // returned once ready is empty
+}
+
+// secretMaskingProcess is a Process that hides secrets in its output.
+type secretMaskingProcess struct {
+	Process
+	secretMasker
+	err error // returned once ready is empty
 }
 
 // maskSecrets wraps p so that the secrets are masked in its output. It returns p itself if every line of every secret
 // is too short to mask.
 func maskSecrets(p Process, secrets map[string]string) Process {
-	var lines []string
+	lines := maskableLines(secrets)
+	if len(lines) == 0 {
+		return p
+	}
+	return &secretMaskingProcess{Process: p, secretMasker: secretMasker{matcher: newPatternMatcher(lines)}}
+}
+
+// maskableLines returns the lines of the secrets that are long enough to mask, without the spaces around them.
+func maskableLines(secrets map[string]string) (lines []string) {
 	for _, value := range secrets {
 		for line := range strings.Lines(value) {
 			line = strings.TrimSpace(line)
@@ -38,10 +51,33 @@ func maskSecrets(p Process, secrets map[string]string) Process {
 			}
 		}
 	}
-	if len(lines) == 0 {
-		return p
-	}
-	return &secretMaskingProcess{Process: p, matcher: newPatternMatcher(lines)}
+	return lines
+}
+
+// maskText hides the matcher's patterns in a complete text.
+func maskText(matcher *patternMatcher, text string) string {
+	m := secretMasker{matcher: matcher}
+	m.add([]byte(text), true)
+	return string(m.ready)
+}
+
+// secretMaskingWriter hides secrets in what it passes on to out. Call flush after the last write.
+type secretMaskingWriter struct {
+	secretMasker
+	out io.Writer
+}
+
+// Write implements io.Writer.
+func (w *secretMaskingWriter) Write(p []byte) (int, error) { return len(p), w.writeMasked(p, false) }
+
+// flush writes the bytes that were held back because a secret might have begun there.
+func (w *secretMaskingWriter) flush() error { return w.writeMasked(nil, true) }
+
+func (w *secretMaskingWriter) writeMasked(p []byte, isLast bool) error {
+	w.add(p, isLast)
+	_, err := w.out.Write(w.ready)
+	w.ready = w.ready[:0]
+	return err
 }
 
 // Read implements Process.
@@ -60,20 +96,25 @@ func (m *secretMaskingProcess) readMasked(read func([]byte) (int, error), p []by
 		}
 		var n int
 		n, m.err = read(p)
-		m.scanForSecrets(p[:n])
-		if errors.Is(m.err, io.EOF) {
-			m.state = 0
-		}
-		m.maskAndFlushOutput(m.bytesRead - int64(m.matcher.nodes[m.state].partial))
+		m.add(p[:n], errors.Is(m.err, io.EOF))
 	}
 	n := copy(p, m.ready)
 	m.ready = m.ready[n:]
 	return n, nil
 }
 
+// add takes the next part of the stream, and appends to m.ready whatever can no longer become part of a secret.
+func (m *secretMasker) add(part []byte, isLast bool) {
+	m.scanForSecrets(part)
+	if isLast {
+		m.state = 0
+	}
+	m.maskAndFlushOutput(m.bytesRead - int64(m.matcher.nodes[m.state].partial))
+}
+
 // scanForSecrets appends newly read output to m.pending, and records the occurrences of secrets that end in that
 // output.
-func (m *secretMaskingProcess) scanForSecrets(output []byte) {
+func (m *secretMasker) scanForSecrets(output []byte) {
 	m.pending = append(m.pending, output...)
 	for _, c := range output {
 		m.bytesRead++
@@ -93,7 +134,7 @@ func (m *secretMaskingProcess) scanForSecrets(output []byte) {
 
 // maskAndFlushOutput replaces the secrets in the buffered output up to endOffset with ***, and makes that output
 // readable. The caller must ensure that no secret found later can start before endOffset.
-func (m *secretMaskingProcess) maskAndFlushOutput(endOffset int64) {
+func (m *secretMasker) maskAndFlushOutput(endOffset int64) {
 	offset := m.bytesRead - int64(len(m.pending))
 	for len(m.matches) > 0 && m.matches[0].start < max(endOffset, offset) {
 		match := m.matches[0]
