@@ -124,8 +124,9 @@ func (s *rawState) commandFailure(mask Mask) string {
 	var command struct {
 		Retcode        int
 		Stdout, Stderr string
+		CacheError     bool `json:"cache_error"` // cmd.script couldn't get its source
 	}
-	if json.Unmarshal(s.Changes, &command) != nil || command.Retcode == 0 {
+	if json.Unmarshal(s.Changes, &command) != nil || command.Retcode == 0 || command.CacheError {
 		return ""
 	}
 	cause := fmt.Sprintf("exit code %d", command.Retcode)

@@ -122,6 +122,12 @@ func TestSummarize(t *testing.T) {
 			want: "failed cmd.run a: exit code 1: Timed out after 1 seconds", wantCode: ExitStateFailed,
 		},
 		{
+			name: "missing script",
+			stdout: answerOf(state("cmd.script", "a", 0,
+				`"result": false, "comment": "Unable to cache", "changes": {"retcode": 1, "cache_error": true}`)),
+			want: "failed cmd.script a: Unable to cache", wantCode: ExitStateFailed,
+		},
+		{
 			name: "credentials in a URL",
 			stdout: answerOf(state("x.y", "a", 0,
 				`"result": false, "comment": "Error reading 'https://u:secret@h/f?token=secret': 404"`)),
