@@ -61,7 +61,7 @@ type MachineGroup struct {
 	// explanation.
 	EndReason string `json:"end_reason,omitempty"`
 	// MinMillis and MaxMillis are the shortest and the longest duration of the command. They are 0 for unfinished
-	// machines.
+	// machines, and for those that were never launched.
 	MinMillis int64 `json:"min_ms"`
 	MaxMillis int64 `json:"max_ms"`
 	// Started is the earliest start time in a group of unfinished machines. It is null for finished ones.

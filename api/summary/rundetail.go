@@ -232,7 +232,10 @@ func mergeMoreLines(group *api.MachineGroup, moreLines int, atLeast bool) {
 // addMachineToGroup adds a machine to a group and updates the group's times.
 func addMachineToGroup(group *api.MachineGroup, t *saltpeter.Target) {
 	startedMillis := cmp.Or(t.StartedMillis, t.LaunchedMillis)
-	duration := t.EndedMillis - startedMillis
+	var duration int64
+	if startedMillis != 0 {
+		duration = t.EndedMillis - startedMillis
+	}
 	if group.Count == 0 || duration < group.MinMillis {
 		group.MinMillis = max(duration, 0)
 	}
