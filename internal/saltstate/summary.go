@@ -87,7 +87,8 @@ func (a Answer) summarizeStates(isTest bool) (lines []string, exitCode int) {
 }
 
 // nameSuffix returns the text that distinguishes the results of a state with several names, or "" for other states. A
-// name that can't be shown is replaced with its position.
+// name that can't be shown is replaced with its position in the order of execution. There is no total, because Salt
+// doesn't return the names that failhard skips.
 func (a Answer) nameSuffix(state stateResult) string {
 	runNumbers := a.runNumbers[stateID{state.Function, state.ID}]
 	if len(runNumbers) == 1 {
@@ -102,7 +103,7 @@ func (a Answer) nameSuffix(state stateResult) string {
 			position++
 		}
 	}
-	return fmt.Sprintf(" (%d of %d)", position, len(runNumbers))
+	return fmt.Sprintf(" (command %d)", position)
 }
 
 // notRunLine doesn't use the package units, which would add the time zone database to sp_wrapper.

@@ -60,14 +60,14 @@ func TestSummarize(t *testing.T) {
 		{
 			name:   "several commands",
 			stdout: answerOf(state("cmd.run", "a", 1, changed), state("cmd.run", "a", 2, changed)),
-			want:   "changed cmd.run a (1 of 2)\nchanged cmd.run a (2 of 2)",
+			want:   "changed cmd.run a (command 1)\nchanged cmd.run a (command 2)",
 		},
 		{
 			name: "commands that fail alike",
 			stdout: answerOf(state("cmd.run", "a", 7, `"result": false, "changes": {"retcode": 1}`),
 				state("cmd.run", "a", 5, `"result": false, "changes": {"retcode": 1}`),
 				state("cmd.run", "a", 6, unchanged)),
-			want:     "failed cmd.run a (3 of 3): exit code 1\nfailed cmd.run a (1 of 3): exit code 1",
+			want:     "failed cmd.run a (command 3): exit code 1\nfailed cmd.run a (command 1): exit code 1",
 			wantCode: ExitStateFailed,
 		},
 		{
