@@ -20,6 +20,16 @@ const noTopFileKey = "no_|-states_|-states_|-None"
 // modulesReturningOutput are the state modules whose "changes" hold the output of a call, even if nothing changed.
 var modulesReturningOutput = []string{"cmd", "module", "salt"}
 
+// commandFunctionPrefixes match the state functions whose name is, or by custom repeats, a command line or a query.
+var commandFunctionPrefixes = []string{
+	"cmd.", "cron.present", "cron.absent", "at.", "incron.", "mysql_query.", "junos.cli", "junos.rpc", "nxos.config_",
+}
+
+func nameIsCommand(function string) bool {
+	hasPrefix := func(prefix string) bool { return strings.HasPrefix(function, prefix) }
+	return slices.ContainsFunc(commandFunctionPrefixes, hasPrefix)
+}
+
 // maxCommandLines is how many of a failed command's last lines explain its failure.
 const maxCommandLines = 2
 
@@ -58,7 +68,10 @@ func (s *rawState) toResult(key string, mask Mask) (stateResult, bool) {
 	if id, ok := s.ID.(string); ok && strings.Contains(id, keySeparator) {
 		result.ID = mask(id)
 	}
-	if len(idAndName) == 2 && parts[0] != "cmd" {
+	var command string
+	if nameIsCommand(function) {
+		command = strings.Join(idAndName[1:], keySeparator)
+	} else if len(idAndName) == 2 {
 		result.name = idAndName[1]
 	}
 	switch string(s.Result) {
@@ -74,7 +87,11 @@ func (s *rawState) toResult(key string, mask Mask) (stateResult, bool) {
 		// Salt 3006 has no skip reasons.
 		result.notRun = s.SkipReason == "require_failed" ||
 			strings.HasPrefix(s.commentText(), "One or more requisite failed")
-		result.Cause = cmp.Or(s.commandFailure(mask), condense(mask(s.commentText())))
+		comment := mask(s.commentText())
+		if command != result.ID && strings.Contains(command, " ") { // a single word could be part of any message
+			comment = strings.ReplaceAll(comment, command, "…")
+		}
+		result.Cause = cmp.Or(s.commandFailure(mask), condense(comment))
 	}
 	return result, true
 }

@@ -128,6 +128,13 @@ func TestSummarize(t *testing.T) {
 			want: "failed cmd.script a: Unable to cache", wantCode: ExitStateFailed,
 		},
 		{
+			name: "several cron commands",
+			stdout: answerOf(state("cron.present", "a", 1, changed),
+				`"cron_|-a_|-x -psecret_|-present": {"__run_num__": 2, "result": false, "comment": "Cron x -psecret"}`),
+			want:     "changed cron.present a (command 1)\nfailed cron.present a (command 2): Cron …",
+			wantCode: ExitStateFailed,
+		},
+		{
 			name: "credentials in a URL",
 			stdout: answerOf(state("x.y", "a", 0,
 				`"result": false, "comment": "Error reading 'https://u:secret@h/f?token=secret': 404"`)),
