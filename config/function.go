@@ -9,6 +9,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 	"github.com/syscollective/saltpeter/internal/saltstate"
 	"github.com/syscollective/saltpeter/internal/script"
+	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
 // saltFunctionPattern matches the name of a Salt function at the beginning of a text.
@@ -89,6 +90,9 @@ func (r jobReader) checkFunction(f yamlField) {
 		r.warn(f, "use state.apply, state.single or state.orchestrate",
 			"keeps Salt's output and exit code: diffs are stored, and a failed state may count as ok")
 	}
+	if hint := mistypedStateFunctionHint(words[0]); hint != "" {
+		r.warn(f, hint, "looks like a mistyped state function")
+	}
 	if call.IsMock() {
 		r.warn(f, "write test=True for a dry run", "with mock=True, the job succeeds without checking any state")
 	}
@@ -98,6 +102,35 @@ func (r jobReader) checkFunction(f yamlField) {
 	if offset, _ := findUnquotedLookalikeChar(r.job.Function); offset >= 0 {
 		r.warn(f, "retype it, or quote it", "contains a character that only looks like a quote, dash or space")
 	}
+}
+
+// otherStateFunctions are the functions of Salt's state module whose results aren't summarized, except for show_*.
+var otherStateFunctions = []string{
+	"state.low", "state.request", "state.check_request", "state.clear_request", "state.clear_cache", "state.running",
+	"state.event", "state.enable", "state.disable", "state.list_disabled", "state.pause", "state.resume",
+	"state.get_pauses", "state.soft_kill", "state.sls_exists", "state.id_exists", "state.graph",
+	"state.graph_highstate",
+}
+
+// mistypedStateFunctionHint suggests the state function that was probably meant. It returns "" if there is none.
+func mistypedStateFunctionHint(function string) string {
+	known := saltstate.StateFunctions()
+	if slices.Contains(known, function) || slices.Contains(otherStateFunctions, function) {
+		return ""
+	}
+	// Compare the two parts separately: as a whole, status.time would be close to state.top.
+	module, name, _ := strings.Cut(function, ".")
+	if len(suggest.Nearest(module, []string{"state"})) == 0 || strings.HasPrefix(name, "show_") {
+		return ""
+	}
+	for i := range known {
+		known[i] = strings.TrimPrefix(known[i], "state.")
+	}
+	nearest := suggest.Nearest(name, known)
+	if len(nearest) == 0 {
+		return ""
+	}
+	return "did you mean state." + strings.Join(nearest, ", state.") + "?"
 }
 
 func functionNameHint(function string) string {

@@ -63,3 +63,16 @@ func TestFunctionWarnings(t *testing.T) {
 		}
 	}
 }
+
+func TestMistypedStateFunction(t *testing.T) {
+	for function, want := range map[string]string{
+		"state.aply ok": "state.apply", "states.apply": "state.apply", "State.Apply": "state.apply",
+		"sate.higstate": "state.highstate", "state.apply": "", "state.show_top": "", "state.sls_exists a": "",
+		"state.running": "", "status.time": "", "test.ping": "", "saltutil.sync_all": "",
+	} {
+		r := loadYAML(functionJobYAML("function: " + function))
+		if !r.OK() || (len(r.Problems) > 0) != (want != "") || !strings.Contains(r.String(), want) {
+			t.Errorf("%s: problems = %s, want the suggestion %q", function, r, want)
+		}
+	}
+}

@@ -46,6 +46,9 @@ func (c Call) HasUnreadableStates() bool {
 	return !c.AppliesStates() && slices.ContainsFunc(c, stateFunctionPattern.MatchString)
 }
 
+// StateFunctions returns the names of the functions whose results can be summarized.
+func StateFunctions() []string { return slices.Concat(stateFunctions, unqueuedStateFunctions) }
+
 // IsMock reports whether Salt only pretends to run the states, and reports them all as correct.
 func (c Call) IsMock() bool { return c.AppliesStates() && isSwitchedOn(c.keyword("mock")) }
 
