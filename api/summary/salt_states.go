@@ -19,7 +19,8 @@ const maxSaltStates = 10_000
 
 // SaltStateSearch selects the Salt states for [Summarizer.SaltStates].
 type SaltStateSearch struct {
-	// Search selects the runs and machines. Its Text, if any, must be part of a state's function or ID.
+	// Search selects the runs and machines. Its Text, if any, must be part of a state's function or ID,
+	// ignoring case.
 	Search
 	// Run, if not empty, is the ID of the only run to read.
 	Run string
@@ -182,7 +183,10 @@ func (c *saltStateCollector) addState(states *runSaltStates, machine string, lin
 
 func (c *saltStateCollector) isWanted(key saltStateKey) bool {
 	hasWantedResult := len(c.search.Results) == 0 || slices.Contains(c.search.Results, key.result)
-	return hasWantedResult && strings.Contains(key.function+" "+key.id, c.search.Text)
+	if !hasWantedResult || c.search.Text == "" {
+		return hasWantedResult
+	}
+	return strings.Contains(strings.ToLower(key.function+" "+key.id), strings.ToLower(c.search.Text))
 }
 
 // addRun merges one run's states into the totals.

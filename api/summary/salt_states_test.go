@@ -32,6 +32,7 @@ func TestSaltStates(t *testing.T) {
 		"all":       {want: []string{renderError, failure, vhost1, vhost2}},
 		"result":    {summary.SaltStateSearch{Results: []string{api.StateFailed}}, []string{failure}},
 		"text":      {summary.SaltStateSearch{Search: summary.Search{Text: "host-2"}}, []string{vhost2}},
+		"any case":  {summary.SaltStateSearch{Search: summary.Search{Text: "Host-2"}}, []string{vhost2}},
 		"limit":     {summary.SaltStateSearch{Search: summary.Search{Limit: 1}}, []string{renderError}},
 		"other job": {summary.SaltStateSearch{Run: other.ID}, nil},
 		"one run": {
