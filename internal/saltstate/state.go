@@ -91,7 +91,7 @@ func (s *rawState) toResult(key string, mask Mask) (stateResult, bool) {
 		if command != result.ID && strings.Contains(command, " ") { // a single word could be part of any message
 			comment = strings.ReplaceAll(comment, command, "…")
 		}
-		result.Cause = cmp.Or(s.commandFailure(mask), condense(comment))
+		result.Cause = cmp.Or(s.commandFailure(mask), firstFileFailure(comment, result.name), condense(comment))
 	}
 	return result, true
 }
@@ -176,6 +176,25 @@ func lastLines(output string) string {
 	return text
 }
 
+// firstFileFailure returns the cause of a failed file.recurse, whose comment has a section for each file below dir. It
+// returns "" for other comments.
+func firstFileFailure(comment, dir string) string {
+	heading := "#### " + strings.TrimRight(dir, "/")
+	if dir == "" || !strings.HasPrefix(comment, heading) {
+		return ""
+	}
+	sections := strings.Split(comment[len(heading):], "\n\n"+heading)
+	sections = slices.DeleteFunc(sections, func(s string) bool { return strings.Contains(s, " is set to be changed") })
+	if len(sections) == 0 {
+		return ""
+	}
+	cause := condense(heading + slices.Min(sections)) // Salt's order varies between runs
+	if len(sections) > 1 {
+		cause += fmt.Sprintf(" (and %d more)", len(sections)-1)
+	}
+	return cause
+}
+
 // These match the parts of a URL that often hold a password or a token.
 var (
 	urlUserPattern  = regexp.MustCompile(`(://)[^/\s]+@`)
@@ -185,10 +204,10 @@ var (
 // condense returns a message from Salt as one short line. It drops source code, diffs and the credentials in URLs,
 // and reduces a Python traceback to its exception.
 func condense(message string) string {
+	message, _, _ = strings.Cut(message, "\n---") // first, because the source code may quote another traceback
 	if before, traceback, ok := strings.Cut(message, "Traceback (most recent call last):\n"); ok {
 		message = before + " " + lastException(traceback)
 	}
-	message, _, _ = strings.Cut(message, "\n---")
 	isSeparator := func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }
 	message = strings.Join(strings.FieldsFunc(message, isSeparator), " ")
 	message = urlUserPattern.ReplaceAllString(message, "${1}…@")
@@ -199,8 +218,17 @@ func condense(message string) string {
 	return message
 }
 
+// yamlCrash is how Salt 3007 fails while it describes a YAML error in a template. The YAML error, which is the real
+// cause, is earlier in the traceback.
+const yamlCrash = "AttributeError: 'NoneType' object has no attribute 'splitlines'"
+
+var yamlErrorPattern = regexp.MustCompile(`(?m)^yaml\.\w+\.\w+Error: .*(\n.+)*`)
+
 // lastException returns the text that follows the last stack frame of a Python traceback.
 func lastException(traceback string) string {
+	if yamlError := yamlErrorPattern.FindString(traceback); yamlError != "" && strings.Contains(traceback, yamlCrash) {
+		return yamlError
+	}
 	if i := strings.LastIndex(traceback, "\n  File \""); i >= 0 {
 		traceback = traceback[i+1:]
 	}

@@ -135,6 +135,25 @@ func TestSummarize(t *testing.T) {
 			wantCode: ExitStateFailed,
 		},
 		{
+			name: "several broken templates",
+			stdout: answerOf(state("file.recurse", "a", 0, `"result": false, "comment": "#### name0/c ####\nBad\n---`+
+				`\n\n#### secret ####\n---\n\n#### name0/b ####\nBad\n---\nsecret\n---\n\n#### name0/d ####\nBad`+
+				`\n\n#### name0/a ####\nThe file name0/a is set to be changed"`)),
+			want: "failed file.recurse a: #### name0/b #### Bad (and 2 more)", wantCode: ExitStateFailed,
+		},
+		{
+			name: "source code that quotes a traceback",
+			stdout: answerOf(state("x.y", "a", 0, `"result": false, "comment": "Traceback (most recent call last):\n`+
+				`  File \"a.py\"\nKeyError\n\n---\nsecret\n  File \"b.py\"\n    f()\n[...]\n---"`)),
+			want: "failed x.y a: KeyError", wantCode: ExitStateFailed,
+		},
+		{
+			name: "YAML error that Salt fails to describe",
+			stdout: answerOf(state("x.y", "a", 0, `"result": false, "comment": "Traceback (most recent call last):\n`+
+				`  File \"a.py\"\nyaml.parser.ParserError: bad\n  line 2\n\nDuring\n  File \"b.py\"\n`+yamlCrash+`"`)),
+			want: "failed x.y a: yaml.parser.ParserError: bad line 2", wantCode: ExitStateFailed,
+		},
+		{
 			name: "credentials in a URL",
 			stdout: answerOf(state("x.y", "a", 0,
 				`"result": false, "comment": "Error reading 'https://u:secret@h/f?token=secret': 404"`)),
