@@ -86,7 +86,7 @@ func (v countingView) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
 }
 
 // addRun adds a run with one machine for each letter of outcomes: o is ok, x failed, k killed, m in maintenance, w
-// waiting and s started.
+// waiting, n not started and s started.
 func (f *fakeFleet) addRun(
 	job string, started time.Time, outcomes string, edits ...func(*saltpeter.Run),
 ) *saltpeter.Run {
@@ -94,6 +94,7 @@ func (f *fakeFleet) addRun(
 		'o': saltpeter.OK,
 		'x': saltpeter.Failed,
 		'k': saltpeter.Killed,
+		'n': saltpeter.NotStarted,
 		'm': saltpeter.InMaintenance,
 		'w': saltpeter.Waiting,
 		's': saltpeter.Started,

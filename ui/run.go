@@ -194,12 +194,11 @@ func (r *runData) headline() string {
 	case total == 0:
 		return "Looking for its machines"
 	case r.Failed > 0 && r.Unfinished > 0:
-		return fmt.Sprintf("%s of %s failed, %s still running",
-			formatNumber(r.Failed), formatCount(total, "machine", "machines"), formatCountIsOrAre(r.Unfinished))
+		return fmt.Sprintf("%s, %s still running", r.failureHeadline(), formatCountIsOrAre(r.Unfinished))
 	case r.Failed > 0 && total == 1:
 		return "It failed on its only machine"
 	case r.Failed > 0:
-		return fmt.Sprintf("%s of %s failed", formatNumber(r.Failed), formatCount(total, "machine", "machines"))
+		return r.failureHeadline()
 	case r.Unfinished > 0 && r.Detail.WaitsFor != "":
 		return runningHeadline(r.Unfinished-run.Counts["waiting"], total)
 	case r.Unfinished > 0 && total == 1:
@@ -217,6 +216,21 @@ func (r *runData) headline() string {
 	default:
 		return fmt.Sprintf("Ok on %s of %s", formatNumber(run.Counts["ok"]), formatCount(total, "machine", "machines"))
 	}
+}
+
+// failureHeadline counts the machines that failed, and separately those on which the job didn't start.
+func (r *runData) failureHeadline() string {
+	counts := r.Detail.Run.Counts
+	machines := formatCount(counts["total"], "machine", "machines")
+	notStarted := counts["not-started"]
+	if notStarted == r.Failed {
+		return fmt.Sprintf("%s of %s not started", formatNumber(notStarted), machines)
+	}
+	headline := fmt.Sprintf("%s of %s failed", formatNumber(r.Failed-notStarted), machines)
+	if notStarted > 0 {
+		headline += fmt.Sprintf(", %s not started", formatNumber(notStarted))
+	}
+	return headline
 }
 
 // IsOnlyWaiting reports whether all unfinished machines are waiting for another run or for a resource.

@@ -89,16 +89,18 @@ func (f *fakeFleet) addRetriedRun() *saltpeter.Run {
 
 func TestRunPageRendersEveryState(t *testing.T) {
 	for want, outcomes := range map[string]string{
-		"2 of 4 machines failed":       "ooxx",
-		"It failed on its only":        "x",
-		"Ok on its only machine":       "o",
-		"Ok on both machines":          "oo",
-		"Ok on all 7 machines":         "ooooooo",
-		"Ok on 6 of 7 machines":        "oooooom",
-		"Looking for its machines":     "",
-		"Running on its only machine":  "s",
-		"Running on 5 of 6 machines":   "osssww",
-		"1 of 2 machines failed, 1 is": "xs",
+		"2 of 4 machines failed":                "ooxx",
+		"It failed on its only":                 "x",
+		"Ok on its only machine":                "o",
+		"Ok on both machines":                   "oo",
+		"Ok on all 7 machines":                  "ooooooo",
+		"Ok on 6 of 7 machines":                 "oooooom",
+		"Looking for its machines":              "",
+		"Running on its only machine":           "s",
+		"Running on 5 of 6 machines":            "osssww",
+		"1 of 2 machines failed, 1 is":          "xs",
+		"1 of 2 machines not started":           "on",
+		"1 of 2 machines failed, 1 not started": "xn",
 		"the 2 machines where it failed or was killed: web-002 and web-003": "oxk",
 	} {
 		f := &fakeFleet{Node: apitest.New()}
