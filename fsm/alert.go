@@ -133,7 +133,7 @@ func (s *state) shouldRaiseAlert(j *job, def *saltpeter.Job, kind saltpeter.Aler
 	case kind != saltpeter.AlertLate && j.FailureStreak < def.NotifyAfter:
 		return false
 	default:
-		return s.windows.activeForJob(j.Name, j.Group, nowMillis, false) == nil
+		return s.windows.activeForJob(j.Name, j.Group, nowMillis) == nil
 	}
 }
 

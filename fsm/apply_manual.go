@@ -26,7 +26,7 @@ func (c *StartRun) apply(a *applier) any {
 			withHint("start it there, or take the group over: taken_over in saltpeter_config")
 	}
 	later := req.At != 0 && s.rulesActive(CodeRules5)
-	if w := s.windows.activeForJob(j.Name, j.Group, a.env.Millis, false); w != nil && !later {
+	if w := s.windows.activeForJob(j.Name, j.Group, a.env.Millis); w != nil && !later {
 		return newRefusal(saltpeter.CodeConflict, "not started: %s%s", describeWindow(w), w.UntilText(a.env.Millis)).
 			withHint("%s", howToEndMaintenance(w))
 	}
@@ -78,7 +78,7 @@ func (c *RunCommand) apply(a *applier) any {
 	if err != nil || !def.OneOff || def.Name != saltpeter.ExecJob {
 		return newRefusal(saltpeter.CodeInvalid, "invalid definition for spctl exec")
 	}
-	if w := s.windows.activeForJob(def.Name, def.Group, a.env.Millis, false); w != nil {
+	if w := s.windows.activeForJob(def.Name, def.Group, a.env.Millis); w != nil {
 		return newRefusal(saltpeter.CodeConflict, "not started: %s%s", describeWindow(w), w.UntilText(a.env.Millis)).
 			withHint("%s", howToEndMaintenance(w))
 	}

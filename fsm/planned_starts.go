@@ -208,7 +208,7 @@ func (a *applier) checkPlannedStartCanRun(j *job, p *plannedStart) saltpeter.Ski
 		detail := fmt.Sprintf("no leader was ready until %s later (misfire_grace)", formatLateness(late))
 		return saltpeter.Skip{Reason: saltpeter.SkipMissed, Detail: detail}
 	}
-	if w := a.s.windows.activeForJob(j.Name, j.Group, a.env.Millis, false); w != nil {
+	if w := a.s.windows.activeForJob(j.Name, j.Group, a.env.Millis); w != nil {
 		return newWindowSkip(w)
 	}
 	if a.s.isInShadowMode(j.Group) { // SkipShadow would claim that the other scheduler makes this start

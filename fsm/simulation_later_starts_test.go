@@ -134,7 +134,9 @@ func (m *laterStartModel) checkCatchUp(t testingT, r *run, isNew bool) {
 // nil.
 func (m *laterStartModel) modelForNewRun(t testingT, r *run) *modelRun {
 	t.Helper()
-	chain := &modelRun{unreachable: map[string]bool{}, grantedIn: map[string]*modelRun{}, unrequested: map[string]bool{}}
+	chain := &modelRun{
+		unreachable: map[string]bool{}, grantedIn: map[string]*modelRun{}, unrequested: map[string]bool{},
+	}
 	switch {
 	case r.Cause == saltpeter.CauseRetry:
 		return m.runs[r.Parent]

@@ -136,11 +136,10 @@ func (ws *windowSet) findBlockingWindow(
 	return pause
 }
 
-// activeForJob returns a maintenance window that covers the job at nowMillis, or nil. If wantPause is true, it looks
-// for a pause instead.
-func (ws *windowSet) activeForJob(jobName, group string, nowMillis int64, wantPause bool) *saltpeter.Window {
+// activeForJob returns a maintenance window that covers the job at nowMillis, or nil. It ignores pauses.
+func (ws *windowSet) activeForJob(jobName, group string, nowMillis int64) *saltpeter.Window {
 	for _, win := range ws.forJob(jobName, group) {
-		if win.Pause == wantPause && isWindowActive(win, nowMillis) {
+		if !win.Pause && isWindowActive(win, nowMillis) {
 			return win
 		}
 	}

@@ -32,7 +32,11 @@ func (o *operator) newPlannedStart(job string, at time.Time) *plannedStart {
 // it repeats the request after that time.
 func (o *operator) planAndMaybeCancel(ev event) {
 	p := o.newPlannedStart(o.pickJobName(ev), time.Now().Add(ev.duration).Round(time.Second))
-	if !o.requestPlannedStart(p) && !o.requestPlannedStart(p) {
+	acknowledged := o.requestPlannedStart(p)
+	if !acknowledged {
+		acknowledged = o.requestPlannedStart(p)
+	}
+	if !acknowledged {
 		return
 	}
 	switch ev.choice2 % 4 {
