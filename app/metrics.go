@@ -31,7 +31,8 @@ var (
 		[]string{jobLabel}, nil)
 	jobLastDurationDesc = prometheus.NewDesc("saltpeter_job_last_duration_seconds",
 		"Time from the first launch to the end of the job's last run on all its machines, ok or failed. "+
-			"Runs that were killed or ran no command don't count. Absent until there is such a run.",
+			"Runs that were killed, ran no command or skipped busy machines don't count. "+
+			"Absent until there is such a run.",
 		[]string{jobLabel}, nil)
 	jobSkippedTicksDesc = prometheus.NewDesc("saltpeter_job_skipped_ticks_total",
 		"Scheduled times that were skipped since the job was added, for any reason (spctl jobs skips JOB).",

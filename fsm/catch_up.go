@@ -133,7 +133,15 @@ func (a *applier) updateAwaitedMachines(j *job, r *run) {
 		s.stopAwaitingAllMachines(j.Name)
 	case r.Cause == saltpeter.CauseCatchUp:
 		s.recordCatchUpResults(j, r)
+	case s.reachedFailureLimit(r):
+		s.stopAwaitingAllMachines(j.Name)
 	}
+}
+
+// reachedFailureLimit reports whether r's own failures have reached stop_after_failures.
+func (s *state) reachedFailureLimit(r *run) bool {
+	def := s.definitionByDigest(r.Digest).job
+	return def.StopAfter.Reached(r.countFailuresForStop(def))
 }
 
 // awaitUnreachableMachines replaces the awaited machines of j with the unreachable machines of r. That run is the
@@ -147,7 +155,7 @@ func (s *state) awaitUnreachableMachines(j *job, scheduled, r *run) {
 	}
 	// The run's definition can differ from the current one, if catch_up was added while it ran.
 	unsupported := !def.UseWrapper || def.NumberOfTargets > 0
-	if r.Counts[saltpeter.Unreachable] == 0 || r.KilledBy != "" || def.StopAfter.Reached(failed, total) || unsupported {
+	if r.Counts[saltpeter.Unreachable] == 0 || r.KilledBy != "" || s.reachedFailureLimit(r) || unsupported {
 		return
 	}
 	for i := range r.numTargets() {
@@ -183,11 +191,11 @@ func (s *state) recordCatchUpResults(j *job, r *run) {
 		}
 	}
 	def := s.definitionByDigest(j.Digest).job
-	failed, total := r.countFailuresForStop(def)
+	failed, _ := r.countFailuresForStop(def)
 	updated := *j.CatchUp
 	updated.Failed += failed
 	j.CatchUp = &updated
-	wasStopped := r.Counts[saltpeter.NotStarted] > 0 && def.StopAfter.Reached(failed, total)
+	wasStopped := r.Counts[saltpeter.NotStarted] > 0 && s.reachedFailureLimit(r)
 	if wasStopped || def.StopAfter.Reached(updated.Failed, updated.Total) {
 		s.stopAwaitingAllMachines(j.Name)
 	}
@@ -222,18 +230,35 @@ func (s *state) mustCatchUpWaitForRuns(j *job, def *saltpeter.Job) (wait bool) {
 	return wait || j.ActiveRuns >= s.activeRunLimit(j)
 }
 
-// machinesCatchingUp returns the machines of the job's active catch-up runs, each mapped to that run's ID.
-func (s *state) machinesCatchingUp(job string) map[unique.Handle[string]]string {
-	machines := make(map[unique.Handle[string]]string)
-	s.eachActiveRun(job, func(r *run) bool {
-		if r.Cause == saltpeter.CauseCatchUp {
-			for _, name := range r.Machines {
-				machines[unique.Make(name)] = r.ID
-			}
-		}
-		return true
+// isCatchingUpOnFailuresOf reports whether an unfinished catch-up run has a machine that a retry of r would run on.
+func (s *state) isCatchingUpOnFailuresOf(r *run) (found bool) {
+	if !s.rulesActive(CodeRules5) {
+		return false
+	}
+	belongsToRun := func(machine string) bool {
+		failure, _ := s.openFailures.Get(openFailure{Job: r.Job, Machine: machine})
+		return failure.LastRun == r.Num
+	}
+	s.eachActiveRun(r.Job, func(other *run) bool {
+		found = other.Cause == saltpeter.CauseCatchUp && !other.State.Final() &&
+			slices.ContainsFunc(other.Machines, belongsToRun)
+		return !found
 	})
-	return machines
+	return found
+}
+
+// isCatchUpFailureOutsideRetry reports whether r retries a scheduled run, and failure comes from a command that caught
+// up on that run. The retry has then left the machine out, so its success says nothing about the failure.
+func (s *state) isCatchUpFailureOutsideRetry(failure openFailure, r *run) bool {
+	last, ok := s.runs.Get(failure.LastRun)
+	if !ok || r.retryNumber() == 0 {
+		return false
+	}
+	if first := s.firstAttemptOf(last); first.Cause != saltpeter.CauseCatchUp || first.Parent != r.Attempt.First {
+		return false
+	}
+	i, isTarget := last.findMachine(failure.Machine)
+	return last.retryNumber() > 0 || (isTarget && last.targetAt(i).State != saltpeter.Unreachable)
 }
 
 // CatchUp is the command that starts a job on awaited machines that have answered a ping. It ignores the machines that

@@ -154,22 +154,37 @@ func TestCatchUpEndsWhenAnotherRunReachesMachine(t *testing.T) {
 	})
 }
 
-func TestRetrySkipsMachinesThatCatchUp(t *testing.T) {
+func TestRetryWaitsForCatchUpAndSkipsItsMachines(t *testing.T) {
 	for _, allowOverlap := range []bool{false, true} {
-		for _, finished := range []bool{false, true} {
-			h := newCatchUpHarness(t, func(j *saltpeter.Job) {
-				j.Unreachable = 0
-				j.Retry = saltpeter.Retry{Times: 1}
-				j.AllowOverlap = allowOverlap
-			})
-			scheduled := h.runScheduled(0, "a", "b")
-			if r := h.catchUp("a"); finished {
-				h.finish(r, 0)
-			}
-			if retry, _ := h.launchRetry(scheduled.Num); !slices.Equal(retry.Machines, []string{"b"}) {
-				t.Errorf("overlap %t, finished %t: the retry is on %q, want b", allowOverlap, finished, retry.Machines)
-			}
+		h := newCatchUpHarness(t, func(j *saltpeter.Job) {
+			j.Unreachable = 0
+			j.Retry = saltpeter.Retry{Times: 1}
+			j.AllowOverlap = allowOverlap
+		})
+		scheduled := h.runScheduled(0, "a", "b")
+		catchUp := h.catchUp("a")
+		h.applyAsLeader(&RetryRuns{Runs: []uint64{scheduled.Num}})
+		if attempt := h.run(scheduled.Num).Attempt; attempt.RetryMillis <= h.now || len(h.store.View().Told()) > 0 {
+			t.Errorf("overlap %t: attempt = %+v, want a postponed retry and no alert", allowOverlap, attempt)
 		}
+		h.finish(catchUp, 0)
+		h.now += retryPostponementMillis
+		if retry, _ := h.launchRetry(scheduled.Num); !slices.Equal(retry.Machines, []string{"b"}) {
+			t.Errorf("overlap %t: the retry is on %q, want b", allowOverlap, retry.Machines)
+		}
+	}
+}
+
+func TestRetryOfScheduledRunKeepsFailureOfCatchUp(t *testing.T) {
+	h := newCatchUpHarness(t, func(j *saltpeter.Job) { j.Retry = saltpeter.Retry{Times: 1} })
+	scheduled := h.runScheduled(1, "a")
+	catchUp := h.finish(h.catchUp("a"), 1)
+	_, launch := h.launchRetry(scheduled.Num)
+	h.endTargets(launch, 0)
+	_, launch = h.launchRetry(catchUp.Num)
+	h.endTargets(launch, 1)
+	if status, _ := h.store.View().Job("j"); !slices.Equal(status.FailsOn, []string{"a"}) {
+		t.Errorf("the job fails on %q, want a", status.FailsOn)
 	}
 }
 
@@ -255,6 +270,12 @@ func TestStopAfterFailuresEndsCatchUp(t *testing.T) {
 	}
 	h := newCatchUpHarness(t, limit(1))
 	h.runScheduled(1, "a")
+	h.assertCandidates()
+
+	h = newCatchUpHarness(t, limit(1))
+	h.edit(func(j *saltpeter.Job) { j.Unreachable, j.Retry = 0, saltpeter.Retry{Times: 1} })
+	retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{h.runScheduled(0, "a", "b").Num}}).(Retried).Runs[0]
+	h.endTargets(h.launchNext(h.resolveTo(retry, "a", "b")), 1, asUnreachable)
 	h.assertCandidates()
 
 	// The failures of the scheduled run and of all catch-up runs add up.

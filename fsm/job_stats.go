@@ -23,6 +23,7 @@ func (a *applier) updateJobStats(j *job, r *run, justFinished, recovered bool) {
 	// A late result must not replace a newer success. A run that has just finished always does, so that a time from a
 	// clock that was ahead does not stay.
 	isNewest := justFinished || r.EndedMillis > j.LastSuccessMillis
+	recovered = recovered && r.Counts[saltpeter.Overlapping] == 0
 	if isNewest && (recovered || a.s.succeededAsFullRun(r)) {
 		j.LastSuccessMillis = r.EndedMillis
 	}
@@ -44,7 +45,7 @@ func (s *state) measureFullRun(r *run) int64 {
 	commandEnded := r.Counts[saltpeter.OK]+r.Counts[saltpeter.Failed]+r.Counts[saltpeter.TimedOut] > 0
 	tally := r.CumulativeCounts()
 	isPartialRetry := tally.Counted() > r.Counts.Counted()
-	if !commandEnded || isPartialRetry || !s.isFullRunOfJob(r) {
+	if !commandEnded || isPartialRetry || !s.isFullRunOfJob(r) || r.Counts[saltpeter.Overlapping] > 0 {
 		return 0
 	}
 	return max(r.EndedMillis-r.StartedMillis, 1)

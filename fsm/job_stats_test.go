@@ -40,6 +40,16 @@ func TestJobStatsWithRunsOnSomeMachines(t *testing.T) {
 	h.assertJobStats("a fix of the last failed machine", fixed, 20)
 }
 
+func TestJobStatsIgnoreRunThatSkipsHangingMachine(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	j := testJob("j")
+	j.Overlap = saltpeter.OverlapMachine
+	h.configure(saltpeter.DefaultSettings(), j)
+	h.finishAfter(1, h.launchManually("j", nil, "m1", "hanging"), 0)
+	h.finishAfter(1, h.launchManually("j", nil, "m1", "hanging"), 0)
+	h.assertJobStats("a run that skipped a busy machine", 0, 0)
+}
+
 func TestJobStatsWithRetries(t *testing.T) {
 	h := newHarnessWithNewestRules(t)
 	j := testJob("j")
@@ -99,7 +109,7 @@ func TestJobStatsWhileFailedMachineIsBusy(t *testing.T) {
 	h.requestGrant(hanging, 1, 2)
 	h.endTargets(hanging, 0)
 	h.finishAfter(5, h.launchManually("j", nil, "m1", "m2"), 0)
-	h.assertJobStats("a success on the other machine", 0, 5)
+	h.assertJobStats("a success on the other machine", 0, 10)
 }
 
 func TestJobStatsOutliveRuns(t *testing.T) {

@@ -176,7 +176,8 @@ func (s *state) recordLaunchFailure(r *run, machine string) {
 }
 
 // clearFailuresAfterFullRun clears the job's per-machine failures after r has succeeded as a full run of the job. If r
-// skipped a machine because another run was in progress there, that machine's failure is kept.
+// skipped a machine because another run was in progress there, that machine's failure is kept. So is the
+// failure of a catch-up run, if r only retries the scheduled run.
 func (s *state) clearFailuresAfterFullRun(r *run) {
 	failures := s.openFailuresOf(r.Job)
 	if len(failures) == 0 {
@@ -189,7 +190,7 @@ func (s *state) clearFailuresAfterFullRun(r *run) {
 		}
 	}
 	for _, failure := range failures {
-		if !busy[failure.Machine] {
+		if !busy[failure.Machine] && !s.isCatchUpFailureOutsideRetry(failure, r) {
 			s.clearMachineFailure(failure.Job, failure.Machine, r.Num)
 		}
 	}
@@ -233,15 +234,10 @@ func (s *state) reassignFailuresToRetry(failedRun, retry *run) {
 //
 // The newer run then either succeeds and clears the failure, or is retried itself.
 func (s *state) reassignFailuresToNewerRuns(r *run, def *saltpeter.Job) {
-	if !s.rulesActive(CodeRules5) {
+	if !s.rulesActive(CodeRules5) || def.AllowOverlap {
 		return
 	}
-	// Even a job that allows overlap must not run twice for one scheduled time.
-	findBusy := s.busyMachines
-	if def.AllowOverlap {
-		findBusy = s.machinesCatchingUp
-	}
-	busy := findBusy(r.Job)
+	busy := s.busyMachines(r.Job)
 	for _, failure := range s.openFailuresOf(r.Job) {
 		if newer := s.runs.numberOf(busy[unique.Make(failure.Machine)]); failure.LastRun == r.Num && newer > r.Num {
 			failure.LastRun = newer

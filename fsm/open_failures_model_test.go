@@ -19,6 +19,8 @@ type openFailureModel struct {
 	overwritten map[string]bool
 	// firstAttempt maps each retry to the first run in its chain of attempts.
 	firstAttempt map[uint64]uint64
+	// catchUps holds the catch-up runs and their retries. A retry of the scheduled run doesn't clear their failures.
+	catchUps map[uint64]bool
 	// clearingRunBefore maps each failure that was open at the last check to its newest clearing run then. If runs
 	// overlap, an older run can fail after a newer one has succeeded, and that success clears nothing.
 	clearingRunBefore map[openFailure]uint64
@@ -32,6 +34,7 @@ func newOpenFailureModel(s *state) *openFailureModel {
 	}
 	m.overwritten = make(map[string]bool)
 	m.firstAttempt = make(map[uint64]uint64)
+	m.catchUps = make(map[uint64]bool)
 	for _, r := range s.runs.all() {
 		m.finishedBefore[r.Num] = r.State.Final()
 	}
@@ -46,6 +49,9 @@ func (m *openFailureModel) recordRun(s *state, r *run) {
 	if r.retryNumber() > 0 && m.firstAttempt[r.Num] == 0 {
 		// Use 1 if retention has deleted the first run.
 		m.firstAttempt[r.Num] = max(s.runs.numberOf(r.Attempt.First), 1)
+	}
+	if s.firstAttemptOf(r).Cause == saltpeter.CauseCatchUp {
+		m.catchUps[r.Num] = true
 	}
 	skipped := make(map[string]bool)
 	for i := range r.numTargets() {
@@ -114,7 +120,8 @@ func (m *openFailureModel) check(t testingT, s *state) {
 		}
 		key := openFailure{Job: failure.Job, Machine: failure.Machine, LastRun: failure.LastRun}
 		m.clearingRunBefore[key] = num
-		if before, wasOpen := previous[key]; wasOpen && num >= failure.LastRun && num != before {
+		keptByRetry := m.catchUps[failure.LastRun] && m.firstAttempt[num] != 0
+		if before, wasOpen := previous[key]; wasOpen && num >= failure.LastRun && num != before && !keptByRetry {
 			t.Fatalf("failure %+v is still open although run %d cleared it", failure, num)
 		}
 	}

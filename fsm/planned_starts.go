@@ -253,9 +253,25 @@ func (a *applier) dropPlannedStart(p *plannedStart, state, reason string) saltpe
 
 // dropPlannedStartAndNotify ends the pending start p without a run, and tells the job's channels.
 func (a *applier) dropPlannedStartAndNotify(p *plannedStart, state, reason string) {
-	event := a.dropPlannedStart(p, state, reason)
-	event.Channels = p.Notify
-	if j, ok := a.s.jobs.Get(p.Request.Job); ok && j.Active {
+	a.emitStartDropped(a.dropPlannedStart(p, state, reason), p.Notify)
+}
+
+// notifyIfPlannedRunRanNowhere tells the job's channels if the finished run r comes from a planned start, and ran on no
+// machine without counting as a failure. Nobody is watching such a run, so it would otherwise go unnoticed.
+func (a *applier) notifyIfPlannedRunRanNowhere(r *run) {
+	if r.PlannedMillis == 0 || r.State != saltpeter.RunNoTargets || a.s.hasConfirmedFailure(r.Job, r.Num) {
+		return
+	}
+	a.emitStartDropped(saltpeter.Event{
+		Type: saltpeter.EventStartDropped, Job: r.Job, Group: r.Group, Run: r.ID, Actor: r.Actor,
+		Since: r.ClaimedMillis, State: saltpeter.StartSkipped, Text: r.Text,
+	}, a.s.definitionByDigest(r.Digest).job.Notify)
+}
+
+// emitStartDropped emits the event for the job's current channels, or for the given ones if the job was removed.
+func (a *applier) emitStartDropped(event saltpeter.Event, channelsIfRemoved []string) {
+	event.Channels = channelsIfRemoved
+	if j, ok := a.s.jobs.Get(event.Job); ok && j.Active {
 		event.Channels = a.s.definitionByDigest(j.Digest).job.Notify
 	}
 	if len(event.Channels) == 0 {
@@ -329,7 +345,7 @@ func (a *applier) cancelPlannedStartsAfterRestore() {
 		if p.dueMillis() > a.env.Millis {
 			a.dropPlannedStartAndNotify(p, saltpeter.StartCanceled, reason)
 		} else {
-			a.emitEvent(a.dropPlannedStart(p, saltpeter.StartCanceled, reason))
+			a.emitEvent(a.dropPlannedStart(p, saltpeter.StartCanceled, reason+", so it may have run"))
 		}
 	}
 }

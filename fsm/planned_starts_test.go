@@ -178,6 +178,24 @@ func TestPlannedStartIsSkippedWithReason(t *testing.T) {
 	}
 }
 
+func TestPlannedRunWithoutMachinesIsReported(t *testing.T) {
+	for name, end := range map[string]func(h *harness, run uint64){
+		"maintenance": func(h *harness, run uint64) {
+			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m"}})
+			h.resolveTo(run, "m")
+		},
+		"no match": func(h *harness, run uint64) { h.applyAsLeader(&EndRun{Run: run, State: saltpeter.RunNoTargets}) },
+	} {
+		h := newPlanningHarness(t)
+		cmd := planCommand("k", plannedAt)
+		cmd.Request.Machines = []string{"m"}
+		end(h, h.startPlanned(h.apply(cmd).(RunStarted).RunID, plannedAt*1000).Num)
+		if told := h.store.View().Told(); len(told) != 1 || told[0].Type != saltpeter.EventStartDropped {
+			t.Errorf("%s: notifications = %+v, want one about the dropped start", name, told)
+		}
+	}
+}
+
 func TestPlannedStartRunsLateOrQueued(t *testing.T) {
 	h := newPlanningHarness(t)
 	if h.startPlanned(h.plan("k"), plannedAt*1000+60_000) == nil {

@@ -185,11 +185,28 @@ func (s *state) machinesToRetryAfterFailedLaunch(r *run) []string {
 	})
 }
 
-// startRetry starts the scheduled retry of r, or cancels it and records the reason.
+// retryPostponementMillis is how long a retry waits before it checks again whether a catch-up run has ended.
+const retryPostponementMillis = 30_000
+
+// postponeRetry delays the retry of r, because a catch-up run decides first whether one of its machines still fails.
+func (a *applier) postponeRetry(r *run) {
+	a.s.untrackRetry(r)
+	attempt := *r.Attempt
+	attempt.RetryMillis = a.env.Millis + retryPostponementMillis
+	r.Attempt = &attempt
+	a.s.trackRetry(r)
+	a.markRunChanged(r.Num)
+}
+
+// startRetry starts the scheduled retry of r, postpones it, or cancels it and records the reason.
 func (a *applier) startRetry(r *run) {
 	j := a.s.mutableJob(r.Job)
 	if j == nil || !j.Active {
 		a.cancelRetry(r, a.s.textForActiveRules(jobRemovedText))
+		return
+	}
+	if a.s.isCatchingUpOnFailuresOf(r) {
+		a.postponeRetry(r)
 		return
 	}
 	def := a.s.definitionByDigest(j.Digest).job

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/syscollective/saltpeter"
 )
 
 const (
@@ -52,6 +54,19 @@ func (l *leadership) catchUpOnce(ctx context.Context) {
 			l.log.Warn("can't yet catch up on machines that are back", "job", job, "err", err)
 		}
 	})
+}
+
+// markUnreachableForCatchUp changes end from NotStarted to Unreachable, if the job catches up and the target's wrapper
+// went silent before its grant. The machine was probably switched off during its splay delay, and must be awaited.
+func markUnreachableForCatchUp(view View, target *watchedTarget, end *saltpeter.TargetEnd) {
+	if end.State != saltpeter.NotStarted || !target.reported {
+		return
+	}
+	run, _ := view.Run(target.ref.Run) // the target was found in view
+	if job, ok := view.Definition(run.Digest); ok && job.CatchUp > 0 {
+		end.State = saltpeter.Unreachable
+		end.Text = "sp_wrapper on " + target.machine.name + " reported, but went silent before it started the command"
+	}
 }
 
 // pingAwaitedMachines returns the machines that answer a ping.

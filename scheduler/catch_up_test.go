@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/syscollective/saltpeter"
 )
 
 // logLinesWith returns the lines of the model's log that contain text.
@@ -46,6 +48,27 @@ func TestCatchUpPingsEachMachineOncePerRound(t *testing.T) {
 			t.Errorf("proposals:\n%s\nwant m000 for both of its jobs, and m599 for one", got)
 		}
 	})
+}
+
+func TestWrapperThatGoesSilentBeforeItsGrantIsUnreachableWithCatchUp(t *testing.T) {
+	for catchUp, want := range map[time.Duration]string{0: "end 1 a 254", time.Hour: "end 1 a 255"} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHarness(t)
+			defer h.depose()
+			h.launcher.machines = []string{"a"}
+			j := newTestJob("j")
+			j.CatchUp = catchUp
+			h.model.putJob(j, time.Now().Unix())
+			h.launcher.onPublish = func(l *saltpeter.Launch) {
+				h.sched.WrapperConnected(saltpeter.WrapperInfo{Launch: l.ID, Machine: "a"})
+			}
+			h.lead()
+			time.Sleep(3 * time.Minute)
+			if got := h.logLinesWith("end 1 "); len(got) != 1 || !strings.Contains(got[0], want) {
+				t.Errorf("catch_up %s: outcomes = %q, want %q", catchUp, got, want)
+			}
+		})
+	}
 }
 
 func TestPlannedStartIsProposedAtItsTime(t *testing.T) {

@@ -399,6 +399,7 @@ func (t *silenceTracker) checkDueTargets(view View, now time.Duration) (result s
 		}
 		decision := decideSilentTargetAction(target, stored[i].State, settings, lostAfter[i], now)
 		if decision.end != nil {
+			markUnreachableForCatchUp(view, target, decision.end)
 			result.ends[target.ref.Run] = append(result.ends[target.ref.Run], *decision.end)
 		}
 		if decision.ping {

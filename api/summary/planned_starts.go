@@ -132,7 +132,7 @@ func newNotStartedError(p *saltpeter.PlannedStart) error {
 	err := saltpeter.Errorf(saltpeter.CodeNotFound, "run %s has not started: it is planned for %s",
 		p.ID, units.FormatUTC(p.Request.At))
 	if p.State != saltpeter.StartPlanned {
-		err = saltpeter.Errorf(saltpeter.CodeNotFound, "run %s never started: %s", p.ID, p.Text)
+		err = saltpeter.Errorf(saltpeter.CodeNotFound, "planned start %s has no run: %s", p.ID, p.Text)
 	}
 	return err.WithHint("see GET /api/v1/planned-starts/%s", api.PathEscape(p.ID))
 }

@@ -76,7 +76,7 @@ func (c *cli) describePlannedStartState(p *api.PlannedManualStart) string {
 	case p.IsPending():
 		return p.ID + " has not started: it is planned for " + c.formatTimeWithDistance(p.At)
 	case p.Run == nil:
-		return p.ID + " never started (" + p.State + "): " + p.Text
+		return p.ID + " has no run (" + p.State + "): " + p.Text
 	case p.Run.Final():
 		return fmt.Sprintf("%s has already finished: %s", p.ID, p.Run.State+successRatio(p.Run))
 	default:
