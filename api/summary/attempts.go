@@ -29,6 +29,12 @@ func (s *Summarizer) retryChainOf(r *saltpeter.Run) (attempts []*saltpeter.Run) 
 	return attempts
 }
 
+// ignoredInAttempt returns how many of r's own machines are ignored because they were unreachable. r.Ignored also
+// includes those of earlier attempts.
+func ignoredInAttempt(r *saltpeter.Run) int {
+	return min(r.Ignored, int(r.Counts[saltpeter.Unreachable]))
+}
+
 // addRetryChain fills in the retry information of detail: a summary of each attempt, and the combined result of all
 // attempts.
 func addRetryChain(detail *api.RunDetail, attempts []*saltpeter.Run, usual time.Duration) {

@@ -89,3 +89,15 @@ func TestFailedOnIncludesKilledMachines(t *testing.T) {
 		t.Errorf("failed machines = %v, want [failed killed lost]", got)
 	}
 }
+
+func TestRetryCountsExcludeMachinesIgnoredInEarlierAttempts(t *testing.T) {
+	r := &saltpeter.Run{State: saltpeter.RunFailed, Ignored: 1, Attempt: &saltpeter.Attempt{Number: 1}}
+	r.Attempt.Before[saltpeter.Unreachable] = 1
+	r.Counts[saltpeter.Failed] = 1
+	if counts := RunOf(r).Counts; counts["counted"] != 1 || counts["ignored"] != 0 {
+		t.Errorf("counts = %v, want 1 counted and none ignored", counts)
+	}
+	if got := basicRunSummary(r, 0).Failed; got != 1 {
+		t.Errorf("Failed = %d, want 1", got)
+	}
+}

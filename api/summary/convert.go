@@ -81,9 +81,10 @@ func attemptToAPI(a *saltpeter.Attempt) *api.Attempt {
 
 // RunOf converts a run to its API form.
 func RunOf(r *saltpeter.Run) api.Run {
-	counts := map[string]int{"total": r.Counts.Total(), "counted": r.Counts.Counted() - r.Ignored}
-	if r.Ignored > 0 {
-		counts["ignored"] = r.Ignored
+	ignored := ignoredInAttempt(r)
+	counts := map[string]int{"total": r.Counts.Total(), "counted": r.Counts.Counted() - ignored}
+	if ignored > 0 {
+		counts["ignored"] = ignored
 	}
 	for _, s := range saltpeter.TargetStates() {
 		if n := r.Counts[s]; n > 0 {

@@ -196,7 +196,7 @@ func basicRunSummary(r *saltpeter.Run, usualDuration time.Duration) api.RunSumma
 		Note:        r.Note,
 		Machines:    r.Counts.Total(),
 		Finished:    r.Counts.Total() - r.Counts.Unfinished(),
-		Failed:      r.Counts.Counted() - int(r.Counts[saltpeter.OK]) - r.Ignored,
+		Failed:      r.Counts.Counted() - int(r.Counts[saltpeter.OK]) - ignoredInAttempt(r),
 		UsualMillis: usualDuration.Milliseconds(),
 		Retry:       attemptToAPI(r.Attempt),
 		Partial:     isRunOnMachineSubset(r),
