@@ -247,3 +247,8 @@ func (x *Index) evictMachines(view View) {
 }
 
 func (m *Machine) lastRunNumber() uint64 { return m.Results[len(m.Results)-1].Run }
+
+// IsFailureInRun is like [IsFailure], but excludes the unreachable machines that r ignores.
+func IsFailureInRun(r *saltpeter.Run, s saltpeter.TargetState) bool {
+	return IsFailure(s) && (s != saltpeter.Unreachable || r.Ignored == 0)
+}

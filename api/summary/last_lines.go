@@ -193,7 +193,7 @@ func (c *outputTailCache) firstFailedTarget(v View, r *saltpeter.Run) (found sal
 	from := c.firstFailures[key]
 	c.mu.Unlock()
 	v.TargetsOf(r.Num, from, func(t saltpeter.Target) bool {
-		ok = index.IsFailure(t.State)
+		ok = index.IsFailureInRun(r, t.State)
 		if ok {
 			found = t
 		}

@@ -227,8 +227,13 @@ func (d notificationRunHistory) Retries(run uint64) int {
 }
 
 func (d notificationRunHistory) Wrong(run uint64, limit int) (targets []saltpeter.Target) {
-	d.state.View().TargetsOf(run, 0, func(t saltpeter.Target) bool {
-		if index.IsFailure(t.State) {
+	view := d.state.View()
+	r, ok := view.Run(run)
+	if !ok {
+		return nil
+	}
+	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
+		if index.IsFailureInRun(r, t.State) {
 			targets = append(targets, t)
 		}
 		return len(targets) < limit

@@ -196,3 +196,23 @@ func TestLeadNotifiesChannelOnce(t *testing.T) {
 		t.Error("a test message to an unknown channel succeeded")
 	}
 }
+
+func TestNotificationsOmitIgnoredMachines(t *testing.T) {
+	for tolerance, want := range map[saltpeter.Share]int{0: 2, saltpeter.FullShare: 1} {
+		store := apptest.NewStore(t, nil)
+		store.MustApply(fsm.NewestRules())
+		job := apptest.NewJob("j")
+		job.Unreachable = tolerance
+		store.Activate(job)
+		store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+		store.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"a", "b"}})
+		store.MustApply(&fsm.EndTargets{Run: 1, Ends: []saltpeter.TargetEnd{
+			{Target: 0, From: saltpeter.Waiting, State: saltpeter.Unreachable},
+			{Target: 1, From: saltpeter.Waiting, State: saltpeter.NotStarted},
+		}})
+		got := notificationRunHistory{store.Store}.Wrong(1, 10)
+		if len(got) != want || got[want-1].Machine != "b" {
+			t.Errorf("unreachable: %v: failures = %+v, want %d, ending with b", tolerance, got, want)
+		}
+	}
+}
