@@ -82,6 +82,10 @@ type RunSummary struct {
 	Machines int    `json:"machines"`
 	Finished int    `json:"finished"` // number of machines that have a result
 	Failed   int    `json:"failed"`   // number of machines that count as failed
+	// Ignored is the number of unreachable machines that don't count as failed.
+	Ignored int `json:"ignored,omitempty"`
+	// Skipped is the number of machines that took no part in the run, for example because of maintenance.
+	Skipped int `json:"skipped,omitempty"`
 	// UsualMillis is the job's usual duration, or 0 if unknown.
 	UsualMillis int64         `json:"usual_ms"`
 	First       *FirstFailure `json:"first,omitempty"`

@@ -123,5 +123,15 @@ func (p *page) JobState(j *api.JobSummary) string {
 	}
 }
 
-// OKCount returns the number of machines that finished the run without failing.
-func (p *page) OKCount(r *api.RunSummary) int { return r.Finished - r.Failed }
+// OKCount returns the number of machines that succeeded in the run.
+func (p *page) OKCount(r *api.RunSummary) int { return r.Finished - r.Failed - r.Ignored - r.Skipped }
+
+// IgnoredSuffix returns a text such as ", 2 unreachable" for a run's ignored machines, or "" if there are none.
+func (p *page) IgnoredSuffix(r *api.RunSummary) string { return unreachableSuffix(r.Ignored) }
+
+func unreachableSuffix(count int) string {
+	if count == 0 {
+		return ""
+	}
+	return ", " + formatNumber(count) + " unreachable"
+}

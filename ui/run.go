@@ -26,6 +26,7 @@ type runData struct {
 	Selected    *machinePanel // the machine whose output is shown
 	Failed      int
 	Killed      int
+	Ignored     int // number of unreachable machines that don't count as failed
 	Unfinished  int // number of machines without an outcome
 	Started     api.Time
 	Final       bool
@@ -76,7 +77,7 @@ func buildRunPage(ctx context.Context, p *page) (string, any, error) {
 	}
 	data.SaltStates = p.listSaltStates(ctx, detail.Run.ID)
 	data.groupByOutcome(detail.Run.Counts)
-	data.Headline = data.headline()
+	data.Headline = data.headline() + unreachableSuffix(data.Ignored)
 	p.Title = detail.Run.Job + ", " + data.Headline
 	name := query.Get("machine")
 	if name == "" {
@@ -100,8 +101,8 @@ func buildRunPage(ctx context.Context, p *page) (string, any, error) {
 	return "run", data, nil
 }
 
-// groupByOutcome sorts the run's machines into sections, with failures first and successes last. It also draws a bar
-// that shows each outcome's share, and counts the failed, killed and unfinished machines.
+// groupByOutcome sorts the run's machines into sections, with failures first. It also draws a bar that shows
+// each outcome's share, and counts the failed, killed and unfinished machines.
 func (r *runData) groupByOutcome(counts map[string]int) {
 	sections := []struct {
 		class, label string
@@ -114,9 +115,15 @@ func (r *runData) groupByOutcome(counts map[string]int) {
 		{class: "wait", label: "waiting"},
 		{class: "skip", label: "skipped"},
 		{class: "ok", label: "ok"},
+		{class: "skip", label: "unreachable"},
 	}
+	r.Ignored = counts["ignored"]
+	isIgnored := func(state string) bool { return state == "unreachable" && r.Ignored > 0 }
 	for _, g := range r.Detail.Groups {
 		i := outcomeSectionIndex(g.State)
+		if isIgnored(g.State) {
+			i = len(sections) - 1
+		}
 		sections[i].count += g.Count
 		sections[i].section.Groups = append(sections[i].section.Groups, g)
 	}
@@ -136,7 +143,7 @@ func (r *runData) groupByOutcome(counts map[string]int) {
 	}
 	r.OutcomeBar = paths.render("bad", "skip", "run", "plan", "ok")
 	for state, n := range counts {
-		if state == "total" || state == "counted" {
+		if state == "total" || state == "counted" || isIgnored(state) {
 			continue
 		}
 		switch {
@@ -183,6 +190,8 @@ func (r *runData) headline() string {
 	run := &r.Detail.Run
 	total := r.Detail.Run.Counts["total"]
 	switch {
+	case run.State == "no-targets" && r.Ignored > 0:
+		return "No machine ran it"
 	case run.State == "no-targets":
 		return "No machine matched"
 	case run.State == "launch-failed":
@@ -301,8 +310,9 @@ func (r *runData) IsSlow(now api.Time) bool {
 	return !r.IsOnlyWaiting() && r.Detail.UsualMillis > 0 && int64(end-r.Started) > 2*r.Detail.UsualMillis+10_000
 }
 
-// RerunCount returns the number of machines that a rerun would include: those that failed or were killed.
-func (r *runData) RerunCount() int { return r.Failed + r.Killed }
+// RerunCount returns the number of machines that a rerun would include: those that failed, were killed or were
+// unreachable.
+func (r *runData) RerunCount() int { return r.Failed + r.Killed + r.Ignored }
 
 // RerunMachines returns the names of the machines that failed or were killed. The list may be incomplete, because the
 // API names only the first 200 machines with the same result.

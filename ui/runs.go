@@ -392,13 +392,14 @@ func (r *runListData) SearchPhrase(m api.Message) (longest string) {
 
 // MachinesText summarizes the results of a run's machines, such as "failed on 2 of 5 machines".
 func (r *runListData) MachinesText(run api.Run) string {
-	failed := 0
+	ignored := run.Counts["ignored"]
+	failed := -ignored
 	for state, n := range run.Counts {
 		if stateClass(state) == "bad" {
 			failed += n
 		}
 	}
-	total := formatCount(run.Counts["total"], "machine", "machines")
+	total := formatCount(run.Counts["total"], "machine", "machines") + unreachableSuffix(ignored)
 	switch {
 	case run.Machine != nil:
 		return run.Machine.Machine + ": " + stateLabel(run.Machine.State)

@@ -64,3 +64,17 @@ func (v *fakeStateView) AwaitedMachines(run *saltpeter.Run, nowMillis int64) ([]
 	}
 	return nil, 0
 }
+
+// AddRunIgnoringMachine adds a scheduled run from five hours ago on two machines. It ended in the given state on web-1.
+// The other machine, web-2, was unreachable and is ignored.
+func (n *Node) AddRunIgnoringMachine(job string, state saltpeter.TargetState) *saltpeter.Run {
+	run := n.AddRunAwaitingMachines(job, "web-1", "web-2")
+	n.UpdateTarget(run.Num, 0, func(t *saltpeter.Target) { t.State = state })
+	n.UpdateRun(run.Num, func(r *saltpeter.Run) {
+		r.Ignored = 1
+		if state == saltpeter.OK {
+			r.State = saltpeter.RunOK
+		}
+	})
+	return run
+}

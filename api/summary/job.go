@@ -197,6 +197,8 @@ func basicRunSummary(r *saltpeter.Run, usualDuration time.Duration) api.RunSumma
 		Machines:    r.Counts.Total(),
 		Finished:    r.Counts.Total() - r.Counts.Unfinished(),
 		Failed:      r.Counts.Counted() - int(r.Counts[saltpeter.OK]) - ignoredInAttempt(r),
+		Ignored:     ignoredInAttempt(r),
+		Skipped:     r.Counts.Skipped(),
 		UsualMillis: usualDuration.Milliseconds(),
 		Retry:       attemptToAPI(r.Attempt),
 		Partial:     isRunOnMachineSubset(r),

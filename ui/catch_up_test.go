@@ -1,0 +1,25 @@
+package ui
+
+import (
+	"testing"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/apitest"
+)
+
+func newUpdateJobFleet() *fakeFleet {
+	f := &fakeFleet{Node: apitest.New()}
+	f.AddJob("update", func(*saltpeter.JobStatus) {})
+	return f
+}
+
+func TestIgnoredMachineIsNeitherOKNorFailed(t *testing.T) {
+	f := newUpdateJobFleet()
+	run := f.AddRunIgnoringMachine("update", saltpeter.OK)
+	h := newHandler(t, f)
+	assertPageContains(t, h, "/ui/jobs/update", "on 1 of 2 machines, 1 unreachable.",
+		"1 of 2 machines ok, 1 unreachable")
+	assertPageContains(t, h, "/ui/jobs", "1 of 2, 1 unreachable")
+	assertOmits(t, assertPageContains(t, h, "/ui/runs/"+run.ID, "Ok on 1 of 2 machines, 1 unreachable"), "1 failed")
+	assertOmits(t, assertPageContains(t, h, "/ui/runs", "2 machines, 1 unreachable"), "failed on 1")
+}
