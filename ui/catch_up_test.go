@@ -23,3 +23,11 @@ func TestIgnoredMachineIsNeitherOKNorFailed(t *testing.T) {
 	assertOmits(t, assertPageContains(t, h, "/ui/runs/"+run.ID, "Ok on 1 of 2 machines, 1 unreachable"), "1 failed")
 	assertOmits(t, assertPageContains(t, h, "/ui/runs", "2 machines, 1 unreachable"), "failed on 1")
 }
+
+func TestRerunOmitsCaughtUpMachines(t *testing.T) {
+	f := newUpdateJobFleet()
+	run := f.AddRunIgnoringMachine("update", saltpeter.Failed)
+	assertPageContains(t, newHandler(t, f), "/ui/runs/"+run.ID, "Start again on 2")
+	f.AddCatchUpRun(run, "web-2")
+	assertPageContains(t, newHandler(t, f), "/ui/runs/"+run.ID, "Start again on 1", "did not succeed: web-1.")
+}

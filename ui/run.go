@@ -31,6 +31,8 @@ type runData struct {
 	Started     api.Time
 	Final       bool
 	Predecessor *saltpeter.Run // the run whose end started this one, or nil
+
+	caughtUp map[string]bool // unreachable machines that a rerun omits
 }
 
 // outcomeSection lists the machines of a run that have the same kind of outcome, such as failed or ok.
@@ -74,6 +76,9 @@ func buildRunPage(ctx context.Context, p *page) (string, any, error) {
 	}
 	if parent, ok := p.state.View.RunByID(detail.Run.Parent); ok && detail.Run.Cause == saltpeter.CauseAfter {
 		data.Predecessor = parent
+	}
+	if run, ok := p.state.View.RunByID(detail.Run.ID); ok {
+		data.caughtUp = summary.CaughtUpMachines(p.state.View, run)
 	}
 	data.SaltStates = p.listSaltStates(ctx, detail.Run.ID)
 	data.groupByOutcome(detail.Run.Counts)
@@ -294,6 +299,9 @@ func (r *runData) RerunGroups() (groups []api.MachineGroup) {
 
 // CanRerunGroup reports whether the page offers to rerun the job on just the machines in g, which share one result.
 func (r *runData) CanRerunGroup(g api.MachineGroup) bool {
+	if g.State == "unreachable" && len(r.caughtUp) > 0 {
+		return false // some of them would run twice
+	}
 	failedOrKilled := stateClass(g.State) == "bad" || g.State == "killed"
 	return r.Final && r.Detail.Job && g.Same && g.Count < r.RerunCount() && failedOrKilled
 }
@@ -311,8 +319,8 @@ func (r *runData) IsSlow(now api.Time) bool {
 }
 
 // RerunCount returns the number of machines that a rerun would include: those that failed, were killed or were
-// unreachable.
-func (r *runData) RerunCount() int { return r.Failed + r.Killed + r.Ignored }
+// unreachable, except those that have caught up.
+func (r *runData) RerunCount() int { return r.Failed + r.Killed + r.Ignored - len(r.caughtUp) }
 
 // RerunMachines returns the names of the machines that failed or were killed. The list may be incomplete, because the
 // API names only the first 200 machines with the same result.
@@ -322,7 +330,7 @@ func (r *runData) RerunMachines() (names []string) {
 			names = append(names, g.Machines...)
 		}
 	}
-	return names
+	return slices.DeleteFunc(names, func(name string) bool { return r.caughtUp[name] })
 }
 
 // ContainsSelected reports whether names includes the selected machine.

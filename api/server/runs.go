@@ -93,6 +93,10 @@ func (c *apiCall) selectMachinesForRerun(req *saltpeter.StartRequest, runID stri
 	}
 	req.Parent = run.ID
 	req.Machines = summary.FailedMachinesOfRun(view, run)
+	if len(req.Machines) == 0 && len(summary.CaughtUpMachines(view, run)) > 0 {
+		return saltpeter.Errorf(saltpeter.CodeConflict,
+			"the unreachable machines of run %s have caught up or are catching up, and no others failed", run.ID)
+	}
 	if len(req.Machines) == 0 {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "run %s did not fail on any machine", run.ID)
 	}

@@ -79,3 +79,59 @@ func wasKilledAfterEnd(r *saltpeter.Run) bool {
 	affectedCommands := r.State == saltpeter.RunKilled || r.Counts[saltpeter.Killed]+r.Counts[saltpeter.Lost] > 0
 	return r.KilledBy != "" && r.State.Final() && r.KilledMillis >= r.EndedMillis && !affectedCommands
 }
+
+// CaughtUpMachines returns the machines that were unreachable in r, but have since succeeded in a catch-up run or are
+// part of an unfinished one. Rerunning r on them would run the command twice.
+func CaughtUpMachines(v View, r *saltpeter.Run) map[string]bool {
+	if r.Counts[saltpeter.Unreachable] == 0 {
+		return nil
+	}
+	covered := map[string]bool{}
+	for _, later := range catchUpRunsAfter(v, r) {
+		if !later.State.Final() {
+			for _, machine := range later.Machines {
+				covered[machine] = true
+			}
+		}
+		v.Outcomes(later.Num, func(_ uint32, machine string, state saltpeter.TargetState) bool {
+			covered[machine] = covered[machine] || state == saltpeter.OK
+			return true
+		})
+	}
+	if len(covered) == 0 {
+		return nil
+	}
+	caughtUp := map[string]bool{}
+	v.Outcomes(r.Num, func(_ uint32, machine string, state saltpeter.TargetState) bool {
+		if state == saltpeter.Unreachable && covered[machine] {
+			caughtUp[machine] = true
+		}
+		return true
+	})
+	return caughtUp
+}
+
+// catchUpRunsAfter returns the catch-up runs that followed r's first attempt for the same scheduled time, and their
+// retries. r may be a scheduled run, a catch-up run, or a retry of either.
+func catchUpRunsAfter(v View, r *saltpeter.Run) (runs []*saltpeter.Run) {
+	if r.Cause == saltpeter.CauseRetry && r.Attempt != nil {
+		if first, ok := v.RunByID(r.Attempt.First); ok {
+			r = first
+		}
+	}
+	scheduledID := r.ID
+	if r.Cause == saltpeter.CauseCatchUp {
+		scheduledID = r.Parent
+	}
+	filter := saltpeter.RunFilter{Job: r.Job, Causes: []string{saltpeter.CauseCatchUp}, Lowest: r.Num + 1}
+	v.FindRuns(filter, func(later *saltpeter.Run, _ *saltpeter.Target) bool {
+		for ok := later.Parent == scheduledID; ok; later, ok = v.RunByID(later.Attempt.Next) {
+			runs = append(runs, later)
+			if later.Attempt == nil {
+				break
+			}
+		}
+		return true
+	})
+	return runs
+}

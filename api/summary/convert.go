@@ -134,11 +134,12 @@ func runToAPIOrNil(r *saltpeter.Run) *api.Run {
 }
 
 // FailedMachinesOfRun returns the machines on which a run failed or was killed. The command "spctl start --failed-of"
-// reruns the job on these machines.
+// reruns the job on these machines. It omits those that [CaughtUpMachines] returns.
 func FailedMachinesOfRun(v View, r *saltpeter.Run) []string {
 	names := []string{}
+	caughtUp := CaughtUpMachines(v, r)
 	v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-		if index.IsFailure(t.State) || t.State == saltpeter.Killed {
+		if (index.IsFailure(t.State) || t.State == saltpeter.Killed) && !caughtUp[t.Machine] {
 			names = append(names, t.Machine)
 		}
 		return true

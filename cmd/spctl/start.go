@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -66,6 +67,9 @@ func (c *cli) startCommand() *cobra.Command {
 				if err := c.confirmStart(cmd.Context(), req, at); err != nil {
 					return err
 				}
+			}
+			if req.FailedOf != "" { // the machines were only needed for the confirmation
+				req.Machines, req.Parent = nil, ""
 			}
 			if req.Key == "" {
 				// An idempotency key makes the request safe to repeat if the response is lost.
@@ -134,6 +138,16 @@ func (c *cli) selectFailedMachines(ctx context.Context, cl *client.Client, runID
 			WithHint("see: spctl runs machines %s", shellQuote(run.ID))
 	}
 	req.Parent = run.ID
+	if run.Counts[saltpeter.Unreachable.String()] == 0 {
+		return nil
+	}
+	full, err := cl.Run(ctx, run.ID) // run may come from a list, which omits CatchUpStatus
+	if err != nil {
+		return err
+	}
+	if full.Value.CatchUpStatus != nil || run.Cause == saltpeter.CauseCatchUp {
+		req.FailedOf = run.ID // the node omits the machines that have caught up
+	}
 	return nil
 }
 
@@ -213,8 +227,8 @@ func retryCommandLine(req client.Start) string {
 	if len(req.Machines) > 0 && req.Parent == "" {
 		line += " -m " + shellQuote(strings.Join(req.Machines, ","))
 	}
-	if req.Parent != "" {
-		line += " --failed-of " + shellQuote(req.Parent)
+	if parent := cmp.Or(req.FailedOf, req.Parent); parent != "" {
+		line += " --failed-of " + shellQuote(parent)
 	}
 	if req.Note != "" {
 		line += " --note " + shellQuote(req.Note)

@@ -1,0 +1,34 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/apitest"
+)
+
+// newCaughtUpNode returns a node with a scheduled run that failed on web-1, and a catch-up run that succeeded on web-2.
+func newCaughtUpNode() (n *apitest.Node, scheduled, catchUp *saltpeter.Run) {
+	n = apitest.New()
+	n.AddJob("update", func(*saltpeter.JobStatus) {})
+	scheduled = n.AddRunIgnoringMachine("update", saltpeter.Failed)
+	return n, scheduled, n.AddCatchUpRun(scheduled, "web-2")
+}
+
+func TestFailedOfOmitsCaughtUpMachines(t *testing.T) {
+	for state, want := range map[saltpeter.RunState]bool{
+		saltpeter.RunOK: false, saltpeter.RunRunning: false, saltpeter.RunFailed: true,
+	} {
+		n, scheduled, catchUp := newCaughtUpNode()
+		if state != saltpeter.RunOK {
+			n.UpdateTarget(catchUp.Num, 0, func(t *saltpeter.Target) { t.State = saltpeter.Failed })
+			n.UpdateRun(catchUp.Num, func(r *saltpeter.Run) { r.State = state })
+		}
+		_, out, errs := runSpctl(t.Context(), n, serve(t, n), nil,
+			"start", "update", "--failed-of", scheduled.ID, "-o", "json")
+		if !strings.Contains(out, "web-1") || strings.Contains(out, "web-2") != want {
+			t.Errorf("catch-up run is %s: got %s%s; want web-1, and web-2 = %v", state, out, errs, want)
+		}
+	}
+}
