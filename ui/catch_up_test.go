@@ -31,3 +31,13 @@ func TestRerunOmitsCaughtUpMachines(t *testing.T) {
 	f.AddCatchUpRun(run, "web-2")
 	assertPageContains(t, newHandler(t, f), "/ui/runs/"+run.ID, "Start again on 1", "did not succeed: web-1.")
 }
+
+func TestJobPageMentionsPendingRetry(t *testing.T) {
+	f := newUpdateJobFleet()
+	run := f.AddRunIgnoringMachine("update", saltpeter.Failed)
+	f.UpdateRun(run.Num, func(r *saltpeter.Run) {
+		r.Attempt = &saltpeter.Attempt{First: r.ID, RetryMillis: f.Now().UnixMilli() + 300_000}
+	})
+	f.AddCatchUpRun(run, "web-2")
+	assertPageContains(t, newHandler(t, f), "/ui/jobs/update", "failed on 1 of 2 machines. Next attempt")
+}

@@ -21,6 +21,7 @@ type jobData struct {
 	History       []historyRow
 	NextInJobZone string // next start in the schedule's time zone, if that differs from the user's
 	FailedRun     *api.RunSummary
+	Retrying      *api.RunSummary  // the newest run whose retry is pending
 	Fields        []parameterField // parameters that a manual run may set
 	Choices       startMachineChoices
 }
@@ -74,6 +75,12 @@ func buildJobPage(ctx context.Context, p *page) (string, any, error) {
 	}
 	if detail.Last != nil && stateClass(detail.Last.State) == "bad" {
 		data.FailedRun = detail.Last
+	}
+	for _, start := range starts {
+		if run := start.RunSummary; start.Skip == nil && run.Retry != nil && run.Retry.At != 0 {
+			data.Retrying = &run
+			break
+		}
 	}
 	// For jobs that run more than once an hour, a second time zone would only be noise.
 	if upcoming := detail.Upcoming; len(upcoming) > 1 && upcoming[1]-upcoming[0] >= api.Time(time.Hour.Milliseconds()) {

@@ -1,10 +1,13 @@
 package main
 
 import (
+	"context"
+	"net/url"
 	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
@@ -54,4 +57,23 @@ func (c *cli) describePendingStarts(j *api.Job) (lines []string) {
 	first := &j.PlannedStarts[0]
 	lines = append(lines, first.Actor+" planned a start for "+c.formatTimeWithDistance(first.At))
 	return append(append(lines, first.Warnings...), "see all planned starts: spctl jobs planned "+shellQuote(j.Name))
+}
+
+// maxRunsCheckedForRetry is how many of a job's newest failed runs are checked for a pending retry.
+const maxRunsCheckedForRetry = 20
+
+// findRunAwaitingRetry returns the job's newest run whose retry is pending, or nil if there is none. Such a run doesn't
+// affect the job's status yet, and a catch-up run may be newer.
+func findRunAwaitingRetry(ctx context.Context, cl *client.Client, job string) (*api.Run, error) {
+	states := saltpeter.RunFailed.String() + "," + saltpeter.RunLaunchFailed.String()
+	runs, err := cl.Runs(ctx, url.Values{"job": {job}, "state": {states}}, maxRunsCheckedForRetry)
+	if err != nil {
+		return nil, err
+	}
+	for i := range runs.Items {
+		if r := &runs.Items[i]; r.Retry != nil && r.Retry.At != 0 {
+			return r, nil
+		}
+	}
+	return nil, nil
 }

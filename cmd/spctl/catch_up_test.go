@@ -32,3 +32,17 @@ func TestFailedOfOmitsCaughtUpMachines(t *testing.T) {
 		}
 	}
 }
+
+func TestCatchUpRunDoesNotHidePendingRetry(t *testing.T) {
+	n, scheduled, _ := newCaughtUpNode()
+	n.UpdateRun(scheduled.Num, func(r *saltpeter.Run) {
+		r.Attempt = &saltpeter.Attempt{First: r.ID, RetryMillis: n.Now().UnixMilli() + 300_000}
+	})
+	n.AppendOutput(scheduled.Num, 0, []byte("disk full\n"))
+	for _, line := range []string{"why update", "logs update --failed"} {
+		_, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, strings.Fields(line)...)
+		if !strings.Contains(out+errs, "run "+scheduled.ID+" of") || !strings.Contains(out, "disk full") {
+			t.Errorf("%s printed %s%s; want the failed run and its output", line, out, errs)
+		}
+	}
+}

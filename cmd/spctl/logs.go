@@ -112,6 +112,16 @@ func (c *cli) showOrFollowLogs(ctx context.Context, cl *client.Client, name stri
 	if f.follow {
 		return c.followLogs(ctx, cl, run, f)
 	}
+	if f.failed && name == run.Job && run.Counts["counted"] == run.Counts["ok"] {
+		failed, err := findRunAwaitingRetry(ctx, cl, name)
+		if err != nil {
+			return err
+		}
+		if failed != nil && failed.ID != run.ID {
+			c.stderr("no machine failed in it; showing %s\n", printable(c.runSummaryLine(failed)))
+			run = failed
+		}
+	}
 	return c.showLogs(ctx, cl, run, f)
 }
 

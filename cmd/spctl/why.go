@@ -45,6 +45,8 @@ type jobDiagnosis struct {
 	// Failed is the run that caused the job's open failures, on machines where the job has not succeeded since. It is
 	// nil if the Run field already holds that run.
 	Failed *api.RunDetail `json:"failed,omitempty"`
+	// Retrying is a failed run whose retry is pending. It is nil if another field already holds that run.
+	Retrying *api.RunDetail `json:"retrying,omitempty"`
 	// Off is why the job is not due on the requested day: the name of a calendar, or the job's "every" interval.
 	Off string `json:"off,omitempty"`
 	// Next is the first scheduled time at or after the requested time. It is set only if no run or skip was found.
@@ -126,11 +128,31 @@ func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at strin
 		}
 		diag.Failed = &detail.Value
 	}
+	if at == "" {
+		if diag.Retrying, err = findUnmentionedRetry(ctx, cl, &diag); err != nil {
+			return err
+		}
+	}
 	if c.wantsJSONOrYAML() {
 		return c.printValue(diag)
 	}
 	c.printDiagnosis(ctx, cl, &diag, due)
 	return nil
+}
+
+// findUnmentionedRetry returns the job's run whose retry is pending, unless diag already holds it.
+func findUnmentionedRetry(ctx context.Context, cl *client.Client, diag *jobDiagnosis) (*api.RunDetail, error) {
+	run, err := findRunAwaitingRetry(ctx, cl, diag.Job.Name)
+	if run == nil {
+		return nil, err
+	}
+	for _, shown := range []*api.RunDetail{diag.Run, diag.Blocker, diag.Failed} {
+		if shown != nil && shown.Run.ID == run.ID {
+			return nil, nil
+		}
+	}
+	detail, err := cl.RunGroups(ctx, run.ID)
+	return &detail.Value, err
 }
 
 // findDayOff returns why a job's schedule excludes the day of the given period, or "" if it doesn't. It also returns
@@ -266,6 +288,9 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 		lines = append(
 			append(lines, "it has failed on "+joinFirstNames(j.FailsOn)+" and has not succeeded there since:"),
 			c.describeRun(diag.Failed)...)
+	}
+	if diag.Retrying != nil {
+		lines = append(append(lines, "an earlier run failed and will be retried:"), c.describeRun(diag.Retrying)...)
 	}
 	for _, line := range append(lines, c.describePendingStarts(j)...) {
 		c.stdout("%s\n", printable(line))
