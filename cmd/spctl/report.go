@@ -72,6 +72,8 @@ func (c *cli) printPeriodReport(ctx context.Context, cl *client.Client, group, s
 			report.Running = append(report.Running, r)
 		case r.State == "ok":
 			report.OK++
+		case r.Cause == saltpeter.CauseCatchUp && r.State == saltpeter.RunNoTargets.String():
+			// Its machines were unavailable again, which is no new failure.
 		default:
 			report.Failed = append(report.Failed, r)
 		}
