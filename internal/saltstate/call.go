@@ -94,6 +94,14 @@ func (c Call) WithWaiting() Call {
 	return append(slices.DeleteFunc(slices.Clone(c), isQueue), waitInQueue)
 }
 
+// WithoutFullReturn removes the argument "full_return" from a runner's call. It would wrap the state results in another
+// structure, and the summary shows none of what it adds.
+func (c Call) WithoutFullReturn() Call {
+	return slices.DeleteFunc(slices.Clone(c), func(arg string) bool {
+		return c.runner() != "" && strings.HasPrefix(arg, "full_return=")
+	})
+}
+
 // keyword returns the value of the last argument of the form name=value, or "" if there is none.
 func (c Call) keyword(name string) string {
 	for _, arg := range slices.Backward(c) {

@@ -201,6 +201,9 @@ var (
 	urlQueryPattern = regexp.MustCompile(`((?:https?://|url: /)[^\s?]*\?)[^\s'")]+`)
 )
 
+// commandStartErrorPattern matches the command line and the environment in Salt's error about starting a command.
+var commandStartErrorPattern = regexp.MustCompile(`(?s)(Unable to run command) '.*' with the context '.*', reason:`)
+
 // condense returns a message from Salt as one short line. It drops source code, diffs and the credentials in URLs,
 // and reduces a Python traceback to its exception.
 func condense(message string) string {
@@ -208,6 +211,7 @@ func condense(message string) string {
 	if before, traceback, ok := strings.Cut(message, "Traceback (most recent call last):\n"); ok {
 		message = before + " " + lastException(traceback)
 	}
+	message = commandStartErrorPattern.ReplaceAllString(colorPattern.ReplaceAllString(message, ""), "$1:")
 	isSeparator := func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }
 	message = strings.Join(strings.FieldsFunc(message, isSeparator), " ")
 	message = urlUserPattern.ReplaceAllString(message, "${1}…@")

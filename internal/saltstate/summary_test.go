@@ -340,6 +340,25 @@ func TestAppliesStates(t *testing.T) {
 	}
 }
 
+func TestWithoutFullReturn(t *testing.T) {
+	got := Call{"saltutil.runner", "state.orchestrate", "full_return=True", "arg=[a]"}.WithoutFullReturn()
+	if want := (Call{"saltutil.runner", "state.orchestrate", "arg=[a]"}); !slices.Equal(got, want) {
+		t.Errorf("call = %q, want %q", got, want)
+	}
+}
+
+func TestCondenseDropsColorsAndCommandsThatCannotStart(t *testing.T) {
+	for message, want := range map[string]string{
+		"\x1b[31mred\x1b[0m": "red",
+		"cmd.run: Unable to run command '['dump', '-pX']' with the context '{'env': {'P': 'X'}}', reason: no file": "" +
+			"cmd.run: Unable to run command: no file",
+	} {
+		if got := condense(message); got != want {
+			t.Errorf("condense(%q) = %q, want %q", message, got, want)
+		}
+	}
+}
+
 func TestWithWaiting(t *testing.T) {
 	for call, want := range map[string]string{
 		"state.apply":              "state.apply queue=100",

@@ -65,7 +65,7 @@ func FunctionMain(args []string, out io.Writer) int {
 		return saltstate.ExitNoResult
 	}
 	options = append(options, "--out=json", "--out-indent=-1")
-	saltCall := exec.Command(program, append(options, call.WithWaiting()...)...)
+	saltCall := exec.Command(program, append(options, call.WithWaiting().WithoutFullReturn()...)...)
 	terminated := make(chan os.Signal, 1)
 	signal.Notify(terminated, syscall.SIGTERM)
 	defer signal.Stop(terminated)
