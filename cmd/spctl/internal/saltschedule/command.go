@@ -146,6 +146,23 @@ func (e *scheduleEntry) noteSecrets() {
 		subject)
 }
 
+// noteChangedArguments adds a difference for each argument that has another effect in a job than in Salt's scheduler.
+func (e *scheduleEntry) noteChangedArguments() {
+	call, _ := e.readCall()
+	if strings.Contains(formatValue([]any{e.fields["args"], e.fields["kwargs"]}), `"sdb://`) {
+		e.addDifference("Salt resolves sdb:// values in configuration files, but the job passes them as text")
+	}
+	if !strings.HasPrefix(call.function, "cmd.") {
+		return
+	}
+	if isTruthy(call.kwargs["timeout"]) {
+		e.addDifference("the job also waits for processes that outlive Salt's timeout: set the job's timeout")
+	}
+	if isTruthy(call.kwargs["hide_output"]) {
+		e.addDifference("despite hide_output, a failed command's output is stored: redirect it in the command")
+	}
+}
+
 // moveCommandToKeyword passes the only argument of a shell function as cmd=, so that it may start with NAME=.
 func (c *saltCall) moveCommandToKeyword() error {
 	if len(c.args) > 0 && c.kwargs["cmd"] != nil {

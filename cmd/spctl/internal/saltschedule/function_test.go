@@ -29,3 +29,28 @@ func TestUnknownFunctions(t *testing.T) {
 		}
 	}
 }
+
+func TestNotesOnCalls(t *testing.T) {
+	for call, note := range map[string]string{
+		"cmd.run, args: [a], kwargs: {timeout: 2}":        "set the job's timeout",
+		"cmd.run, args: [a], kwargs: {hide_output: True}": "output is stored",
+		"a.b, args: ['sdb://vault/x']":                    "passes them as text",
+		"cmd.run, args: [a], kwargs: {shell: powershell}": "for Windows",
+		"cmd.powershell, args: [a]":                       "for Windows",
+		"chocolatey.upgrade, args: [a]":                   "for Windows",
+		"pkg.install, args: [powershell]":                 "",
+		"a.b, kwargs: {timeout: 2}":                       "",
+	} {
+		jobs, notes := convertPillar(t, "schedule: {j: {hours: 1, function: "+call+"}}")
+		if jobs == "" || !containsOrBothEmpty(notes, note) {
+			t.Errorf("%s: got\n%s%swant a job and the note %q", call, jobs, notes, note)
+		}
+	}
+}
+
+func TestScheduleReturnerIsReported(t *testing.T) {
+	_, notes := convertPillar(t, hourlyPillar+"schedule_returner: mysql")
+	if !containsOrBothEmpty(notes, returnerNote) {
+		t.Errorf("notes = %q, want %q", notes, returnerNote)
+	}
+}

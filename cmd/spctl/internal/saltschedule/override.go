@@ -3,7 +3,9 @@ package saltschedule
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
+	"strings"
 )
 
 // override is a part of a file that disables, removes or changes entries, including those of other files. Salt merges
@@ -48,6 +50,16 @@ func (r *sourceReader) warnAboutInheritedKeys(schedule map[string]any, hasEntrie
 				_, isInherited := e.inherited[key]
 				return !e.has(key) || (isInherited && formatValue(e.fields[key]) != formatValue(inherited[key]))
 			})
+	}
+}
+
+// overrideMainFile records an override for the entries of Salt's main configuration file if the source is one of its
+// drop-in files. Salt merges the schedules of drop-in files with each other, but not with that of the main file.
+func (r *sourceReader) overrideMainFile() {
+	mainFile, isDropIn := strings.CutSuffix(filepath.Dir(r.src.Name), ".d")
+	if isDropIn && r.src.Rendered {
+		r.addOverride("replaces this file's whole schedule, so Salt doesn't run it",
+			func(e *scheduleEntry) bool { return filepath.Clean(e.src.Name) == mainFile })
 	}
 }
 

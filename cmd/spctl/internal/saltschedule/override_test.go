@@ -86,3 +86,13 @@ func TestInheritedKeysOfAnotherFile(t *testing.T) {
 		}
 	}
 }
+
+func TestDropInFileReplacesTheMainSchedule(t *testing.T) {
+	for name, want := range map[string]int{"etc/minion.d/a.conf": 1, "etc/master.d/a.conf": 2, "minion.d/a.conf": 2} {
+		jobs, notes := convertSources(t, Source{Name: "./etc/minion", Rendered: true, Text: []byte(hourlyPillar)},
+			Source{Name: name, Rendered: true, Text: []byte("schedule: {k: " + hourly + "}")})
+		if strings.Count(jobs, "schedule:") != want || strings.Contains(notes, "replaces this file's") != (want == 1) {
+			t.Errorf("%s: got\n%s%swant %d jobs", name, jobs, notes, want)
+		}
+	}
+}

@@ -10,9 +10,10 @@ const osTerm = `(?i)(^|\(|\band |\bor )\s*[A-Z]@(os|os_family|osfinger|osfullnam
 
 var (
 	windowsTarget  = regexp.MustCompile(osTerm + `(\S*\W)?(win|microsoft)`)
-	windowsCommand = regexp.MustCompile(`(?i)\b[a-z]:\\|\.(bat|ps1|exe)\b|^win_\w+\.`)
-	unixTarget     = regexp.MustCompile(osTerm + `(\S*bsd|(\S*\W)?(mac|darwin|aix|solaris|sunos|smartos|omnios))`)
-	unixCommand    = regexp.MustCompile(`^(mac_|(free|open|net)bsd|aix_|solaris|smartos_)\w*\.|\blaunchctl\s`)
+	windowsCommand = regexp.MustCompile(`(?i)\b[a-z]:\\|\.(bat|ps1|exe)\b|^(win_\w+|chocolatey)\.|` +
+		`(^cmd\.|\bshell=)powershell`)
+	unixTarget  = regexp.MustCompile(osTerm + `(\S*bsd|(\S*\W)?(mac|darwin|aix|solaris|sunos|smartos|omnios))`)
+	unixCommand = regexp.MustCompile(`^(mac_|(free|open|net)bsd|aix_|solaris|smartos_)\w*\.|\blaunchctl\s`)
 )
 
 // notePlatform adds a difference if the entry's targets or the job's command suggest a system other than Linux.

@@ -138,6 +138,9 @@ func (r *sourceReader) readDocument(document map[string]any) {
 	if included := document["include"]; isTruthy(included) {
 		r.note("includes %.80s, which may add or change entries: pass those files too", formatValue(included))
 	}
+	if isTruthy(document["schedule_returner"]) {
+		r.note("schedule_returner: %s", returnerNote)
+	}
 	r.readBlackout(document)
 	r.readExtend(document["extend"])
 	r.readExclude(document["exclude"])
@@ -155,6 +158,7 @@ func (r *sourceReader) readDocument(document map[string]any) {
 		hasMasterKey := slices.ContainsFunc(masterKeys, func(key string) bool { return document[key] != nil })
 		r.master = r.src.Master || (hasMasterKey && !r.src.Minion)
 		r.readMinionID(document["id"])
+		r.overrideMainFile()
 		r.readSchedule(parseTargets(r.src.Targets), schedule)
 	default:
 		r.noteMisplacedEntries("", schedule)
