@@ -185,10 +185,12 @@ func (c *commitLog) checkOverlap(commit *committedEntry, view *fsm.View) {
 				return true
 			}
 			if len(r.Machines) == 0 { // the run is for all machines
+				// The view is from after the entry, so machines that it granted may have been silent at the claim.
+				silent := int(r.Counts[saltpeter.Launched]) + commit.countGrants(r.Num)
 				switch {
 				case slices.Contains(newRuns, r.Num):
 					newFullRun = r.ID
-				case r.State == saltpeter.RunClaimed || r.Counts.Unfinished() > int(r.Counts[saltpeter.Launched]):
+				case r.State == saltpeter.RunClaimed || r.Counts.Unfinished() > silent:
 					blockingRun = r.ID
 				}
 			}
@@ -208,6 +210,17 @@ func (c *commitLog) checkOverlap(commit *committedEntry, view *fsm.View) {
 			c.w.history.failf("overlap", "at %d %s begins while %s goes on", commit.index, newFullRun, blockingRun)
 		}
 	}
+}
+
+// countGrants returns the number of the run's machines that the entry allowed to start.
+func (e *committedEntry) countGrants(run uint64) (count int) {
+	for i, cmd := range e.cmds {
+		start, isStart := cmd.(*fsm.StartTarget)
+		if answer, _ := e.results[i].(fsm.GrantResult); isStart && start.Ask.Ref.Run == run && answer.Granted {
+			count++
+		}
+	}
+	return count
 }
 
 func (e *committedEntry) setsTargets() bool {
