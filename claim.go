@@ -106,7 +106,7 @@ type PlannedStart struct {
 	Actor         string `cbor:"5,keyasint,omitempty"`
 	Origin        string `cbor:"6,keyasint,omitempty"`
 	PlannedMillis int64  `cbor:"7,keyasint"` // when the request was made
-	// EndedMillis and Text tell when and why the start was skipped or canceled.
+	// EndedMillis and Text record when and why the start was skipped or canceled.
 	EndedMillis int64  `cbor:"8,keyasint,omitempty"`
 	Text        string `cbor:"9,keyasint,omitempty"`
 }

@@ -27,7 +27,7 @@ type PlannedManualStart struct {
 	Parent string `json:"parent,omitempty"`
 	// Warnings lists what is known to prevent the start, entirely or on some machines, such as maintenance.
 	Warnings []string `json:"warnings,omitempty"`
-	// Ended and Text tell when and why the start was skipped or canceled.
+	// Ended and Text record when and why the start was skipped or canceled.
 	Ended Time   `json:"ended,omitempty"`
 	Text  string `json:"text,omitempty"`
 	// Run is the run that the start has become.

@@ -340,8 +340,8 @@ func TestCatchUpMakesFailingJobRecover(t *testing.T) {
 	h := newCatchUpHarness(t, func(j *saltpeter.Job) { j.Unreachable = 0 })
 	h.runScheduled(0, "a")
 	h.finish(h.catchUp("a"), 0)
-	if told := h.store.View().Told(); len(told) != 2 || told[1].Type != saltpeter.EventAlertEnded {
-		t.Errorf("alert events = %+v, want one that is raised and ended", told)
+	if events := h.store.View().Told(); len(events) != 2 || events[1].Type != saltpeter.EventAlertEnded {
+		t.Errorf("alert events = %+v, want one that is raised and ended", events)
 	}
 }
 

@@ -251,13 +251,13 @@ func (a *applier) dropPlannedStart(p *plannedStart, state, reason string) saltpe
 	}
 }
 
-// dropPlannedStartAndNotify ends the pending start p without a run, and tells the job's channels.
+// dropPlannedStartAndNotify ends the pending start p without a run, and notifies the job's channels.
 func (a *applier) dropPlannedStartAndNotify(p *plannedStart, state, reason string) {
 	a.emitStartDropped(a.dropPlannedStart(p, state, reason), p.Notify)
 }
 
-// notifyIfPlannedRunRanNowhere tells the job's channels if the finished run r comes from a planned start, and ran on no
-// machine without counting as a failure. Nobody is watching such a run, so it would otherwise go unnoticed.
+// notifyIfPlannedRunRanNowhere notifies the job's channels if the finished run r comes from a planned start, and ran
+// on no machine without counting as a failure. Nobody is watching such a run, so it would otherwise go unnoticed.
 func (a *applier) notifyIfPlannedRunRanNowhere(r *run) {
 	if r.PlannedMillis == 0 || r.State != saltpeter.RunNoTargets || a.s.hasConfirmedFailure(r.Job, r.Num) {
 		return
@@ -338,7 +338,7 @@ func (a *applier) cancelStartsPlannedByToken(name string) {
 }
 
 // cancelPlannedStartsAfterRestore cancels all pending starts, because the lost part of the log may have started or
-// canceled them. Users are told only about future starts, since the others have probably run.
+// canceled them. Users are notified only about future starts, since the others have probably run.
 func (a *applier) cancelPlannedStartsAfterRestore() {
 	const reason = "the cluster was restored or recovered"
 	for _, p := range a.s.planned.allPending() {

@@ -190,8 +190,8 @@ func TestPlannedRunWithoutMachinesIsReported(t *testing.T) {
 		cmd := planCommand("k", plannedAt)
 		cmd.Request.Machines = []string{"m"}
 		end(h, h.startPlanned(h.apply(cmd).(RunStarted).RunID, plannedAt*1000).Num)
-		if told := h.store.View().Told(); len(told) != 1 || told[0].Type != saltpeter.EventStartDropped {
-			t.Errorf("%s: notifications = %+v, want one about the dropped start", name, told)
+		if events := h.store.View().Told(); len(events) != 1 || events[0].Type != saltpeter.EventStartDropped {
+			t.Errorf("%s: notifications = %+v, want one about the dropped start", name, events)
 		}
 	}
 }

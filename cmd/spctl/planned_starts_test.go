@@ -95,7 +95,7 @@ func TestStartAtRejectsInvalidRequests(t *testing.T) {
 	r.record(planCommand)
 }
 
-func TestStartAtOnOldNodeSaysToUpgrade(t *testing.T) {
+func TestStartAtOnOldNodeSuggestsUpgrade(t *testing.T) {
 	old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/problem+json")
 		w.WriteHeader(http.StatusBadRequest)

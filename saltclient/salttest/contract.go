@@ -49,7 +49,7 @@ type SubjectFault struct {
 }
 
 // Setup creates the Subject (a master and its minions) for one contract test, and calls check with it. A fake master is
-// created anew in a synctest bubble on each call. A real Salt master is reused.
+// created again in a synctest bubble on each call. A real Salt master is reused.
 type Setup func(t *testing.T, check func(t *testing.T, s *Subject))
 
 // RunContract tests the behavior that all users of a saltclient.Master rely on.
