@@ -314,13 +314,12 @@ func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 	}
 }
 
-// recordUnscheduledSkip records that a start which did not come from j's schedule is skipped now. The skip is kept out
-// of the series of skipped ticks.
-func (a *applier) recordUnscheduledSkip(j *job, skip saltpeter.Skip) {
-	now := a.env.Tick()
-	a.s.pruneSkips(j, now)
-	skip.First = now
-	skip.Last = now
+// recordUnscheduledSkip records that a start which did not come from j's schedule is skipped. due is in Unix
+// seconds. The skip is kept out of the series of skipped ticks.
+func (a *applier) recordUnscheduledSkip(j *job, skip saltpeter.Skip, due int64) {
+	a.s.pruneSkips(j, a.env.Tick())
+	skip.First = due
+	skip.Last = due
 	skip.Count = 1
 	j.SkipSeriesOpen = false
 	a.recordSkip(j, skip)

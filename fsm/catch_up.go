@@ -113,7 +113,16 @@ func (s *state) awaitsMachinesOfRun(r *run, nowMillis int64) bool {
 // canKillEndCatchUp reports whether killing the whole run r would keep awaited machines from catching up.
 func (s *state) canKillEndCatchUp(r *run, nowMillis int64) bool {
 	j, _ := s.jobs.Get(r.Job)
-	return s.isPartOfCatchUp(j, r) && nowMillis <= s.catchUpDeadline(j) && len(s.awaitedMachinesOf(r.Job)) > 0
+	return s.isPartOfCatchUp(j, r) && nowMillis <= s.catchUpDeadline(j) && s.awaitsAnyMachine(r.Job)
+}
+
+// awaitsAnyMachine reports whether the job awaits a machine that has tries left. It ignores the catch_up deadline.
+func (s *state) awaitsAnyMachine(job string) (found bool) {
+	s.awaited.Ascend(awaitedMachine{Job: job}, func(m awaitedMachine) bool {
+		found = m.Job == job && m.Tries < maxCatchUpTries
+		return m.Job == job && !found
+	})
+	return found
 }
 
 // updateAwaitedMachines updates which machines j awaits, after its run r has finished.

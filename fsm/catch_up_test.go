@@ -308,7 +308,7 @@ func TestMaintenanceAndPausePostponeCatchUp(t *testing.T) {
 
 func TestMachineThatIsUnreachableAgainStaysAwaited(t *testing.T) {
 	h := newCatchUpHarness(t, nil)
-	h.runScheduled(0, "a", "b")
+	scheduled := h.runScheduled(0, "a", "b")
 	if r := h.finish(h.catchUp("a", "b"), asUnreachable, 0); r.State != saltpeter.RunOK {
 		t.Errorf("the run is %s: %s, want ok", r.State, r.Text)
 	}
@@ -319,6 +319,7 @@ func TestMachineThatIsUnreachableAgainStaysAwaited(t *testing.T) {
 		}
 	}
 	h.assertCandidates()
+	mustReject(t, h.apply(&Kill{Run: scheduled.Num}), saltpeter.CodeConflict) // there is no wait left to end
 	if status, _ := h.store.View().Job("j"); status.Failures != 0 || len(h.store.View().Told()) > 0 {
 		t.Errorf("the job has %d failures and alerts %+v, want none", status.Failures, h.store.View().Told())
 	}

@@ -118,7 +118,7 @@ func (a *applier) startDependentJob(j *job, parentID string) {
 	def := a.s.definitionByDigest(j.Digest).job
 	if skip := a.checkJobCanStart(j, def, nil, nil); skip.Reason != 0 {
 		skip.Detail += "; due after " + cmp.Or(parentID, "a missed start")
-		a.recordUnscheduledSkip(j, skip)
+		a.recordUnscheduledSkip(j, skip, a.env.Tick())
 		return
 	}
 	next := a.newRun(j, def, a.env.Tick())

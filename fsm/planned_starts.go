@@ -232,7 +232,9 @@ func (a *applier) runPlannedStart(j *job, p *plannedStart) {
 func (a *applier) skipPlannedStart(j *job, p *plannedStart, skip saltpeter.Skip) {
 	a.dropPlannedStartAndNotify(p, saltpeter.StartSkipped, skip.Detail)
 	skip.Detail += fmt.Sprintf("; %s was planned by %s for %s", p.ID, p.Actor, units.FormatUTC(p.Request.At))
-	a.recordUnscheduledSkip(j, skip)
+	// The job's skips must stay in order, and a tick may have been skipped since p was due.
+	due := min(max(p.Request.At, j.lastSkip.Last), a.env.Tick())
+	a.recordUnscheduledSkip(j, skip, due)
 }
 
 // dropPlannedStart ends the pending start p without a run. It returns the event that the caller must emit.

@@ -171,7 +171,10 @@ func TestPlannedStartIsSkippedWithReason(t *testing.T) {
 			h.assertDropped(id, saltpeter.StartSkipped, c.text, "ops")
 			skips := h.store.View().Skips("j")
 			if len(skips) != 1 || skips[0].Reason != c.reason || !strings.Contains(skips[0].Detail, id) {
-				t.Errorf("skips = %+v, want one for %s that names %s", skips, c.reason, id)
+				t.Fatalf("skips = %+v, want one for %s that names %s", skips, c.reason, id)
+			}
+			if skips[0].Last != plannedAt {
+				t.Errorf("the skip is dated %d, want the planned time %d", skips[0].Last, plannedAt)
 			}
 			mustReject(t, h.apply(&CancelPlannedStart{ID: id}), saltpeter.CodeConflict)
 		})
