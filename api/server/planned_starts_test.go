@@ -24,6 +24,7 @@ const (
 
 func addDeployJob(n *apitest.Node, versionPattern string) {
 	n.AddJob("deploy", func(s *saltpeter.JobStatus) {
+		s.Job.Schedule.Year = "2020"
 		s.Job.Parameters = map[string]string{"VERSION": versionPattern}
 		s.Digest = saltpeter.DigestOf([]byte(versionPattern))
 	})
@@ -110,6 +111,20 @@ func TestPlannedStartWarnsAboutMaintenanceAtItsTime(t *testing.T) {
 		if !strings.Contains(got, test.want) || (got == "") != (test.want == "") {
 			t.Errorf("window %+v: warnings = %q, want %q", test.window, got, test.want)
 		}
+	}
+}
+
+func TestPlannedStartWarnsAboutScheduledStartInSameSecond(t *testing.T) {
+	n, h := newNodeWithPlannedStart(t)
+	n.AddJob("deploy", func(s *saltpeter.JobStatus) { // due every hour
+		s.Job.Parameters = map[string]string{"VERSION": ".+"}
+	})
+	if got := planDeploy(t, h).Warnings; len(got) != 1 || !strings.Contains(got[0], "also scheduled") {
+		t.Errorf("warnings = %q, want one about the scheduled start", got)
+	}
+	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "deploy", Pause: true})
+	if got := planDeploy(t, h).Warnings; len(got) > 0 {
+		t.Errorf("warnings = %q, want none for a paused job", got)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/cronexpr"
 	"github.com/syscollective/saltpeter/internal/jobparams"
 	"github.com/syscollective/saltpeter/internal/units"
 )
@@ -58,7 +59,23 @@ func (s *Summarizer) plannedStartToAPI(p *saltpeter.PlannedStart) api.PlannedMan
 	if warning := s.describeMachinesInMaintenance(req); warning != "" {
 		out.Warnings = append(out.Warnings, warning)
 	}
+	if s.collidesWithSchedule(req) {
+		out.Warnings = append(out.Warnings,
+			"the job is also scheduled for that time, so its overlap setting applies to one of the two starts")
+	}
 	return out
+}
+
+// collidesWithSchedule reports whether the job has a scheduled start in the same second as req, and can't run twice at
+// a time.
+func (s *Summarizer) collidesWithSchedule(req *saltpeter.StartRequest) bool {
+	j, ok := s.View.Job(req.Job)
+	if !ok || j.Job.AllowOverlap {
+		return false
+	}
+	windows := s.windows.forJob(req.Job, j.Job.Group)
+	next, due := nextStartOutsideMaintenance(cronexpr.CompileCached(&j.Job.Schedule), windows, req.At-1)
+	return due && next == req.At
 }
 
 // predictPlannedStartSkip returns why a planned start will be skipped if nothing changes, or 0 if no reason is known. A

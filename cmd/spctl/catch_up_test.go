@@ -3,6 +3,7 @@ package main
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
@@ -44,6 +45,30 @@ func TestCatchUpRunDoesNotHidePendingRetry(t *testing.T) {
 		if !strings.Contains(out+errs, "run "+scheduled.ID+" of") || !strings.Contains(out, "disk full") {
 			t.Errorf("%s printed %s%s; want the failed run and its output", line, out, errs)
 		}
+	}
+}
+
+func TestWhySaysWhenCatchUpHasEnded(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("update", func(s *saltpeter.JobStatus) { s.Job.CatchUp = 20 * time.Hour })
+	run := n.AddRunAwaitingMachines("update", "desk-1")
+	addr := serve(t, n)
+	for _, hasEnded := range []bool{false, true} {
+		_, out, _ := runSpctl(t.Context(), n, addr, nil, "why", "update")
+		if strings.Contains(out, "no machine will catch up on this run any more (catch_up: 20h)") != hasEnded {
+			t.Errorf("why printed %s; want the line about the ended wait = %t", out, hasEnded)
+		}
+		runSpctl(t.Context(), n, addr, nil, "kill", run.ID)
+	}
+}
+
+func TestFailedLogsOmitIgnoredMachines(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("update", func(*saltpeter.JobStatus) {})
+	run := n.AddRunIgnoringMachine("update", saltpeter.OK)
+	_, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "logs", run.ID, "--failed")
+	if !strings.Contains(errs, "no machine failed") {
+		t.Errorf("stderr = %q, want it to say that no machine failed", errs)
 	}
 }
 

@@ -134,7 +134,10 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 	}
 	total := len(machines)
 	if f.failed {
-		machines = slices.DeleteFunc(machines, func(m api.Machine) bool { return !isFailedMachine(&m) })
+		machines = slices.DeleteFunc(machines, func(m api.Machine) bool {
+			isIgnored := m.State == saltpeter.Unreachable.String() && run.Counts["ignored"] > 0
+			return isIgnored || !isFailedMachine(&m)
+		})
 	}
 	switch {
 	case len(machines) == 0 && total > 0:

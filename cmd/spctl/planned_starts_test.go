@@ -62,6 +62,14 @@ func TestPlannedStartIsShownAndCanceled(t *testing.T) {
 		"runs show "+plannedID, "logs "+plannedID, "jobs planned")
 }
 
+func TestPlannedStartWarnsAboutUnmatchedMachines(t *testing.T) {
+	n, addr := serveWithFakeSalt(t)
+	code, _, errs := runSpctl(t.Context(), n, addr, nil, "start", "match", "--at", "02:30", "-m", "db07,bd07")
+	if code != 0 || !strings.Contains(errs, "don't match bd07 now") {
+		t.Errorf("exit %d, stderr %q; want 0 and a warning about bd07 alone", code, errs)
+	}
+}
+
 func TestPlannedStartBecomesRun(t *testing.T) {
 	n := newDeployNode()
 	r := newScreenRecorder(t, n, "planned-started.golden")

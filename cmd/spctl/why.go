@@ -266,6 +266,9 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 		lines = append(lines, c.describeSkip(diag)...)
 	case diag.Run != nil:
 		lines = append(lines, c.describeRun(diag.Run)...)
+		if line := endedCatchUpLine(j, &diag.Run.Run); line != "" {
+			lines = append(lines, line)
+		}
 	case diag.Off != "":
 		lines = append(lines, fmt.Sprintf("it is not due on %s: %s", due.from.Format("Mon 2006-01-02"), diag.Off))
 	case !due.from.IsZero() && !due.contains(diag.Next):
