@@ -87,8 +87,9 @@ func (w *world) checkSkipsOfPlannedStart(p *plannedStart, view *fsm.View) (count
 		if status, ok := view.Job(p.job); ok && skip.Reason == saltpeter.SkipMissed {
 			earliest = p.at.Add(status.Job.MisfireGrace)
 		}
-		if skip.First < earliest.Unix() {
-			w.history.failf("G2", "planned start %s was skipped too early: %+v", p.id, skip)
+		stored, _ := view.PlannedStart(p.id)
+		if skip.First < p.at.Unix() || stored.EndedMillis < earliest.UnixMilli() {
+			w.history.failf("G2", "planned start %s was skipped too early, at %d: %+v", p.id, stored.EndedMillis, skip)
 		}
 	}
 	return count
