@@ -193,11 +193,22 @@ func (m *Masters) Returned(
 // the full text.
 const maxRejectionTextBytes = 200
 
+// trimmedValue is Salt's replacement for a string that is too long for an event. A minion passes its own return through
+// an event, so the master's job cache then lacks the output too.
+const trimmedValue = "VALUE_TRIMMED"
+
+// trimmedOutputText is stored in place of an output that Salt has replaced with trimmedValue.
+const trimmedOutputText = "Salt discarded the output because it exceeds max_event_size (1 MiB by default): " +
+	"print less, or raise that setting on the minion and the master"
+
 // toDirectResult converts a minion's result for a command that ran without the wrapper to a
 // saltpeter.WrapperlessResult. shell is the job's shell.
 func (r Return) toDirectResult(shell string) saltpeter.WrapperlessResult {
 	if r.TimedOut {
 		r.Stdout = shortenTimeoutMessage(r.Stdout)
+	}
+	if r.Stdout == trimmedValue {
+		r.Stdout = trimmedOutputText
 	}
 	out := saltpeter.WrapperlessResult{
 		Machine: r.Minion, Code: r.Code, TimedOut: r.TimedOut, Output: []byte(r.Stdout + r.Stderr), LeftOut: r.LeftOut,
@@ -238,8 +249,9 @@ func (m *Masters) Running(
 	return running, nil
 }
 
-// Stop kills a launch's command and all its processes on machines. It sends SIGKILL if hard is true, and SIGTERM
-// otherwise. Minions send no return for a job that was killed this way.
+// Stop signals a launch's command and its descendants on machines. It sends SIGKILL if hard is true, and SIGTERM
+// otherwise. Minions send no return for a job that was killed this way. SIGTERM also ends the minion's process for the
+// job, so a later SIGKILL misses the processes that ignored it.
 func (m *Masters) Stop(ctx context.Context, launch *saltpeter.Launch, machines []string, hard bool) error {
 	function := "saltutil.term_job"
 	if hard {

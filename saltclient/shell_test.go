@@ -93,3 +93,15 @@ func TestTimeoutMessageOmitsEncodedCommand(t *testing.T) {
 		}
 	}
 }
+
+func TestTrimmedOutputIsExplained(t *testing.T) {
+	for stdout, want := range map[string]string{
+		"VALUE_TRIMMED":      trimmedOutputText,
+		"saw VALUE_TRIMMED.": "saw VALUE_TRIMMED.",
+	} {
+		got := Return{Code: 3, Stdout: stdout}.toDirectResult("")
+		if string(got.Output) != want || got.Code != 3 {
+			t.Errorf("%q: code %d with output %q, want 3 with %q", stdout, got.Code, got.Output, want)
+		}
+	}
+}
