@@ -300,7 +300,8 @@ func TestStatesManual(t *testing.T) {
 
 	env.spctl("start", "orchestrate", "--follow")
 	env.assertResult(env.newestRun("orchestrate"), "salt-1", 2,
-		"failed salt.state apply-nginx: Run failed on minions: web-1\n")
+		"changed salt.state apply-nginx\n"+
+			"failed salt.state apply-nginx: web-1: failed cmd.run migrate: exit code 7: no such table\n")
 	assertMatches(runCommand("spctl states --result failed,error"), `app-1.10 1 .* web-1 Disk full`,
 		`apply-nginx 1 .* salt-1`)
 	env.must(env.cluster.StopAll())

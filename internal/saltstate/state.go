@@ -91,7 +91,8 @@ func (s *rawState) toResult(key string, mask Mask) (stateResult, bool) {
 		if command != result.ID && strings.Contains(command, " ") { // a single word could be part of any message
 			comment = strings.ReplaceAll(comment, command, "…")
 		}
-		result.Cause = cmp.Or(s.commandFailure(mask), firstFileFailure(comment, result.name), condense(comment))
+		result.Cause = cmp.Or(commandFailure(s.Changes, mask), s.stepFailure(function, result.name, mask),
+			firstFileFailure(comment, result.name), condense(comment))
 	}
 	return result, true
 }
@@ -135,15 +136,15 @@ func (s *rawState) commentText() string {
 	return strings.Join(texts, "\n")
 }
 
-// commandFailure returns the exit code and last lines of a failed command, or "" if the state ran none. The comment of
-// such a state only repeats the command, which may contain a secret.
-func (s *rawState) commandFailure(mask Mask) string {
+// commandFailure returns the exit code and last lines of a failed command, or "" if changes describes none. The comment
+// of a command's state only repeats the command, which may contain a secret.
+func commandFailure(changes json.RawMessage, mask Mask) string {
 	var command struct {
 		Retcode        int
 		Stdout, Stderr string
 		CacheError     bool `json:"cache_error"` // cmd.script couldn't get its source
 	}
-	if json.Unmarshal(s.Changes, &command) != nil || command.Retcode == 0 || command.CacheError {
+	if json.Unmarshal(changes, &command) != nil || command.Retcode == 0 || command.CacheError {
 		return ""
 	}
 	cause := fmt.Sprintf("exit code %d", command.Retcode)

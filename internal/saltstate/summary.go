@@ -125,17 +125,8 @@ func (a Answer) describeError(process Process) (lines []string) {
 			return []string{ErrorLine(message)}
 		}
 	}
-	heading := ""
-	for _, message := range a.messages {
-		message = condense(message)
-		if strings.HasSuffix(message, ":") && heading == "" && len(a.messages) > 1 {
-			heading = message + " "
-		} else if message != "" {
-			lines = append(lines, ErrorLine(heading+message))
-		}
-	}
-	if len(lines) > 0 {
-		return moveFirstToEnd(lines)
+	if lines = a.describeMessages(); len(lines) > 0 {
+		return lines
 	}
 	last := ErrorLine(fmt.Sprintf("no usable result from salt-call (exit code %d)", process.ExitCode))
 	stderr := process.Stderr
@@ -148,6 +139,20 @@ func (a Answer) describeError(process Process) (lines []string) {
 		lines = append(lines, "salt-call: "+message)
 	}
 	return append(lines, last)
+}
+
+// describeMessages returns a line for each text that Salt returned in place of state results. The first comes last.
+func (a Answer) describeMessages() (lines []string) {
+	heading := ""
+	for _, message := range a.messages {
+		message = condense(message)
+		if strings.HasSuffix(message, ":") && heading == "" && len(a.messages) > 1 {
+			heading = message + " "
+		} else if message != "" {
+			lines = append(lines, ErrorLine(heading+message))
+		}
+	}
+	return moveFirstToEnd(lines)
 }
 
 func moveFirstToEnd(lines []string) []string {

@@ -1,0 +1,101 @@
+package saltstate
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+var (
+	// failedMinionsPattern matches the list of minions in the comment of a failed salt.state or salt.function.
+	failedMinionsPattern = regexp.MustCompile(`failed on minions: ([^\s,]+(?:, [^\s,]+)*)`)
+	// functionErrorPattern matches the errors that a minion returns in place of a function's result.
+	functionErrorPattern = regexp.MustCompile(
+		`^(ERROR\b|The minion function caused an exception|Passed invalid arguments|'[\w.]+' is not available)`)
+)
+
+// stepFailure returns the cause of a failed orchestration step, whose comment only lists the failed minions. It returns
+// "" for other states, and if the cause is unknown. function and name are those of the state.
+func (s *rawState) stepFailure(function, name string, mask Mask) string {
+	if !slices.Contains([]string{"salt.state", "salt.function", "salt.runner"}, function) {
+		return ""
+	}
+	var changes struct {
+		ByMinion map[string]json.RawMessage `json:"ret"`
+		ByRunner json.RawMessage            `json:"return"`
+	}
+	if json.Unmarshal(s.Changes, &changes) != nil {
+		return ""
+	}
+	appliesStates := function == "salt.state" || strings.HasPrefix(name, "state.")
+	if function == "salt.runner" && appliesStates {
+		return nestedStatesFailure(changes.ByRunner, mask)
+	}
+	match := failedMinionsPattern.FindStringSubmatch(mask(s.commentText()))
+	if match == nil {
+		return ""
+	}
+	minions := strings.Split(match[1], ", ")
+	first := slices.Min(minions) // Salt's order varies between runs
+	var cause string
+	switch result := changes.ByMinion[first]; {
+	case string(result) == "false" && appliesStates:
+		cause = "no answer"
+	case string(result) == "false":
+		cause = "returned False, or no answer"
+	case appliesStates:
+		cause = nestedStatesFailure(result, mask)
+	default:
+		cause = functionFailure(name, result, mask)
+	}
+	if cause == "" {
+		return ""
+	}
+	if len(minions) > 1 {
+		first += fmt.Sprintf(" (and %d more)", len(minions)-1)
+	}
+	return condense(first) + ": " + cause
+}
+
+// nestedStatesFailure returns the last line that a job would print for the result of a state function, or "" if the
+// result shows no failure.
+func nestedStatesFailure(result json.RawMessage, mask Mask) string {
+	dec := json.NewDecoder(bytes.NewReader(result))
+	dec.UseNumber()
+	answer := Answer{mask: mask, runNumbers: map[stateID][]float64{}}
+	if answer.decodeValue(dec) != nil {
+		return ""
+	}
+	lines, exitCode := answer.summarizeStates(false)
+	if exitCode != ExitStateFailed {
+		lines = answer.describeMessages()
+	}
+	if len(lines) == 0 {
+		return ""
+	}
+	return lines[len(lines)-1]
+}
+
+// functionFailure returns the cause of a failed Salt function: a command's last lines, or Salt's error. It returns ""
+// for any other result, which may be data that contains a secret.
+func functionFailure(function string, result json.RawMessage, mask Mask) string {
+	var text string
+	if json.Unmarshal(result, &text) != nil {
+		return commandFailure(result, mask)
+	}
+	text = strings.TrimSpace(mask(text))
+	if strings.HasPrefix(text, "Passed invalid arguments") {
+		text, _, _ = strings.Cut(text, "\n") // the function's manual follows
+	}
+	if strings.HasPrefix(function, "cmd.") {
+		return cmp.Or(commandTimeoutPattern.FindString(text), lastLines(text))
+	}
+	if functionErrorPattern.MatchString(text) {
+		return condense(text)
+	}
+	return ""
+}
