@@ -91,6 +91,9 @@ func (s *rawState) toResult(key string, mask Mask) (stateResult, bool) {
 		if command != result.ID && strings.Contains(command, " ") { // a single word could be part of any message
 			comment = strings.ReplaceAll(comment, command, "…")
 		}
+		if strings.HasPrefix(comment, "State '"+function+"' was not found") { // it may be a misspelled cmd.run
+			result.name = keepFirstWord(result.name)
+		}
 		result.Cause = cmp.Or(commandFailure(s.Changes, mask), s.stepFailure(function, result.name, mask),
 			firstFileFailure(comment, result.name), condense(comment))
 	}
@@ -214,7 +217,7 @@ func condense(message string) string {
 	}
 	message = commandStartErrorPattern.ReplaceAllString(colorPattern.ReplaceAllString(message, ""), "$1:")
 	isSeparator := func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }
-	message = strings.Join(strings.FieldsFunc(message, isSeparator), " ")
+	message = shortenQuotedSource(strings.Join(strings.FieldsFunc(message, isSeparator), " "))
 	message = urlUserPattern.ReplaceAllString(message, "${1}…@")
 	message = urlQueryPattern.ReplaceAllString(message, "${1}…")
 	if len(message) > maxCauseBytes {
