@@ -92,7 +92,7 @@ func (r *sourceReader) readDocuments(documents []any) error {
 		r.noteSkipped("has no schedule")
 	}
 	for _, document := range documents {
-		m, ok := asMap(document)
+		m, ok := document.(*mapping)
 		if !ok {
 			return fmt.Errorf("%.80s is not a mapping", formatValue(document))
 		}
@@ -134,7 +134,8 @@ func isSaltOutput(documents []any, isJSON bool) bool {
 	return len(documents) > 0
 }
 
-func (r *sourceReader) readDocument(document map[string]any) {
+func (r *sourceReader) readDocument(file *mapping) {
+	document, _ := asMap(file)
 	if included := document["include"]; isTruthy(included) {
 		r.note("includes %.80s, which may add or change entries: pass those files too", formatValue(included))
 	}
@@ -146,7 +147,7 @@ func (r *sourceReader) readDocument(document map[string]any) {
 	r.readExclude(document["exclude"])
 	hasScheduleCall := r.readIndirectChanges(document)
 	if states := scheduleStates(document); len(states) > 0 || hasScheduleCall {
-		r.readStates(states)
+		r.readStates(file, states)
 		return
 	}
 	schedule, ok := findSchedule(document)

@@ -37,8 +37,6 @@ type scheduleState struct {
 	name     string
 	function string // such as "present"
 	args     map[string]any
-	// malformed is true if the arguments are a mapping instead of a list.
-	malformed bool
 }
 
 // scheduleStates returns the schedule states in a state file, sorted by their ID.
@@ -54,7 +52,6 @@ func scheduleStates(document map[string]any) (states []scheduleState) {
 				continue
 			}
 			state := scheduleState{id: id, name: id, function: function, args: make(map[string]any)}
-			_, state.malformed = asMap(declaration["schedule."+function])
 			for _, item := range items {
 				argument, _ := asMap(item)
 				maps.Copy(state.args, argument)
@@ -77,7 +74,9 @@ func stateArguments(declaration map[string]any, function string) ([]any, bool) {
 	return items, slices.Contains(items, any(function))
 }
 
-func (r *sourceReader) readStates(states []scheduleState) {
+// readStates adds the entries of a file's schedule states, unless Salt can't compile the file.
+func (r *sourceReader) readStates(file *mapping, states []scheduleState) {
+	compileErr := checkStateFile(file)
 	removedBy := make(map[string]string)
 	for _, state := range states {
 		if state.function != "present" {
@@ -87,10 +86,16 @@ func (r *sourceReader) readStates(states []scheduleState) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(removedBy)) {
-		r.noteSkipped("%s: has a schedule.%s state", name, removedBy[name])
+		if compileErr == nil {
+			r.noteSkipped("%s: has a schedule.%s state", name, removedBy[name])
+		}
 		r.addOverride("has a schedule."+removedBy[name]+" state for it"+mergeAdvice, hasName(name))
 	}
 	for _, state := range states {
+		if compileErr != nil {
+			r.noteSkipped("%s: Salt can't compile this file: %v", state.name, compileErr)
+			continue
+		}
 		if removedBy[state.name] != "" {
 			continue
 		}
@@ -184,12 +189,10 @@ func (e *scheduleEntry) setStateArguments(state scheduleState) error {
 	return e.checkStateAddsEntry(state)
 }
 
-// checkStateAddsEntry has those checks of Salt's state compiler and of schedule.add that a pillar entry would pass.
+// checkStateAddsEntry has those checks of schedule.present and schedule.add that a pillar entry would pass.
 func (e *scheduleEntry) checkStateAddsEntry(state scheduleState) error {
 	splay, isRange := asMap(e.fields["splay"])
 	switch {
-	case state.malformed:
-		return errors.New("its arguments are not a list, so Salt refuses the state")
 	case isTruthy(state.args["test"]):
 		return errors.New("has test, so schedule.present doesn't add it: to test states, put test in job_kwargs")
 	case state.name == "":

@@ -1,0 +1,221 @@
+package saltschedule
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// This file finds the structural errors for which Salt's state compiler refuses a whole file, so that none of its
+// states run. The reference is verify_high and BaseHighState.render_state in salt/state.py.
+
+// checkedRequisites are the requisites whose form all versions of Salt check.
+var checkedRequisites = []string{"require", "watch", "prereq", "onchanges"}
+
+// checkedRequisites3008 are the requisites whose form only Salt 3008 checks.
+var checkedRequisites3008 = []string{
+	"require_any", "watch_any", "onchanges_any", "onfail", "onfail_any", "onfail_all", "onfail_stop", "prerequired",
+	"listen",
+}
+
+// only3008 ends the description of an error that older versions of Salt accept.
+const only3008 = " (an error since Salt 3008)"
+
+// stateReference identifies a state, as a requisite does.
+type stateReference struct{ module, id string }
+
+// stateChecker checks the states of one file.
+type stateChecker struct {
+	requisites map[stateReference][]stateReference // those seen so far, by the state that has them
+}
+
+// checkStateFile returns the first error that keeps Salt from compiling a state file.
+func checkStateFile(file *mapping) error {
+	c := stateChecker{requisites: make(map[stateReference][]stateReference)}
+	for _, key := range file.keys {
+		id, isText := key.(string)
+		if !isText {
+			return fmt.Errorf("the ID %s needs quotes", formatValue(key))
+		}
+		if err := c.checkTopLevelKey(id, file.values[key]); err != nil {
+			return fmt.Errorf("%s: %w", id, err)
+		}
+	}
+	return nil
+}
+
+func (c *stateChecker) checkTopLevelKey(key string, v any) error {
+	switch key {
+	case "include", "exclude":
+		if !isList(v) {
+			return errors.New("is not a list")
+		}
+		return nil
+	case "extend":
+		return checkExtend(v)
+	}
+	if short, _ := v.(string); strings.Contains(short, ".") {
+		return c.checkState(key, short, []any{})
+	}
+	declarations, ok := v.(*mapping)
+	if !ok {
+		return errors.New("is not a mapping of states")
+	}
+	if strings.HasPrefix(key, "__") {
+		return nil
+	}
+	return c.checkDeclarations(key, declarations)
+}
+
+func checkExtend(v any) error {
+	extended, ok := asMap(v)
+	if !ok {
+		return errors.New("is not a mapping")
+	}
+	for _, id := range sortedKeys(extended) {
+		if _, ok := asMap(extended[id]); !ok {
+			return fmt.Errorf("%s is not a mapping of states", id)
+		}
+	}
+	return nil
+}
+
+// checkDeclarations checks the states below one ID.
+func (c *stateChecker) checkDeclarations(id string, declarations *mapping) error {
+	var modules []string
+	for _, key := range declarations.keys {
+		name, isText := key.(string)
+		module, _, _ := strings.Cut(name, ".")
+		switch {
+		case !isText:
+			return fmt.Errorf("%s is not the name of a state", formatValue(key))
+		case strings.HasPrefix(name, "__"):
+			continue
+		case slices.Contains(modules, module):
+			return fmt.Errorf("has several %s states", module)
+		}
+		modules = append(modules, module)
+		if err := c.checkState(id, name, declarations.values[key]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkState checks one state. Its name is either "module.function" or "module", with the function among the items.
+func (c *stateChecker) checkState(id, name string, v any) error {
+	if v == nil {
+		return fmt.Errorf("%s has a colon but no arguments", name)
+	}
+	items, ok := v.([]any)
+	if !ok {
+		return fmt.Errorf("the arguments of %s are not a list: start each with a dash", name)
+	}
+	module, function, hasFunction := strings.Cut(name, ".")
+	var functions []string
+	if hasFunction {
+		functions = append(functions, function)
+	}
+	for _, item := range items {
+		switch item := item.(type) {
+		case string:
+			functions = append(functions, item)
+		case *mapping:
+			if err := c.checkArgument(stateReference{module, id}, item); err != nil {
+				return err
+			}
+		}
+	}
+	return checkStateFunctions(module, functions)
+}
+
+// checkStateFunctions checks the items that Salt takes for a state's function. An argument that lacks its colon is one
+// of them and could contain a secret, so the error shows only the first word.
+func checkStateFunctions(module string, functions []string) error {
+	switch {
+	case len(functions) == 0 && (module == "require" || module == "watch"):
+		return errors.New(module + " is not inside a state" + only3008)
+	case len(functions) == 0:
+		return fmt.Errorf("%s has no function", module)
+	}
+	word, _, hasSpace := strings.Cut(strings.TrimSpace(functions[len(functions)-1]), " ")
+	if len(functions) == 1 && !hasSpace {
+		return nil
+	}
+	word, _, _ = strings.Cut(strings.ReplaceAll(word, "=", ":"), ":")
+	return fmt.Errorf("%.40q is taken for a function of %s: write an argument as - name: value", word, module)
+}
+
+// checkArgument checks one item of a state's list. Like Salt, it looks only at the item's first key.
+func (c *stateChecker) checkArgument(state stateReference, argument *mapping) error {
+	if len(argument.keys) == 0 {
+		return errors.New("has an empty argument")
+	}
+	key, _ := argument.keys[0].(string)
+	switch {
+	case key == "names" && !isList(argument.values[key]):
+		return errors.New("names is not a list")
+	case slices.Contains(checkedRequisites, key):
+		return c.checkRequisites(state, key, argument)
+	case slices.Contains(checkedRequisites3008, key):
+		if err := c.checkRequisites(state, key, argument); err != nil {
+			return fmt.Errorf("%w%s", err, only3008)
+		}
+	}
+	return nil
+}
+
+func (c *stateChecker) checkRequisites(state stateReference, key string, argument *mapping) error {
+	items, ok := argument.values[key].([]any)
+	if !ok {
+		return fmt.Errorf("%s is not a list", key)
+	}
+	if len(argument.keys) > 1 {
+		return fmt.Errorf("%v needs its own dash after %s", argument.keys[1], key)
+	}
+	for _, item := range items {
+		other, err := parseRequisite(item)
+		if err != nil {
+			return fmt.Errorf("an item of %s %w", key, err)
+		}
+		if !slices.Contains(checkedRequisites, key) {
+			continue
+		}
+		c.requisites[state] = append(c.requisites[state], other)
+		if slices.Contains(c.requisites[other], state) {
+			return fmt.Errorf("its %s of %s is recursive", key, other.id)
+		}
+	}
+	return nil
+}
+
+// parseRequisite parses "module: ID", or just "ID".
+func parseRequisite(v any) (ref stateReference, err error) {
+	if id, ok := v.(string); ok {
+		return stateReference{"id", id}, nil
+	}
+	requisite, _ := asTextKeyedMap(v)
+	if len(requisite) == 0 {
+		return ref, errors.New("is not module: ID")
+	}
+	for _, module := range sortedKeys(requisite) {
+		id := requisite[module]
+		if _, isMapping := asMap(id); isMapping || isList(id) {
+			return ref, errors.New("has a list or mapping instead of an ID")
+		}
+		if strings.Contains(module, ".") {
+			return ref, fmt.Errorf("has %s instead of only the module", module)
+		}
+		ref = stateReference{module, fmt.Sprint(id)}
+	}
+	if len(requisite) > 1 {
+		return ref, errors.New("names several states" + only3008)
+	}
+	return ref, nil
+}
+
+func isList(v any) bool {
+	_, ok := v.([]any)
+	return ok
+}
