@@ -70,6 +70,7 @@ func (e *scheduleEntry) planStarts(now time.Time) (p *startPlan, err error) {
 			return nil, err
 		}
 	}
+	e.noteFrequency(p)
 	e.noteClockChanges(p)
 	return p, nil
 }
