@@ -40,7 +40,10 @@ func (e *scheduleEntry) hasUnreadableValue() bool {
 	if kind == kindInterval && e.hasNonNumericInterval() {
 		return true
 	}
-	if kind != kindInterval && probe.readTimings(&startPlan{kind: kind}) != nil {
+	if kind == kindWhen && e.hasUnreadableWhen() {
+		return true
+	}
+	if (kind == kindCron || kind == kindOnce) && probe.readTimings(&startPlan{kind: kind}) != nil {
 		return true
 	}
 	if _, _, err := parseSplay(e.fields["splay"]); err != nil && isTruthy(e.fields["splay"]) {

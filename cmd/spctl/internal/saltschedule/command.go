@@ -18,6 +18,9 @@ import (
 // directly.
 var shellFunctions = []string{"cmd.run", "cmd.run_all", "cmd.shell", "cmd.run_stdout", "cmd.run_stderr", "cmd.retcode"}
 
+// maskedValue replaces each text in the output of pillar.items since Salt 3008.
+const maskedValue = "**********"
+
 // functionKeys are the keys that can name an entry's function. The last one wins.
 var functionKeys = []string{"fun", "func", "function"}
 
@@ -111,6 +114,9 @@ func (e *scheduleEntry) readCall() (call saltCall, err error) {
 	}
 	if call.function == "" {
 		return call, errors.New("has no function, or several")
+	}
+	if call.function == maskedValue {
+		return call, errors.New("its values are masked: use --minions, or pillar.items unmask=True")
 	}
 	if !functionName.MatchString(call.function) {
 		return call, fmt.Errorf("the function %q is not module.name, so Salt doesn't run it", call.function)

@@ -15,6 +15,7 @@ func (r *sourceReader) readResponses(document map[string]any) {
 	r.listed = true
 	for _, minion := range sortedKeys(document) {
 		schedule, ok := parseScheduleListResponse(document[minion])
+		response, _ := asMap(document[minion])
 		_, r.keysSorted = document[minion].(string)
 		switch {
 		case !ok && r.src.SaltFile:
@@ -22,13 +23,32 @@ func (r *sourceReader) readResponses(document map[string]any) {
 		case !ok:
 			r.noteSkipped("%s: %s", minion, describeResponse(document[minion]))
 		case !r.keysSorted && !r.isResponse(schedule):
-			r.noteMisplacedEntries(minion+": ", schedule)
-		case minion == "local" && len(document) == 1: // the output of salt-call
-			r.readSchedule(parseTargets(r.src.Targets), schedule)
+			r.noteNestedSchedule(minion, response, schedule)
+		case isTruthy(response["minion_blackout"]) && response["schedule"] != nil:
+			r.noteSkipped("%s: its pillar sets minion_blackout, so Salt runs only the functions in its whitelist", minion)
 		default:
-			r.readSchedule(targetSet{minions: []string{minion}}, schedule)
+			r.resolveWhens(response, schedule)
+			r.readSchedule(r.responseTargets(minion, len(document)), schedule)
 		}
 	}
+}
+
+func (r *sourceReader) responseTargets(minion string, responseCount int) targetSet {
+	if minion == "local" && responseCount == 1 { // the output of salt-call
+		return parseTargets(r.src.Targets)
+	}
+	return targetSet{minions: []string{minion}}
+}
+
+// noteNestedSchedule reports a schedule below key. Unless the file is known to be one of Salt's, key could be a minion
+// and parent its pillar.
+func (r *sourceReader) noteNestedSchedule(key string, parent, schedule map[string]any) {
+	if _, hasScheduleKey := lookUpScheduleKey(parent); r.src.SaltFile || !hasScheduleKey {
+		r.noteMisplacedEntries(key+": ", schedule)
+		return
+	}
+	r.noteSkipped("%s: if this is a minion in the output of pillar.items, use --minions, or --out=json; "+
+		`in a pillar file, Salt runs only a top-level "schedule" key`, key)
 }
 
 // isResponse reports whether a schedule below some key is a minion's response. A pillar with a misspelled or nested

@@ -150,6 +150,11 @@ func (r *sourceReader) readDocument(file *mapping) {
 		r.readStates(file, states)
 		return
 	}
+	if isList(document["schedule"]) {
+		r.noteSkipped("schedule: is a list, so Salt runs none of its entries: remove the dashes before names and keys")
+		r.warnAboutBlocker("a list as its schedule", func(*scheduleEntry) bool { return true })
+		return
+	}
 	schedule, ok := findSchedule(document)
 	_, hasScheduleKey := lookUpScheduleKey(document)
 	switch {
@@ -160,6 +165,7 @@ func (r *sourceReader) readDocument(file *mapping) {
 		r.master = r.src.Master || (hasMasterKey && !r.src.Minion)
 		r.readMinionID(document["id"])
 		r.overrideMainFile()
+		r.resolveWhens(document, schedule)
 		r.readSchedule(parseTargets(r.src.Targets), schedule)
 	default:
 		r.noteMisplacedEntries("", schedule)

@@ -167,7 +167,12 @@ func TestEntriesOutsideTheScheduleKey(t *testing.T) {
 		{"j: " + hourly, false, "", misplaced},
 		{"schedule:\nj: " + hourly, false, "", misplaced},
 		{"schedule: " + hourly, false, "", "schedule: is not below"},
-		{"salt: {schedule: {j: " + hourly + "}}", false, "", "salt: " + misplaced},
+		{"salt: {schedule: {j: " + hourly + "}}", true, "", "salt: " + misplaced},
+		{"web-1: {schedule: {j: " + hourly + "}}", false, "", "web-1: if this is a minion in the output of pillar.items"},
+		{"schedule: [j: " + hourly + "]", true, "", "schedule: is a list, so Salt runs none"},
+		{"schedule: [" + hourly + "]", false, "", "schedule: is a list, so Salt runs none"},
+		{`{"web-1": {"schedule": {"j": {"function": "**********", "hours": 1}}}}`, false, "", "values are masked"},
+		{`{"web-1": {"minion_blackout": true, "schedule": {"j": ` + hourlyJSON + "}}}", false, "", "minion_blackout"},
 		{"Schedule: {j: " + hourly + "}", false, "", "Schedule: " + misplaced},
 		{"local: {j: " + hourly + "}", false, "", "local: " + misplaced},
 		{"schedules: {j: " + listed + "}", true, "", "schedules: " + misplaced},
@@ -248,6 +253,29 @@ func TestGrainWithoutPrefixGetsAHint(t *testing.T) {
 		_, notes := convertSources(t, Source{Name: "p.sls", Targets: targets, Text: []byte(hourlyPillar)})
 		if !containsOrBothEmpty(notes, want) {
 			t.Errorf("%s: notes = %q, want %q", targets, notes, want)
+		}
+	}
+}
+
+func TestNamedTimes(t *testing.T) {
+	const schedule = "schedule: {j: {function: a.b, when: [lunch, 6pm]}, k: " + hourly + "}\n"
+	const scheduleJSON = `"schedule": {"j": {"function": "a.b", "when": ["lunch", "6pm"]}}`
+	const resolved, unknown = `j: whens defines "lunch" as "1pm"`, `j: when: "lunch" is neither`
+	for _, tc := range []struct {
+		text     string
+		isConfig bool
+		note     string
+	}{
+		{schedule + "whens: {lunch: 1pm}", false, resolved},
+		{schedule + "grains: {whens: {lunch: 1pm}}", true, resolved},
+		{`{"a": {"whens": {"lunch": "1pm"}, ` + scheduleJSON + "}}", false, resolved},
+		{schedule + "whens: {lunch: 1pm}", true, unknown},
+		{schedule + "grains: {whens: {lunch: 1pm}}", false, unknown},
+	} {
+		jobs, notes := convertSources(t, Source{Name: "a", Text: []byte(tc.text), Rendered: tc.isConfig})
+		if strings.Contains(jobs, "'0 13,18 * * *'") != (tc.note == resolved) || !strings.Contains(notes, tc.note) ||
+			strings.Contains(notes, "may fail") {
+			t.Errorf("%+v: got\n%s%s", tc, jobs, notes)
 		}
 	}
 }

@@ -25,7 +25,7 @@ func parseWhen(v any) (timings []timing, err error) {
 		date, ok := parseDateTime(text)
 		if !ok {
 			return nil, fmt.Errorf("when: %q is neither a time of day nor one with its weekday or date; "+
-				"if it is a name from whens, write that time instead", text)
+				"if it is a name from whens in grains or another file, write that time instead", text)
 		}
 		if !slices.ContainsFunc(timings, func(t timing) bool { return addSeconds(t.date, t.times[0]).Equal(date) }) {
 			timings = append(timings, datedTiming(date))
@@ -35,6 +35,43 @@ func parseWhen(v any) (timings []timing, err error) {
 		return slices.Contains(weekdayTimes[t.date.Weekday()], t.times[0])
 	})
 	return append(weeklyTimings(weekdayTimes), timings...), nil
+}
+
+// resolveWhens replaces the names in each entry's "when" with their times from the pillar's "whens" key, or from the
+// grain of that name in a minion's configuration.
+func (r *sourceReader) resolveWhens(document, schedule map[string]any) {
+	if r.master {
+		return
+	}
+	if r.src.Rendered && !r.listed {
+		document, _ = asMap(document["grains"])
+	}
+	whens, _ := asMap(document["whens"])
+	for _, name := range sortedKeys(schedule) {
+		entry, ok := schedule[name].(*mapping)
+		if !ok || !entry.has("when") {
+			continue
+		}
+		times := slices.Clone(asList(entry.values["when"]))
+		for i, item := range times {
+			if text, ok := item.(string); ok && whens[text] != nil {
+				times[i] = whens[text]
+				entry.set("when", times)
+				r.note("%s: whens defines %q as %s: the job won't follow other or later definitions", name, text,
+					formatValue(times[i]))
+			}
+		}
+	}
+}
+
+// hasUnreadableWhen reports whether an item of "when" is neither a known form of time nor a name. Names are harmless:
+// Salt finds them in "whens", or else skips only this entry.
+func (e *scheduleEntry) hasUnreadableWhen() bool {
+	return slices.ContainsFunc(asList(e.fields["when"]), func(item any) bool {
+		text, isText := item.(string)
+		_, err := parseWhen(item)
+		return err != nil && (!isText || strings.ContainsAny(text, "0123456789"))
+	})
 }
 
 // cutWeekday splits text such as "Monday 17:00". Without a weekday, it returns all seven and the whole text.
