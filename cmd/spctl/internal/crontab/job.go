@@ -30,6 +30,7 @@ type Job struct {
 	Splay       string
 	Except      string
 	Overlap     string
+	Timeout     string // empty means no limit
 	Function    string // replaces Command
 	// TargetType is the job's target_type. Empty means a glob if Machines has one item, and otherwise a list.
 	TargetType string

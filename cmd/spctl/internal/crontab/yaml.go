@@ -89,7 +89,11 @@ func (j *Job) yamlNode() *yaml.Node {
 		add("env", env)
 	}
 	addIfSet("overlap", j.Overlap)
-	add("timeout", &yaml.Node{Kind: yaml.ScalarNode, Value: "0", LineComment: "# no limit, as before the import"})
+	timeout := &yaml.Node{Kind: yaml.ScalarNode, Value: "0", LineComment: "# no limit, as before the import"}
+	if j.Timeout != "" {
+		timeout = stringNode(j.Timeout)
+	}
+	add("timeout", timeout)
 	return mapping
 }
 

@@ -61,6 +61,9 @@ func (e *scheduleEntry) buildCommand() (job crontab.Job, err error) {
 		if err := call.moveCommandToKeyword(); err != nil {
 			return job, err
 		}
+		if err := call.checkShellOptions(); err != nil {
+			return job, err
+		}
 		if job, ok := call.shellCommand(); ok && !mayNeedBash(job.Command) {
 			if job.User != "" {
 				e.addDifference("Salt read the login profile of %s, but the job doesn't: check PATH", job.User)
@@ -153,7 +156,7 @@ func (e *scheduleEntry) noteSecrets() {
 }
 
 // noteChangedArguments adds a difference for each argument that has another effect in a job than in Salt's scheduler.
-func (e *scheduleEntry) noteChangedArguments() {
+func (e *scheduleEntry) noteChangedArguments(job crontab.Job) {
 	call, _ := e.readCall()
 	if strings.Contains(formatValue([]any{e.fields["args"], e.fields["kwargs"]}), `"sdb://`) {
 		e.addDifference("Salt resolves sdb:// values in configuration files, but the job passes them as text")
@@ -161,7 +164,9 @@ func (e *scheduleEntry) noteChangedArguments() {
 	if !strings.HasPrefix(call.function, "cmd.") {
 		return
 	}
-	if isTruthy(call.kwargs["timeout"]) {
+	if job.Timeout != "" {
+		e.addDifference("Salt's timeout killed only the shell; the job's also kills the processes that it started")
+	} else if isTruthy(call.kwargs["timeout"]) {
 		e.addDifference("the job also waits for processes that outlive Salt's timeout: set the job's timeout")
 	}
 	if isTruthy(call.kwargs["hide_output"]) {
@@ -184,6 +189,17 @@ func (c *saltCall) moveCommandToKeyword() error {
 	return nil
 }
 
+// checkShellOptions returns an error if a shell function would fail before it starts the command.
+func (c *saltCall) checkShellOptions() error {
+	if timeout, _ := c.kwargs["timeout"].(string); timeout != "" {
+		return errors.New("its timeout is text instead of a number, so Salt doesn't run the command")
+	}
+	if c.kwargs["shell"] == true {
+		return errors.New("its shell is True instead of a path, so Salt doesn't run the command")
+	}
+	return nil
+}
+
 // shellCommand converts a call of a shell function to a job's command. It returns false if the call has arguments that
 // a job can't express.
 func (c *saltCall) shellCommand() (job crontab.Job, ok bool) {
@@ -201,6 +217,12 @@ func (c *saltCall) shellCommand() (job crontab.Job, ok bool) {
 			ok = path.IsAbs(text)
 		case "env":
 			job.Env, ok = readEnvironment(v)
+		case "timeout":
+			job.Timeout, ok = readTimeout(v)
+		case "shell":
+			ok = text == "/bin/sh"
+		case "stateful":
+			ok = true // an argument of the cmd states, which the functions ignore
 		default:
 			ok = name == "python_shell" && v == true
 		}
@@ -209,6 +231,18 @@ func (c *saltCall) shellCommand() (job crontab.Job, ok bool) {
 		}
 	}
 	return job, len(c.args) == 0
+}
+
+// readTimeout converts a shell function's timeout to a job's. It returns false unless v is off or whole seconds.
+func readTimeout(v any) (timeout string, ok bool) {
+	if !isTruthy(v) {
+		return "", true
+	}
+	seconds, ok := v.(int64)
+	if !ok || seconds < 0 || seconds > maxInterval {
+		return "", false
+	}
+	return formatSeconds(int(seconds)), true
 }
 
 // readEnvironment returns false unless v maps variable names to text or integers. Python spells other values its own

@@ -56,7 +56,7 @@ func (c *converter) convertEntry(e *scheduleEntry) error {
 	c.addJobs(e, template, plan, schedules)
 	e.notePlatform(cmp.Or(template.Command, template.Function))
 	e.noteSecrets()
-	e.noteChangedArguments()
+	e.noteChangedArguments(template)
 	e.noteUnsupportedKeys()
 	e.noteOverlap(len(schedules))
 	for _, text := range e.differences {

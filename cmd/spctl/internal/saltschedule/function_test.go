@@ -32,7 +32,8 @@ func TestUnknownFunctions(t *testing.T) {
 
 func TestNotesOnCalls(t *testing.T) {
 	for call, note := range map[string]string{
-		"cmd.run, args: [a], kwargs: {timeout: 2}":        "set the job's timeout",
+		"cmd.run, args: [a], kwargs: {timeout: 2}":        "also kills the processes",
+		"cmd.script, args: [a], kwargs: {timeout: 2}":     "set the job's timeout",
 		"cmd.run, args: [a], kwargs: {hide_output: True}": "output is stored",
 		"a.b, args: ['sdb://vault/x']":                    "passes them as text",
 		"cmd.run, args: [a], kwargs: {shell: powershell}": "for Windows",

@@ -97,7 +97,11 @@ func TestConvertCommands(t *testing.T) {
 		{"function: a.b, kwargs: {c: '#ops', d: 'a #b'}", `function: a.b 'c=#ops' 'd="a \x23b"'`},
 		{`function: a.b, args: ["a\nb", None, ~]`, `function: a.b '"a\nb"' '"None"' null`},
 		{"function: cmd.run, args: [LANG=C sort]", "command: LANG=C sort\n"},
-		{"function: cmd.run, args: [LANG=C sort], kwargs: {timeout: 9}", `cmd.run 'cmd="LANG=C sort"' timeout=9`},
+		{"function: cmd.run, args: [LANG=C sort], kwargs: {timeout: 0.5}", `cmd.run 'cmd="LANG=C sort"' timeout=0.5`},
+		{"function: cmd.run, args: [x], kwargs: {timeout: 90}", "command: x\n  overlap: machine\n  timeout: 1m30s\n"},
+		{"function: cmd.run, args: [x], kwargs: {timeout: 86400000}", "timeout: 1000d\n"},
+		{"function: cmd.run, args: [x], kwargs: {timeout: null}", "command: x\n  overlap: machine\n  timeout: 0 "},
+		{"function: cmd.run, args: [x], kwargs: {shell: /bin/sh, stateful: False}", "command: x\n"},
 		{"function: cmd.run, args: [x], kwargs: {env: {A: yes}}", `env={"A": true}`},
 	} {
 		jobs, notes := convertPillar(t, "schedule: {j: {minutes: 1, "+tc.job+"}}")
@@ -129,6 +133,8 @@ func TestConvertNotes(t *testing.T) {
 		{"schedule: {j: {function: a.b, minutes: 1, range: {start: 8:00am, end: 7:00am}}}", "doesn't end after"},
 		{"{% if grains.os %}\nschedule: {}", "is a template"},
 		{"schedule: {j: {function: a.b, when: tea time}}", "a name from whens"},
+		{"schedule: {j: {function: cmd.run, args: [a], kwargs: {timeout: '9'}, days: 1}}", "its timeout is text"},
+		{"schedule: {j: {function: cmd.run, args: [a], kwargs: {shell: True}, days: 1}}", "its shell is True"},
 		{`{"web-1": {"schedule": {"j": {"hours": 1, "name": "j", "enabled": true}}}}`, "hides fun and func"},
 		{"schedule: {j: {function: a.b, hours: 1, job_args: [c]}}", "Salt ignores job_args, and so does the job\n"},
 		{"schedule: {j: {function: state.apply, hours: 1, test: True}}", "applies its changes for real"},
