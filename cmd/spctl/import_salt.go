@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -69,13 +70,7 @@ func (im *saltImportOptions) readSources(cmd *cobra.Command, args []string) (sou
 		if len(args) > 0 {
 			return nil, usageErrorf("--minions can't be combined with files")
 		}
-		// Without show_all, Salt also hides the user's entries whose names begin with "__".
-		responses, err := im.callMinions(cmd.Context(), "schedule.list", "return_yaml=False", "show_all=True")
-		if err != nil {
-			return nil, err
-		}
-		text, err := json.Marshal(responses)
-		src := saltschedule.Source{Name: "schedule.list", Zone: im.zone, Text: text, Rendered: true, Listed: true}
+		src, err := im.fetchSchedules(cmd.Context())
 		return []saltschedule.Source{src}, err
 	}
 	if len(args) == 0 {
@@ -91,6 +86,24 @@ func (im *saltImportOptions) readSources(cmd *cobra.Command, args []string) (sou
 		sources = append(sources, src)
 	}
 	return sources, nil
+}
+
+// fetchSchedules asks the selected minions for their schedules.
+func (im *saltImportOptions) fetchSchedules(ctx context.Context) (src saltschedule.Source, err error) {
+	// Without show_all, Salt also hides the user's entries whose names begin with "__".
+	responses, err := im.callMinions(ctx, "schedule.list", "return_yaml=False", "show_all=True")
+	if err != nil {
+		return src, err
+	}
+	src = saltschedule.Source{Name: "schedule.list", Zone: im.zone, Rendered: true, Listed: true}
+	// If Salt refuses this call or a minion fails it, the usage stays unknown, and the report has a warning instead.
+	_, _ = im.runSalt(ctx, &src.SDB, "--static", "--hide-timeout", "-C", compoundExpression(im.minions),
+		"slsutil.renderer", "default_renderer=jinja|json", "string="+saltschedule.SDBTemplate)
+	if err := ctx.Err(); err != nil {
+		return src, fmt.Errorf("ask Salt: %w", err)
+	}
+	src.Text, err = json.Marshal(responses)
+	return src, err
 }
 
 // readSource reads the file of one [TARGETS=]FILE argument.

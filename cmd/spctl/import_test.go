@@ -129,6 +129,7 @@ echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1, "
 		"off: is disabled", "null: is disabled", "web-2: has no schedule",
 		"the schedules of 2 minions, which did not answer: web-3, web-4\n", "splay now spreads the starts of 1 job",
 		"1 job; 3 left out", "add new minions yourself", "schedule.list hides dry_run",
+		"check the arguments of 1 job for secrets",
 	} {
 		if !strings.Contains(errs, want) {
 			t.Errorf("stderr does not contain %q:\n%s", want, errs)
@@ -150,6 +151,31 @@ echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1, "
 	code, _, errs = runSpctl(t.Context(), nil, "", nil, "import", "salt", pillar)
 	if code != 0 || !strings.Contains(errs, "1 job will run on all machines") {
 		t.Errorf("without targets: exit %d, want 0 and 1 job on all machines: %s", code, errs)
+	}
+}
+
+func TestImportSaltLeavesOutSDBValues(t *testing.T) {
+	bin := t.TempDir()
+	const script = `#!/bin/sh
+entry() { echo '{"function": "a.b", "hours": 1, "enabled": true, "args": ["'$1'"]}'; }
+case "$*" in
+  *slsutil.renderer*) echo '{"a": "failed", "b": {"entries": ["j"], "complete": true}}'; exit 1;;
+  *--preview-target*) echo '["a", "b"]';;
+  *) echo '{"a": {"i": '$(entry x)'}, "b": {"j": '$(entry hunter2)', "k": '$(entry y)'}}';;
+esac
+`
+	if err := os.WriteFile(filepath.Join(bin, "salt"), []byte(script), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
+	_, out, errs := runSpctl(t.Context(), nil, "", nil, "import", "salt", "--minions", "*")
+	if strings.Contains(out+errs, "hunter2") {
+		t.Errorf("the output has the secret:\n%s%s", out, errs)
+	}
+	for _, want := range []string{"b: j: has sdb:// arguments", "arguments of 1 job for secrets", "2 jobs; 1 left"} {
+		if !strings.Contains(errs, want) {
+			t.Errorf("stderr does not contain %q:\n%s", want, errs)
+		}
 	}
 }
 

@@ -27,6 +27,7 @@ func (r *sourceReader) readResponses(document map[string]any) {
 		case isTruthy(response["minion_blackout"]) && response["schedule"] != nil:
 			r.noteSkipped("%s: its pillar sets minion_blackout, so Salt runs only the functions in its whitelist", minion)
 		default:
+			r.dropSDBEntries(minion, schedule)
 			r.resolveWhens(response, schedule)
 			r.readSchedule(r.responseTargets(minion, len(document)), schedule)
 		}

@@ -9,7 +9,7 @@ import (
 
 // jobCounts counts the jobs for the differences that are so common that each gets one note for the whole import.
 type jobCounts struct {
-	onAllMachines, fromScheduleList, withoutZone, withInterval, withDefaultSplay, withCommand int
+	onAllMachines, fromScheduleList, withoutZone, withInterval, withDefaultSplay, withCommand, mayHaveSDB int
 }
 
 func (n *jobCounts) add(e *scheduleEntry, plan *startPlan, jobs int) {
@@ -18,6 +18,9 @@ func (n *jobCounts) add(e *scheduleEntry, plan *startPlan, jobs int) {
 	}
 	if len(e.targets.minions) > 0 {
 		n.fromScheduleList += jobs
+	}
+	if e.mayHaveResolvedSDB() {
+		n.mayHaveSDB += jobs
 	}
 	if e.src.Zone == "" {
 		n.withoutZone += jobs
@@ -41,6 +44,8 @@ func (n *jobCounts) notes() (notes []crontab.Note) {
 	add(n.fromScheduleList, "the targets of %s are today's minions: add new minions yourself, or write a pattern")
 	add(n.fromScheduleList,
 		"schedule.list hides dry_run and skip_explicit: check that the entries behind %s don't use them")
+	add(n.mayHaveSDB, "schedule.list shows sdb:// values in clear text: "+
+		"check the arguments of %s for secrets before you share or commit the file")
 	add(n.withoutZone, "the times of %s are read as UTC, but Salt used the minions' time zone: set it with --timezone")
 	add(n.withInterval, "Salt timed intervals from each minion's startup, and 3008 also ran them at startup; "+
 		"%s will start at fixed times instead, also after a clock change")
