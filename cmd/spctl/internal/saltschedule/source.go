@@ -46,6 +46,14 @@ func (r *sourceReader) note(format string, args ...any) {
 	r.notes = append(r.notes, crontab.Note{Source: r.src.Name, Text: fmt.Sprintf(format, args...)})
 }
 
+// noteOnce is like note, for a text that the responses of several minions can cause.
+func (r *sourceReader) noteOnce(format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	if !slices.ContainsFunc(r.notes, func(n crontab.Note) bool { return n.Text == text }) {
+		r.note("%s", text)
+	}
+}
+
 func (r *sourceReader) read() error {
 	text, isUTF16 := decodeText(r.src.Text)
 	renderer := rendererLine{supported: true, jinja: true}

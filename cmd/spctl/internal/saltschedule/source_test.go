@@ -259,7 +259,7 @@ func TestGrainWithoutPrefixGetsAHint(t *testing.T) {
 
 func TestNamedTimes(t *testing.T) {
 	const schedule = "schedule: {j: {function: a.b, when: [lunch, 6pm]}, k: " + hourly + "}\n"
-	const scheduleJSON = `"schedule": {"j": {"function": "a.b", "when": ["lunch", "6pm"]}}`
+	const pillarJSON = `{"whens": {"lunch": "1pm"}, "schedule": {"j": {"function": "a.b", "when": ["lunch", "6pm"]}}}`
 	const resolved, unknown = `j: whens defines "lunch" as "1pm"`, `j: when: "lunch" is neither`
 	for _, tc := range []struct {
 		text     string
@@ -268,13 +268,13 @@ func TestNamedTimes(t *testing.T) {
 	}{
 		{schedule + "whens: {lunch: 1pm}", false, resolved},
 		{schedule + "grains: {whens: {lunch: 1pm}}", true, resolved},
-		{`{"a": {"whens": {"lunch": "1pm"}, ` + scheduleJSON + "}}", false, resolved},
+		{`{"a": ` + pillarJSON + `, "b": ` + pillarJSON + "}", false, resolved},
 		{schedule + "whens: {lunch: 1pm}", true, unknown},
 		{schedule + "grains: {whens: {lunch: 1pm}}", false, unknown},
 	} {
 		jobs, notes := convertSources(t, Source{Name: "a", Text: []byte(tc.text), Rendered: tc.isConfig})
-		if strings.Contains(jobs, "'0 13,18 * * *'") != (tc.note == resolved) || !strings.Contains(notes, tc.note) ||
-			strings.Contains(notes, "may fail") {
+		if strings.Contains(jobs, "'0 13,18 * * *'") != (tc.note == resolved) ||
+			strings.Count(notes, tc.note) != 1 || strings.Contains(notes, "may fail") {
 			t.Errorf("%+v: got\n%s%s", tc, jobs, notes)
 		}
 	}

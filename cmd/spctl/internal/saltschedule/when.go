@@ -25,7 +25,7 @@ func parseWhen(v any) (timings []timing, err error) {
 		date, ok := parseDateTime(text)
 		if !ok {
 			return nil, fmt.Errorf("when: %q is neither a time of day nor one with its weekday or date; "+
-				"if it is a name from whens in grains or another file, write that time instead", text)
+				"if it is a name from whens, write that time instead", text)
 		}
 		if !slices.ContainsFunc(timings, func(t timing) bool { return addSeconds(t.date, t.times[0]).Equal(date) }) {
 			timings = append(timings, datedTiming(date))
@@ -57,7 +57,7 @@ func (r *sourceReader) resolveWhens(document, schedule map[string]any) {
 			if text, ok := item.(string); ok && whens[text] != nil {
 				times[i] = whens[text]
 				entry.set("when", times)
-				r.note("%s: whens defines %q as %s: the job won't follow other or later definitions", name, text,
+				r.noteOnce("%s: whens defines %q as %s: the job won't follow other or later definitions", name, text,
 					formatValue(times[i]))
 			}
 		}
