@@ -35,7 +35,8 @@ func (e *scheduleEntry) noteFrequency(p *startPlan) {
 	case dependsOnStartup:
 		cause = ", depending on when the minion started"
 	}
-	e.addDifference("with %s, Salt's runs %s averaged %s%s; the job has %d", p.filter.key, period, salt, cause, jobStarts)
+	e.addDifference("with %s, Salt's runs %s averaged %s%s; the job has %d",
+		p.filter.key, period, salt, cause, jobStarts)
 }
 
 // saltStartsPerDay returns the lowest and highest long-term average among minions, for an interval with a daily filter.

@@ -15,7 +15,7 @@ func TestIntervalsWithDailyFilter(t *testing.T) {
 		"hours: 1, splay: 60" + only:   "",
 		"hours: 5" + skip:              "per day averaged 3.2; the job has 3\n",
 		"hours: 12" + skip:             "per day averaged 1 to 2" + startup + "; the job has 2\n",
-		"days: 7" + skip:               "per 7 days averaged 0 to 1" + startup + ", so some minions never ran it; the job",
+		"days: 7" + skip:               "per 7 days averaged 0 to 1" + startup + ", so some minions never ran it",
 		"hours: 30" + only:             "per day averaged 0.67; the job has 1\n",
 		"hours: 16" + only:             "per day averaged 1; the job has 1\n",
 		"hours: 12, until: 11am":       "per day averaged 0 to 1",

@@ -25,7 +25,7 @@ func (r *sourceReader) readResponses(document map[string]any) {
 		case !r.keysSorted && !r.isResponse(schedule):
 			r.noteNestedSchedule(minion, response, schedule)
 		case isTruthy(response["minion_blackout"]) && response["schedule"] != nil:
-			r.noteSkipped("%s: its pillar sets minion_blackout, so Salt runs only the functions in its whitelist", minion)
+			r.noteSkipped("%s: its pillar sets minion_blackout, so Salt runs only whitelisted functions", minion)
 		default:
 			r.dropSDBEntries(minion, schedule)
 			r.resolveWhens(response, schedule)

@@ -7,8 +7,8 @@ import "slices"
 
 // SDBTemplate is a Jinja template for slsutil.renderer that renders to an [SDBUsage] as JSON. It reads the
 // configuration on the minion, so that only the names of entries reach the master's job cache.
-const SDBTemplate = `{% set dropins = salt['file.join'](salt['file.dirname'](opts.conf_file), opts.default_include) %}` +
-	`{% set names = [] %}` +
+const SDBTemplate = `{% set names = [] %}` +
+	`{% set dropins = salt['file.join'](salt['file.dirname'](opts.conf_file), opts.default_include) %}` +
 	`{% for file in [opts.conf_file] + salt['file.find'](dropins) if salt['file.file_exists'](file) %}` +
 	`{% set schedule = (salt['file.read'](file) | load_yaml or {}).get('schedule') or {} %}` +
 	`{% for name, entry in schedule.items() if entry is mapping %}` +

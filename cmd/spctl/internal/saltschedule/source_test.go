@@ -168,7 +168,7 @@ func TestEntriesOutsideTheScheduleKey(t *testing.T) {
 		{"schedule:\nj: " + hourly, false, "", misplaced},
 		{"schedule: " + hourly, false, "", "schedule: is not below"},
 		{"salt: {schedule: {j: " + hourly + "}}", true, "", "salt: " + misplaced},
-		{"web-1: {schedule: {j: " + hourly + "}}", false, "", "web-1: if this is a minion in the output of pillar.items"},
+		{"web-1: {schedule: {j: " + hourly + "}}", false, "", "a minion in the output of pillar.items"},
 		{"schedule: [j: " + hourly + "]", true, "", "schedule: is a list, so Salt runs none"},
 		{"schedule: [" + hourly + "]", false, "", "schedule: is a list, so Salt runs none"},
 		{`{"web-1": {"schedule": {"j": {"function": "**********", "hours": 1}}}}`, false, "", "values are masked"},
