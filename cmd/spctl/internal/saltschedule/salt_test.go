@@ -111,7 +111,6 @@ func TestConvertCommands(t *testing.T) {
 	}
 }
 
-// Anything that can't be converted, or that behaves differently afterward, is reported in a note.
 func TestConvertDescription(t *testing.T) {
 	for _, keys := range []string{"description: Tidies up", "metadata: {description: Tidies up, team: ops}"} {
 		jobs, notes := convertPillar(t, "schedule: {j: {function: a.b, minutes: 1, "+keys+"}}")
@@ -121,6 +120,7 @@ func TestConvertDescription(t *testing.T) {
 	}
 }
 
+// Anything that can't be converted, or that behaves differently afterward, is reported in a note.
 func TestConvertNotes(t *testing.T) {
 	for _, tc := range []struct{ text, want string }{
 		{"schedule: {j: {function: a.b, minutes: 50}}", "ran every 50m; the closest regular schedule runs every 1h"},
