@@ -26,6 +26,9 @@ const (
 	// probeAfterFailures is the number of failed attempts after which the message itself may be the cause. A notice is
 	// then sent to find out.
 	probeAfterFailures = 5
+	// outageGracePeriod is how long errors that suggest an outage are not blamed on the message. It is limited because
+	// a message that always causes such an error delays all later ones.
+	outageGracePeriod = 15 * time.Minute
 )
 
 // Sender sends a message to a receiver, such as a mail server or a webhook.
@@ -40,6 +43,8 @@ type RejectionError struct {
 	Content bool
 	// Wait is the delay before the next attempt that the receiver requested, or 0.
 	Wait time.Duration
+
+	unavailable bool // the receiver, or a proxy in front of it, reported an outage
 }
 
 func (r *RejectionError) Error() string { return r.Err.Error() }
@@ -127,6 +132,7 @@ func (c *Channel) Bring(ctx context.Context, events []sinks.Record, reporter sin
 
 func (c *Channel) sendAsOneMessage(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
 	d := &messageDelivery{channel: c, reporter: reporter, attempts: 1, retryDelay: minRetryDelay}
+	d.outageGraceEnd = time.Now().Add(outageGracePeriod)
 	d.restartAsOneMessage(events)
 	return d.sendAll(ctx)
 }

@@ -38,6 +38,8 @@ type messageDelivery struct {
 	receiverWorks bool // a notice has been delivered
 	attempts      int
 	retryDelay    time.Duration
+	// outageGraceEnd is outageGracePeriod after the delivery began, or after the receiver was found to work.
+	outageGraceEnd time.Time
 
 	// The remaining fields describe the message for parts[0].
 	message         *Message
@@ -77,6 +79,9 @@ func (d *messageDelivery) sendAll(ctx context.Context) error {
 func (d *messageDelivery) prepareNextAttempt(err error) bool {
 	switch {
 	case err == nil && d.form == formNotice:
+		if !d.receiverWorks {
+			d.outageGraceEnd = time.Now().Add(outageGracePeriod)
+		}
 		d.receiverWorks = true
 		d.noticeDelivered = true
 		d.form = d.formAfterNotice
@@ -90,6 +95,8 @@ func (d *messageDelivery) prepareNextAttempt(err error) bool {
 	case d.form == formNotice:
 		d.recombineSplitMessages()
 		return false
+	case d.suggestsOutage(err) && time.Now().Before(d.outageGraceEnd):
+		return false
 	case d.receiverWorks || isContentRejection(err):
 		d.rejectionErr = err
 		d.shortenOrSplitMessage()
@@ -102,6 +109,16 @@ func (d *messageDelivery) prepareNextAttempt(err error) bool {
 		return false
 	}
 	return true
+}
+
+// suggestsOutage reports whether err is a reason to wait and send the same message again. Output is less urgent than
+// alerts and loses more by being shortened, so it waits after every error that does not blame its content.
+func (d *messageDelivery) suggestsOutage(err error) bool {
+	if d.channel.OutputOnly {
+		return !isContentRejection(err)
+	}
+	rejection, ok := errors.AsType[*RejectionError](err)
+	return ok && rejection.unavailable
 }
 
 // shortenOrSplitMessage makes a rejected message smaller for the next attempt. It shortens the message, splits it in

@@ -3,6 +3,8 @@ package notify
 import (
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -156,4 +158,87 @@ func TestRejectedAlertDoesNotBlockOtherAlerts(t *testing.T) {
 	if !slices.Equal(dropped, []uint64{4}) || !slices.Equal(jobs, slices.Repeat(unfilteredJobs(events), 2)) {
 		t.Errorf("dropped %v, delivered %v, want event 4 dropped and the others sent twice", dropped, jobs)
 	}
+}
+
+// failingReceiver returns a receiver that fails with err on the attempts for which fails is true, counted from 1.
+func failingReceiver(err error, fails func(attempt int) bool) *selectiveSender {
+	receiver := &selectiveSender{}
+	receiver.check = func(*Message) error {
+		if fails(receiver.attempts) {
+			return err
+		}
+		return nil
+	}
+	return receiver
+}
+
+func statusError(status int) error {
+	return checkResponse(httptest.NewRequest(http.MethodPost, "/", nil), &http.Response{StatusCode: status}, nil)
+}
+
+func TestShortOutageLeavesMessageIntact(t *testing.T) {
+	for name, test := range map[string]struct {
+		err        error
+		outputOnly bool
+	}{
+		"alert, 502":         {statusError(http.StatusBadGateway), false},
+		"alert, 503":         {statusError(http.StatusServiceUnavailable), false},
+		"alert, 504":         {statusError(http.StatusGatewayTimeout), false},
+		"output, 500":        {statusError(http.StatusInternalServerError), true},
+		"output, 503":        {statusError(http.StatusServiceUnavailable), true},
+		"output, greylisted": {&RejectionError{Err: errors.New("451 try again later")}, true},
+		"output, no answer":  {errors.New("connection reset"), true},
+	} {
+		for failures := range 16 {
+			synctest.Test(t, func(t *testing.T) {
+				_, composer := newFakeRun("report\n")
+				events := failureEvents(1)
+				if test.outputOnly {
+					events = []sinks.Record{outputEvent(1, 1)}
+				}
+				receiver := failingReceiver(test.err, func(attempt int) bool { return attempt <= failures })
+				mustDeliver(t, &Channel{Sender: receiver, Composer: composer, OutputOnly: test.outputOnly}, events)
+				if !slices.Equal(receiver.texts, []string{composer.compose(events).Text}) {
+					t.Errorf("%s, %d failures: delivered %q, want one full message", name, failures, receiver.texts)
+				}
+			})
+		}
+	}
+}
+
+// After a long outage, the receiver accepts the notice and then fails again for a few minutes.
+func TestOutageAfterNoticeLeavesOutputIntact(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, composer := newFakeRun("report\n")
+		var noticeTime time.Time
+		receiver := &selectiveSender{check: func(m *Message) error {
+			if strings.HasSuffix(m.ID, "-refused") {
+				noticeTime = time.Now()
+				return nil
+			}
+			if noticeTime.IsZero() || time.Since(noticeTime) < 5*time.Minute {
+				return statusError(http.StatusServiceUnavailable)
+			}
+			return nil
+		}}
+		events := []sinks.Record{outputEvent(1, 1)}
+		dropped := mustDeliver(t, &Channel{Sender: receiver, Composer: composer, OutputOnly: true}, events)
+		if len(dropped) > 0 || receiver.texts[len(receiver.texts)-1] != composer.compose(events).Text {
+			t.Errorf("dropped %v, delivered %q, want the full message", dropped, receiver.texts)
+		}
+	})
+}
+
+func TestMessageThatAlwaysLooksLikeOutageIsDroppedWithinAnHour(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var jobs []string
+		events := failureEvents(100, 2)
+		receiver := filteringReceiver(statusError(http.StatusBadGateway), &jobs)
+		start := time.Now()
+		dropped := mustDeliver(t, &Channel{Sender: receiver, Composer: newTestComposer("x")}, events)
+		if !slices.Equal(dropped, []uint64{2}) || len(jobs) != 99 || time.Since(start) > time.Hour {
+			t.Errorf("dropped %v and delivered %d after %s, want only event 2 dropped",
+				dropped, len(jobs), time.Since(start))
+		}
+	})
 }

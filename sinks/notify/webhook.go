@@ -173,6 +173,8 @@ func checkResponse(req *http.Request, resp *http.Response, body []byte) error {
 	rejection := &RejectionError{Err: fmt.Errorf("%s returned HTTP %d: %s", host, resp.StatusCode, excerpt)}
 	contentStatuses := []int{http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity}
 	rejection.Content = slices.Contains(contentStatuses, resp.StatusCode)
+	outageStatuses := []int{http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout}
+	rejection.unavailable = slices.Contains(outageStatuses, resp.StatusCode)
 	if seconds, err := strconv.Atoi(resp.Header.Get("Retry-After")); err == nil && seconds > 0 {
 		rejection.Wait = time.Duration(min(seconds, int(maxRequestedDelay/time.Second))) * time.Second
 	} else if resp.StatusCode == http.StatusTooManyRequests {
