@@ -84,7 +84,9 @@ func skipEscape(s string) string {
 		}
 		return strings.TrimPrefix(s[end+1:], `\`)
 	}
-	return s[1:]
+	// Other sequences have any number of intermediate bytes, then one final byte. "tput sgr0" prints ESC ( B.
+	s = strings.TrimLeftFunc(s, func(r rune) bool { return r >= 0x20 && r <= 0x2f })
+	return s[min(len(s), 1):]
 }
 
 // ShellQuote quotes name, if necessary, for use as a single shell argument.
