@@ -327,7 +327,9 @@ func TestSanitizeText(t *testing.T) {
 		"\x1b[31mred\x1b[0m\r\nnext\r\n":   "red\nnext",
 		"10%\r100%\n":                      "100%",
 		"\n\n  a\tb  \n\nc\n\n":            "  a\tb\n\nc",
-		"caf\xe9 \x00\x07\u202eok\u2028no": "caf\uFFFD ok no",
+		"caf\xe9 \x00\x07\u202eok\u2028no": "café ok no",
+		"gr\xf6\xdfer, größer, \x81":       "größer, größer, \uFFFD",
+		"\x1b[1mbold\x1b(B\x1b[m":          "bold",
 		"\x1b]0;unterminated\nvisible":     "visible",
 	} {
 		if got := sanitizeText(input); got != want {

@@ -5,6 +5,7 @@ import (
 	"sort"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 
 	"github.com/syscollective/saltpeter/internal/plain"
 	"github.com/syscollective/saltpeter/internal/units"
@@ -147,12 +148,29 @@ func truncateText(text string, maxBytes int) string {
 func sanitizeText(text string) string {
 	var b strings.Builder
 	// Each line is handled separately, so that an unterminated escape sequence can't hide the lines after it.
-	for line := range strings.SplitSeq(strings.ToValidUTF8(text, "\uFFFD"), "\n") {
+	for line := range strings.SplitSeq(decodeInvalidBytesAsLatin1(text), "\n") {
 		line = applyBackspaces(sinks.ApplyCarriageReturns(plain.StripEscapes(line)))
 		b.WriteString(strings.TrimRight(strings.Map(sanitizeRune, line), " \t"))
 		b.WriteByte('\n')
 	}
 	return strings.Trim(b.String(), "\n")
+}
+
+// decodeInvalidBytesAsLatin1 returns text as valid UTF-8. It reads other bytes as Latin-1, which old scripts and file
+// names often use. Bytes that are not printable in Latin-1 become U+FFFD.
+func decodeInvalidBytesAsLatin1(text string) string {
+	if utf8.ValidString(text) {
+		return text
+	}
+	const firstPrintable = 0xa0
+	var b strings.Builder
+	for i, r := range text {
+		if r == utf8.RuneError && text[i] >= firstPrintable && !strings.HasPrefix(text[i:], "\uFFFD") {
+			r = rune(text[i])
+		}
+		b.WriteRune(r)
+	}
+	return b.String()
 }
 
 // sanitizeRune is a mapping for strings.Map that removes the characters that could break or reorder a line.
