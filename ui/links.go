@@ -26,7 +26,11 @@ func splitLinks(text string) (segments []textSegment) {
 			break
 		}
 		start := offset + match[0]
-		link := trimLinkEnd(text[start : offset+match[1]])
+		link := text[start : offset+match[1]]
+		if start > 0 && strings.IndexByte("<[|", text[start-1]) >= 0 {
+			link, _, _ = strings.Cut(link, "|") // a labeled link such as Slack's <URL|label>, or a table cell
+		}
+		link = trimLinkEnd(link)
 		offset = start + len(link)
 		if !isWebLink(link) {
 			continue

@@ -22,6 +22,8 @@ func TestSplitLinks(t *testing.T) {
 		`<⟦https://a.example⟧> "⟦https://b.example⟧" '⟦https://c.example/it's⟧' **⟦https://d.example⟧**`,
 		"`⟦https://a.example⟧` “⟦https://b.example/Übersicht⟧” ⟦https://c.example⟧…",
 		"手順は⟦https://a.example/手順⟧。次",
+		"<⟦https://a.example/x⟧|runbook> [⟦https://b.example⟧|wiki] |⟦https://c.example/x⟧|",
+		"⟦https://a.example/explore?q={a}|b⟧",
 		"runbook:⟦https://a.example/100%⟧",
 		"⟦https://a.example/?next=https://b.example⟧",
 		"https:// https://. http:///path https://:80 https://) http://a:port",
