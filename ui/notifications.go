@@ -14,10 +14,12 @@ type notificationsData struct {
 	api.Notifications
 	Headline   string
 	TestResult *api.ChannelTested
+	OutputJobs map[string][]string // by channel: the jobs that name it in notify_output
 }
 
 func buildNotificationsPage(ctx context.Context, p *page) (string, any, error) {
 	data := &notificationsData{Notifications: p.state.Notifications()}
+	data.OutputJobs = p.outputJobsByChannel()
 	// Notifications about the cluster have no job, and are shown for every group.
 	if p.Group != "" {
 		data.Alerts = slices.DeleteFunc(data.Alerts, func(a api.Alert) bool {
@@ -63,7 +65,23 @@ func buildNotificationsPage(ctx context.Context, p *page) (string, any, error) {
 	return "notifications", data, nil
 }
 
-// ChannelState returns the state to display for a notification channel.
+// outputJobsByChannel returns the jobs of the page's group that send their output to each channel.
+func (p *page) outputJobsByChannel() map[string][]string {
+	jobs := make(map[string][]string)
+	p.state.View.Jobs("", func(j saltpeter.JobStatus) bool {
+		if p.Group != "" && j.Job.Group != p.Group {
+			return true
+		}
+		for _, channel := range j.Job.NotifyOutput {
+			jobs[channel] = append(jobs[channel], j.Job.Name)
+		}
+		return true
+	})
+	return jobs
+}
+
+// ChannelState returns the state to display for a notification channel. Only recent notifications are stored, so an
+// idle channel may have delivered some earlier.
 func (*page) ChannelState(c *api.Channel) string {
 	switch {
 	case c.Problem != "":
@@ -73,7 +91,7 @@ func (*page) ChannelState(c *api.Channel) string {
 	case c.Last != 0:
 		return "ok"
 	default:
-		return "not used yet"
+		return "idle"
 	}
 }
 

@@ -325,6 +325,12 @@ func TestSignIn(t *testing.T) {
 	}
 }
 
+func TestNotificationsPageShowsUseOfOutputChannel(t *testing.T) {
+	f := newSampleFleet()
+	f.AddJob("quota", func(j *saltpeter.JobStatus) { j.Job.NotifyOutput = []string{"ops"} })
+	assertPageContains(t, newHandler(t, f), "/ui/notifications", ">idle<", "Receives the output of quota.")
+}
+
 // Testing a channel shows the result from each node. Users who may not send a test see the reason.
 func TestNotificationsPageTestsChannel(t *testing.T) {
 	f := newSampleFleet()
