@@ -47,6 +47,20 @@ func TestConvert(t *testing.T) {
 	}
 }
 
+func TestUnclearUserColumnIsReported(t *testing.T) {
+	for text, want := range map[string]bool{
+		"@daily shop shopctl expire\n":                   true,
+		"@daily shop shopctl expire\n@daily /bin/true\n": false,
+		"@daily shopctl --expire\n":                      false,
+		"@daily root shopctl expire\n":                   false,
+	} {
+		jobs, notes := Convert([]Source{{Name: "c", Machine: "m", Text: []byte(text)}}, Options{})
+		if got := strings.Contains(formatResult(t, jobs, notes), "a user or a program"); got != want {
+			t.Errorf("%q: reported = %t, want %t", text, got, want)
+		}
+	}
+}
+
 func TestCommentBecomesDescription(t *testing.T) {
 	for comment, want := range map[string]string{
 		"# Dumps\n# https://wiki.example/?page=1": "Dumps\nhttps://wiki.example/?page=1",

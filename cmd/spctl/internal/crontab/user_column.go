@@ -49,6 +49,7 @@ func (r *crontabParser) detectUserColumn(lines []string) bool {
 		return false
 	}
 	withUser, withoutUser := 0, 0
+	hasUnknown := false
 	for _, line := range lines {
 		if _, rest, err := r.cutSchedule(strings.TrimSpace(line)); err == nil {
 			switch guessUserColumn(rest) {
@@ -56,8 +57,15 @@ func (r *crontabParser) detectUserColumn(lines []string) bool {
 				withUser++
 			case columnAbsent:
 				withoutUser++
+			case columnUnknown:
+				hasUnknown = true
 			}
 		}
+	}
+	if hasUnknown && withUser == 0 && withoutUser == 0 {
+		r.addNote(0, false,
+			"the word after the schedule could be a user or a program: assuming a program; "+
+				"use --system or --personal to choose")
 	}
 	if withUser > 0 && withoutUser > 0 {
 		majority := "none"
@@ -89,6 +97,8 @@ func guessUserColumn(afterSchedule string) userColumnGuess {
 		return columnAbsent
 	case slices.Contains(commonUsers, first):
 		return columnPresent
+	case strings.HasPrefix(second, "-"):
+		return columnAbsent // a command does not begin with an option
 	case strings.HasPrefix(second, "/") || strings.HasPrefix(second, "(") || strings.HasPrefix(second, "["),
 		slices.Contains(commonPrograms, second):
 		return columnPresent // the second word looks like a command, not like an argument
