@@ -57,7 +57,7 @@ const (
 	EventOutput
 	// EventStartPlanned means that a user created a [PlannedStart]. [Event.Run] is its ID, and [Event.Since] its time.
 	EventStartPlanned
-	// EventStartDropped means that a [PlannedStart] ended without a run, or that its run had no machines.
+	// EventStartDropped means that a [PlannedStart] ended without a run, or that its run skipped machines.
 	// [Event.Run] is its ID, [Event.Since] its time, [Event.State] its final state and [Event.Text] the reason.
 	// [Event.Actor] is the user who planned it, [Event.Name] is the user who canceled it, if any, and [Event.Channels]
 	// lists the channels to notify.

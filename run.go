@@ -139,6 +139,8 @@ type Run struct {
 	After string `cbor:"48,keyasint,omitempty"`
 	// PlannedMillis is the time when a user requested the run, if it comes from a [PlannedStart].
 	PlannedMillis int64 `cbor:"52,keyasint,omitempty"`
+	// PlannedFor is the time for which that start was planned, in Unix seconds.
+	PlannedFor int64 `cbor:"53,keyasint,omitempty"`
 	// Splay is set on an unfinished run whose machines are launched only after their splay delay.
 	Splay *SplayProgress `cbor:"49,keyasint,omitempty"`
 	// Attempt links the run to its retries and earlier attempts. It is nil if there are none and will be none.

@@ -13,7 +13,7 @@ type PlannedManualStart struct {
 	Group string `json:"group"`
 	// State is "planned", "started", "skipped" or "canceled". The last two are kept for 24 hours.
 	State string `json:"state"`
-	// At is the requested time. Once the start has become a run, it is the second in which the run was created.
+	// At is the requested time.
 	At Time `json:"at"`
 	// Planned is when the request was made, Actor is the user who made it, and Origin is where it came from.
 	Planned Time   `json:"planned"`

@@ -207,7 +207,7 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 	}
 	a.markRunChanged(r.Num)
 	a.emitRunOutputEvent(r)
-	a.notifyIfPlannedRunRanNowhere(r)
+	a.notifyIfPlannedRunSkippedMachines(r)
 	tally := r.CumulativeCounts()
 	event := saltpeter.Event{Type: saltpeter.EventRunFinished, State: state.String(), Text: r.Text,
 		Code: boolToInt(state != saltpeter.RunOK), OK: int(tally[saltpeter.OK]), Counted: tally.Counted() - r.Ignored}

@@ -37,11 +37,11 @@ func (s *state) scheduledMillis(r *run) int64 {
 	if r.Attempt != nil {
 		r = cmp.Or(s.runs.findByID(r.Attempt.First), r)
 	}
-	if r.Tick != 0 {
-		return r.Tick * 1000
-	}
-	return r.ClaimedMillis
+	return cmp.Or(r.dueSecond()*1000, r.ClaimedMillis)
 }
+
+// dueSecond returns the Unix time for which r was scheduled or planned, or 0 if it was neither.
+func (r *run) dueSecond() int64 { return cmp.Or(r.Tick, r.PlannedFor) }
 
 // needsLateAlert reports whether r needs a lateness alert at nowMillis. Three things must hold:
 //

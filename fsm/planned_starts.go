@@ -208,7 +208,10 @@ func (a *applier) checkPlannedStartCanRun(j *job, p *plannedStart) saltpeter.Ski
 		detail := fmt.Sprintf("no leader was ready until %s later (misfire_grace)", formatLateness(late))
 		return saltpeter.Skip{Reason: saltpeter.SkipMissed, Detail: detail}
 	}
-	if w := a.s.windows.activeForJob(j.Name, j.Group, a.env.Millis); w != nil {
+	w := a.s.windows.findBlockingWindow(j.Name, j.Group, func(w *saltpeter.Window) bool {
+		return !w.Pause && windowBlocksScheduledRun(w, p.Request.At, a.env.Millis)
+	})
+	if w != nil {
 		return newWindowSkip(w)
 	}
 	if a.s.isInShadowMode(j.Group) { // SkipShadow would claim that the other scheduler makes this start
@@ -223,6 +226,7 @@ func (a *applier) runPlannedStart(j *job, p *plannedStart) {
 	r.ID = p.ID
 	r.Actor = p.Actor
 	r.Origin = p.Origin
+	r.PlannedFor = p.Request.At
 	r.PlannedMillis = p.PlannedMillis
 	a.s.planned.remove(p.ID)
 	a.s.restartKeyLifetime(p, a.env.Millis)
@@ -258,16 +262,48 @@ func (a *applier) dropPlannedStartAndNotify(p *plannedStart, state, reason strin
 	a.emitStartDropped(a.dropPlannedStart(p, state, reason), p.Notify)
 }
 
-// notifyIfPlannedRunRanNowhere notifies the job's channels if the finished run r comes from a planned start, and ran
-// on no machine without counting as a failure. Nobody is watching such a run, so it would otherwise go unnoticed.
-func (a *applier) notifyIfPlannedRunRanNowhere(r *run) {
-	if r.PlannedMillis == 0 || r.State != saltpeter.RunNoTargets || a.s.hasConfirmedFailure(r.Job, r.Num) {
+// notifyIfPlannedRunSkippedMachines notifies the job's channels if the finished run r comes from a planned start, and
+// skipped some or all of its machines. Nobody is watching such a run, and no later run makes up for it.
+func (a *applier) notifyIfPlannedRunSkippedMachines(r *run) {
+	if r.PlannedMillis == 0 || r.KilledBy != "" {
+		return
+	}
+	reason := r.Text
+	if r.State != saltpeter.RunNoTargets {
+		reason = r.describeSkippedMachines()
+	}
+	if reason == "" {
 		return
 	}
 	a.emitStartDropped(saltpeter.Event{
 		Type: saltpeter.EventStartDropped, Job: r.Job, Group: r.Group, Run: r.ID, Actor: r.Actor,
-		Since: r.ClaimedMillis, State: saltpeter.StartSkipped, Text: r.Text,
+		Since: a.s.scheduledMillis(r), State: saltpeter.StartSkipped, Text: reason,
 	}, a.s.definitionByDigest(r.Digest).job.Notify)
+}
+
+// describeSkippedMachines counts the machines that r skipped because they were busy or under maintenance, or because
+// the user named them and the job doesn't match them. It returns "" if there are none.
+func (r *run) describeSkippedMachines() string {
+	var first string
+	count := 0
+	for i := range r.numTargets() {
+		t := r.targetAt(i)
+		state := t.State
+		if t.endReason() == saltpeter.ReasonNotMatched {
+			state = saltpeter.Unmatched
+		}
+		if !state.IsSkipped() || (state == saltpeter.Unmatched && len(r.Machines) == 0) {
+			continue
+		}
+		if count == 0 {
+			first = fmt.Sprintf("%s (%s)", t.machine.Value(), state)
+		}
+		count++
+	}
+	if count == 0 {
+		return ""
+	}
+	return fmt.Sprintf("on %d of %d machines, such as %s", count, r.numTargets(), first)
 }
 
 // emitStartDropped emits the event for the job's current channels, or for the given ones if the job was removed.

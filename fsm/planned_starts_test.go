@@ -199,6 +199,62 @@ func TestPlannedRunWithoutMachinesIsReported(t *testing.T) {
 	}
 }
 
+func TestPlannedRunThatSkipsSomeMachinesIsReported(t *testing.T) {
+	for state, prevent := range map[string]func(h *harness) (matched []string){
+		"maintenance": func(h *harness) []string {
+			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "b"}})
+			return []string{"a", "b"}
+		},
+		"overlap": func(h *harness) []string {
+			h.launchManually("j", []string{"b"})
+			return []string{"a", "b"}
+		},
+		"unmatched": func(*harness) []string { return []string{"a"} },
+	} {
+		h := newPlanningHarness(t)
+		cmd := planCommand("k", plannedAt)
+		if state != "overlap" {
+			cmd.Request.Machines = []string{"a", "b"}
+		}
+		id := h.apply(cmd).(RunStarted).RunID
+		matched := prevent(h)
+		h.endTargets(h.launchNext(h.resolveTo(h.startPlanned(id, plannedAt*1000).Num, matched...)), 0)
+		want := "on 1 of 2 machines, such as b (" + state + ")"
+		if events := h.store.View().Told(); len(events) != 1 || events[0].Text != want {
+			t.Errorf("notifications = %+v, want one with %q", events, want)
+		}
+	}
+}
+
+func TestPlannedRunWithoutMachinesIsReportedWhileJobIsFailing(t *testing.T) {
+	h := newPlanningHarness(t)
+	h.runToEnd("j", 1)
+	id := h.plan("k")
+	h.applyAsLeader(&EndRun{Run: h.startPlanned(id, plannedAt*1000).Num, State: saltpeter.RunNoTargets})
+	if events := h.store.View().Told(); len(events) != 2 || events[1].Type != saltpeter.EventStartDropped {
+		t.Errorf("notifications = %+v, want the earlier failure and the dropped start", events)
+	}
+}
+
+func TestLatePlannedStartIsJudgedByItsPlannedTime(t *testing.T) {
+	const at = plannedAt * 1000
+	h := newPlanningHarness(t)
+	id := h.plan("k")
+	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll, UntilMillis: at + 5000}})
+	h.startPlanned(id, at+20_000)
+	h.assertDropped(id, saltpeter.StartSkipped, "maintenance of", "ops")
+
+	h = newPlanningHarness(t)
+	j := plannedJob()
+	j.StartWithin = 5 * time.Second
+	h.configure(saltpeter.DefaultSettings(), j)
+	r := h.startPlanned(h.plan("k"), at+20_000)
+	deadline, reason := h.store.View().StartBy(r.Num)
+	if deadline != at+5000 || !strings.Contains(reason, "no leader was ready") {
+		t.Errorf("deadline = %d (%s), want five seconds after the planned time", deadline, reason)
+	}
+}
+
 func TestPlannedStartRunsLateOrQueued(t *testing.T) {
 	h := newPlanningHarness(t)
 	if h.startPlanned(h.plan("k"), plannedAt*1000+60_000) == nil {

@@ -191,7 +191,7 @@ func (r *run) numBatchesBegun() int64 {
 
 func (s *state) describeMissedStartDeadline(r *run) string {
 	within := units.FormatDuration(s.definitionForStartDeadline(r).StartWithin)
-	if s.rulesActive(CodeRules5) && r.Tick != 0 && r.ClaimedMillis >= s.startDeadline(r) {
+	if s.rulesActive(CodeRules5) && r.dueSecond() != 0 && r.ClaimedMillis >= s.startDeadline(r) {
 		return fmt.Sprintf("no leader was ready to start it within %s (start_within)", within)
 	}
 	return fmt.Sprintf("its turn did not come within %s (start_within)", within)

@@ -98,6 +98,7 @@ func (n *Node) RunPlannedStart(id string) (run *saltpeter.Run) {
 		run = state.createManualRun(saltpeter.Actor{Name: p.Actor, Origin: p.Origin}, &p.Request, p.Request.At)
 		run.ClaimedMillis = p.Request.At*1000 + 3
 		run.PlannedMillis = p.PlannedMillis
+		run.PlannedFor = p.Request.At
 	})
 	return run
 }

@@ -26,7 +26,7 @@ func (s *Summarizer) PlannedStart(id string) (api.PlannedManualStart, error) {
 			WithHint("see GET /api/v1/planned-starts; skipped and canceled starts are kept for 24 hours")
 	}
 	return api.PlannedManualStart{
-		ID: r.ID, Job: r.Job, Group: r.Group, State: api.StartStarted, At: unixSecondsToAPITime(r.ClaimedMillis / 1000),
+		ID: r.ID, Job: r.Job, Group: r.Group, State: api.StartStarted, At: unixSecondsToAPITime(r.PlannedFor),
 		Planned: api.Time(r.PlannedMillis), Actor: r.Actor, Origin: r.Origin, Note: r.Note, Subset: r.Machines,
 		Parameters: r.Parameters, Parent: r.Parent, Run: new(RunOf(r)),
 	}, nil
