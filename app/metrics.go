@@ -24,14 +24,14 @@ var (
 		"1 if the job's last finished run is ok, otherwise 0. Absent until a run has finished.",
 		[]string{jobLabel}, nil)
 	jobLastRunEndDesc = prometheus.NewDesc("saltpeter_job_last_run_end_timestamp_seconds",
-		"When the job's newest finished run ended.", []string{jobLabel}, nil)
+		"When the run that decides the job's status ended.", []string{jobLabel}, nil)
 	jobLastSuccessDesc = prometheus.NewDesc("saltpeter_job_last_success_timestamp_seconds",
 		"When the job last succeeded as a whole. A run on some machines counts only if it clears the last failure. "+
 			"Without any success, it is 0 once the job has failed or was skipped, and absent before.",
 		[]string{jobLabel}, nil)
 	jobLastDurationDesc = prometheus.NewDesc("saltpeter_job_last_duration_seconds",
 		"Time from the first launch to the end of the job's last run on all its machines, ok or failed. "+
-			"Runs that were killed, ran no command or skipped busy machines don't count. "+
+			"Runs that were killed, saw no command end or skipped busy machines don't count. "+
 			"Absent until there is such a run.",
 		[]string{jobLabel}, nil)
 	jobSkippedTicksDesc = prometheus.NewDesc("saltpeter_job_skipped_ticks_total",

@@ -195,7 +195,7 @@ func (r *runData) headline() string {
 	run := &r.Detail.Run
 	total := r.Detail.Run.Counts["total"]
 	switch {
-	case run.State == "no-targets" && r.Ignored > 0:
+	case run.State == "no-targets" && (r.Ignored > 0 || run.EndReason == saltpeter.ReasonCanceled.String()):
 		return "No machine ran it"
 	case run.State == "no-targets":
 		return "No machine matched"

@@ -232,8 +232,8 @@ func formatTimestamp(millis int64) string { return time.UnixMilli(millis).UTC().
 func formatTimeOfDay(seconds int64) string { return time.Unix(seconds, 0).UTC().Format("15:04 UTC") }
 
 func (c *Change) fillFromResolvedEvent(e *saltpeter.Event) {
-	c.Title = fmt.Sprintf("%s is ok again, after %s",
-		e.Job, units.FormatRoundedDuration(time.Duration(e.Millis-e.Since)*time.Millisecond))
+	duration := max(time.Duration(e.Millis-e.Since)*time.Millisecond, time.Second)
+	c.Title = fmt.Sprintf("%s is ok again, after %s", e.Job, units.FormatRoundedDuration(duration))
 	if e.Run == "" {
 		c.Title = e.Job + ": " + e.Text
 		c.Reason = ""
