@@ -10,7 +10,7 @@ import (
 // is the leader. Readers of the change feed deliver the notifications (sinks/notify).
 
 // minAlertEvents is how many recent notifications are always kept, so that users can list them. Up to
-// maxRecentOutputEvents of them are about output.
+// maxPendingOutputEvents of them are about output.
 const minAlertEvents = 100
 
 // updateJobAlertLegacy raises or ends the job's alert when r finishes, or when a late result changes r's outcome. Only

@@ -10,9 +10,12 @@ import (
 // of its own, with its own event. The events don't list machines: a successful target never changes again, so a reader
 // of the change feed finds the same targets whenever it reads the event.
 
-// maxRecentOutputEvents limits the output events in the list of recent notifications, so that a frequent job does not
-// push the alerts out of that list.
-const maxRecentOutputEvents = 20
+// These limit the output events in the list of recent notifications, so that a frequent job does not push the alerts
+// out of that list. Events that wait for delivery have the higher limit, so that users can still see them.
+const (
+	maxRecentOutputEvents  = 20
+	maxPendingOutputEvents = 80
+)
 
 // emitRunOutputEvent announces the output of r's successful targets when r finishes, whatever its outcome. It excludes
 // the targets with a late result, which have their own event.
@@ -92,14 +95,25 @@ func (a *applier) emitOutputEvent(r *run, e saltpeter.Event) {
 
 // trimRecentOutputEvents makes room for one more output event in the list of recent notifications.
 func (s *state) trimRecentOutputEvents() {
-	count := 0
-	for i := len(s.AlertEvents) - 1; i >= 0; i-- {
-		if s.AlertEvents[i].Type == saltpeter.EventOutput {
+	var kept []saltpeter.Event // a new list, because views share the old one
+	count := 1
+	for _, e := range slices.Backward(s.AlertEvents) {
+		if e.Type == saltpeter.EventOutput {
+			if count >= maxPendingOutputEvents || (count >= maxRecentOutputEvents && !s.isOutputPending(&e)) {
+				continue
+			}
 			count++
 		}
-		if count == maxRecentOutputEvents {
-			s.AlertEvents = slices.Concat(s.AlertEvents[:i], s.AlertEvents[i+1:]) // a copy, because views share it
-			return
-		}
+		kept = append(kept, e)
 	}
+	slices.Reverse(kept)
+	s.AlertEvents = kept
+}
+
+// isOutputPending reports whether a channel has yet to receive the output event e.
+func (s *state) isOutputPending(e *saltpeter.Event) bool {
+	return slices.ContainsFunc(e.Channels, func(channel string) bool {
+		i, found := s.findFeedReader(saltpeter.OutputReaderOfChannel(channel))
+		return found && s.Readers[i].Next <= e.Seq
+	})
 }

@@ -165,13 +165,19 @@ func TestOutputEventsKeepAlertsInRecentNotifications(t *testing.T) {
 	h := newHarnessWithNewestRules(t)
 	h.configure(settingsWithWebhooks("ops"), notifyingJob("failing", 0, "ops"), jobWithOutputChannels("ops"))
 	h.runToEnd("failing", 1)
-	for range 2 * minAlertEvents {
-		_, launch := h.launchRun("j", h.now/1000+1, "a")
-		h.endTargetWithOutput(launch, 0, 0)
-	}
-	recent := h.store.View().Told()
-	if len(recent) != 1+maxRecentOutputEvents || recent[0].Type != saltpeter.EventAlertRaised {
-		t.Errorf("%d recent notifications, beginning with %+v; want the alert and the newest output",
-			len(recent), recent[0])
+	for _, wantOutputs := range []int{maxPendingOutputEvents, maxRecentOutputEvents} {
+		for range 2 * minAlertEvents {
+			_, launch := h.launchRun("j", h.now/1000+1, "a")
+			h.endTargetWithOutput(launch, 0, 0)
+			if wantOutputs == maxRecentOutputEvents { // the receiver works again
+				i, _ := h.store.state.findFeedReader(saltpeter.OutputReaderOfChannel("ops"))
+				h.store.state.Readers[i].Next = h.store.View().NextEventSeq()
+			}
+		}
+		recent := h.store.View().Told()
+		if len(recent) != 1+wantOutputs || recent[0].Type != saltpeter.EventAlertRaised {
+			t.Errorf("%d recent notifications, beginning with %+v; want the alert and %d about output",
+				len(recent), recent[0], wantOutputs)
+		}
 	}
 }

@@ -207,7 +207,7 @@ func (c *Composer) toChange(r *sinks.Record, detailed bool) Change {
 		Link:   c.Page(e.Job, e.Run),
 	}
 	if c.Description != nil && e.Job != "" {
-		change.Description = truncateText(sanitizeText(c.Description(e.Job)), maxDescriptionBytes)
+		change.Description = shortenDescription(sanitizeText(c.Description(e.Job)))
 	}
 	switch {
 	case e.Type == saltpeter.EventStartDropped:
@@ -240,7 +240,20 @@ func (c *Change) fillFromResolvedEvent(e *saltpeter.Event) {
 	}
 }
 
-// describeDroppedStart fills in change for a planned start that ended without a run.
+// shortenDescription cuts a description to maxDescriptionBytes. It cuts between words if it can, because half of a link
+// would lead to the wrong page.
+func shortenDescription(text string) string {
+	if len(text) <= maxDescriptionBytes {
+		return text
+	}
+	text = strings.ToValidUTF8(text[:maxDescriptionBytes-len(" …")], "")
+	if end := strings.LastIndexAny(text, " \n"); end > 0 {
+		text = text[:end]
+	}
+	return text + " …"
+}
+
+// describeDroppedStart fills in change for a planned start that was dropped, entirely or on some machines.
 func (c *Composer) describeDroppedStart(change *Change, e *saltpeter.Event) {
 	change.Title = fmt.Sprintf("%s: the start planned for %s", e.Job, time.UnixMilli(e.Since).UTC().Format(timeLayout))
 	if e.Actor != "" {

@@ -85,6 +85,13 @@ func TestDescriptionAccompaniesEveryChangeOfJob(t *testing.T) {
 	}
 }
 
+func TestLongDescriptionIsNotCutInsideLink(t *testing.T) {
+	words := strings.Repeat("word ", maxDescriptionBytes/5-4)
+	if got := shortenDescription(words + "https://wiki.example/runbooks/restore"); got != words+"…" {
+		t.Errorf("description = %q, want it to end before the link", got)
+	}
+}
+
 func TestLongDescriptionDoesNotDisplaceDetailsOfFailure(t *testing.T) {
 	c := newTestComposer(strings.Repeat(strings.Repeat("x", 150)+"\n", 8))
 	c.Description = func(string) string { return strings.Repeat("é", 10_000) }

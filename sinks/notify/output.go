@@ -19,7 +19,7 @@ import (
 // Limits on delivering the output of jobs with notify_output.
 const (
 	// maxOutputMessages limits the messages for one batch of events. Beyond it, several runs share a message.
-	maxOutputMessages = 20
+	maxOutputMessages = 200
 	// maxPendingOutputWait is how long a new leader waits to fetch the output from other nodes.
 	maxPendingOutputWait = 10 * time.Minute
 
@@ -119,6 +119,7 @@ func (c *Composer) describeOutput(change *Change, e *saltpeter.Event, budget *ou
 func (c *Composer) collectOutput(e *saltpeter.Event, budget *outputBudget, maxBytes int) *runOutput {
 	collector := outputCollector{
 		composer: c, budget: budget, maxBytes: maxBytes, groupByHash: make(map[[sha256.Size]byte]*outputGroup),
+		groupByText: make(map[[sha256.Size]byte]*outputGroup),
 	}
 	found := 0
 	c.Targets(e.Run, e.Ref.Target, func(t saltpeter.Target) bool {
@@ -142,6 +143,7 @@ type outputCollector struct {
 
 	output      runOutput
 	groupByHash map[[sha256.Size]byte]*outputGroup // by the hash of the output as it was printed
+	groupByText map[[sha256.Size]byte]*outputGroup // by the hash of the output as it is shown
 	minBytes    int                                // size of the groups so far, when shortened as far as possible
 }
 
@@ -177,6 +179,12 @@ func (c *outputCollector) addToGroup(machine, printed string, isComplete bool) {
 	if text == "" {
 		return
 	}
+	textHash := sha256.Sum256([]byte(text))
+	if group := c.groupByText[textHash]; group != nil && isComplete {
+		group.machines = append(group.machines, machine)
+		c.groupByHash[hash] = group
+		return
+	}
 	if c.minBytes >= c.maxBytes {
 		c.output.omitted++
 		return
@@ -186,6 +194,7 @@ func (c *outputCollector) addToGroup(machine, printed string, isComplete bool) {
 	c.minBytes += min(group.size(), minGroupBytes)
 	if isComplete {
 		c.groupByHash[hash] = group
+		c.groupByText[textHash] = group
 	}
 }
 

@@ -122,6 +122,12 @@ func TestOutputMessageGroupsEqualOutputs(t *testing.T) {
 	}
 }
 
+func TestOutputsThatLookEqualAppearOnce(t *testing.T) {
+	if got := composeOutput("a\n", "a\x1b[0m\n", "a").Changes[0].Output; got != "m0, m1, m2:\n  a" {
+		t.Errorf("output = %q, want one group", got)
+	}
+}
+
 func TestOutputChangeLeavesAlertsOfItsJobUnaffected(t *testing.T) {
 	_, c := newFakeRun("report\n")
 	m := c.compose([]sinks.Record{alertEvent(1, saltpeter.AlertMissed, false), outputEvent(2, 1)})
@@ -265,7 +271,7 @@ func TestOutputChannelWaitsForPendingOutput(t *testing.T) {
 }
 
 func TestOutputChannelSendsBoundedNumberOfMessages(t *testing.T) {
-	for runs, want := range map[int]int{3: 3, 1000: maxOutputMessages} {
+	for runs, want := range map[int]int{100: 100, 1000: maxOutputMessages} {
 		_, c := newFakeRun("report\n")
 		var events []sinks.Record
 		for i := range runs {
