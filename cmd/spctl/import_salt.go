@@ -96,9 +96,9 @@ func (im *saltImportOptions) fetchSchedules(ctx context.Context) (src saltschedu
 		return src, err
 	}
 	src = saltschedule.Source{Name: "schedule.list", Zone: im.zone, Rendered: true, Listed: true}
-	// If Salt refuses this call or a minion fails it, the usage stays unknown, and the report has a warning instead.
-	_, _ = im.runSalt(ctx, &src.SDB, "--static", "--hide-timeout", "-C", compoundExpression(im.minions),
-		"slsutil.renderer", "default_renderer=jinja|json", "string="+saltschedule.SDBTemplate)
+	// If Salt refuses this call or a minion fails it, the details stay unknown, and the report has a warning instead.
+	_, _ = im.runSalt(ctx, &src.Hidden, "--static", "--hide-timeout", "-C", compoundExpression(im.minions),
+		"slsutil.renderer", "default_renderer=jinja|json", "string="+saltschedule.HiddenDetailsTemplate)
 	if err := ctx.Err(); err != nil {
 		return src, fmt.Errorf("ask Salt: %w", err)
 	}
@@ -147,7 +147,11 @@ func (c *cli) importSalt(im *saltImportOptions, sources []saltschedule.Source) e
 	}
 	c.reportUnresponsiveMinions(&im.importFlags, "schedules")
 	omitted := c.printImportNotes(notes)
-	c.stderr("%s; %d left out\n", units.FormatCount(len(jobs), "job"), omitted)
+	missing := ""
+	if len(im.unresponsive) > 0 {
+		missing = ", and all of " + units.FormatCount(len(im.unresponsive), "minion") + " that did not answer"
+	}
+	c.stderr("%s; %d left out%s\n", units.FormatCount(len(jobs), "job"), omitted, missing)
 	if len(jobs) == 0 {
 		return silentExitError(exitFailed)
 	}

@@ -128,7 +128,7 @@ echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1, "
 	for _, want := range []string{
 		"off: is disabled", "null: is disabled", "web-2: has no schedule",
 		"the schedules of 2 minions, which did not answer: web-3, web-4\n", "splay now spreads the starts of 1 job",
-		"1 job; 3 left out", "add new minions yourself", "schedule.list hides dry_run",
+		"1 job; 3 left out, and all of 2 minions", "add new minions yourself", "schedule.list hides dry_run",
 		"check the arguments of 1 job for secrets",
 	} {
 		if !strings.Contains(errs, want) {
@@ -154,14 +154,16 @@ echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1, "
 	}
 }
 
-func TestImportSaltLeavesOutSDBValues(t *testing.T) {
+func TestImportSaltAsksForWhatScheduleListHides(t *testing.T) {
 	bin := t.TempDir()
 	const script = `#!/bin/sh
 entry() { echo '{"function": "a.b", "hours": 1, "enabled": true, "args": ["'$1'"]}'; }
 case "$*" in
-  *slsutil.renderer*) echo '{"a": "failed", "b": {"entries": ["j"], "complete": true}}'; exit 1;;
+  *slsutil.renderer*) echo '{"a": "failed", "b": {"entries": ["j"], "complete": true,
+    "hidden": {"dry": {"dry_run": true}, "empty": {"kwargs": null}}}}'; exit 1;;
   *--preview-target*) echo '["a", "b"]';;
-  *) echo '{"a": {"i": '$(entry x)'}, "b": {"j": '$(entry hunter2)', "k": '$(entry y)'}}';;
+  *) echo '{"a": {"i": '$(entry x)'}, "b": {"j": '$(entry hunter2)', "k": '$(entry y)',
+    "dry": '$(entry z)', "empty": '$(entry z)'}}';;
 esac
 `
 	if err := os.WriteFile(filepath.Join(bin, "salt"), []byte(script), 0o755); err != nil {
@@ -172,7 +174,10 @@ esac
 	if strings.Contains(out+errs, "hunter2") {
 		t.Errorf("the output has the secret:\n%s%s", out, errs)
 	}
-	for _, want := range []string{"b: j: has sdb:// arguments", "arguments of 1 job for secrets", "2 jobs; 1 left"} {
+	for _, want := range []string{
+		"b: j: has sdb:// arguments", "arguments of 1 job for secrets", "dry: has dry_run", "check that Salt ran 1 job",
+		"2 jobs; 3 left",
+	} {
 		if !strings.Contains(errs, want) {
 			t.Errorf("stderr does not contain %q:\n%s", want, errs)
 		}

@@ -42,7 +42,7 @@ var importLimits = []struct {
 }{
 	{"Salt runs it nonstop", regexp.MustCompile(`hours: 0\.5`)},
 	{"depends on Salt's version", regexp.MustCompile(`cron: '[^']*(15W|22-2|\* 1/2|5-5|(7|sun) 30|1 \* 5#2)`)},
-	{"is neither a time of day", regexp.MustCompile(`when: '(17|Tues 5pm)'`)},
+	{"is not a time in a form", regexp.MustCompile(`when: '(17|Tues 5pm)'`)},
 	{"has skip_explicit", regexp.MustCompile(`skip_explicit`)},
 	{"with a skip_function", regexp.MustCompile(`skip_function`)},
 	{"is not a daily time range", regexp.MustCompile(`start: '2060-`)},

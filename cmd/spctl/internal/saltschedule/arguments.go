@@ -43,8 +43,9 @@ func formatCall(function string, args []any, kwargs map[string]any) (string, err
 func checkArguments(args []any, kwargs map[string]any) error {
 	for _, arg := range args {
 		if m, _ := asMap(arg); isKeywordArgument(arg) || m["__kwarg__"] != nil {
-			return fmt.Errorf("the argument %.80s would be read as a keyword on Salt's command line: "+
-				"move it to kwargs", formatValue(arg))
+			name, _, _ := strings.Cut(formatValue(arg), "=") // the value could be a secret
+			return fmt.Errorf("the argument %.40s… would be read as a keyword on Salt's command line: "+
+				"move it to kwargs", name)
 		}
 	}
 	for _, name := range sortedKeys(kwargs) {

@@ -21,6 +21,9 @@ var shellFunctions = []string{"cmd.run", "cmd.run_all", "cmd.shell", "cmd.run_st
 // maskedValue replaces each text in the output of pillar.items since Salt 3008.
 const maskedValue = "**********"
 
+// passwordUse matches calls that take a password without naming it, such as "mysqldump -pX" and shadow.set_password.
+var passwordUse = regexp.MustCompile(`\b(mysql|mariadb)[\w-]*\s(.*\s)?-p\S|\bsshpass\s|\w\.\w*passw`)
+
 // functionKeys are the keys that can name an entry's function. The last one wins.
 var functionKeys = []string{"fun", "func", "function"}
 
@@ -142,13 +145,14 @@ func (e *scheduleEntry) readCall() (call saltCall, err error) {
 // noteSecrets adds a difference if the entry's arguments or variables look like secrets. It never shows their values.
 func (e *scheduleEntry) noteSecrets() {
 	arguments := []any{e.fields["args"], e.fields["kwargs"]}
+	call := []any{e.fields["function"], arguments}
 	subject := "an argument"
 	names := slices.DeleteFunc(nestedKeys(arguments), func(name string) bool {
 		return name == "key" || !script.IsSecretName(name) // many functions call a lookup name "key"
 	})
 	if len(names) > 0 {
 		subject = strings.Join(sortedUnique(names), ", ")
-	} else if !script.MayContainSecret(formatValue(arguments)) {
+	} else if !script.MayContainSecret(formatValue(arguments)) && !passwordUse.MatchString(formatValue(call)) {
 		return
 	}
 	e.addDifference("%s may be secret, but anyone who can read the job sees it: use secrets; see spctl help jobs",
@@ -160,6 +164,9 @@ func (e *scheduleEntry) noteChangedArguments(job crontab.Job) {
 	call, _ := e.readCall()
 	if strings.Contains(formatValue([]any{e.fields["args"], e.fields["kwargs"]}), `"sdb://`) {
 		e.addDifference("Salt resolves sdb:// values in configuration files, but the job passes them as text")
+	}
+	if scheduleChange.MatchString(call.function) {
+		e.addDifference("%s changes Salt's schedule, and has no effect on jobs", call.function)
 	}
 	if !strings.HasPrefix(call.function, "cmd.") {
 		return

@@ -39,6 +39,10 @@ func TestNotesOnCalls(t *testing.T) {
 		"cmd.run, args: [a], kwargs: {shell: powershell}": "for Windows",
 		"cmd.powershell, args: [a]":                       "for Windows",
 		"chocolatey.upgrade, args: [a]":                   "for Windows",
+		"schedule.disable_job, args: [a]":                 "no effect on jobs",
+		"cmd.run, args: [mysqldump -uroot -pX db]":        "may be secret",
+		"shadow.set_password, args: [root, X]":            "may be secret",
+		"cmd.run, args: [mkdir -p /srv/mysql]":            "",
 		"pkg.install, args: [powershell]":                 "",
 		"a.b, kwargs: {timeout: 2}":                       "",
 	} {
@@ -46,6 +50,14 @@ func TestNotesOnCalls(t *testing.T) {
 		if jobs == "" || !containsOrBothEmpty(notes, note) {
 			t.Errorf("%s: got\n%s%swant a job and the note %q", call, jobs, notes, note)
 		}
+	}
+}
+
+func TestShortIntervalOnMasterIsReported(t *testing.T) {
+	text := []byte("schedule: {j: {function: fileserver.update, seconds: 30}}")
+	_, notes := convertSources(t, Source{Name: "a", Targets: "salt-1", Master: true, Text: text})
+	if !containsOrBothEmpty(notes, "only every loop_interval") {
+		t.Errorf("notes = %q, want one on loop_interval", notes)
 	}
 }
 

@@ -57,6 +57,9 @@ func (e *scheduleEntry) readInterval(p *startPlan) error {
 		e.addDifference("ran every %s; the closest regular schedule runs every %s",
 			formatSeconds(interval), formatSeconds(p.interval))
 	}
+	if e.master && interval < minute {
+		e.addDifference("a master checks its schedule only every loop_interval, so by default it ran every 1m")
+	}
 	var times []int
 	for at := p.filter.opening() % p.interval; at < day; at += p.interval {
 		times = append(times, at)

@@ -28,6 +28,7 @@ func (r *sourceReader) readResponses(document map[string]any) {
 			r.noteSkipped("%s: its pillar sets minion_blackout, so Salt runs only whitelisted functions", minion)
 		default:
 			r.dropSDBEntries(minion, schedule)
+			r.restoreHiddenFields(minion, schedule)
 			r.resolveWhens(response, schedule)
 			r.readSchedule(r.responseTargets(minion, len(document)), schedule)
 		}

@@ -28,8 +28,8 @@ type Source struct {
 	Rendered bool // Salt reads the text as it is, so braces in it are not Jinja
 	SaltFile bool // the name is that of an SLS or configuration file
 	Listed   bool // the text is known to be the output of schedule.list
-	// SDB holds each minion's response to [SDBTemplate], if the text is the output of schedule.list.
-	SDB map[string]SDBUsage
+	// Hidden holds each minion's response to [HiddenDetailsTemplate], if the text is the output of schedule.list.
+	Hidden map[string]HiddenDetails
 }
 
 // Options holds the conversion settings that can't be derived from the sources.

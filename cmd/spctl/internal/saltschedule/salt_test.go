@@ -127,7 +127,7 @@ func TestConvertNotes(t *testing.T) {
 		{"schedule: {j: {function: a.b, minutes: 1, enabled: False}}", "j: is disabled"},
 		{"schedule: {j: {function: a.b}}", "has no time"},
 		{"schedule: {j: {function: [a.b, c.d], minutes: 1}}", "has no function, or several"},
-		{"schedule: {j: {function: a.b, when: tomorrow}}", "neither a time of day"},
+		{"schedule: {j: {function: a.b, when: tomorrow}}", "is not a time in a form"},
 		{"schedule: {j: {function: a.b, cron: '61 * * * *'}}", "61"},
 		{"schedule: {j: {function: a.b, minutes: 1, run_on_start: True, maxrunning: 3, magic: 1}}", "systemd unit"},
 		{"schedule: {j: {function: a.b, minutes: 1, range: {start: 8:00am, end: 7:00am}}}", "doesn't end after"},

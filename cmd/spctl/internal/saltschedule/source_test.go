@@ -260,7 +260,7 @@ func TestGrainWithoutPrefixGetsAHint(t *testing.T) {
 func TestNamedTimes(t *testing.T) {
 	const schedule = "schedule: {j: {function: a.b, when: [lunch, 6pm]}, k: " + hourly + "}\n"
 	const pillarJSON = `{"whens": {"lunch": "1pm"}, "schedule": {"j": {"function": "a.b", "when": ["lunch", "6pm"]}}}`
-	const resolved, unknown = `j: whens defines "lunch" as "1pm"`, `j: when: "lunch" is neither`
+	const resolved, unknown = `j: whens defines "lunch" as "1pm"`, `j: when: "lunch" is not a time`
 	for _, tc := range []struct {
 		text     string
 		isConfig bool

@@ -24,7 +24,7 @@ func parseWhen(v any) (timings []timing, err error) {
 		}
 		date, ok := parseDateTime(text)
 		if !ok {
-			return nil, fmt.Errorf("when: %q is neither a time of day nor one with its weekday or date; "+
+			return nil, fmt.Errorf("when: %q is not a time in a form that the import reads, such as Monday 15:00; "+
 				"if it is a name from whens, write that time instead", text)
 		}
 		if !slices.ContainsFunc(timings, func(t timing) bool { return addSeconds(t.date, t.times[0]).Equal(date) }) {
