@@ -270,6 +270,19 @@ func (s *state) isCatchUpFailureOutsideRetry(failure openFailure, r *run) bool {
 	return last.retryNumber() > 0 || (isTarget && last.targetAt(i).State != saltpeter.Unreachable)
 }
 
+// leavesCatchUpFailureOpen reports whether r retries a scheduled run, and a machine that r has left out failed when it
+// caught up. The job has then not succeeded as a whole, even if r is ok.
+func (s *state) leavesCatchUpFailureOpen(r *run) (found bool) {
+	if r.retryNumber() == 0 {
+		return false
+	}
+	s.eachOpenFailure(r.Job, func(failure openFailure) bool {
+		found = failure.ConfirmedRun != 0 && s.isCatchUpFailureOutsideRetry(failure, r)
+		return !found
+	})
+	return found
+}
+
 // CatchUp is the command that starts a job on awaited machines that have answered a ping. It ignores the machines that
 // are no longer awaited or can't start now.
 type CatchUp struct {

@@ -188,6 +188,25 @@ func TestRetryOfScheduledRunKeepsFailureOfCatchUp(t *testing.T) {
 	}
 }
 
+func TestDependentJobWaitsForFailedCatchUp(t *testing.T) {
+	h := newCatchUpHarness(t, nil)
+	h.job.Retry = saltpeter.Retry{Times: 1}
+	next := testJob("next")
+	next.After = "j"
+	h.configure(saltpeter.DefaultSettings(), h.job, next)
+	scheduled := h.runScheduled(1, "a")
+	catchUp := h.finish(h.catchUp("a"), 1)
+	for _, failed := range []*saltpeter.Run{scheduled, catchUp} {
+		_, launch := h.launchRetry(failed.Num)
+		h.endTargets(launch, 0)
+		hasStarted, hasSucceeded := h.jobStatus("next").LastRun != nil, h.jobStatus("j").LastSuccessMillis != 0
+		if want := failed == catchUp; hasStarted != want || hasSucceeded != want {
+			t.Errorf("after the retry of %s: next started = %t, j succeeded = %t, want %t",
+				failed.Cause, hasStarted, hasSucceeded, want)
+		}
+	}
+}
+
 func TestRetryOfFailedLaunchSkipsMachinesThatCaughtUp(t *testing.T) {
 	for _, c := range []struct{ caughtUp, want []string }{{[]string{"a"}, []string{"b"}}, {[]string{"a", "b"}, nil}} {
 		h := newCatchUpHarness(t, func(j *saltpeter.Job) { j.Retry = saltpeter.Retry{Times: 1} })

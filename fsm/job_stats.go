@@ -24,7 +24,8 @@ func (a *applier) updateJobStats(j *job, r *run, justFinished, recovered bool) {
 	// clock that was ahead does not stay.
 	isNewest := justFinished || r.EndedMillis > j.LastSuccessMillis
 	recovered = recovered && r.Counts[saltpeter.Overlapping] == 0
-	if isNewest && (recovered || a.s.succeededAsFullRun(r)) {
+	succeeded := a.s.succeededAsFullRun(r) && !a.s.leavesCatchUpFailureOpen(r)
+	if isNewest && (recovered || succeeded) {
 		j.LastSuccessMillis = r.EndedMillis
 	}
 }

@@ -318,7 +318,9 @@ func (s *state) hasUnresolvedFullRunFailure(j *job) bool {
 	for _, num := range slices.Backward(j.Runs[max(0, len(j.Runs)-maxLookBackRuns):]) {
 		r, _ := s.runs.Get(num)
 		if r.Followed || s.isFullRunOfJob(r) {
-			return !r.Followed && runFailed(r)
+			// An ok retry has started no jobs if a catch-up run had failed (see leavesCatchUpFailureOpen).
+			mayAwaitCatchUp := r.State == saltpeter.RunOK && r.retryNumber() > 0 && j.CatchUp != nil
+			return !r.Followed && (runFailed(r) || mayAwaitCatchUp)
 		}
 	}
 	return false
@@ -384,7 +386,7 @@ func (a *applier) updateJobHealth(j *job, r *run, justFinished, alreadyFailed, r
 	isDecisive := justFinished || j.Runs[len(j.Runs)-1] == r.Num
 	// A success of the whole job starts the dependent jobs even if other failures are open by now.
 	wholeJobSucceeded := isDecisive && r.State == saltpeter.RunOK && s.isFullRunOfJob(r) && !r.TriedAgain()
-	if recovered || wholeJobSucceeded {
+	if recovered || (wholeJobSucceeded && !s.leavesCatchUpFailureOpen(r)) {
 		a.triggerOnSuccessJobs(r)
 	}
 }

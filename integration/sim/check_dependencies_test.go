@@ -38,13 +38,27 @@ func (w *world) checkAfterSuccess(view *fsm.View) {
 				w.history.failf("after", "%s (%s, followed %v) has started %s %d times",
 					r.ID, r.State, r.Followed, j.name, starts)
 			}
-			succeeded := r.State == saltpeter.RunOK && !r.TriedAgain()
+			succeeded := r.State == saltpeter.RunOK && !r.TriedAgain() && !retriesRunWithFailedCatchUp(view, r)
 			if starts == 0 && !configEdited && forAllMachines && succeeded && !hasCorrectedResult(view, r) {
 				w.history.failf("after", "%s is ok and has not started %s", r.ID, j.name)
 			}
 			return true
 		})
 	}
+}
+
+// retriesRunWithFailedCatchUp reports whether r retries a scheduled run, and a catch-up run of that run had failed when
+// r ended. The dependent jobs may then wait for the machines of the catch-up run.
+func retriesRunWithFailedCatchUp(view *fsm.View, r *saltpeter.Run) (found bool) {
+	if r.Cause != saltpeter.CauseRetry {
+		return false
+	}
+	view.RunsOfJob(r.Job, 0, func(other *saltpeter.Run) bool {
+		isCatchUp := other.Cause == saltpeter.CauseCatchUp && other.Parent == r.Attempt.First
+		found = isCatchUp && other.State == saltpeter.RunFailed && other.EndedMillis <= r.EndedMillis
+		return !found
+	})
+	return found
 }
 
 // countStartsByParent returns how often the job was started or skipped after a run of another job, keyed by the ID of
