@@ -21,6 +21,7 @@ func (r jobReader) readCatchUp() {
 	}
 	j := r.job
 	j.CatchUp = r.readDuration("catch_up", 0, time.Minute, maxCatchUp)
+	schedule := cronexpr.CompileCached(&j.Schedule)
 	switch {
 	case j.NumberOfTargets > 0:
 		r.reportError(f, "leave one of them out",
@@ -30,12 +31,10 @@ func (r jobReader) readCatchUp() {
 	case !j.UseWrapper:
 		r.reportError(f, "leave out catch_up or "+r.keyThatDisabledWrapper(),
 			"needs the wrapper: without it, a machine that was unreachable may have run the command")
-	case !hasUpcomingTime(cronexpr.CompileCached(&j.Schedule)):
+	case schedule.IsNeverDueAfter(time.Now().Add(-j.CatchUp)):
 		r.warn(f, "add a schedule, or leave it out", "has no effect: only scheduled runs are caught up")
 	}
-}
-
-func hasUpcomingTime(schedule *cronexpr.Schedule) bool {
-	_, ok := schedule.NextUnix(time.Now().Unix())
-	return ok
+	if schedule.IsNeverDueAfter(time.Unix(-1, 0)) {
+		j.CatchUp = 0 // ends the wait for machines, so that a job that was made manual doesn't start by itself
+	}
 }

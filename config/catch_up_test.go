@@ -29,4 +29,13 @@ func TestCatchUpWithoutScheduleGetsWarning(t *testing.T) {
 	if got := problemsAtPath(r, "j.catch_up"); !strings.HasPrefix(got, "warning: has no effect") {
 		t.Errorf("problems = %q, want a warning", got)
 	}
+	if got := mustFindJob(t, r, "j").CatchUp; got != 0 {
+		t.Errorf("CatchUp = %s, want it switched off", got)
+	}
+}
+
+func TestStopAfterFailuresHasEffectWithCatchUp(t *testing.T) {
+	if r := loadYAML(jobYAML("catch_up: 1h\nstop_after_failures: 1")); len(r.Problems) > 0 {
+		t.Errorf("problems = %s, want none", r)
+	}
 }

@@ -84,7 +84,8 @@ func (r jobReader) readStopAfterFailures() {
 		r.job.StopAfter.Machines = r.readInt("stop_after_failures", 0, 1, maxMachines)
 	}
 	_, usesResources := r.lookUpKey("uses") // resources also make machines start in turns
-	if r.job.Batch.Size == 0 && !usesResources {
+	_, catchesUp := r.lookUpKey("catch_up") // so do catch-up runs
+	if r.job.Batch.Size == 0 && !usesResources && !catchesUp {
 		r.warn(f, "add batch_size, such as 10%", "has no effect without batch_size: all machines start at once")
 	}
 }

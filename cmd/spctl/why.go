@@ -442,7 +442,9 @@ func (c *cli) describeRun(detail *api.RunDetail) []string {
 	if hasOutput {
 		lines = append(lines, "see their output: spctl logs "+shellQuote(r.ID)+" --failed")
 	}
-	if silentMachine != "" {
+	if r.CatchUpStatus != nil && r.CatchUpStatus.RunCount > 0 {
+		lines = append(lines, "machines that were back have caught up in "+catchUpRunsLine(r.CatchUpStatus))
+	} else if silentMachine != "" {
 		lines = append(lines, "find out why "+silentMachine+" did not run it: spctl doctor "+shellQuote(silentMachine))
 	}
 	if failedCount > 0 {
