@@ -98,7 +98,7 @@ const (
 type PlannedStart struct {
 	ID    string `cbor:"1,keyasint"`
 	State string `cbor:"2,keyasint"`
-	// Request is the original request. Its machines and parameters are dropped when the start is skipped or canceled.
+	// Request is the original request.
 	Request StartRequest `cbor:"3,keyasint"`
 	// Group is the job's group at the time of the request.
 	Group string `cbor:"4,keyasint,omitempty"`

@@ -20,7 +20,7 @@ type PlannedManualStart struct {
 	Actor   string `json:"actor"`
 	Origin  string `json:"origin"`
 	Note    string `json:"note"`
-	// Subset and Parameters are as in [Run]. They are omitted once the start is skipped or canceled.
+	// Subset and Parameters are as in [Run].
 	Subset     []string          `json:"subset,omitempty"`
 	Parameters map[string]string `json:"parameters,omitempty"`
 	// Parent is the run that the start repeats.

@@ -247,8 +247,6 @@ func (a *applier) dropPlannedStart(p *plannedStart, state, reason string) saltpe
 	ended.State = state
 	ended.Text = sanitizeEventText(reason)
 	ended.EndedMillis = a.env.Millis
-	ended.Request.Machines = nil
-	ended.Request.Parameters = nil
 	a.s.planned.put(&ended)
 	a.s.restartKeyLifetime(p, a.env.Millis)
 	return saltpeter.Event{
@@ -272,13 +270,15 @@ func (a *applier) notifyIfPlannedRunSkippedMachines(r *run) {
 	if r.State != saltpeter.RunNoTargets {
 		reason = r.describeSkippedMachines()
 	}
-	if reason == "" {
+	def := a.s.definitionByDigest(r.Digest).job
+	pickedOthers := len(r.Machines) == 0 && def.NumberOfTargets > 0 && r.Counts.Counted() >= def.NumberOfTargets
+	if reason == "" || pickedOthers {
 		return
 	}
 	a.emitStartDropped(saltpeter.Event{
 		Type: saltpeter.EventStartDropped, Job: r.Job, Group: r.Group, Run: r.ID, Actor: r.Actor,
 		Since: a.s.scheduledMillis(r), State: saltpeter.StartSkipped, Text: reason,
-	}, a.s.definitionByDigest(r.Digest).job.Notify)
+	}, def.Notify)
 }
 
 // describeSkippedMachines counts the machines that r skipped because they were busy or under maintenance, or because
@@ -303,7 +303,8 @@ func (r *run) describeSkippedMachines() string {
 	if count == 0 {
 		return ""
 	}
-	return fmt.Sprintf("on %d of %d machines, such as %s", count, r.numTargets(), first)
+	return fmt.Sprintf("only on %d of %d machines, such as %s; the others are in run %s",
+		count, r.numTargets(), first, r.ID)
 }
 
 // emitStartDropped emits the event for the job's current channels, or for the given ones if the job was removed.

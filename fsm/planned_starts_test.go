@@ -173,6 +173,9 @@ func TestPlannedStartIsSkippedWithReason(t *testing.T) {
 			if len(skips) != 1 || skips[0].Reason != c.reason || !strings.Contains(skips[0].Detail, id) {
 				t.Fatalf("skips = %+v, want one for %s that names %s", skips, c.reason, id)
 			}
+			if p, _ := h.store.View().PlannedStart(id); p.Request.Parameters["V"] != "14" {
+				t.Errorf("request = %+v, want it kept, so that users can plan it again", p.Request)
+			}
 			if skips[0].Last != plannedAt {
 				t.Errorf("the skip is dated %d, want the planned time %d", skips[0].Last, plannedAt)
 			}
@@ -219,10 +222,22 @@ func TestPlannedRunThatSkipsSomeMachinesIsReported(t *testing.T) {
 		id := h.apply(cmd).(RunStarted).RunID
 		matched := prevent(h)
 		h.endTargets(h.launchNext(h.resolveTo(h.startPlanned(id, plannedAt*1000).Num, matched...)), 0)
-		want := "on 1 of 2 machines, such as b (" + state + ")"
+		want := "only on 1 of 2 machines, such as b (" + state + "); the others are in run " + id
 		if events := h.store.View().Told(); len(events) != 1 || events[0].Text != want {
 			t.Errorf("notifications = %+v, want one with %q", events, want)
 		}
+	}
+}
+
+func TestPlannedRunThatPicksOtherMachinesIsNotReported(t *testing.T) {
+	h := newPlanningHarness(t)
+	j := plannedJob()
+	j.NumberOfTargets = 1
+	h.configure(saltpeter.DefaultSettings(), j)
+	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "b"}})
+	h.endTargets(h.launchNext(h.resolveTo(h.startPlanned(h.plan("k"), plannedAt*1000).Num, "a", "b")), 0)
+	if events := h.store.View().Told(); len(events) > 0 {
+		t.Errorf("notifications = %+v, want none", events)
 	}
 }
 

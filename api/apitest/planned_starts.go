@@ -80,8 +80,6 @@ func (s *fakeState) dropPlannedStart(id, state, reason string) {
 	p.State = state
 	p.Text = reason
 	p.EndedMillis = fixedNow.UnixMilli()
-	p.Request.Machines = nil
-	p.Request.Parameters = nil
 	s.planned[id] = p
 }
 

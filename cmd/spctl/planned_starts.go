@@ -145,6 +145,19 @@ func (c *cli) explainNotStarted(ctx context.Context, cl *client.Client, id strin
 	return nil
 }
 
+// findSkippedPlannedStart returns the planned start that was due at the time of skip and was skipped, or nil. skip may
+// be nil.
+func findSkippedPlannedStart(ctx context.Context, cl *client.Client, skip *api.JobSkip) *api.PlannedManualStart {
+	if skip == nil {
+		return nil
+	}
+	resp, err := cl.PlannedStart(ctx, fmt.Sprintf("%s_%d", skip.Job, skip.Last.Time().Unix()))
+	if err != nil || resp.Value.State != saltpeter.StartSkipped {
+		return nil
+	}
+	return &resp.Value
+}
+
 // plannedStartDetails returns the machines, parameters and note of a planned start, in one line.
 func plannedStartDetails(p *api.PlannedManualStart) string {
 	machines := ""

@@ -85,7 +85,7 @@ func TestPlannedStartIsSkipped(t *testing.T) {
 	r.record(planCommand)
 	const reason = "the job has moved to group db, in which mira may not start jobs"
 	n.SkipPlannedStart(plannedID, reason)
-	second := n.Now().Unix()
+	const second = 1795482000 // the planned time
 	n.AddSkips("deploy",
 		saltpeter.Skip{Reason: saltpeter.SkipChanged, First: second, Last: second, Count: 1, Detail: reason})
 	r.record(planCommand, "runs show "+plannedID, "kill "+plannedID, "why deploy")

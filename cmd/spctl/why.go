@@ -47,6 +47,8 @@ type jobDiagnosis struct {
 	Failed *api.RunDetail `json:"failed,omitempty"`
 	// Retrying is a failed run whose retry is pending. It is nil if another field already holds that run.
 	Retrying *api.RunDetail `json:"retrying,omitempty"`
+	// Planned is the planned start that was skipped, if the skip is about one and that start is still stored.
+	Planned *api.PlannedManualStart `json:"planned_start,omitempty"`
 	// Off is why the job is not due on the requested day: the name of a calendar, or the job's "every" interval.
 	Off string `json:"off,omitempty"`
 	// Next is the first scheduled time at or after the requested time. It is set only if no run or skip was found.
@@ -96,6 +98,7 @@ func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at strin
 		return err
 	}
 	diag.Skip = skip
+	diag.Planned = findSkippedPlannedStart(ctx, cl, skip)
 	if run != nil {
 		detail, err := cl.RunGroups(ctx, run.ID)
 		if err != nil {
@@ -333,6 +336,9 @@ func (c *cli) describeSkip(diag *jobDiagnosis) []string {
 		advice = fmt.Sprintf(advice, shellQuote(skip.Job))
 	}
 	lines := []string{line}
+	if p := diag.Planned; p != nil { // a plain start would have other machines and parameters
+		return append(lines, "before you start it again, see what was planned: spctl runs show "+shellQuote(p.ID))
+	}
 	if blocker := diag.Blocker; blocker != nil {
 		lines = append(append(lines, "it was blocked by:"), c.describeRun(blocker)...)
 		if !blocker.Run.Final() {

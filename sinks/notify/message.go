@@ -196,7 +196,7 @@ var countFormats = []struct {
 	{saltpeter.AlertFailed, "1 job failed", "%d jobs failed"},
 	{saltpeter.AlertMissed, "1 job was not started", "%d jobs were not started"},
 	{saltpeter.AlertLate, "1 job did not finish in time", "%d jobs did not finish in time"},
-	{kindStartDropped, "1 planned start did not happen", "%d planned starts did not happen"},
+	{kindStartDropped, "1 start did not go as planned", "%d starts did not go as planned"},
 }
 
 // summaryTitle returns one title for several changes. Only the latest change of each job or cluster alert counts.
