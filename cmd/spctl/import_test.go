@@ -159,7 +159,7 @@ func TestImportSaltAsksForWhatScheduleListHides(t *testing.T) {
 	const script = `#!/bin/sh
 entry() { echo '{"function": "a.b", "hours": 1, "enabled": true, "args": ["'$1'"]}'; }
 case "$*" in
-  *slsutil.renderer*) echo '{"a": "failed", "b": {"entries": ["j"], "complete": true,
+  *slsutil.renderer*) echo '{"a": "failed", "b": {"entries": ["j"], "pillar_failed": true,
     "hidden": {"dry": {"dry_run": true}, "empty": {"kwargs": null}}}}'; exit 1;;
   *--preview-target*) echo '["a", "b"]';;
   *) echo '{"a": {"i": '$(entry x)'}, "b": {"j": '$(entry hunter2)', "k": '$(entry y)',
@@ -175,8 +175,8 @@ esac
 		t.Errorf("the output has the secret:\n%s%s", out, errs)
 	}
 	for _, want := range []string{
-		"b: j: has sdb:// arguments", "arguments of 1 job for secrets", "dry: has dry_run", "check that Salt ran 1 job",
-		"2 jobs; 3 left",
+		"b: j: has sdb:// arguments", "arguments of 2 jobs for secrets", "dry: has dry_run",
+		"check that Salt ran 1 job", "b: its pillar has errors", "2 jobs; 4 left",
 	} {
 		if !strings.Contains(errs, want) {
 			t.Errorf("stderr does not contain %q:\n%s", want, errs)

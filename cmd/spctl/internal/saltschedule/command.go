@@ -22,7 +22,11 @@ var shellFunctions = []string{"cmd.run", "cmd.run_all", "cmd.shell", "cmd.run_st
 const maskedValue = "**********"
 
 // passwordUse matches calls that take a password without naming it, such as "mysqldump -pX" and shadow.set_password.
-var passwordUse = regexp.MustCompile(`\b(mysql|mariadb)[\w-]*\s(.*\s)?-p\S|\bsshpass\s|\w\.\w*passw`)
+var passwordUse = regexp.MustCompile(strings.Join([]string{
+	`\b(mysql|mariadb)[\w-]*\s(.*\s)?-p\S|\bsshpass\s|\w\.\w*passw`,
+	`\bcurl\s(.*\s)?(-u|--user)\s|\bredis-cli\s(.*\s)?-a\s|\bmongo\w*\s(.*\s)?-p\s|\bldap\w+\s(.*\s)?-w\s`,
+	`(?i:authorization|api.?key|_pw\b)|hooks\.slack\.com/`,
+}, "|"))
 
 // functionKeys are the keys that can name an entry's function. The last one wins.
 var functionKeys = []string{"fun", "func", "function"}

@@ -42,6 +42,8 @@ func TestNotesOnCalls(t *testing.T) {
 		"schedule.disable_job, args: [a]":                 "no effect on jobs",
 		"cmd.run, args: [mysqldump -uroot -pX db]":        "may be secret",
 		"shadow.set_password, args: [root, X]":            "may be secret",
+		"cmd.run, args: ['curl -s -u a:b c']":             "may be secret",
+		"a.b, kwargs: {h: {Authorization: x}}":            "may be secret",
 		"cmd.run, args: [mkdir -p /srv/mysql]":            "",
 		"pkg.install, args: [powershell]":                 "",
 		"a.b, kwargs: {timeout: 2}":                       "",

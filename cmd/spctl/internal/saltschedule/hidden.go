@@ -21,12 +21,12 @@ const HiddenDetailsTemplate = `{% set names = [] %}` +
 	`{% for key in ['args', 'kwargs', 'when', 'cron', 'once'] if key in entry and entry[key] is none %}` +
 	`{% do keys.update({key: none}) %}{% endfor %}` +
 	`{% do hidden.update({name | string: keys}) %}{% endfor %}{% endfor %}` +
-	`{{ {'entries': names, 'complete': not opts.get('include'), 'hidden': hidden} | tojson }}`
+	`{{ {'entries': names, 'pillar_failed': '_errors' in pillar, 'hidden': hidden} | tojson }}`
 
 // HiddenDetails describes what schedule.list hides on one minion. The zero value means that nothing is known.
 type HiddenDetails struct {
-	SDBEntries []string `json:"entries"`  // the entries that have an sdb:// value in their arguments
-	Complete   bool     `json:"complete"` // the configuration includes no files that weren't read
+	SDBEntries   []string `json:"entries"`       // the entries that have an sdb:// value in their arguments
+	PillarFailed bool     `json:"pillar_failed"` // the pillar has errors, so its entries are missing
 	// Fields holds the omitted keys of each entry, with their values.
 	Fields map[string]map[string]any `json:"hidden"`
 }
@@ -61,11 +61,8 @@ func (r *sourceReader) dropSDBEntries(minion string, schedule map[string]any) {
 	}
 }
 
-// mayHaveResolvedSDB reports whether the entry's arguments could contain what a minion has read from sdb.
-func (e *scheduleEntry) mayHaveResolvedSDB() bool {
-	if !e.listed || (!isTruthy(e.fields["args"]) && !isTruthy(e.fields["kwargs"])) {
-		return false
-	}
-	isUnchecked := func(minion string) bool { return !e.src.Hidden[minion].Complete }
-	return len(e.targets.minions) == 0 || slices.ContainsFunc(e.targets.minions, isUnchecked)
+// mayHaveDecryptedArguments reports whether the entry's arguments could contain what Salt has decrypted from a pillar,
+// or read from sdb through an included file. Nothing on the minion shows which values those are.
+func (e *scheduleEntry) mayHaveDecryptedArguments() bool {
+	return e.listed && (isTruthy(e.fields["args"]) || isTruthy(e.fields["kwargs"]))
 }

@@ -17,6 +17,9 @@ func (r *sourceReader) readResponses(document map[string]any) {
 		schedule, ok := parseScheduleListResponse(document[minion])
 		response, _ := asMap(document[minion])
 		_, r.keysSorted = document[minion].(string)
+		if r.src.Hidden[minion].PillarFailed {
+			r.noteSkipped("%s: its pillar has errors, so the entries in it are missing: fix it and import again", minion)
+		}
 		switch {
 		case !ok && r.src.SaltFile:
 			r.noteSkipped(`%s: is not a top-level "schedule" key`, minion) // the value could be a secret

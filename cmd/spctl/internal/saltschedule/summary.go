@@ -10,7 +10,7 @@ import (
 // jobCounts counts the jobs for the differences that are so common that each gets one note for the whole import.
 type jobCounts struct {
 	onAllMachines, fromScheduleList, withoutZone, withInterval, withDefaultSplay, withCommand int
-	mayHaveSDB, mayHaveHiddenFields                                                           int
+	mayHaveSecrets, mayHaveHiddenFields                                                       int
 }
 
 func (n *jobCounts) add(e *scheduleEntry, plan *startPlan, jobs int) {
@@ -23,8 +23,8 @@ func (n *jobCounts) add(e *scheduleEntry, plan *startPlan, jobs int) {
 	if e.mayHaveHiddenFields() {
 		n.mayHaveHiddenFields += jobs
 	}
-	if e.mayHaveResolvedSDB() {
-		n.mayHaveSDB += jobs
+	if e.mayHaveDecryptedArguments() {
+		n.mayHaveSecrets += jobs
 	}
 	if e.src.Zone == "" {
 		n.withoutZone += jobs
@@ -46,10 +46,11 @@ func (n *jobCounts) notes() (notes []crontab.Note) {
 	add(n.onAllMachines,
 		"%s will run on all machines, because the file names no minions: write TARGETS=FILE, or use --minions")
 	add(n.fromScheduleList, "the targets of %s are today's minions: add new minions yourself, or write a pattern")
-	add(n.fromScheduleList, "schedule.list hides skip_explicit: check that the entries behind %s don't use it")
+	add(n.fromScheduleList,
+		"schedule.list hides skip_explicit and run_explicit: check that the entries behind %s don't use them")
 	add(n.mayHaveHiddenFields,
 		"schedule.list hides dry_run, and empty keys that keep an entry from running: check that Salt ran %s")
-	add(n.mayHaveSDB, "schedule.list shows sdb:// values in clear text: "+
+	add(n.mayHaveSecrets, "schedule.list shows encrypted pillar values and sdb:// values in clear text: "+
 		"check the arguments of %s for secrets before you share or commit the file")
 	add(n.withoutZone, "the times of %s are read as UTC, but Salt used the minions' time zone: set it with --timezone")
 	add(n.withInterval, "Salt timed intervals from each minion's startup, and 3008 also ran them at startup; "+
