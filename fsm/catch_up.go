@@ -125,6 +125,14 @@ func (s *state) awaitsAnyMachine(job string) (found bool) {
 	return found
 }
 
+// awaitsAnyMachineOf reports whether the job of the catch-up run r still awaits one of r's machines.
+func (s *state) awaitsAnyMachineOf(r *run) bool {
+	return slices.ContainsFunc(r.Machines, func(machine string) bool {
+		_, isAwaited := s.awaited.Get(awaitedMachine{Job: r.Job, Machine: machine})
+		return isAwaited
+	})
+}
+
 // updateAwaitedMachines updates which machines j awaits, after its run r has finished.
 func (a *applier) updateAwaitedMachines(j *job, r *run) {
 	s := a.s

@@ -283,6 +283,29 @@ func TestKillEndsCatchUp(t *testing.T) {
 	})
 }
 
+func TestCatchUpRunThatWaitsForResourceEndsWithTheWait(t *testing.T) {
+	for _, end := range []string{"nothing", "kill", "edit"} {
+		h := newCatchUpHarness(t, nil)
+		settings := saltpeter.DefaultSettings()
+		settings.Resources = map[string]saltpeter.Resource{"db": {Most: 1}}
+		scheduled := h.runScheduled(0, "a")
+		h.job.Uses = []string{"db"}
+		h.configure(settings, h.job)
+		queued := h.resolveTo(h.catchUp("a").Num, "a")
+		switch end {
+		case "kill":
+			mustAccept(t, h.apply(&Kill{Run: scheduled.Num}))
+		case "edit":
+			h.job.CatchUp = 0
+			h.configure(settings, h.job)
+		}
+		h.applyAsLeader(&LaunchBatch{Run: queued})
+		if r := h.run(queued); (r.State == saltpeter.RunNoTargets) != (end != "nothing") {
+			t.Errorf("%s: the run is %s (%s), want it dropped only if the wait has ended", end, r.State, r.Text)
+		}
+	}
+}
+
 func TestStopAfterFailuresEndsCatchUp(t *testing.T) {
 	limit := func(n int) func(*saltpeter.Job) {
 		return func(j *saltpeter.Job) { j.Batch.Size, j.StopAfter.Machines = 5, n }

@@ -154,6 +154,8 @@ func (a *applier) waitingRunCancelReason(j *job, r *run) string {
 		return describeWindow(w)
 	case a.s.isInShadowMode(j.Group):
 		return "another scheduler starts the jobs of this group"
+	case r.Cause == saltpeter.CauseCatchUp && !a.s.awaitsAnyMachineOf(r):
+		return "catching up has ended"
 	default:
 		return ""
 	}

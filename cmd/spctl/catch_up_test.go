@@ -66,7 +66,7 @@ func TestWhyNamesCatchUpRunsInsteadOfDoctor(t *testing.T) {
 	n, scheduled, catchUp := newCaughtUpNode()
 	at := time.Unix(scheduled.Tick, 0).UTC().Format(time.RFC3339)
 	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "why", "update", "--at", at)
-	if !strings.Contains(out, "caught up in "+catchUp.ID) || strings.Contains(out, "spctl doctor") {
+	if !strings.Contains(out, "that were back: "+catchUp.ID) || strings.Contains(out, "spctl doctor") {
 		t.Errorf("why printed %s; want the catch-up run, and no advice to diagnose its machine", out)
 	}
 }

@@ -449,7 +449,7 @@ func (c *cli) describeRun(detail *api.RunDetail) []string {
 		lines = append(lines, "see their output: spctl logs "+shellQuote(r.ID)+" --failed")
 	}
 	if r.CatchUpStatus != nil && r.CatchUpStatus.RunCount > 0 {
-		lines = append(lines, "machines that were back have caught up in "+catchUpRunsLine(r.CatchUpStatus))
+		lines = append(lines, "see the catch-up runs for machines that were back: "+catchUpRunsLine(r.CatchUpStatus))
 	} else if silentMachine != "" {
 		lines = append(lines, "find out why "+silentMachine+" did not run it: spctl doctor "+shellQuote(silentMachine))
 	}

@@ -82,8 +82,8 @@ func (w *world) checkQueuedStarts(view *fsm.View) {
 	for _, j := range w.plan.jobs {
 		view.RunsOfJob(j.name, 0, func(run *saltpeter.Run) bool {
 			due := time.UnixMilli(run.ClaimedMillis)
-			if run.Tick != 0 {
-				due = time.Unix(run.Tick, 0)
+			if second := max(run.Tick, run.PlannedFor); second != 0 {
+				due = time.Unix(second, 0)
 			}
 			if strings.HasPrefix(run.KilledBy, killedByNextStartPrefix) {
 				w.history.countEvent("replaced")
