@@ -18,7 +18,7 @@ func (r *sourceReader) readResponses(document map[string]any) {
 		response, _ := asMap(document[minion])
 		_, r.keysSorted = document[minion].(string)
 		if r.src.Hidden[minion].PillarFailed {
-			r.noteSkipped("%s: its pillar has errors, so the entries in it are missing: fix it and import again", minion)
+			r.noteSkipped("%s: its pillar has errors, so its entries are missing: fix it and import again", minion)
 		}
 		switch {
 		case !ok && r.src.SaltFile:
