@@ -21,7 +21,7 @@ const jobLabel = "job_name"
 // lag (the delay from a scheduled time to its claim), which only the leader knows.
 var (
 	jobLastRunOKDesc = prometheus.NewDesc("saltpeter_job_last_run_ok",
-		"1 if the job's last finished run is ok, otherwise 0. Absent until a run has finished.",
+		"1 if the run that decides the job's status is ok, otherwise 0. Absent until a run has finished.",
 		[]string{jobLabel}, nil)
 	jobLastRunEndDesc = prometheus.NewDesc("saltpeter_job_last_run_end_timestamp_seconds",
 		"When the run that decides the job's status ended.", []string{jobLabel}, nil)

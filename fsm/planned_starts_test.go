@@ -251,7 +251,7 @@ func TestPlannedRunWithoutMachinesIsReportedWhileJobIsFailing(t *testing.T) {
 	}
 }
 
-func TestLatePlannedStartIsJudgedByItsPlannedTime(t *testing.T) {
+func TestLatePlannedStartIsCheckedAgainstItsPlannedTime(t *testing.T) {
 	const at = plannedAt * 1000
 	h := newPlanningHarness(t)
 	id := h.plan("k")

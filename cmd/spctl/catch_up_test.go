@@ -48,7 +48,7 @@ func TestCatchUpRunDoesNotHidePendingRetry(t *testing.T) {
 	}
 }
 
-func TestWhySaysWhenCatchUpHasEnded(t *testing.T) {
+func TestWhyReportsEndOfCatchUp(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("update", func(s *saltpeter.JobStatus) { s.Job.CatchUp = 20 * time.Hour })
 	run := n.AddRunAwaitingMachines("update", "desk-1")
