@@ -129,8 +129,24 @@ func (d *memberlistDelegate) setLeftAt(id string, at time.Time) {
 	defer d.mu.Unlock()
 	if p, known := d.seen[id]; known {
 		p.Left = at
+		p.refused = false
 		d.seen[id] = p
 	}
+}
+
+// setRefused records whether a peer refused the connection of a probe.
+func (d *memberlistDelegate) setRefused(id string, refused bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	p, known := d.seen[id]
+	if !known || p.refused == refused {
+		return
+	}
+	p.refused = refused
+	if refused {
+		p.Left = d.cfg.Wall()
+	}
+	d.seen[id] = p
 }
 
 // AckPayload returns this node's wall clock time, which is sent in the response to a ping.
@@ -140,6 +156,7 @@ func (d *memberlistDelegate) AckPayload() []byte {
 
 // NotifyPingComplete records the peer's clock offset, assuming that it read its clock halfway through the round trip.
 func (d *memberlistDelegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, payload []byte) {
+	d.setRefused(n.Name, false)
 	if len(payload) != 8 {
 		return
 	}

@@ -58,6 +58,10 @@ type Peer struct {
 	// Ahead is how far the peer's wall clock is ahead of this node's. It is valid only if AheadKnown is true.
 	Ahead      time.Duration
 	AheadKnown bool
+
+	// refused is true if the peer's port was closed at the last probe. The peer then counts as gone at once, while
+	// memberlist still waits several seconds for it to answer.
+	refused bool
 }
 
 // Config configures a Gossip. All fields except Log and Elsewhere are required.
@@ -105,7 +109,7 @@ func Open(cfg Config) (*Gossip, error) {
 	}
 	g.delegate = newMemberlistDelegate(&g.cfg)
 	logger := log.New(logWriter{g.log}, "", 0)
-	trans, err := newLimitedTransport(host, g.port, logger)
+	trans, err := newLimitedTransport(host, g.port, logger, g.delegate.setRefused)
 	if err != nil {
 		return nil, fmt.Errorf("open gossip port: %w", err)
 	}
@@ -223,7 +227,7 @@ func (g *Gossip) Peers() []Peer {
 	// Members returns the nodes that are alive. Read only their names, because memberlist may change the other fields
 	// at any time.
 	for _, m := range g.list.Members() {
-		if i := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == m.Name }); i >= 0 {
+		if i := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == m.Name }); i >= 0 && !peers[i].refused {
 			peers[i].State = Alive
 			peers[i].Left = time.Time{}
 		}

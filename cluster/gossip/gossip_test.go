@@ -157,6 +157,21 @@ func TestNodesSeeEachOther(t *testing.T) {
 		a, "b", func(p *Peer) bool { return isAlive(p) && p.About.Node == tc.host(4)+":8890" })
 }
 
+func TestKilledPeerIsGoneAfterOneProbe(t *testing.T) {
+	t.Parallel()
+	tc := newTestCluster(t, "a", "b")
+	a, _ := tc.start("a", tc.host(1), nil)
+	_, stopB := tc.start("b", tc.host(2), nil)
+	tc.waitForPeer("b joins", a, "b", isAlive)
+	stopB(false)
+	tc.waitForPeer("b is killed", a, "b", func(p *Peer) bool { return isGone(p) && !p.Left.IsZero() })
+	if a.list.NumMembers() != 2 {
+		t.Error("b counted as alive until memberlist's suspicion timeout")
+	}
+	tc.start("b", tc.host(2), nil)
+	tc.waitForPeer("b is restarted", a, "b", func(p *Peer) bool { return isAlive(p) && p.Left.IsZero() })
+}
+
 func TestAboutChangesPropagate(t *testing.T) {
 	t.Parallel()
 	tc := newTestCluster(t, "a", "b")

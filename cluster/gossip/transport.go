@@ -6,6 +6,8 @@ import (
 	"log"
 	"net"
 	"sync"
+	"syscall"
+	"time"
 
 	"github.com/hashicorp/memberlist"
 )
@@ -23,6 +25,9 @@ var errStreamTooLong = errors.New("gossip stream exceeds the size limit")
 // limitedTransport wraps memberlist's transport to limit the connections and bytes that unauthenticated peers can use.
 type limitedTransport struct {
 	*memberlist.NetTransport
+	// onProbe reports whether the named peer refused or accepted the TCP connection of a probe.
+	onProbe func(id string, refused bool)
+
 	streams   chan net.Conn
 	slots     chan struct{}
 	done      chan struct{}
@@ -31,7 +36,9 @@ type limitedTransport struct {
 }
 
 // newLimitedTransport opens the port and accepts connections until Shutdown is called.
-func newLimitedTransport(host string, port int, logger *log.Logger) (*limitedTransport, error) {
+func newLimitedTransport(
+	host string, port int, logger *log.Logger, onProbe func(id string, refused bool),
+) (*limitedTransport, error) {
 	inner, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{
 		BindAddrs: []string{host}, BindPort: port, Logger: logger,
 	})
@@ -40,6 +47,7 @@ func newLimitedTransport(host string, port int, logger *log.Logger) (*limitedTra
 	}
 	t := &limitedTransport{
 		NetTransport: inner,
+		onProbe:      onProbe,
 		streams:      make(chan net.Conn),
 		slots:        make(chan struct{}, maxStreams),
 		done:         make(chan struct{}),
@@ -70,6 +78,18 @@ func (t *limitedTransport) acceptLoop() {
 			return
 		}
 	}
+}
+
+// DialAddressTimeout connects to a peer, and reports the result to onProbe if the connection is part of a probe.
+func (t *limitedTransport) DialAddressTimeout(addr memberlist.Address, timeout time.Duration) (net.Conn, error) {
+	conn, err := t.NetTransport.DialAddressTimeout(addr, timeout)
+	// A probe dials after its UDP ping went unanswered, with the time that it has left. Other dials get streamTimeout,
+	// and a firewall may refuse them although the peer answers pings.
+	isProbe := timeout != streamTimeout
+	if isProbe && (err == nil || errors.Is(err, syscall.ECONNREFUSED)) {
+		t.onProbe(addr.Name, err != nil)
+	}
+	return conn, err
 }
 
 // StreamCh returns the channel of accepted connections.
