@@ -1,6 +1,6 @@
 package api
 
-// Plan is a forecast of the runs in a period. It assumes that every run succeeds and takes as long as usual.
+// Plan is a forecast of the runs in a period. It assumes that every run succeeds and takes as long as it has lately.
 type Plan struct {
 	From Time `json:"from"`
 	To   Time `json:"to"`
@@ -40,7 +40,7 @@ type PlanHour struct {
 // PlannedStart is an expected start of a job in a [Plan].
 type PlannedStart struct {
 	Planned
-	UsualMillis int64 `json:"usual_ms"` // the job's usual duration, or 0 if unknown
+	UsualMillis int64 `json:"usual_ms"` // the expected duration, or 0 if unknown
 	// After names the job whose end triggers this start. If it is set, the start time is an estimate.
 	After string `json:"after,omitempty"`
 	// Skipped is the reason why the start will be skipped: "maintenance", "paused", "overlap" or, if a user planned it,
@@ -53,7 +53,7 @@ type PlannedStart struct {
 type FrequentJob struct {
 	Planned            // the job's first start in the period
 	Words       string `json:"words"`    // the schedule in English
-	UsualMillis int64  `json:"usual_ms"` // the job's usual duration, or 0 if unknown
+	UsualMillis int64  `json:"usual_ms"` // the expected duration, or 0 if unknown
 }
 
 // Values of [Collision.Kind].
@@ -70,7 +70,7 @@ type Collision struct {
 	Jobs     []string `json:"jobs"` // at most 10 of the jobs involved
 	JobCount int      `json:"job_count"`
 
-	// UsualMillis is the job's usual duration. It is set only for an overrun.
+	// UsualMillis is the expected duration. It is set only for an overrun.
 	UsualMillis int64 `json:"usual_ms,omitempty"`
 	// Overlap is the job's overlap policy: "skip", "wait", "replace", "machine" or "allow". It is set only for an
 	// overrun.

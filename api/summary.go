@@ -31,6 +31,8 @@ type JobSummary struct {
 	InARow int `json:"in_a_row"`
 	// UsualMillis is the job's usual duration, or 0 if unknown.
 	UsualMillis int64 `json:"usual_ms"`
+	// SlowerThan is as in [Trend]. It is set only in job lists, where it may be a few minutes old.
+	SlowerThan string `json:"slower_than,omitempty"`
 	// Recent lists the last 20 starts, oldest first, including skipped ones.
 	Recent []Start `json:"recent"`
 	// Next is the next start that won't be skipped, or null if none is known.

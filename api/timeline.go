@@ -5,10 +5,12 @@ type Timeline struct {
 	OK      int `json:"ok"`      // number of runs that did not fail
 	Failed  int `json:"failed"`  // number of failed runs
 	Skipped int `json:"skipped"` // number of skipped starts
-	// Lanes has one entry for each job with a failed run or a skipped start, most recent problem first. A search adds
-	// the other matching jobs. There are at most 60 lanes.
+	// Killed is the number of killed runs. The OK count includes them.
+	Killed int `json:"killed,omitempty"`
+	// Lanes has one entry for each job with a failed or killed run or a skipped start, most recent problem first. A
+	// search adds the other matching jobs. There are at most 60 lanes.
 	Lanes []Lane   `json:"lanes"`
-	Calm  []string `json:"calm"`  // jobs that ran, without a failed run or skipped start
+	Calm  []string `json:"calm"`  // jobs that ran, without a failed or killed run or skipped start
 	Quiet int      `json:"quiet"` // number of jobs without a start
 	// Events lists up to 200 groups of failed runs or skipped starts, newest first.
 	Events []TimelineEvent `json:"events"`
@@ -16,7 +18,7 @@ type Timeline struct {
 	// Later is the number of jobs that have not started yet but will start during the period. The Quiet count includes
 	// them.
 	Later int `json:"later"`
-	// Troubled is the number of jobs with a failed run or a skipped start, including those without a lane.
+	// Troubled is the number of jobs with a failed or killed run or a skipped start, including those without a lane.
 	Troubled int `json:"troubled"`
 	// Unlisted is the number of failed runs and skipped starts that Events omits.
 	Unlisted int `json:"unlisted"`
@@ -37,6 +39,7 @@ type Lane struct {
 	Running []Span `json:"running"`
 	Planned []Span `json:"planned"`
 	Off     []Span `json:"off"` // maintenance windows and pauses
+	Killed  []Span `json:"killed,omitempty"`
 }
 
 // Span is a time range in a [Lane]. It represents one run, start or maintenance window, or several that are too close

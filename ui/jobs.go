@@ -80,6 +80,7 @@ func buildJobListPage(ctx context.Context, p *page) (string, any, error) {
 		{"failing", "Failing"},
 		{"running", "Running"},
 		{"paused", "Paused"},
+		{"slower", "Slower than before"},
 		{"skipped", "Recently skipped"},
 		{"hand", "Manual only"},
 	} {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/apitest"
 )
 
 func TestJobRowsOfferPermittedActions(t *testing.T) {
@@ -33,4 +34,26 @@ func TestJobsHeadlineCountsKnownFailures(t *testing.T) {
 	f := newSampleFleet()
 	post(newHandler(t, f), "/ui/jobs/backup_databases/known", url.Values{"remark": {"disk ordered"}})
 	assertPageContains(t, newHandler(t, f), "/ui/jobs", "<h1>3 jobs, 1 is failing (1 known)</h1>")
+}
+
+// newSlowingFleet returns a fleet in which dump has slowed down from 10 to 50 minutes in the last four days. The last
+// run of index was an outlier.
+func newSlowingFleet() *fakeFleet {
+	f := &fakeFleet{Node: apitest.New()}
+	for _, name := range []string{"dump", "index"} {
+		f.AddJob(name, func(s *saltpeter.JobStatus) { s.Job.Schedule.Hour, s.Job.Schedule.Min = "1", "30" })
+	}
+	for days := 14; days > 0; days-- {
+		ago := time.Duration(days) * 24 * time.Hour
+		f.addSuccessfulRun("dump", ago, time.Duration(max(6-days, 1))*10*time.Minute)
+		f.addSuccessfulRun("index", ago, 7*time.Minute)
+	}
+	f.addSuccessfulRun("index", 5*time.Hour, 55*time.Minute)
+	return f
+}
+
+func TestJobListMarksSlowerJobs(t *testing.T) {
+	h := newHandler(t, newSlowingFleet())
+	assertPageContains(t, h, "/ui/jobs", "Slower than before 1", `title="Slower than a week ago"`)
+	assertOmits(t, assertPageContains(t, h, "/ui/jobs?state=slower", `id="j-dump"`), `id="j-index"`)
 }

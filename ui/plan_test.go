@@ -50,7 +50,7 @@ func TestTonightPageShowsPlan(t *testing.T) {
 	h := newHandler(t, f)
 	assertOmits(t, assertPageContains(t, h, "/ui/tonight", "<h1>3 jobs start before Tue 12:00</h1>",
 		"<b>Tue 02:00</b>", "11 min", "1 job starts too often",
-		"Usually takes 7 min, so it will still be running at its next start. That start will be skipped.",
+		"Takes about 7 min, so it will still be running at its next start. That start will be skipped.",
 		"same time on web-001 and 1 more"), "new disks")
 	assertPageContains(t, h, "/ui/tonight?from=02:00&to=03:00", "from Tue 02:00 to 03:00</h1>",
 		`dump</a> <small>still running`)
@@ -222,4 +222,17 @@ func TestTonightExpandsHoursInURL(t *testing.T) {
 	assertOmits(t, assertPageContains(t, h, "/ui/tonight", `data-hour="2026-11-24T02:00:00Z"`), " open data-hour")
 	page := assertPageContains(t, h, "/ui/tonight?hour=2026-11-24T02:00:00Z", ` open data-hour="2026-11-24T02`)
 	assertOmits(t, page, ` open data-hour="2026-11-24T01`)
+}
+
+func TestTonightExpectsRecentDurations(t *testing.T) {
+	page := assertPageContains(t, newHandler(t, newSlowingFleet()), "/ui/tonight")
+	assertInOrder(t, page, ">dump</a>", ">40 min<", ">index</a>", ">7 min<")
+}
+
+func TestTimelineShowsKilledRuns(t *testing.T) {
+	f := newNightlyFleet()
+	killed := f.addRun("dump", f.ago(2*time.Hour), "k")
+	f.UpdateRun(killed.Num, func(r *saltpeter.Run) { r.State = saltpeter.RunKilled })
+	assertPageContains(t, newHandler(t, f), "/ui/timeline", "3 runs succeeded", "1 run was killed",
+		`aria-label="dump: 1 ok, 1 killed"`)
 }

@@ -26,6 +26,7 @@ type timelineData struct {
 	Show         string // value of the "show" parameter
 	Since, Until string // values of the parameters
 	AllFailedURL string // lists all failed runs of the period
+	AllKilledURL string
 
 	Failures, FoldedFailures, Skips []api.TimelineEvent
 }
@@ -35,6 +36,9 @@ const maxUnfoldedFailures = 12
 
 // ListedHealthyJobs returns the jobs without failed runs and skips, up to maxListedJobs.
 func (t *timelineData) ListedHealthyJobs() []string { return t.Calm[:min(len(t.Calm), maxListedJobs)] }
+
+// SucceededCount returns the number of runs that neither failed nor were killed.
+func (t *timelineData) SucceededCount() int { return t.OK - t.Killed }
 
 // NotDueCount returns the number of jobs that have no start in the timeline's period, neither past nor upcoming.
 func (t *timelineData) NotDueCount() int { return t.Quiet - t.Later }
@@ -83,8 +87,12 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 		NowX:     -1,
 		Filters:  links,
 	}
-	data.AllFailedURL = buildURL("/ui/runs", "state", "failed",
-		"since", from.Format(time.RFC3339), "until", to.Format(time.RFC3339))
+	runsURL := func(state string) string {
+		return buildURL("/ui/runs", "state", state,
+			"since", from.Format(time.RFC3339), "until", to.Format(time.RFC3339))
+	}
+	data.AllFailedURL = runsURL("failed")
+	data.AllKilledURL = runsURL("killed")
 	for _, e := range timeline.Events {
 		switch {
 		case !e.Failed:
@@ -222,6 +230,32 @@ func (a timeAxis) position(t api.Time) int {
 // minBandWidth is the width from which a span is drawn as a band instead of a single mark.
 const minBandWidth = 12
 
+// laneSeries lists the kinds of marks in a lane. Successes are above the baseline, failures and kills below it.
+var laneSeries = []struct {
+	class, label           string
+	markFormat, bandFormat string
+	spans                  func(*api.Lane) []api.Span
+}{
+	{"ok", "ok", "M%d 10V3", "M%d 6.5H%d", func(l *api.Lane) []api.Span { return l.OK }},
+	{"bad", "failed", "M%d 12V20", "M%d 16H%d", func(l *api.Lane) []api.Span { return l.Failed }},
+	{"killed", "killed", "M%d 12V20", "M%d 16H%d", func(l *api.Lane) []api.Span { return l.Killed }},
+	{"skip", "skipped", "M%d 9V13", "M%d 11H%d", func(l *api.Lane) []api.Span { return l.Skipped }},
+	{"run", "running", "M%d 10V3", "M%d 6.5H%d", func(l *api.Lane) []api.Span { return l.Running }},
+	{"plan", "planned", "M%d 10V3", "M%d 6.5H%d", func(l *api.Lane) []api.Span { return l.Planned }},
+}
+
+// Legend returns a sample of each mark in the lanes, with its meaning.
+func (*timelineData) Legend() template.HTML {
+	const key = `<span><svg class="chart" viewBox="0 0 16 22" aria-hidden="true">` +
+		`<path class="%s" d="%s"/><path class="base" d="M0 11H16"/></svg>%s</span> `
+	var b strings.Builder
+	for _, series := range laneSeries {
+		fmt.Fprintf(&b, key, series.class, fmt.Sprintf(series.markFormat, 8), series.label)
+	}
+	fmt.Fprintf(&b, key, "band", "M0 0H16V22H0z", "maintenance or paused")
+	return template.HTML(b.String()) //nolint:gosec // only constants
+}
+
 func (a timeAxis) drawLane(lane *api.Lane) timelineLane {
 	paths := svgPaths{}
 	counts := map[string]int{}
@@ -232,18 +266,8 @@ func (a timeAxis) drawLane(lane *api.Lane) timelineLane {
 		}
 		paths.add("band", "M%d 0H%dV22H%dz", x, max(end, x+4), x)
 	}
-	for _, series := range []struct {
-		class                  string
-		spans                  []api.Span
-		markFormat, bandFormat string
-	}{
-		{"ok", lane.OK, "M%d 10V3", "M%d 6.5H%d"},
-		{"bad", lane.Failed, "M%d 12V20", "M%d 16H%d"},
-		{"skip", lane.Skipped, "M%d 9V13", "M%d 11H%d"},
-		{"run", lane.Running, "M%d 10V3", "M%d 6.5H%d"},
-		{"plan", lane.Planned, "M%d 10V3", "M%d 6.5H%d"},
-	} {
-		for _, s := range series.spans {
+	for _, series := range laneSeries {
+		for _, s := range series.spans(lane) {
 			counts[series.class] += max(s.N, 1)
 			from := a.position(s.From)
 			to := a.position(s.To)
@@ -258,14 +282,13 @@ func (a timeAxis) drawLane(lane *api.Lane) timelineLane {
 		}
 	}
 	labels := []string{}
-	for _, kind := range []struct{ class, label string }{
-		{"ok", "ok"}, {"bad", "failed"}, {"skip", "skipped"}, {"run", "running"}, {"plan", "planned"},
-	} {
+	for _, kind := range laneSeries {
 		if counts[kind.class] > 0 {
 			labels = append(labels, fmt.Sprintf("%s %s", formatNumber(counts[kind.class]), kind.label))
 		}
 	}
-	svg := paths.render("band", "ok many", "ok", "bad many", "bad", "skip many", "skip", "run many", "run", "plan")
+	svg := paths.render("band", "ok many", "ok", "killed many", "killed", "bad many", "bad",
+		"skip many", "skip", "run many", "run", "plan")
 	return timelineLane{lane.Job, svg, strings.Join(labels, ", ")}
 }
 

@@ -162,8 +162,8 @@ func (p *page) CollisionText(c api.Collision) string {
 			"machine": "That start will skip the busy machines.",
 			"allow":   "Both will run at once.",
 		}[c.Overlap]
-		usual := formatDuration(c.UsualMillis)
-		return "Usually takes " + usual + ", so it will still be running at its next start. " + consequence
+		expected := formatDuration(c.UsualMillis)
+		return "Takes about " + expected + ", so it will still be running at its next start. " + consequence
 	case api.CollisionResource:
 		if machines != "" {
 			machines = " on " + machines

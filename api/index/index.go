@@ -117,6 +117,8 @@ type Job struct {
 	// not fail. Counting stops at MaxInARow.
 	InARow int
 	Usual  time.Duration // median duration of recent successful runs; 0 if unknown
+	// Expected is the duration that forecasts assume for the next run. It is Usual unless the latest runs deviate.
+	Expected time.Duration
 }
 
 // RecentRun is the part of a run that a job's summary stores.
@@ -127,6 +129,7 @@ type RecentRun struct {
 	State saltpeter.RunState
 
 	isCatchUp bool
+	isPartial bool // the run was limited to some of the job's machines
 }
 
 // MaxInARow is the limit at which Job.InARow stops counting.

@@ -36,12 +36,14 @@ func summarizeJob(view View, name string) *Job {
 	})
 	slices.Reverse(job.Recent)
 	job.Usual = medianDuration(job.Recent)
+	job.Expected = expectedDuration(job.Recent, job.Usual)
 	return job
 }
 
 func toRecentRun(r *saltpeter.Run) RecentRun {
 	s := RecentRun{ID: r.ID, At: cmp.Or(r.Tick*1000, r.ClaimedMillis), State: r.State}
 	s.isCatchUp = r.Cause == saltpeter.CauseCatchUp
+	s.isPartial = len(r.Machines) > 0
 	if r.State.Final() {
 		s.Took = r.EndedMillis - RunStartMillis(r)
 	}
@@ -68,6 +70,25 @@ func medianDuration(runs []RecentRun) time.Duration {
 	}
 	slices.Sort(durations)
 	return time.Duration(durations[len(durations)/2]) * time.Millisecond
+}
+
+// latestRunCount is the number of consecutive successful runs that show a change in a job's duration.
+const latestRunCount = 3
+
+// expectedDuration returns the median duration of the latest successful runs on all machines, if they all took longer
+// than usual or all took less. Otherwise it returns usual.
+func expectedDuration(runs []RecentRun, usual time.Duration) time.Duration {
+	var latest []time.Duration
+	for _, r := range slices.Backward(runs) {
+		if r.State == saltpeter.RunOK && !r.isCatchUp && !r.isPartial && len(latest) < latestRunCount {
+			latest = append(latest, time.Duration(max(r.Took, 1))*time.Millisecond)
+		}
+	}
+	if len(latest) < latestRunCount || (slices.Min(latest) <= usual && usual <= slices.Max(latest)) {
+		return usual
+	}
+	slices.Sort(latest)
+	return latest[latestRunCount/2]
 }
 
 // RunStartMillis returns when a run's first machine was launched, in Unix milliseconds. If none was, it returns when

@@ -33,7 +33,7 @@ func (f *runForecaster) addRunConflictsToPlan(out *api.Plan, jobs []jobForecast,
 			c := api.Collision{
 				Kind:        api.CollisionOverrun,
 				At:          api.Time(job.firstOverrun),
-				UsualMillis: job.history.Usual.Milliseconds(),
+				UsualMillis: job.history.Expected.Milliseconds(),
 				Overlap:     overlapPolicy(job.Job),
 			}
 			overruns = append(overruns, predictedRunConflict{c, []*predictedRun{{job: job}}})

@@ -21,7 +21,7 @@ type JobFilter struct {
 }
 
 // JobStates lists the valid values of [JobFilter.State]. The state "hand" selects jobs that only start manually.
-var JobStates = []string{"failing", "running", "paused", "skipped", "hand"}
+var JobStates = []string{"failing", "running", "paused", "skipped", "hand", "slower"}
 
 // Jobs returns up to limit jobs that match the filter, sorted by group and name. For the next page, call it again with
 // the result's NextCursor. If limit is 0, the result has only the counts.
@@ -32,12 +32,16 @@ func (s *Summarizer) Jobs(ctx context.Context, filter JobFilter, cursor string, 
 		return out, err
 	}
 	matchesQuery := s.newJobMatcher(ctx, filter.Query)
+	slowdowns := s.findSlowerJobs(all.byName)
 	jobs := slices.DeleteFunc(slices.Clone(all.byGroup), func(j *jobWithHistory) bool {
 		if (filter.Group != "" && j.Job.Group != filter.Group) || !matchesQuery(j) {
 			return true
 		}
 		out.Counts["all"]++
 		states := s.jobStateLabels(j)
+		if slowdowns[j.Job.Name].slowerThan != "" {
+			states = append(states, "slower")
+		}
 		for _, state := range states {
 			out.Counts[state]++
 		}
@@ -55,7 +59,9 @@ func (s *Summarizer) Jobs(ctx context.Context, filter JobFilter, cursor string, 
 			out.NextCursor = last.Group + "\n" + last.Name
 			break
 		}
-		out.Jobs = append(out.Jobs, s.summarizeJob(j, nil))
+		job := s.summarizeJob(j, nil)
+		job.SlowerThan = slowdowns[job.Name].slowerThan
+		out.Jobs = append(out.Jobs, job)
 	}
 	return out, nil
 }

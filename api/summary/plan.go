@@ -210,7 +210,7 @@ func (f *runForecaster) predictJobStarts(job *jobForecast) {
 	// A scheduled start comes before a planned start of the same second.
 	slices.SortStableFunc(starts, func(a, b predictedRun) int { return cmp.Compare(a.at, b.at) })
 	busyUntil := int64(0)
-	usual := job.history.Usual.Milliseconds()
+	expected := job.history.Expected.Milliseconds()
 	for i := range starts {
 		start := &starts[i]
 		start.job = job
@@ -231,7 +231,7 @@ func (f *runForecaster) predictJobStarts(job *jobForecast) {
 			}
 		}
 		if start.skipReason == 0 {
-			start.end += usual
+			start.end += expected
 			if start.running {
 				// An unfinished run may be overdue, so it can't end before now.
 				start.end = max(start.end, f.summarizer.Now.UnixMilli()+1)
@@ -266,7 +266,7 @@ func (f *runForecaster) predictFrequentJobStart(
 	}
 	j.firstStart = at * 1000
 	for i := 1; i < len(ticks); i++ {
-		if gap := ticks[i] - ticks[i-1]; gap < j.history.Usual.Milliseconds() {
+		if gap := ticks[i] - ticks[i-1]; gap < j.history.Expected.Milliseconds() {
 			j.firstOverrun = j.firstStart + gap
 			return
 		}
@@ -292,7 +292,7 @@ func (f *runForecaster) predictDependentJobStarts(j *jobForecast, windows []*sal
 		case predecessor.firstStart == 0:
 			return nil
 		default:
-			readyAt = max(readyAt, predecessor.firstStart+predecessor.history.Usual.Milliseconds())
+			readyAt = max(readyAt, predecessor.firstStart+predecessor.history.Expected.Milliseconds())
 		}
 	}
 	if len(predecessors) == 0 {
@@ -378,7 +378,7 @@ func (j *jobForecast) addToPlanTotals(out *api.Plan) {
 		out.Frequent = append(out.Frequent, api.FrequentJob{
 			Planned:     j.toAPIUpcomingStart(j.firstStart),
 			Words:       describeTriggers(j.Job, schedule.Description(), scheduled),
-			UsualMillis: j.history.Usual.Milliseconds(),
+			UsualMillis: j.history.Expected.Milliseconds(),
 		})
 	}
 }
@@ -389,7 +389,9 @@ func (j *jobForecast) toAPIUpcomingStart(at int64) api.Planned {
 
 func (s *predictedRun) toAPI(summarizer *Summarizer) api.PlannedStart {
 	out := api.PlannedStart{
-		Planned: s.job.toAPIUpcomingStart(s.at), UsualMillis: s.job.history.Usual.Milliseconds(), Collides: s.collides,
+		Planned:     s.job.toAPIUpcomingStart(s.at),
+		UsualMillis: s.job.history.Expected.Milliseconds(),
+		Collides:    s.collides,
 	}
 	if s.planned != nil {
 		out.Planned = summarizer.upcomingPlannedStart(s.job.jobWithHistory, s.planned)

@@ -47,7 +47,7 @@ func (f *runForecaster) addRemainingPlannedStarts(job *jobForecast) {
 			continue
 		}
 		if start.skipReason == 0 {
-			start.end += job.history.Usual.Milliseconds()
+			start.end += job.history.Expected.Milliseconds()
 		}
 		job.starts = append(job.starts, start)
 		if start.at < f.from {

@@ -32,6 +32,7 @@ type Service struct {
 	index      *index.Index
 	tickCounts scheduledStartCountCache
 	tails      outputTailCache
+	slowdowns  slowdownCache
 
 	searchLimiter searchLimiter
 	actionEvents  userActionEventCache

@@ -29,11 +29,12 @@ const (
 // timelineJobHistory accumulates one job's runs and skips for a timeline.
 type timelineJobHistory struct {
 	*jobWithHistory
-	runCount   int
-	failedRuns []uint64                                 // run numbers
-	spans      struct{ ok, failed, running []api.Span } // newest first
-	skips      []saltpeter.Skip
-	// lastProblem is the time of the last failed run or skipped start, in Unix milliseconds, or 0 if there is none.
+	runCount    int
+	killedCount int
+	failedRuns  []uint64                                         // run numbers
+	spans       struct{ ok, failed, killed, running []api.Span } // newest first
+	skips       []saltpeter.Skip
+	// lastProblem is the time of the last failed or killed run or skipped start, in Unix milliseconds, or 0.
 	lastProblem int64
 }
 
@@ -62,6 +63,7 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 	var withProblems []*timelineJobHistory
 	for _, lane := range lanes {
 		out.Failed += len(lane.failedRuns)
+		out.Killed += lane.killedCount
 		out.OK += lane.runCount - len(lane.failedRuns)
 		for _, skip := range lane.skips {
 			_, n := countSkippedStartsSince(&skip, from.Unix())
@@ -128,6 +130,10 @@ func (s *Summarizer) collectTimelineHistories(
 		case index.IsRunFailure(r.State):
 			spans = &lane.spans.failed
 			lane.failedRuns = append(lane.failedRuns, r.Num)
+			lane.lastProblem = max(lane.lastProblem, r.ClaimedMillis)
+		case r.State == saltpeter.RunKilled:
+			spans = &lane.spans.killed
+			lane.killedCount++
 			lane.lastProblem = max(lane.lastProblem, r.ClaimedMillis)
 		}
 		span := api.Span{
@@ -197,10 +203,11 @@ func (s *Summarizer) buildJobTimeline(data *timelineJobHistory, from, to time.Ti
 		Group:   data.Job.Group,
 		OK:      data.spans.ok,
 		Failed:  data.spans.failed,
+		Killed:  data.spans.killed,
 		Running: data.spans.running,
 	}
 	mergeDistance := timelineSpanMergeThreshold(from, to)
-	for _, spans := range [][]api.Span{out.OK, out.Failed, out.Running} {
+	for _, spans := range [][]api.Span{out.OK, out.Failed, out.Killed, out.Running} {
 		slices.Reverse(spans)
 	}
 	for _, skip := range data.skips {
