@@ -244,7 +244,7 @@ func TestGroupIsAddedToAllLinksAndForms(t *testing.T) {
 		`Jobs <span class="state bad">1<`)
 	assertPageContains(t, h, "/ui/jobs?group=db", "<h1>1 job in group db")
 	page := get(t, h, "/ui/", "Cookie", "ui_group=db").Body.String()
-	if !strings.Contains(page, "<h1>2 new problems</h1>") {
+	if !strings.Contains(page, "<h1>3 new problems</h1>") {
 		t.Error("a cookie selected the group, want it ignored")
 	}
 	for selected, want := range map[string]string{"db": "/ui/jobs?q=a&group=db", "": "/ui/jobs?q=a"} {

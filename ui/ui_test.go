@@ -58,10 +58,10 @@ func TestPageHeadlines(t *testing.T) {
 	f.addRun("backup_databases", f.ago(time.Minute), "os")
 	h := newHandler(t, f)
 	for path, want := range map[string]string{
-		"/ui/":                       "1 new problem",
+		"/ui/":                       "2 new problems",
 		"/ui/?group=db":              "1 new problem in group db",
 		"/ui/?group=nothing":         "No job is in group nothing",
-		"/ui/jobs":                   "3 jobs, 1 is failing",
+		"/ui/jobs":                   "3 jobs, 2 are failing",
 		"/ui/jobs/backup_databases":  "backup_databases",
 		"/ui/runs/" + failedRunID:    "backup_databases failed on 2 of 3 machines",
 		"/ui/timeline":               "In the last 24 hours, 1 run failed",

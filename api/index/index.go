@@ -127,6 +127,8 @@ type RecentRun struct {
 	At    int64 // scheduled time, or else claim time, in Unix ms
 	Took  int64 // duration in ms; 0 until the run is finished
 	State saltpeter.RunState
+	// Failed reports whether the run counts as a failure of its job; see [IsJobFailure].
+	Failed bool
 
 	isCatchUp bool
 	isPartial bool // the run was limited to some of the job's machines

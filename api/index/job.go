@@ -11,7 +11,7 @@ import (
 // summarizeJob builds the summary of a job from its most recent runs.
 func summarizeJob(view View, name string) *Job {
 	job := &Job{}
-	var lastState saltpeter.RunState
+	lastFailed := false
 	streakEnded := false
 	view.RunsOfJob(name, 0, func(r *saltpeter.Run) bool {
 		if r.Attempt != nil && r.Attempt.Next != "" {
@@ -23,9 +23,9 @@ func summarizeJob(view View, name string) *Job {
 		if !streakEnded && r.State.Final() && !r.TriedAgain() {
 			switch {
 			case job.InARow == 0:
-				lastState = r.State
+				lastFailed = IsJobFailure(r)
 				job.InARow = 1
-			case IsRunFailure(r.State) != IsRunFailure(lastState):
+			case IsJobFailure(r) != lastFailed:
 				streakEnded = true
 			default:
 				job.InARow++
@@ -41,7 +41,7 @@ func summarizeJob(view View, name string) *Job {
 }
 
 func toRecentRun(r *saltpeter.Run) RecentRun {
-	s := RecentRun{ID: r.ID, At: cmp.Or(r.Tick*1000, r.ClaimedMillis), State: r.State}
+	s := RecentRun{ID: r.ID, At: cmp.Or(r.Tick*1000, r.ClaimedMillis), State: r.State, Failed: IsJobFailure(r)}
 	s.isCatchUp = r.Cause == saltpeter.CauseCatchUp
 	s.isPartial = len(r.Machines) > 0
 	if r.State.Final() {
@@ -50,10 +50,20 @@ func toRecentRun(r *saltpeter.Run) RecentRun {
 	return s
 }
 
-// IsRunFailure reports whether a run in state s counts as failed. A run that a user killed, or that matched no machine,
-// does not.
+// IsRunFailure reports whether every run in state s has failed. For a run that matched no machine, the state is not
+// enough to tell: see [IsJobFailure].
 func IsRunFailure(s saltpeter.RunState) bool {
 	return s == saltpeter.RunFailed || s == saltpeter.RunLaunchFailed
+}
+
+// IsJobFailure reports whether r counts as a failure of its job: it failed, or the job's targets matched no machine. A
+// run that was killed or canceled does not count, and neither does one whose machines were busy or under maintenance.
+func IsJobFailure(r *saltpeter.Run) bool {
+	if r.State != saltpeter.RunNoTargets {
+		return IsRunFailure(r.State)
+	}
+	noneMatched := int(r.Counts[saltpeter.Unmatched]) == r.Counts.Total()
+	return noneMatched && len(r.Machines) == 0 && r.EndReason != saltpeter.ReasonCanceled
 }
 
 // medianDuration returns the median duration of the successful runs, or 0 if there are none. It ignores catch-up

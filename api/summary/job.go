@@ -226,7 +226,7 @@ func (s *Summarizer) summarizeJob(j *jobWithHistory, lastLines *lastOutputLineRe
 	}
 	if r := j.LastEnd; r != nil {
 		last := basicRunSummary(r, j.history.Usual)
-		if lastLines != nil && index.IsRunFailure(r.State) {
+		if lastLines != nil && index.IsJobFailure(r) {
 			last.First = lastLines.firstFailure(r)
 		}
 		out.State = last.State
@@ -237,7 +237,7 @@ func (s *Summarizer) summarizeJob(j *jobWithHistory, lastLines *lastOutputLineRe
 	if isFailing(&j.JobStatus) && j.Failures > 0 {
 		out.InARow = min(j.Failures, index.MaxInARow)
 		// The Failures count restarts after a restore, so the streak in the history may be longer.
-		if n := len(j.history.Recent); n > 0 && index.IsRunFailure(j.history.Recent[n-1].State) {
+		if n := len(j.history.Recent); n > 0 && j.history.Recent[n-1].Failed {
 			out.InARow = max(out.InARow, j.history.InARow)
 		}
 	}

@@ -135,7 +135,7 @@ func (s *Summarizer) recentlyRecovered(j *jobWithHistory) bool {
 		return false
 	}
 	r, ok := s.View.Run(j.LastFail)
-	return ok && index.IsRunFailure(r.State) && !r.TriedAgain() && r.EndedMillis >= s.Now.Add(-recentPeriod).UnixMilli()
+	return ok && index.IsJobFailure(r) && !r.TriedAgain() && r.EndedMillis >= s.Now.Add(-recentPeriod).UnixMilli()
 }
 
 // nextStarts returns the earliest upcoming starts of the given jobs. The scheduled starts of jobs that are due every

@@ -88,9 +88,9 @@ func (s *Service) SummarizerFor(v View) *Summarizer {
 }
 
 // isFailing reports whether a job has a failure that no later success has cleared. The failure may be on one machine,
-// or of the job as a whole.
+// or of the job as a whole. Every list and count of failing jobs uses it.
 func isFailing(j *saltpeter.JobStatus) bool {
-	return j.LastEnd != nil && (index.IsRunFailure(j.LastEnd.State) || len(failingMachineNames(j)) > 0)
+	return j.LastEnd != nil && (index.IsJobFailure(j.LastEnd) || len(failingMachineNames(j)) > 0)
 }
 
 // NextStartTimes returns the time of each job's next start, or 0 for a job without one. Use it when the full job

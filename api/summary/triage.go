@@ -127,7 +127,7 @@ func (s *Summarizer) failureStreakStart(j *jobWithHistory, cutoffMillis int64) i
 			// A run on only some machines ends the streak only if it fixed all the machines that failed before it.
 			fixedMachines += len(r.Machines)
 			foundSuccess = len(r.Machines) == 0
-		case !index.IsRunFailure(r.State):
+		case !index.IsJobFailure(r):
 			// A run that neither failed nor succeeded does not affect the streak.
 		case fixedMachines > 0 && fixedMachines >= failedMachineCount(r):
 			foundSuccess = true

@@ -1,0 +1,39 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/apitest"
+)
+
+func TestCommandsAgreeOnJobWithoutMachines(t *testing.T) {
+	for name, test := range map[string]struct {
+		change      func(*saltpeter.Run)
+		wantFailing bool
+	}{
+		"nothing matched":    {func(*saltpeter.Run) {}, true},
+		"own data unmatched": {func(r *saltpeter.Run) { r.Counts[saltpeter.Unmatched] = 2 }, true},
+		"in maintenance":     {func(r *saltpeter.Run) { r.Counts[saltpeter.InMaintenance] = 2 }, false},
+		"still running":      {func(r *saltpeter.Run) { r.Counts[saltpeter.Overlapping] = 2 }, false},
+		"canceled":           {func(r *saltpeter.Run) { r.EndReason = saltpeter.ReasonCanceled }, false},
+		"mistyped machine":   {func(r *saltpeter.Run) { r.Machines = []string{"bd1"} }, false},
+	} {
+		n := apitest.New()
+		n.AddJob("sync", nil)
+		r := n.AddRun("sync", n.Now().Add(-time.Hour))
+		n.EndRun(r.Num, saltpeter.RunNoTargets, "no machine matched")
+		n.UpdateRun(r.Num, test.change)
+		addr := serve(t, n)
+		for command, mark := range map[string]string{
+			"report -o json": `"job_state":"failing"`, "jobs --failing": "sync", "status": "1 failing",
+		} {
+			_, out, _ := runSpctl(t.Context(), n, addr, nil, strings.Fields(command)...)
+			if strings.Contains(out, mark) != test.wantFailing {
+				t.Errorf("%s: spctl %s: want failing = %v, got:\n%s", name, command, test.wantFailing, out)
+			}
+		}
+	}
+}
