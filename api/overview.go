@@ -1,5 +1,7 @@
 package api
 
+import "github.com/syscollective/saltpeter/internal/units"
+
 // Minutes counts starts per minute for the past hour, the current minute and the next hour. All lists have the same
 // length.
 type Minutes struct {
@@ -41,6 +43,20 @@ type Planned struct {
 	Group    string `json:"group"`
 	At       Time   `json:"at"`
 	Machines int    `json:"machines"` // number of machines in the job's last full run, or in the planned start
+	// InMaintenance is how many of those machines will be in maintenance. It is set only in a [Plan].
+	InMaintenance int `json:"in_maintenance,omitempty"`
 	// PlannedStart is set if a user planned this start.
 	PlannedStart *PlannedManualStart `json:"planned_start,omitempty"`
+}
+
+// MaintenanceText describes how maintenance of machines affects the start. It returns "" if it doesn't.
+func (p *Planned) MaintenanceText() string {
+	switch p.InMaintenance {
+	case 0:
+		return ""
+	case p.Machines:
+		return "runs nowhere: " + units.FormatCount(p.InMaintenance, "machine") + " in maintenance"
+	default:
+		return "skips " + units.FormatCount(p.InMaintenance, "machine") + " in maintenance"
+	}
 }

@@ -17,6 +17,27 @@ type maintenanceCountKey struct {
 	windows             string // the positions of the active windows in maintenanceWindowIndex.machineWindows
 }
 
+// addMachinesInMaintenance sets [api.Planned.InMaintenance] in the listed starts that won't be skipped.
+func (s *Summarizer) addMachinesInMaintenance(plan *api.Plan) {
+	add := func(start *api.Planned) {
+		var subset []string
+		if start.PlannedStart != nil {
+			subset = start.PlannedStart.Subset
+		}
+		start.InMaintenance = s.MachinesInMaintenanceAt(start.Job, subset, start.At)
+	}
+	for i := range plan.Frequent {
+		add(&plan.Frequent[i].Planned)
+	}
+	for _, hour := range plan.Hours {
+		for i := range hour.Listed {
+			if hour.Listed[i].Skipped == "" {
+				add(&hour.Listed[i].Planned)
+			}
+		}
+	}
+}
+
 // MachinesInMaintenanceAt returns how many machines of a start will be in maintenance at its time. The machines are
 // subset or, if that is empty, those of the job's last full run. It returns 0 for a job that picks its machines again
 // for each run. It reads no run unless a maintenance window for machines is active at that time.

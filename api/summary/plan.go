@@ -134,6 +134,7 @@ func (s *Summarizer) Plan(ctx context.Context, from, to time.Time, filter JobFil
 	f.addRunConflictsToPlan(&out, jobs, starts)
 	out.Hours = f.groupByHour(from.UnixMilli(), starts)
 	out.Incomplete = f.truncated
+	s.addMachinesInMaintenance(&out)
 	for _, w := range s.View.Windows() {
 		if w.Pause || w.FromMillis >= f.to {
 			continue

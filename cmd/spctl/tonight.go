@@ -46,7 +46,11 @@ func (c *cli) showPlan(plan *api.Plan) {
 	omitted := plan.FrequentCount - len(plan.Frequent)
 	for i := range plan.Frequent {
 		job := &plan.Frequent[i]
-		addRow(&job.Planned, job.UsualMillis, "repeats "+job.Words)
+		note := "repeats " + job.Words
+		if maintenance := job.MaintenanceText(); maintenance != "" {
+			note += " · first start " + maintenance
+		}
+		addRow(&job.Planned, job.UsualMillis, note)
 	}
 	for _, hour := range plan.Hours {
 		omitted += hour.Starts + hour.Skipped - len(hour.Listed)
@@ -79,7 +83,7 @@ func describeExpectedStart(start *api.PlannedStart) string {
 	if start.PlannedStart != nil {
 		planned = "planned by " + start.PlannedStart.Actor
 	}
-	return joinNonEmpty(" · ", skipped, after, planned)
+	return joinNonEmpty(" · ", skipped, start.MaintenanceText(), after, planned)
 }
 
 func (c *cli) showCollisions(plan *api.Plan) {
