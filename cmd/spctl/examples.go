@@ -43,7 +43,7 @@ var examples = map[string]string{
 	"spctl events":           "spctl events -f --topics runs,skips",
 	"spctl notify":           "spctl notify",
 	"spctl notify test":      "spctl notify test ops",
-	"spctl kill":             "spctl kill backup_1795399500\nspctl kill backup_1795399500 -m db07",
+	"spctl kill":             "spctl kill backup\nspctl kill backup_1795399500 -m db07",
 	"spctl maintenance":      "spctl maintenance",
 	"spctl maintenance show": "spctl maintenance show",
 	"spctl maintenance on": "spctl maintenance on -m 'web-*' --for 2h --reason 'new kernel'\n" +

@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -17,9 +19,10 @@ func (c *cli) killCommand() *cobra.Command {
 	var machines []string
 	var yes bool
 	cmd := &cobra.Command{
-		Use:   "kill RUN [-m MACHINE]",
+		Use:   "kill RUN|JOB [-m MACHINE]",
 		Short: "Kill a run, or some of its machines",
 		Long: "Kill a run, or some of its machines: TERM, then KILL after the job's kill_grace.\n\n" +
+			"JOB stands for the job's only unfinished run. If it has several, they are listed and none is killed.\n\n" +
 			"For a planned start, this cancels it. " +
 			"For a finished run, it cancels a pending retry and ends the wait for machines to catch up.",
 		Args: exactArgs("RUN"),
@@ -32,19 +35,80 @@ func (c *cli) killCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if !yes {
-				if err := c.confirmKill(cmd.Context(), cl, args[0], names); err != nil {
-					return err
+			kill := func(run string) error {
+				if !yes {
+					if err := c.confirmKill(cmd.Context(), cl, run, names); err != nil {
+						return err
+					}
 				}
+				return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
+					return c.killRun(ctx, cl, run, names)
+				})
 			}
-			return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
-				return c.killRun(ctx, cl, args[0], names)
-			})
+			err = kill(args[0])
+			if saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
+				return err
+			}
+			ctx, cancel := c.requestContext(cmd.Context())
+			defer cancel()
+			if !namesOnlyAJob(ctx, cl, args[0]) {
+				return err
+			}
+			run, err := c.findOnlyUnfinishedRun(ctx, cl, args[0])
+			if err != nil {
+				return err
+			}
+			return kill(run)
 		},
 	}
 	c.addMachineFlag(cmd, &machines)
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	return c.completeFirstArg(cmd, (*cli).killableIDs)
+}
+
+// namesOnlyAJob reports whether name is a job's name, and not also a run's ID.
+func namesOnlyAJob(ctx context.Context, cl *client.Client, name string) bool {
+	if _, err := cl.Run(ctx, name); saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
+		return false
+	}
+	_, err := cl.Job(ctx, name)
+	return err == nil
+}
+
+// findOnlyUnfinishedRun returns the ID of the job's unfinished run. If there are several or none, the error is a
+// not-found error, as for any other argument that identifies no run.
+func (c *cli) findOnlyUnfinishedRun(ctx context.Context, cl *client.Client, job string) (string, error) {
+	list, err := cl.Runs(ctx, url.Values{"job": {job}, "state": {"unfinished"}}, 0)
+	if err != nil {
+		return "", err
+	}
+	// The filter also accepts patterns and lists, and a job's name can look like one.
+	runs := slices.DeleteFunc(list.Items, func(r api.Run) bool { return r.Job != job })
+	switch len(runs) {
+	case 0:
+		return "", newNothingToKillError(ctx, cl, job)
+	case 1:
+		return runs[0].ID, nil
+	}
+	var lines []string
+	for i := range runs[:min(len(runs), maxNamesListed)] {
+		r := &runs[i]
+		lines = append(lines,
+			fmt.Sprintf("%s  # %s, %s", commandHint("kill", r.ID), c.relativeTime(r.Claimed), formatRunResult(r)))
+	}
+	if len(runs) > len(lines) {
+		lines = append(lines, "see all: "+commandHint("runs", job, "--state", "unfinished"))
+	}
+	return "", saltpeter.Errorf(saltpeter.CodeNotFound, "job %s has %d unfinished runs, so name one", job, len(runs)).
+		WithHint("%s", strings.Join(lines, "\n"))
+}
+
+func newNothingToKillError(ctx context.Context, cl *client.Client, job string) error {
+	err := saltpeter.Errorf(saltpeter.CodeNotFound, "job %s has no unfinished run", job)
+	if r, _ := findRunAwaitingRetry(ctx, cl, job); r != nil && r.Job == job {
+		return err.WithHint("to cancel its pending retry: %s", commandHint("kill", r.ID))
+	}
+	return err.WithHint("see: %s", commandHint("why", job))
 }
 
 func (c *cli) killRun(ctx context.Context, cl *client.Client, run string, machines []string) error {

@@ -1,0 +1,58 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/apitest"
+)
+
+func TestKillByJobName(t *testing.T) {
+	for _, test := range []struct {
+		args, want string
+		code       int
+	}{
+		{"one", "killing 2 machines of one_1795417500", 0},
+		{"one -m b", "killing 1 machine of one_1795417500", 0},
+		{"one -o json", `"run":"one_1795417500"`, 0},
+		{"one -m typo", "spctl runs machines one_1795417500", exitNotFound},
+		{"two", `(?s)two has 2 unfinished runs.*spctl kill two_1795417500.*spctl kill two_1795417440`, exitNotFound},
+		{"idle", "idle has no unfinished run", exitNotFound},
+		{"retried", "cancel its pending retry: spctl kill retried_1795413900", exitNotFound},
+		{"on*", "not found", exitNotFound},
+		{"o*", `o\* has no unfinished run`, exitNotFound},
+		{"two_1795417440", "killing 1 machine of two_1795417440;", 0},
+		{"two_1795417440 -m c", "spctl runs machines two_1795417440\n", exitNotFound},
+	} {
+		n := apitest.New()
+		for _, job := range []string{"one", "two", "idle", "retried", "o*", "two_1795417440"} {
+			n.AddJob(job, nil)
+		}
+		addFinishedRun(n, "retried", time.Hour, saltpeter.Failed, "")
+		n.UpdateRun(1, func(r *saltpeter.Run) { r.Attempt = &saltpeter.Attempt{RetryMillis: n.Now().UnixMilli()} })
+		addFinishedRun(n, "one", time.Hour, saltpeter.OK, "")
+		addFinishedRun(n, "idle", time.Hour, saltpeter.OK, "")
+		n.AddRun("one", n.Now(), "a", "b")
+		n.AddRun("two", n.Now().Add(-time.Minute), "a")
+		n.AddRun("two", n.Now(), "a")
+		n.AddRun("two_1795417440", n.Now(), "c")
+		code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, strings.Fields("kill "+test.args)...)
+		assertMatches(t, out+errs, test.want)
+		if hasKilled := len(n.Actors()) > 0; code != test.code || hasKilled != (code == 0) {
+			t.Errorf("kill %s: exit %d, killed = %v, want exit %d: %s", test.args, code, hasKilled, test.code, errs)
+		}
+	}
+}
+
+func TestKillByJobNameAsksAboutTheRun(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("one", nil)
+	n.AddRun("one", n.Now(), "a", "b")
+	code, out, errs := runOnTerminal(t, n, "n\n", "kill", "one")
+	assertMatches(t, out+errs, `Kill one_1795417500 on 2 machines\?`)
+	if code != exitConflict || len(n.Actors()) > 0 {
+		t.Errorf("exit %d after %d kills, want %d and none", code, len(n.Actors()), exitConflict)
+	}
+}
