@@ -109,6 +109,8 @@ type Job struct {
 	LastEnd *Run `json:"last_end"`
 	// FailsOn names up to 200 machines on which the job has failed and not succeeded since.
 	FailsOn []string `json:"fails_on,omitempty"`
+	// Known is set if a user marked the job's failure as known.
+	Known *Known `json:"known,omitempty"`
 	// Skipped is the total number of skipped starts.
 	Skipped uint64 `json:"skipped"`
 	// Digest identifies this version of the definition, and Revision is the configuration revision that introduced it.

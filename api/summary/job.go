@@ -78,6 +78,7 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.J
 		LastRun:               runToAPIOrNil(status.LastRun),
 		LastEnd:               runToAPIOrNil(lastFinishedRunToReport(status)),
 		FailsOn:               failingMachineNames(status),
+		Known:                 KnownOf(status.Known),
 		Skipped:               status.Skipped,
 		Digest:                status.Digest.String(),
 		Revision:              status.Revision,

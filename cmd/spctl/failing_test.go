@@ -37,3 +37,21 @@ func TestCommandsAgreeOnJobWithoutMachines(t *testing.T) {
 		}
 	}
 }
+
+func TestKnownFailureIsShown(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("dump", func(s *saltpeter.JobStatus) {
+		s.Known = &saltpeter.KnownFailure{Actor: "mira", Remark: "disk is ordered", Millis: n.Now().UnixMilli()}
+	})
+	addFinishedRun(n, "dump", time.Hour, saltpeter.Failed, "")
+	addr := serve(t, n)
+	for command, want := range map[string]string{
+		"jobs":             `failed on 1 of 1 \(known\)`,
+		"jobs show dump":   `Known +by mira at 2026-11-23 07:05:00 UTC: disk is ordered`,
+		"why dump":         `marked as known by mira at 2026-11-23 07:05:00 UTC: disk is ordered`,
+		"why dump -o json": `"known":\{"by":"mira"`,
+	} {
+		_, out, _ := runSpctl(t.Context(), n, addr, nil, strings.Fields(command)...)
+		assertMatches(t, out, want)
+	}
+}

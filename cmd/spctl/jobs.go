@@ -81,6 +81,9 @@ func (c *cli) showJobs(jobs []api.Job) {
 		if failsDespiteLastRun(j) {
 			result = cell{result.text + ", still fails on " + joinFirstNames(j.FailsOn), red}
 		}
+		if j.Known != nil {
+			result = cell{result.text + " (known)", yellow}
+		}
 		next := c.nextRunCell(j)
 		if isTriggered(j) && next.text == j.Schedule.Words { // SCHEDULE names the triggering jobs
 			next.text = "triggered"
@@ -216,7 +219,8 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 		{"Notify", notifyPolicyLine(j)}, {"Output to", strings.Join(j.NotifyOutput, ", ")},
 		{"Heartbeat", heartbeat}, {"Last", last}, {"Last ok", lastOK},
 		{"Takes", duration},
-		{"Fails on", joinFirstNames(j.FailsOn)}, {"Skipped", fmt.Sprint(j.Skipped)}, {"Source", j.Source},
+		{"Fails on", joinFirstNames(j.FailsOn)}, {"Known", c.describeKnownFailure(j.Known)},
+		{"Skipped", fmt.Sprint(j.Skipped)}, {"Source", j.Source},
 		{"Revision", fmt.Sprintf("%d · digest %s", j.Revision, j.Digest)},
 	})
 }

@@ -38,3 +38,11 @@ func (c *cli) knownFailureCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&off, "off", false, "remove the mark")
 	return cmd
 }
+
+// describeKnownFailure says who marked a failure as known, when and why. It returns "" if known is nil.
+func (c *cli) describeKnownFailure(known *api.Known) string {
+	if known == nil {
+		return ""
+	}
+	return joinNonEmpty(": ", "by "+known.By+" at "+c.formatTime(known.Since), known.Remark)
+}

@@ -310,6 +310,9 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 	if w := j.Paused; w != nil {
 		lines = append(lines, joinNonEmpty(": ", w.Actor+" paused it "+c.maintenancePeriodText(w), w.Reason))
 	}
+	if j.Known != nil {
+		lines = append(lines, "its failure was marked as known "+c.describeKnownFailure(j.Known))
+	}
 	switch {
 	case diag.Skip != nil:
 		lines = append(lines, c.describeSkip(diag)...)
