@@ -102,3 +102,12 @@ func Masked(address string) string {
 	}
 	return u.Scheme + "://" + u.Host + "/…"
 }
+
+// OverText says why the alert ended: "removed" if its job was removed, and otherwise "ok again". Every other end of a
+// job's alert names the run that succeeded.
+func (n *Notification) OverText() string {
+	if n.Job != "" && n.Run == "" {
+		return "removed"
+	}
+	return "ok again"
+}

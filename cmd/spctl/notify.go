@@ -104,7 +104,7 @@ func (c *cli) showRecentNotifications(recent []api.Notification) {
 		n := &recent[i]
 		kind := cell{n.Kind, red}
 		if n.Over {
-			kind = cell{"ok again", green}
+			kind = cell{n.OverText(), green}
 		} else if n.Kind == "output" {
 			kind.color = plain
 		}

@@ -155,3 +155,14 @@ func TestNotifyListsOutputAndDroppedStarts(t *testing.T) {
 		}
 	}
 }
+
+func TestNotifyDoesNotCallRemovedJobOK(t *testing.T) {
+	n := apitest.New()
+	n.Configure(func(s *saltpeter.Settings) { s.Channels = []saltpeter.Channel{{Name: "ops"}} })
+	n.SetAlerts(nil,
+		saltpeter.Event{Type: saltpeter.EventAlertEnded, Job: "gone", Text: "the job was removed"},
+		saltpeter.Event{Type: saltpeter.EventAlertEnded, Job: "fixed", Run: "fixed_1"},
+		saltpeter.Event{Type: saltpeter.EventAlertEnded, Text: "quorum"})
+	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "notify")
+	assertMatches(t, out, `(?s)ok again +quorum.*ok again +fixed.*removed +gone`)
+}

@@ -235,7 +235,7 @@ func formatTimeOfDay(seconds int64) string { return time.Unix(seconds, 0).UTC().
 func (c *Change) fillFromResolvedEvent(e *saltpeter.Event) {
 	duration := max(time.Duration(e.Millis-e.Since)*time.Millisecond, time.Second)
 	c.Title = fmt.Sprintf("%s is ok again, after %s", e.Job, units.FormatRoundedDuration(duration))
-	if e.Run == "" {
+	if c.isJobRemoval() {
 		c.Title = e.Job + ": " + e.Text
 		c.Reason = ""
 	}

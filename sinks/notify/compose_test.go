@@ -108,3 +108,13 @@ func TestLongDescriptionDoesNotDisplaceDetailsOfFailure(t *testing.T) {
 		t.Errorf("description of %d bytes, and this text:\n%s", len(m.Changes[0].Description), m.Text)
 	}
 }
+
+func TestSummaryDoesNotCountRemovedJobAsOK(t *testing.T) {
+	removal := alertEvent(2, saltpeter.AlertFailed, true)
+	removal.Event.Job = "gone"
+	removal.Event.Run = ""
+	m := newTestComposer("").compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, true), removal})
+	if want := "1 ok again, 1 job removed"; m.Title != want {
+		t.Errorf("title = %q, want %q", m.Title, want)
+	}
+}

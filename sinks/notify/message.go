@@ -216,6 +216,10 @@ var countFormats = []struct {
 	{kindStartDropped, "1 start did not go as planned", "%d starts did not go as planned"},
 }
 
+// isJobRemoval reports whether the change ends an alert because its job was removed. Every other end of a job's alert
+// names the run that succeeded.
+func (c *Change) isJobRemoval() bool { return c.Over && c.Job != "" && c.Run == "" }
+
 // summaryTitle returns one title for several changes. Only the latest change of each job or cluster alert counts.
 func summaryTitle(changes []Change) string {
 	changes = latestChangePerJobOrAlert(changes)
@@ -223,12 +227,14 @@ func summaryTitle(changes []Change) string {
 		return changes[0].Title
 	}
 	var parts []string
-	resolved := 0
+	resolved, removed := 0, 0
 	jobsWithOutput := make(map[string]bool)
 	count := make(map[saltpeter.AlertKind]int)
 	for i := range changes {
 		c := &changes[i]
 		switch {
+		case c.isJobRemoval():
+			removed++
 		case c.Over:
 			resolved++
 		case c.Kind == kindOutput:
@@ -251,6 +257,9 @@ func summaryTitle(changes []Change) string {
 	}
 	if resolved > 0 {
 		parts = append(parts, fmt.Sprintf("%d ok again", resolved))
+	}
+	if removed > 0 {
+		parts = append(parts, units.FormatCount(removed, "job")+" removed")
 	}
 	if jobs := slices.Collect(maps.Keys(jobsWithOutput)); len(jobs) == 1 {
 		parts = append(parts, "Output of "+jobs[0])
