@@ -55,6 +55,7 @@ func (s *Summarizer) groupMatchingLines(
 	ctx context.Context, search *Search, scope searchRunRange, pattern *grep.Pattern, groups *outputLineGrouper,
 ) (api.SearchEnd, error) {
 	scanner := runOutputScanner[runLineGroups]{
+		includesReasons: true,
 		onLine: func(m *runLineGroups, r *saltpeter.Run, t *saltpeter.Target, line *grep.Line) bool {
 			return groups.addLine(m, newMatchingLine(r, t, line, pattern))
 		},

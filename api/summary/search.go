@@ -69,7 +69,7 @@ func (s *Summarizer) StreamSearch(
 		return api.SearchEnd{}, err
 	}
 	scanner := runOutputScanner[runSearchMatches]{
-		limit: search.Limit,
+		limit: search.Limit, includesReasons: true,
 		onLine: func(m *runSearchMatches, r *saltpeter.Run, t *saltpeter.Target, line *grep.Line) bool {
 			return m.add(line, min(search.Lines, MaxFoundLines), func() api.FoundLine {
 				return newMatchingLine(r, t, line, pattern)

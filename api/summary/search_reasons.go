@@ -17,6 +17,9 @@ const reasonBatchRuns = 100
 // completeRuns searches the reasons of the runs with numbers above completedAbove, whose output has been scanned, and
 // emits those runs. It reports whether the scan should continue.
 func (s *runOutputScanner[T]) completeRuns(completedAbove uint64) bool {
+	if !s.includesReasons {
+		return s.emitCompletedRuns(completedAbove)
+	}
 	for {
 		searchedAbove := s.searchReasons(max(completedAbove, s.floor-1))
 		if !s.emitCompletedRuns(max(searchedAbove, completedAbove)) {

@@ -80,6 +80,8 @@ func newSearchProgress(v View, beforeNum uint64, oldestInScope *saltpeter.Run) a
 type runOutputScanner[T any] struct {
 	// limit is the maximum number of runs to emit, or 0 for no limit.
 	limit int
+	// includesReasons makes the scanner treat the recorded reasons for failures as lines of output.
+	includesReasons bool
 	// onLine adds a matching line to a run's result, and reports whether the result grew.
 	onLine func(result *T, r *saltpeter.Run, t *saltpeter.Target, l *grep.Line) (grew bool)
 	// onRun receives a completed run, and reports whether to continue.
